@@ -19,10 +19,7 @@ const SLOTS_PER_RANGE: u16 = SLOTS / RANGE_COUNT;
 /// assert_eq!(slot_of(b"{user1000}.following"), slot_of(b"{user1000}.followers"));
 /// ```
 pub fn slot_of(key: &[u8]) -> u16 {
-    match crc16(key) {
-        (crc, false) => crc % SLOTS,
-        (_, true) => crc16(hash_tag(key)).0 % SLOTS,
-    }
+    crc16(hash_tag(key)) % SLOTS
 }
 
 /// The range of a slot in cluster mode.
@@ -37,6 +34,11 @@ pub fn position_of(slot: u16) -> u32 {
 
 /// The part between the first `{` and the next `}`, if it is not empty; else the whole key.
 fn hash_tag(key: &[u8]) -> &[u8] {
+    // The common case, for which this is faster than a search for the position.
+    let (first, mut others) = strides(key);
+    if !contains_brace(first) && !others.any(contains_brace) {
+        return key;
+    }
     let Some(open) = key.iter().position(|&byte| byte == b'{') else {
         return key;
     };
@@ -77,29 +79,32 @@ const fn tables() -> [[u16; 256]; STRIDE] {
     tables
 }
 
-/// The checksum of `bytes`, and whether they contain a `{`.
+/// Big-endian words of `bytes`: the first, which is padded with leading zeroes, and the others.
 #[inline]
-fn crc16(bytes: &[u8]) -> (u16, bool) {
-    let (head, strides) = bytes.as_rchunks::<STRIDE>();
-    // Leading zeroes do not change this checksum, so the first stride is padded with them.
+fn strides(bytes: &[u8]) -> (u64, impl Iterator<Item = u64>) {
+    let (head, others) = bytes.as_rchunks::<STRIDE>();
     let first = match bytes.first_chunk() {
         Some(&first) => u64::from_be_bytes(first).unbounded_shr(64 - 8 * head.len() as u32),
         None => (head.iter()).fold(0, |word, &byte| word << 8 | u64::from(byte)),
     };
-    let add = |(crc, has_brace): (u16, bool), word: u64| {
+    (first, others.iter().copied().map(u64::from_be_bytes))
+}
+
+fn crc16(bytes: &[u8]) -> u16 {
+    let add = |crc: u16, word: u64| {
         let stride = (word ^ u64::from(crc) << 48).to_le_bytes();
         let places = stride.iter().zip(&TABLES);
-        let crc = places.fold(0, |crc, (&byte, table)| crc ^ table[usize::from(byte)]);
-        (crc, has_brace | contains_brace(word))
+        places.fold(0, |crc, (&byte, table)| crc ^ table[usize::from(byte)])
     };
-    let words = strides.iter().copied().map(u64::from_be_bytes);
-    words.fold(add((0, false), first), add)
+    // Leading zeroes do not change this checksum.
+    let (first, others) = strides(bytes);
+    others.fold(add(0, first), add)
 }
 
 #[inline]
 fn contains_brace(word: u64) -> bool {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
-    // A brace becomes zero, the only byte whose top bit is set by subtracting one.
+    // A brace becomes zero, the only byte whose top bit changes from 0 to 1 when one is subtracted.
     let word = word ^ (ONES * u64::from(b'{'));
     word.wrapping_sub(ONES) & !word & (ONES << 7) != 0
 }
@@ -145,19 +150,18 @@ mod tests {
             let one_by_one = key[..len].iter().fold(0_u16, |crc, &byte| {
                 crc << 8 ^ TABLES[0][usize::from((crc >> 8) as u8 ^ byte)]
             });
-            assert_eq!(crc16(&key[..len]).0, one_by_one, "{len} bytes");
+            assert_eq!(crc16(&key[..len]), one_by_one, "{len} bytes");
         }
     }
 
     #[test]
-    fn a_brace_is_found_at_any_position_among_any_bytes() {
+    fn a_tag_is_found_at_any_position_among_any_bytes() {
         for filler in (0..=255).filter(|&byte| byte != b'{') {
-            for len in 0..=3 * STRIDE {
-                assert!(!crc16(&vec![filler; len]).1);
-                for at in 0..len {
+            for len in 3..=3 * STRIDE {
+                for at in 0..=len - 3 {
                     let mut key = vec![filler; len];
-                    key[at] = b'{';
-                    assert!(crc16(&key).1, "{key:?}");
+                    key[at..at + 3].copy_from_slice(b"{x}");
+                    assert_eq!(hash_tag(&key), b"x", "{key:?}");
                 }
             }
         }

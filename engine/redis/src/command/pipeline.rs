@@ -103,7 +103,7 @@ impl Pipeline {
     }
 
     /// Answers the next command if it is a GET of a plain string or an absent key. Setting up a [`State`] would take longer
-    /// than the read.
+    /// than the read, and a quota always allows for one record.
     fn get(&mut self, records: &dyn Records) -> Option<()> {
         let (database, Command::Get(key)) = self.next()?.unwrapped() else {
             return None;

@@ -76,7 +76,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 let wal = self.wal.lock();
                 let position = wal.pending().back().map(|last| last.position);
                 position.map(|position| Ticket {
-                    position,
+                    // The log may just have failed, and then lacks the entry.
+                    position: position.min(wal.end().position),
                     ..wal.end()
                 })
             };

@@ -91,17 +91,20 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
     /// # Errors
     /// `Full` if the entry was rolled back; `Unknown` if it may or may not survive.
     pub(crate) async fn reach(&self, ticket: Ticket, to: Durability) -> Result<Reached> {
+        // A write includes what other tasks have appended since the ticket, and that is then applied in the same steps. In a
+        // browser it may be in a later transaction, whose lack of space must not undo this ticket's entries.
+        let includes_later = to == Durability::Written && !self.context.storage.keeps_reserve();
         loop {
             let wait = {
                 let tail = self.tail.lock();
                 match (tail.status(ticket)?, &tail.previous) {
                     (Status::Repairing, _) => return Ok(Reached::Repairing),
                     (Status::Held, _) => None,
-                    (Status::InLog(at), _) if to == Durability::Written => {
+                    (Status::InLog(at), _) if includes_later => {
+                        debug_assert!(at.position <= tail.log.end());
                         if at.position <= tail.durable_upto {
                             return Ok(Reached::Durable);
                         }
-                        // The write includes what other tasks have appended since, so that can be applied in the same steps.
                         Some((tail.end(), true, tail.log.settle(tail.log.end(), to)))
                     }
                     (Status::InLog(at), _) => Some((at, true, tail.log.settle(at.position, to))),

@@ -199,3 +199,21 @@ fn a_failure_of_any_operation_loses_nothing_that_was_acknowledged() {
         every_failure(Sync::Always, seed, &fault);
     }
 }
+
+/// Otherwise no step would span connections.
+#[test]
+fn the_first_writer_applies_all_entries_that_share_its_write() {
+    let process = Process::start_with(&FaultyStorage::new(), options(Sync::EverySecond)).unwrap();
+    let (store, replies) = (&process.store, Submission::default());
+    process
+        .do_(store.found_all(&RANGES, founder(), &alone()))
+        .unwrap();
+    let tickets = RANGES.map(|range| {
+        store
+            .ranges()
+            .append_local(batch(range, 0).take(1), &replies)
+            .unwrap()
+    });
+    process.do_(store.ranges().finish(tickets[0])).unwrap();
+    assert_eq!(replies.take().requests.answers.len(), RANGES.len());
+}
