@@ -87,16 +87,18 @@ fn a_limit_leaves_the_rest_for_later() {
 }
 
 #[test]
-fn words_are_slices_of_the_input() {
+fn no_word_is_copied() {
     let mut reader = RequestReader::default();
-    let mut input = BytesMut::from(&b"*1\r\n$4\r\nPING\r\n"[..]);
+    let mut input = BytesMut::from(&b"*2\r\n$4\r\nPING\r\n$2\r\nhi\r\n"[..]);
     let range = input.as_ptr_range();
     reader.read(&input, 1);
     let mut requests = Requests::default();
     reader.take(&mut input, &mut requests);
     let mut words = Vec::new();
     assert!(requests.next_into(&mut words));
-    assert!(range.contains(&words[0].as_ptr()), "the word was copied");
+    assert_eq!(words, ["PING", "hi"]);
+    assert_eq!(words[0].as_ptr(), interned(b"PING").unwrap().as_ptr());
+    assert!(range.contains(&words[1].as_ptr()), "the word was copied");
 }
 
 #[test]

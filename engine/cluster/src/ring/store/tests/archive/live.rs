@@ -4,6 +4,7 @@ use super::*;
 use crate::ring::store::SweepCursor;
 use trilith_redis::archive::aof::{Kind, names};
 use trilith_redis::archive::{Began, Busy};
+use trilith_store::storage::faulty::{Fault, OpKind, When};
 
 #[test]
 fn the_archive_has_what_the_store_has() {
@@ -299,16 +300,18 @@ fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
 #[test]
 fn a_rewrite_goes_on_beside_writes() {
     let mut store = Archiving::new();
-    for n in 0..1800 {
+    for n in 0..900 {
         store.set(n as usize % 3, n, &[1; 200]);
     }
-    // Every operation takes its time, so that they overlap.
-    store.process.storage.set_plan(Plan::slow(7, 4));
+    // Every operation takes its time, so that they overlap. Creating the files takes long in any schedule.
+    let (polls, seed) = (200..=200, 0);
+    let plan = Plan::slow(7, 4).always(When::kind(OpKind::Create), Fault::Delay { polls, seed });
+    store.process.storage.set_plan(plan);
     let before = store.stats().aof.rewrites.done;
     store.process.store.archiver().rewrite_aof().unwrap();
     let mut n = 0;
     while store.stats().aof.rewrites.done == before {
-        store.set(n as usize % 3, n % 1820, format!("beside {n}").as_bytes());
+        store.set(n as usize % 3, n % 920, format!("beside {n}").as_bytes());
         n += 1;
     }
     assert!(n > 10, "{n}");
