@@ -2,6 +2,9 @@
 
 const LINE_BYTES: usize = 64;
 
+/// How many entries ahead of the one that runs their keys are looked up, at most.
+pub(crate) const MAX_PREFETCH_DISTANCE: usize = 24;
+
 /// Prefetches a cache line. Any address may be given.
 #[inline]
 pub(crate) fn prefetch(at: *const u8) {

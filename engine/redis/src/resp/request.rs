@@ -2,18 +2,17 @@
 //!
 //! A reader remembers where it stands, so its work is linear however the input is cut. The words
 //! of a request are slices of the buffer that it came in; only inline requests, which people type, are
-//! copied, because their quotes have to be undone.
+//! copied, because their quotes have to be undone. Most command names are replaced by static ones.
 
 use std::fmt;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use crate::command::parse_integer;
+use crate::command::{interned, parse_integer};
 
 use super::foreign::Foreign;
 use super::inline::split_words;
 use super::line::{line_end, short_head};
-use crate::command::interned;
 
 /// A request may always have so many words; more of them count against its bytes.
 const WORDS_ALWAYS: usize = 1024 * 1024;

@@ -66,7 +66,6 @@ pub use budget::Budget;
 pub use chunk_set::{ChunkSet, Chunks, Overwrite};
 pub use hot::{Hot, Usage};
 pub use layout::Addr;
-pub(crate) use prefetch::MAX_PREFETCH_DISTANCE;
 pub use probe::{Probe, ValueOut};
 
 use arena::Arena;

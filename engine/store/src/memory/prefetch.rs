@@ -4,11 +4,10 @@
 //! still waits for the page walk, and walks overlap only if their prefetches are adjacent. Entries therefore go in groups.
 
 use super::Memory;
+use crate::prefetch::MAX_PREFETCH_DISTANCE;
 
-const GROUP_LEN: usize = 8;
-
-/// How many entries ahead a [`Prefetcher`] asks for hashes, at most.
-pub(crate) const MAX_PREFETCH_DISTANCE: usize = 3 * GROUP_LEN;
+/// One group runs, while the records of the next and the buckets of the third arrive.
+const GROUP_LEN: usize = MAX_PREFETCH_DISTANCE / 3;
 
 /// See the module. `F` returns the hash for an entry by its number.
 pub(crate) struct Prefetcher<'a, F> {

@@ -10,8 +10,7 @@ use super::{Applicable, Lookups, Machine, RangeCore, Ranges, Records, Submission
 use crate::db::wal::Pending;
 use crate::db::{Applier, Applying, Content, Entry, Layer, Pin};
 use crate::halt::Halt;
-use crate::memory::MAX_PREFETCH_DISTANCE;
-use crate::prefetch::prefetch_all;
+use crate::prefetch::{MAX_PREFETCH_DISTANCE, prefetch_all};
 use crate::{MaybeSend, Result, Runtime, Storage};
 
 /// The most entries in a step, unless they are atomic. Their records should stay in the processor's cache.
