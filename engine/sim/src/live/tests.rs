@@ -1,7 +1,5 @@
 //! Tests that drive a ring by actions.
 
-use proptest::test_runner::{Config, TestRunner};
-
 use super::*;
 use crate::cluster::Controller;
 
@@ -385,16 +383,15 @@ fn anything(ring: &Ring, dice: &mut trilith_store::random::Random) -> String {
     }
 }
 
-#[test]
-fn whatever_is_done_to_it_a_ring_that_promises_stays_green() {
-    // A case takes about a second. `proptest!` would run all of `PROPTEST_CASES`; this runs 6 for every 256.
-    let defaults = Config::default();
-    let mut runner = TestRunner::new(Config {
-        cases: (defaults.cases * 6).div_ceil(256),
+proptest::proptest! {
+    #![proptest_config(proptest::test_runner::Config {
+        cases: 6,
         failure_persistence: None,
-        ..defaults
-    });
-    let outcome = runner.run(&(0_u64..1_000_000), |seed| {
+        ..Default::default()
+    })]
+
+    #[test]
+    fn whatever_is_done_to_it_a_ring_that_promises_stays_green(seed in 0_u64..1_000_000) {
         let mut ring = ring(&format!("nodes=5 seed={seed}"));
         let mut dice = trilith_store::random::Random::new(seed ^ 0x9a9e);
         ring.advance(1_000_000);
@@ -407,9 +404,7 @@ fn whatever_is_done_to_it_a_ring_that_promises_stays_green() {
         }
         play(&mut ring, &[(0, "heal"), (0, "load 0")]);
         is_green(&mut ring);
-        Ok(())
-    });
-    outcome.unwrap();
+    }
 }
 
 #[test]

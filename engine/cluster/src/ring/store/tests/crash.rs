@@ -114,10 +114,7 @@ impl Workload<'_> {
         }
         self.store.apply(A, &entries[..4]).await?;
         self.store.db().flush().await?;
-        // A flush syncs the log, unless that fails: it cannot wait for the repair, which waits for the flush.
-        if self.store.ranges().write_error().is_none() {
-            self.notes.settled(synced);
-        }
+        self.notes.settled(synced);
         self.log(A, &[Record::Truncate(6)], written).await?;
         self.log(A, &as_records(&[put(A, 3, 5, b"replaced")]), synced)
             .await?;
