@@ -46,6 +46,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         on_full: OnFull::Reject,
         has_jitter: false,
         ingests_tables: false,
+        defers_apply: false,
         drops_expired: true,
         saves_space: true,
     };

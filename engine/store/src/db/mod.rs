@@ -268,7 +268,12 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # Errors
     /// The error that stopped the flush. No data is lost.
     pub async fn flush(&self) -> Result<()> {
-        self.core().flush_all().await
+        self.core().flush_all().await?;
+        if L::POLICY.defers_apply {
+            // The flush has synced the entries that are not in tables, unless the WAL failed: a repair waits for the flush.
+            self.sync().await?;
+        }
+        Ok(())
     }
 
     /// Flushes the memtables, compacts all SSTables into the last level, and waits for the compaction to finish.

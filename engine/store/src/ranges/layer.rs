@@ -85,6 +85,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         on_full: OnFull::Wait,
         has_jitter: true,
         ingests_tables: true,
+        defers_apply: true,
         // Keys are removed by entries only, or their counts would be wrong.
         drops_expired: false,
         saves_space: false,

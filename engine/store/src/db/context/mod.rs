@@ -35,6 +35,8 @@ pub struct Policy {
     pub(crate) has_jitter: bool,
     /// Whether tables can be added that no memtable has produced.
     pub(crate) ingests_tables: bool,
+    /// Whether an entry can be acknowledged before it is in a memtable.
+    pub(crate) defers_apply: bool,
     /// Whether compaction drops records that have expired by the host's clock.
     pub(crate) drops_expired: bool,
     /// Whether tables are small rather than fast: all have blocks of full size, and those that will soon be merged again are

@@ -391,7 +391,8 @@ fn a_crash_while_the_log_is_mended_breaks_no_promise() {
         (Fault::Full, OpKind::SettleWritten),
         (Fault::Full, OpKind::SettleSynced),
     ] {
-        for nth in (4..24).step_by(if long { 1 } else { 5 }) {
+        // The sixth sync is that of the flush.
+        for nth in (4..24).filter(|nth| long || nth % 5 == 4 || *nth == 5) {
             let failing = || Plan::new().once(When::kind(kind).after(nth), fault.clone());
             let calm = FaultyStorage::with_plan(failing());
             if run(&calm, Sync::EverySecond, false, &mut Notes::new()).is_err() {
