@@ -81,20 +81,22 @@ LONG=(
   "queues             alone  3600 node,redis,sidekiq      release                    env TRILITH_BIN=target/release/trilith tests/clients/queues/run"
   "redis-long         alone  7200 -                       release                    tests/redis-suite/run --long target/release/trilith"
   "redis-follower-all alone  1800 -                       release                    tests/redis-suite/run --follower target/release/trilith"
-  "upgrade            alone  3600 -                       -                          long_process_tests released:: --ignored"
+  "long-build         alone  3600 -                       -                          build long test --release --no-run --workspace --lib --tests"
+  "upgrade            alone  3600 -                       long-build                 long_process_tests released:: --ignored"
   "valgrind           alone  3600 valgrind                -                          sandbox_under_valgrind"
   "fuzz               alone 20000 -                       -                          fuzz 600"
   "rules              alone  1800 -                       -                          cargo test --workspace --test ring_model"
-  "rows               alone  3600 -                       -                          long_process_tests sim::"
-  "soak/node          alone  1800 -                       -                          long_process_tests soak::"
-  "soak/cluster       alone  7200 oracles,faketime        -                          long_process_tests soak::cluster:: --ignored"
-  "cases              alone 14400 -                       -                          env PROPTEST_CASES=20000 TRILITH_LONG=1 cargo test --release --workspace --exclude trilith-tests --lib --tests"
+  "rows               alone  3600 -                       long-build                 long_process_tests sim::"
+  "soak/node          alone  1800 -                       long-build                 long_process_tests soak::"
+  "soak/cluster       alone  7200 oracles,faketime        long-build                 long_process_tests soak::cluster:: --ignored"
+  "cases/crates       alone 14400 -                       long-build                 many_cases"
+  "cases/live         alone 14400 -                       -                          many_live_cases"
   "web-suites         alone  1800 chromium                build/model                web_suites"
   "web-install        alone  3600 node,wasm32-unknown-unknown -                      web_install"
   "www/size           alone   900 -                       build/demo                 node www/build/budget.mjs"
   "wasm-pack          alone  1800 -                       build/model                tests/web/wasm-pack"
   "wasm-models        alone  3600 node,wasm32-wasip1      build/server,install/npm   build_wasm --test store; wasm"
-  "soaks              alone 14400 -                       -                          cargo test --release --workspace -- --ignored --skip make_the_fixture"
+  "soaks              alone 14400 -                       long-build                 built long | run_programs --ignored --skip={make_the_fixture,released::,soak::cluster::}"
 )
 
 # The directories of the engine's packages. Their tests use no real clock, and run on wasm too. Lua is C, and has time limits.
@@ -173,12 +175,12 @@ build_demo() {
 
 # Running
 
-# Runs the programs listed on standard input, each in its package's directory as cargo does.
+# Runs the programs listed on standard input with these arguments, each in its package's directory as cargo does.
 run_programs() {
   local root=$PWD directory program status=0
   while read -r directory program; do
     echo "== $program"
-    (cd "$directory" && CARGO_MANIFEST_DIR=$PWD "$root/$program" </dev/null) || status=1
+    (cd "$directory" && CARGO_MANIFEST_DIR=$PWD "$root/$program" "$@" </dev/null) || status=1
   done
   return "$status"
 }
@@ -212,7 +214,27 @@ suites_except() {
 }
 
 long_process_tests() {
-  TRILITH_LONG=1 cargo test --release -p trilith-tests --test processes -- "$@"
+  built long | grep /processes- | TRILITH_LONG=1 run_programs "$@"
+}
+
+MANY_CASES=20000
+LIVE_PROPERTY=live::tests::whatever_is_done_to_it_a_ring_that_promises_stays_green
+
+many_cases() {
+  built long | grep -v '^tests ' | PROPTEST_CASES=$MANY_CASES TRILITH_LONG=1 run_programs --skip "$LIVE_PROPERTY"
+}
+
+# Each case simulates a cluster, so the cases are shared by two processes of the fastest build. Each draws its own seeds.
+many_live_cases() {
+  build live test --profile dist --no-run -p trilith-sim --lib
+  export LIVE_PROGRAM LIVE_PROPERTY PROPTEST_CASES=$((MANY_CASES / 2))
+  LIVE_PROGRAM=$(built live | cut -d' ' -f2)
+  "$LIVE_PROGRAM" --list | grep -x "$LIVE_PROPERTY: test"
+  seq 2 | two_at_a_time live_cases
+}
+
+live_cases() {
+  "$LIVE_PROGRAM" --exact "$LIVE_PROPERTY"
 }
 
 # A panic ends the module, so its message must not be captured.

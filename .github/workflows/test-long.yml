@@ -10,14 +10,15 @@ permissions:
 
 jobs:
   long:
-    # A job may take six hours, so the three longest steps of `tests/all --long` each have their own.
+    # A job may take six hours, so the longest steps of `tests/all --long` each have their own.
     strategy:
       fail-fast: false
       matrix:
         steps:
           - --long --except fuzz --except cases --except soaks
           - fuzz
-          - cases
+          - cases/crates
+          - cases/live
           - soaks
     runs-on: ubuntu-24.04
     timeout-minutes: 360
