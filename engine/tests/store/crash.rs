@@ -4,6 +4,9 @@
 //! follow. `TRILITH_FULL=1` strikes at every moment, and adds schedules of background work;
 //! `TRILITH_LONG=1` also tries every mode, in thirty schedules.
 
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use crate::support::store::{Kind, Store, test_both_kinds};
@@ -13,7 +16,7 @@ use crate::support::workload::{
 use trilith::random::Random;
 use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, CrashPoint, Fault, Moment, OpKind, Plan, When};
-use trilith::{FaultyStorage, Result, Sync};
+use trilith::{FaultyStorage, Result, Storage, Sync};
 
 /// A workload and what it may leave.
 struct Workload {
@@ -24,6 +27,8 @@ struct Workload {
     pace: Duration,
     /// Operations take time, drawn from this seed, so that background work overlaps with writes.
     slow: Option<u64>,
+    /// By [`digest`]. Recovery is deterministic, and many crashes leave the same disk.
+    recovered: RefCell<HashMap<u64, State>>,
 }
 
 impl Workload {
@@ -38,6 +43,7 @@ impl Workload {
             states,
             pace,
             slow,
+            recovered: RefCell::default(),
         }
     }
 
@@ -76,6 +82,19 @@ impl Workload {
 
     /// A store that survived holds a prefix of what was written, with everything that was promised.
     fn check(&self, survivor: &FaultyStorage, least: usize, most: usize) -> usize {
+        let mut recovered = self.recovered.borrow_mut();
+        let found = &*recovered
+            .entry(digest(survivor))
+            .or_insert_with(|| self.recover(survivor));
+        let prefix = (least..=most).find(|&writes| self.states[writes] == *found);
+        prefix.unwrap_or_else(|| {
+            let earlier = self.states.iter().rposition(|state| state == found);
+            panic!("not what {least} to {most} writes leave; the state after: {earlier:?}")
+        })
+    }
+
+    /// Opens the store and returns its contents. It must be sound, survive a power loss, and accept writes.
+    fn recover(&self, survivor: &FaultyStorage) -> State {
         let runtime = TestRuntime::new(9);
         let found = runtime.block_on(async {
             let db = open(self.kind, survivor, &runtime, self.sync)
@@ -100,11 +119,7 @@ impl Workload {
             db.close().await.unwrap();
         });
         runtime.kill_all();
-        let prefix = (least..=most).find(|&writes| self.states[writes] == found);
-        prefix.unwrap_or_else(|| {
-            let earlier = self.states.iter().rposition(|state| *state == found);
-            panic!("not what {least} to {most} writes leave; the state after: {earlier:?}")
-        })
+        found
     }
 
     fn check_copies(&self, progress: &Progress) {
@@ -115,6 +130,20 @@ impl Workload {
             }
         }
     }
+}
+
+/// A hash of everything that a process can read from a storage, now and after a power loss.
+fn digest(storage: &FaultyStorage) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
+        let copy = storage.survivor(mode);
+        let contents = TestRuntime::new(0).block_on(copy.load()).unwrap();
+        (contents.meta, contents.host_epoch, &contents.objects).hash(&mut hasher);
+        for (object, _) in &contents.objects {
+            copy.bytes_of(object).hash(&mut hasher);
+        }
+    }
+    hasher.finish()
 }
 
 async fn is_sound(db: &Store) {
