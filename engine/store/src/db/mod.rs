@@ -271,7 +271,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         self.core().flush_all().await?;
         if L::POLICY.defers_apply {
             // The flush has synced the entries that are not in tables, unless the WAL failed: a repair waits for the flush.
-            self.sync().await?;
+            self.core().sync_unless_stuck().await?;
         }
         Ok(())
     }

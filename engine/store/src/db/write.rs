@@ -17,6 +17,9 @@ use crate::{Error, ErrorKind, Result, Runtime, Storage};
 const PINNED_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often they check: no signal is sent when the last reader releases memory.
 const PINNED_POLL: Duration = Duration::from_millis(5);
+/// Long enough for a repair of the WAL to check for space several times.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
+const REPAIR_POLL: Duration = Duration::from_millis(100);
 
 /// What has become of a write stall.
 enum Stall {
@@ -198,6 +201,21 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.reach(Ticket { epoch, position }, Durability::Synced)
             .await
             .map(drop)
+    }
+
+    /// [`Self::sync_all`], but fails with the cause of a repair that takes long. On a full disk it may never end.
+    pub(super) async fn sync_unless_stuck(&self) -> Result<()> {
+        let runtime = &self.context.runtime;
+        let deadline = runtime.monotonic() + REPAIR_TIMEOUT;
+        while let Some(ticket) = self.wal.unsynced()
+            && !self.reach(ticket, Durability::Synced).await?
+        {
+            match self.context.health.stopped() {
+                Some(cause) if runtime.monotonic() >= deadline => return Err(cause),
+                _ => runtime.sleep(REPAIR_POLL).await,
+            }
+        }
+        Ok(())
     }
 
     /// Syncs everything that has been appended so far.
