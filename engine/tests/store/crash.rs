@@ -5,7 +5,7 @@
 //! `TRILITH_LONG=1` also tries every mode, in thirty schedules.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ struct Workload {
     /// Operations take time, drawn from this seed, so that background work overlaps with writes.
     slow: Option<u64>,
     /// By [`digest`]. Recovery is deterministic, and many crashes leave the same disk.
-    recovered: RefCell<HashMap<u64, State>>,
+    recovered: RefCell<BTreeMap<u64, State>>,
 }
 
 impl Workload {
