@@ -176,7 +176,12 @@ impl Run {
         }
         let (process, findings) = (machine.process.clone(), Arc::clone(&self.findings));
         let (random, connection) = (self.random.fork(), Arc::clone(&self.connections));
-        machine.spawn(|node| async move {
+        let crosses_slots = self.simulation.setup.mode == Mode::Cluster && self.has_total_order();
+        machine.spawn(move |node| async move {
+            // A server does this before it listens. Without a map, a node cannot tell that it holds all slots.
+            if crosses_slots && node.view().map.is_none() {
+                node.catch_up().await;
+            }
             let client = Client {
                 node,
                 process,
