@@ -27,7 +27,7 @@ pub(super) struct Directory {
     root: PathBuf,
     /// A store that is only read, for what `root` does not have.
     below: Option<Below>,
-    lock: Mutex<Option<File>>,
+    lock: Mutex<Option<lock::Lock>>,
     /// Taken for each replacement of the blob: two at once would share one temporary file.
     commits: Mutex<()>,
     writers: Mutex<Writers>,
@@ -67,7 +67,7 @@ impl Directory {
         }
         let fail = |error: io::Error| failure("opening the store", &error);
         create_folder(&self.root).map_err(fail)?;
-        let file = lock::take(&self.root)?;
+        let lock = lock::take(&self.root)?;
         names::remove_unfinished(&self.root).map_err(fail)?;
         let meta = match &self.below {
             Some(below) => below.meta(),
@@ -84,7 +84,7 @@ impl Directory {
         }
         let open_root = sys::OpenDir::open(&self.root).map_err(fail)?;
         self.open_root.get_or_init(|| open_root);
-        *held = Some(file);
+        *held = Some(lock);
         Ok(Contents {
             meta,
             objects,

@@ -11,7 +11,7 @@
 //! So a crash leaves the old files as they were, or the next process that opens the directory goes on ([`go_on`]), in
 //! the direction in which things were going.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -43,7 +43,7 @@ const DOING: &str = "installing the recovered store";
 #[derive(Debug)]
 pub struct Exchange {
     root: PathBuf,
-    _lock: File,
+    _lock: lock::Lock,
 }
 
 impl Exchange {
@@ -169,7 +169,7 @@ pub fn go_on(root: &Path) -> Result<bool> {
     exchange.go_on()
 }
 
-fn lock_soon(root: &Path) -> Result<File> {
+fn lock_soon(root: &Path) -> Result<lock::Lock> {
     let begun = Instant::now();
     loop {
         match lock::take(root) {

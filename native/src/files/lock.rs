@@ -15,8 +15,24 @@ use crate::sys;
 
 const DOING: &str = "locking the store";
 
-/// Takes the lock; it is held until the file is closed.
-pub(super) fn take(root: &Path) -> Result<File> {
+/// The lock, which is held until this is dropped.
+#[derive(Debug)]
+pub(super) struct Lock {
+    file: File,
+    pid: u32,
+}
+
+impl Drop for Lock {
+    /// Closing the file is not enough: a child process shares its lock between `fork` and `exec`.
+    fn drop(&mut self) {
+        // A forked copy must not release its parent's lock.
+        if self.pid == std::process::id() {
+            let _ = self.file.unlock();
+        }
+    }
+}
+
+pub(super) fn take(root: &Path) -> Result<Lock> {
     let path = root.join(names::LOCK);
     let mut options = File::options();
     let opened = options
@@ -31,12 +47,14 @@ pub(super) fn take(root: &Path) -> Result<File> {
     })?;
     match file.try_lock() {
         Ok(()) => {
+            let pid = std::process::id();
+            let mut lock = Lock { file, pid };
             if let Some(holder) = note::holder(root) {
                 return Err(locked(root, holder.pid));
             }
             // The number is for people only: without it the lock holds just as well.
-            let _ = write_pid(&mut file);
-            Ok(file)
+            let _ = write_pid(&mut lock.file);
+            Ok(lock)
         }
         Err(TryLockError::WouldBlock) => Err(locked(root, read_pid(&mut file))),
         Err(TryLockError::Error(error)) => Err(failure(DOING, &error)),

@@ -394,6 +394,17 @@ fn another_process_is_told_which_one_holds_the_store() {
 }
 
 #[test]
+fn a_child_process_that_is_starting_does_not_keep_the_lock() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut child = this_test_again("none", directory.path());
+    let spawner = thread::spawn(move || (0..50).try_for_each(|_| child.output().map(drop)));
+    while !spawner.is_finished() {
+        loaded(directory.path());
+    }
+    spawner.join().unwrap().unwrap();
+}
+
+#[test]
 fn a_killed_process_leaves_what_was_written_and_no_lock() {
     if let Some(path) = std::env::var_os(CHILD) {
         let (storage, _) = loaded(Path::new(&path));
