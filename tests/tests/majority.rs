@@ -192,6 +192,8 @@ fn an_operator_that_removes_a_node_too_early_is_told_what_comes_first() {
 fn a_stranger_at_the_address_of_a_lost_node_is_not_taken_for_it() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = start(directory.path(), 2, false);
+    // The second node is a learner, and a cluster settles before its learners have their replicas.
+    await_rest(&cluster);
     cluster.kill(0).unwrap();
     let options = ServerOptions::default().port(cluster.address(0).port());
     let stranger = options.start(&directory.path().join("stranger")).unwrap();
