@@ -29,8 +29,6 @@ use crate::workers::Queue;
 const BUFFER_FULL: usize = 1 << 20;
 /// A buffer that one huge append has grown beyond this is let go.
 const BUFFER_KEPT: usize = 4 << 20;
-/// A finished AOF or RDB file of this size leaves the page cache. It is rarely read, and would displace SSTables.
-const MIN_EVICTED_BYTES: u64 = 8 << 20;
 
 /// The [`trilith::Writer`] of a [`FileStorage`](super::FileStorage).
 pub struct FileWriter(Arc<AppendFile>);
@@ -114,8 +112,7 @@ impl AppendFile {
             folder,
             len,
         } = start;
-        let is_log = matches!(object, Object::Segment(_));
-        let growth = Growth::new(&file, len, is_log);
+        let growth = Growth::new(&file, len, &object);
         Self {
             id,
             object,
@@ -270,11 +267,10 @@ impl AppendFile {
 
 impl Drop for AppendFile {
     fn drop(&mut self) {
-        let allocated = self.disk.get_mut().growth.allocated();
+        let growth = &self.disk.get_mut().growth;
+        growth.finish(&self.file, self.group.synced());
+        let allocated = growth.allocated();
         let written = *self.written.get_mut();
-        if matches!(self.object, Object::Archive(_)) && self.group.synced() >= MIN_EVICTED_BYTES {
-            sys::evict_pages(&self.file);
-        }
         self.directory.writer_gone(&self.object, self.id, || {
             if allocated > written {
                 // Only space is lost if this fails: zeros at the end are a clean end.

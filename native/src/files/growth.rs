@@ -2,6 +2,8 @@
 
 use std::fs::File;
 
+use trilith::Object;
+
 use crate::sys;
 
 const MIB: u64 = 1 << 20;
@@ -20,6 +22,9 @@ static ZEROES: [u8; 16 << 10] = [0; _];
 
 pub(super) struct Growth {
     is_log: bool,
+    /// Whether its pages leave the page cache once they are on disk. AOF and RDB files are rarely read, and would displace
+    /// SSTables. Writing to pages that were just freed is also faster, above all in a virtual machine.
+    evicts: bool,
     can_reserve: bool,
     /// Space was set aside up to here, and the file is as long; where none was, its first length.
     allocated: u64,
@@ -33,9 +38,11 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    pub(super) fn new(file: &File, len: u64, is_log: bool) -> Self {
+    pub(super) fn new(file: &File, len: u64, object: &Object) -> Self {
+        let is_log = matches!(object, Object::Segment(_));
         let mut growth = Self {
             is_log,
+            evicts: matches!(object, Object::Archive(_)),
             can_reserve: is_log,
             allocated: len,
             step: STEP_MIN,
@@ -78,8 +85,20 @@ impl Growth {
             self.zero_ahead(file, end, synced);
         }
         if !self.is_log && end - self.kicked >= WRITEBACK_EVERY {
+            if self.evicts {
+                // Pages that are still being written stay, and get more chances.
+                let len = self.kicked.min(4 * WRITEBACK_EVERY);
+                sys::evict_pages(file, self.kicked - len, len);
+            }
             sys::start_writeback(file, self.kicked, end - self.kicked);
             self.kicked = end;
+        }
+    }
+
+    /// Called when the file gets no more writes. A small file stays in the page cache.
+    pub(super) fn finish(&self, file: &File, synced: u64) {
+        if self.evicts && synced >= WRITEBACK_EVERY {
+            sys::evict_pages(file, 0, synced);
         }
     }
 
@@ -116,7 +135,7 @@ mod tests {
     fn a_log_that_is_synced_often_keeps_its_bytes_and_ends_in_zeroes() {
         let named = tempfile::NamedTempFile::new().unwrap();
         let file = named.as_file();
-        let mut growth = Growth::new(file, 0, true);
+        let mut growth = Growth::new(file, 0, &Object::Segment(1));
         let (record, mut end) = ([7; 3_001], 0);
         while end < 2 * STEP_MIN {
             let from = end;

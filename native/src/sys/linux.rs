@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::num::NonZero;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
@@ -80,10 +81,12 @@ pub(crate) fn start_writeback(file: &File, offset: u64, len: u64) {
     }
 }
 
-/// Removes a file's clean pages from the page cache.
-pub(crate) fn evict_pages(file: &File) {
-    // A hint: its failure changes nothing.
-    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+/// Removes the clean pages of a part of a file from the page cache.
+pub(crate) fn evict_pages(file: &File, offset: u64, len: u64) {
+    if let len @ Some(_) = NonZero::new(len) {
+        // A hint: its failure changes nothing.
+        let _ = rustix::fs::fadvise(file, offset, len, rustix::fs::Advice::DontNeed);
+    }
 }
 
 /// A number that differs from boot to boot.

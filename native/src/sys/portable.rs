@@ -18,7 +18,7 @@ pub(crate) fn preallocate(_file: &File, _offset: u64, _len: u64) -> io::Result<(
 pub(crate) fn start_writeback(_file: &File, _offset: u64, _len: u64) {}
 
 /// The system evicts pages when it sees fit.
-pub(crate) fn evict_pages(_file: &File) {}
+pub(crate) fn evict_pages(_file: &File, _offset: u64, _len: u64) {}
 
 /// Not known.
 pub(crate) fn boot_id() -> Option<u128> {
