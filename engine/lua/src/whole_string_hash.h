@@ -3,13 +3,35 @@
  *
  * Lua 5.1 samples at most 32 bytes, so long strings that differ only elsewhere share one chain of the string table,
  * and creating n of them takes quadratic time. luaS_newlstr computes its stride, `step`, on line 78 of lstring.c and
- * uses it on line 80. These macros replace that use with 1. If the source changes, it no longer compiles.
+ * uses it on line 80. These macros replace it with 1, or skip the loop for a string that hash_words has hashed. If the
+ * source changes, it no longer compiles.
  */
 
 #ifdef lstring_c
+
+/* The hash decides the order of `pairs`, so strings that are likely to be table keys keep the one that Redis has. */
+#define MAX_BYTEWISE_LEN 256
+
+static unsigned long long mix_word(unsigned long long hash, const char *bytes) {
+  unsigned long long word;
+  memcpy(&word, bytes, sizeof word);
+  hash = (hash ^ word) * 0x9e3779b97f4a7c15ULL;
+  return hash ^ hash >> 32;
+}
+
+/* Hashes a string of at least 8 bytes, 8 at a time. The last word may overlap the one before it. */
+static unsigned int hash_words(const char *bytes, size_t len) {
+  unsigned long long hash = len;
+  size_t at;
+  for (at = 0; at + 8 < len; at += 8)
+    hash = mix_word(hash, bytes + at);
+  /* Lua uses the low bits, which the last bytes reach only after one more round. */
+  return (unsigned int)mix_word(mix_word(hash, bytes + len - 8), bytes);
+}
+
 #define step STEP_ON(__LINE__)
 #define STEP_ON(line) STEP_ON_LINE(line)
 #define STEP_ON_LINE(line) STEP_ON_LINE_##line
-#define STEP_ON_LINE_78 unused_step
-#define STEP_ON_LINE_80 1
+#define STEP_ON_LINE_78 stride = l <= MAX_BYTEWISE_LEN ? 1 : (h = hash_words(str, l), l + 1), unused_step
+#define STEP_ON_LINE_80 stride
 #endif

@@ -78,16 +78,21 @@ fn every_byte_of_a_string_is_hashed() {
         local function order(position)
             local set, numbers = {}, {}
             for number = 1, 32 do
-                set[('x'):rep(position - 1) .. string.char(number) .. ('x'):rep(100 - position)] = number
+                set[('x'):rep(position - 1) .. string.char(number) .. ('x'):rep(len - position)] = number
             end
             for _, number in pairs(set) do numbers[#numbers + 1] = number end
             return table.concat(numbers, ' ')
         end
         local orders, count = {}, 0
-        for position = 1, 100 do orders[order(position)] = true end
+        for position = 1, len do orders[order(position)] = true end
         for _ in pairs(orders) do count = count + 1 end
         return count";
-    assert_eq!(eval(body), ":100");
+    for len in [100, 257, 264] {
+        assert_eq!(
+            eval(&format!("local len = {len} {body}")),
+            format!(":{len}")
+        );
+    }
 }
 
 #[test]
