@@ -26,7 +26,7 @@ const NODE_BYTES: u64 = 96;
 /// What a word takes in the journal besides its bytes.
 const WORD_BYTES: usize = 12;
 
-/// See the module.
+/// See the module. It is boxed, because a command moves its handle several times.
 #[derive(Clone, Debug)]
 pub(super) struct Buffer {
     context: Context,
@@ -55,29 +55,34 @@ pub(super) struct Buffer {
 
 impl Buffer {
     /// The buffer of a collection that has no nodes.
-    pub(super) fn new(context: Context) -> Self {
-        Self {
-            context,
-            id: None,
-            changes: 0,
-            detached: 0,
-            is_pruning: false,
-            next_node: 1,
-            first_new_node: 1,
-            node_bytes: 0,
-            header_bytes: 0,
-            changed: ChangedNodes::default(),
-            is_changed: false,
-            journal: Journal::default(),
-            journal_bytes: 0,
-            changed_bytes: 0,
-            charged_bytes: 0,
-        }
+    #[inline]
+    pub(super) fn new(context: Context) -> Box<Self> {
+        // Allocating first lets the fields be written in place.
+        Box::write(
+            Box::new_uninit(),
+            Self {
+                context,
+                id: None,
+                changes: 0,
+                detached: 0,
+                is_pruning: false,
+                next_node: 1,
+                first_new_node: 1,
+                node_bytes: 0,
+                header_bytes: 0,
+                changed: ChangedNodes::default(),
+                is_changed: false,
+                journal: Journal::default(),
+                journal_bytes: 0,
+                changed_bytes: 0,
+                charged_bytes: 0,
+            },
+        )
     }
 
     /// The buffer of a large collection, and the type's own part of the header.
     #[inline]
-    pub(super) fn open(context: Context, header: &[u8]) -> Result<(Self, Decoder<'_>), Halt> {
+    pub(super) fn open(context: Context, header: &[u8]) -> Result<(Box<Self>, Decoder<'_>), Halt> {
         let mut decoder = Decoder::new(header);
         let mut buffer = Self::new(context);
         buffer.id = Some(decoder.u64().ok_or(Damaged)?);
@@ -199,6 +204,7 @@ impl Buffer {
         })
     }
 
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn read(&self, nodes: &dyn Nodes, number: u64) -> Result<Bytes, Halt> {
         match self.changed.get(number) {
             Some(changed) => Ok(changed.clone().ok_or(Damaged)?),
@@ -216,6 +222,7 @@ impl Buffer {
         }
     }
 
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn read_run(&self, nodes: &dyn Nodes, number: u64) -> Result<Run, Halt> {
         Ok(Run::decode(self.read(nodes, number)?)?)
     }
@@ -291,11 +298,11 @@ impl Buffer {
     /// Takes the changed nodes, which the caller stores under this id before the handle reads any.
     pub(super) fn take_changed(&mut self, id: u64) -> NodeWrites {
         (self.id, self.first_new_node, self.changed_bytes) = (Some(id), self.next_node, 0);
-        std::mem::take(&mut self.changed).into_sorted()
+        self.changed.take_sorted()
     }
 
     /// Saves a packed collection. An empty run removes the key.
-    pub(super) fn save_packed(self, run: Run) -> Saved {
+    pub(super) fn save_packed(mut self: Box<Self>, run: Run) -> Saved {
         Saved {
             record: (!run.is_empty()).then(|| Stored {
                 bytes: run.into_bytes(),
@@ -309,7 +316,7 @@ impl Buffer {
 
     /// Saves a large collection. `body` appends the type's own part of the header.
     pub(super) fn save_large(
-        self,
+        mut self: Box<Self>,
         new_id: &mut dyn FnMut() -> Result<u64, Halt>,
         body: impl FnOnce(&mut Vec<u8>),
     ) -> Result<Saved, Halt> {
@@ -330,7 +337,7 @@ impl Buffer {
                 bytes: header.into(),
                 is_large: true,
             }),
-            nodes: self.changed.into_sorted(),
+            nodes: self.changed.take_sorted(),
             journal: self.journal.finish(),
             journal_bytes: self.journal_bytes,
         })

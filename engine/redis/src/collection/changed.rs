@@ -47,11 +47,16 @@ impl ChangedNodes {
         }
         self.nodes.push((number, change));
         if self.nodes.len() >= MANY || !self.index.is_empty() {
-            let new = self.nodes.iter().enumerate().skip(self.index.len());
-            self.index
-                .extend(new.map(|(at, &(number, _))| (number, at)));
+            self.index_new();
         }
         None
+    }
+
+    #[inline(never)]
+    fn index_new(&mut self) {
+        let new = self.nodes.iter().enumerate().skip(self.index.len());
+        self.index
+            .extend(new.map(|(at, &(number, _))| (number, at)));
     }
 
     pub(super) fn remove(&mut self, number: u64) -> Option<Change> {
@@ -65,13 +70,15 @@ impl ChangedNodes {
         Some(change)
     }
 
-    /// The changes by ascending number.
-    pub(super) fn into_sorted(mut self) -> Vec<(u64, Change)> {
+    /// Removes all changes, and returns them by ascending number.
+    #[inline]
+    pub(super) fn take_sorted(&mut self) -> Vec<(u64, Change)> {
         match self.nodes.len() < MANY {
             true => sort_short(&mut self.nodes, |&(number, _)| number),
             false => sort_cold_by_key(&mut self.nodes, |&(number, _)| number),
         }
-        self.nodes
+        self.index.clear();
+        std::mem::take(&mut self.nodes)
     }
 }
 
@@ -100,7 +107,7 @@ mod tests {
                 let number = random.below(numbers);
                 assert_eq!(nodes.get(number), model.get(&number));
             }
-            assert_eq!(nodes.into_sorted(), Vec::from_iter(model));
+            assert_eq!(nodes.take_sorted(), Vec::from_iter(model));
         }
     }
 }

@@ -9,7 +9,7 @@
 
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::buffer::Buffer;
 use super::overflow::{Contents, NewPart};
@@ -43,14 +43,20 @@ pub(super) struct Deque {
 }
 
 impl Deque {
-    /// `decoder` must read from `source`.
-    pub(super) fn decode(source: &Bytes, decoder: &mut Decoder<'_>) -> Result<Self, Damaged> {
-        let middle = Tree::decode(decoder)?;
-        let mut run = || Run::decode(source.slice_ref(decoder.bytes().ok_or(Damaged)?));
+    /// Reads the descriptor that begins `left` bytes before the end of `header`.
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
+    pub(super) fn decode(mut header: Bytes, left: usize) -> Result<Self, Damaged> {
+        let mut decoder = Decoder::new(&header[header.len() - left..]);
+        let middle = Tree::decode(&mut decoder)?;
+        let head = header.slice_ref(decoder.bytes().ok_or(Damaged)?);
+        let tail_len = decoder.bytes().ok_or(Damaged)?.len();
+        // Another slice would cost two atomic operations.
+        header.advance(header.len() - decoder.rest().len() - tail_len);
+        header.truncate(tail_len);
         Ok(Self {
-            head: run()?,
+            head: Run::decode(head)?,
             middle,
-            tail: run()?,
+            tail: Run::decode(header)?,
         })
     }
 

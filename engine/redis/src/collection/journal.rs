@@ -82,8 +82,8 @@ impl Journal {
         }
     }
 
-    pub(super) fn finish(mut self) -> Vec<u8> {
+    pub(super) fn finish(&mut self) -> Vec<u8> {
         self.close();
-        self.encoded
+        std::mem::take(&mut self.encoded)
     }
 }

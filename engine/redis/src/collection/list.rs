@@ -23,7 +23,7 @@ const REBUILD_LEN_MIN: u64 = 256;
 /// Elements by position.
 #[derive(Clone, Debug)]
 pub struct List {
-    buffer: Buffer,
+    buffer: Box<Buffer>,
     layout: Layout,
 }
 
@@ -51,8 +51,9 @@ impl Collection for List {
                 layout,
             });
         }
-        let (buffer, mut body) = Buffer::open(context, &stored.bytes)?;
-        let layout = Layout::Large(Deque::decode(&stored.bytes, &mut body)?);
+        let (buffer, body) = Buffer::open(context, &stored.bytes)?;
+        let left = body.rest().len();
+        let layout = Layout::Large(Deque::decode(stored.bytes, left)?);
         Ok(Self { buffer, layout })
     }
 

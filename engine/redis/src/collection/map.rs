@@ -21,11 +21,12 @@ pub(super) enum Layout {
 /// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct Map {
-    pub(super) buffer: Buffer,
+    pub(super) buffer: Box<Buffer>,
     pub(super) layout: Layout,
 }
 
 /// The entry of `key` in a packed map.
+#[cfg_attr(not(target_family = "wasm"), inline(always))]
 pub(super) fn find<'a>(run: &'a Run, key: &[u8]) -> Result<Option<Entry<'a>>, Damaged> {
     let (_, position) = run.skip_while(|_, stored| !same(stored.bytes, key))?;
     run.entry_after(position)

@@ -26,7 +26,7 @@ pub type Merge = fn(f64, f64) -> f64;
 #[derive(Clone)]
 pub struct MapDraft {
     draft: Draft,
-    buffer: Buffer,
+    buffer: Box<Buffer>,
     /// The length of the counted fields, members and values, and what they take in buckets.
     bytes: u64,
     bucket_bytes: u64,

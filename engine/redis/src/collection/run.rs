@@ -41,6 +41,7 @@ impl<'a> Part<'a> {
         varint_size(self.tag()) + self.bytes.len()
     }
 
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     fn encode(self, out: &mut Vec<u8>) {
         put_varint(out, self.tag());
         out.extend_from_slice(self.bytes);
@@ -48,7 +49,11 @@ impl<'a> Part<'a> {
 
     #[inline(always)]
     fn decode(decoder: &mut Decoder<'a>) -> Option<Self> {
-        let tag = decoder.varint()?;
+        Self::take(decoder.varint()?, decoder)
+    }
+
+    #[inline(always)]
+    fn take(tag: u64, decoder: &mut Decoder<'a>) -> Option<Self> {
         let bytes = decoder.take(usize::try_from(tag >> 1).ok()?)?;
         Some(Self {
             bytes,
@@ -221,7 +226,7 @@ impl Run {
     }
 
     /// The entry at a position, unless that is the end.
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn entry_after(&self, position: Span) -> Result<Option<Entry<'_>>, Damaged> {
         let rest = Span {
             len: self.len - position.index,
@@ -238,11 +243,33 @@ impl Run {
         &self,
         mut passes: impl FnMut(usize, Part<'_>) -> bool,
     ) -> Result<(Span, Span), Damaged> {
+        self.skip(|index, key, _| passes(index, key))
+    }
+
+    /// Skips `first` entries, and then those whose first bytes show that they are below `key`. It may stop early.
+    #[inline(always)]
+    pub(super) fn skip_below(&self, first: usize, key: &[u8]) -> Result<(Span, Span), Damaged> {
+        let bound = prefix(key);
+        // Separators are short, and branches on their length would be mispredicted. The bytes after one can only raise
+        // its prefix.
+        self.skip(|index, stored, onwards| {
+            index < first || (!stored.overflows && prefix(onwards) < bound)
+        })
+    }
+
+    /// `passes` also gets the bytes from the key to the end of the run.
+    #[inline(always)]
+    fn skip(
+        &self,
+        mut passes: impl FnMut(usize, Part<'_>, &[u8]) -> bool,
+    ) -> Result<(Span, Span), Damaged> {
         let (mut rest, mut index) = (Decoder::new(&self.bytes[self.start..]), 0);
         let mut last_len = rest.rest().len();
         while index < self.len {
             let mut next = rest;
-            if !passes(index, Part::decode(&mut next).ok_or(Damaged)?) {
+            let tag = next.varint().ok_or(Damaged)?;
+            let onwards = next.rest();
+            if !passes(index, Part::take(tag, &mut next).ok_or(Damaged)?, onwards) {
                 break;
             }
             Part::decode(&mut next).ok_or(Damaged)?;
@@ -411,7 +438,7 @@ pub(super) fn order(one: &[u8], other: &[u8]) -> std::cmp::Ordering {
 /// The first eight bytes as a big-endian number, padded with zeroes. Separators are shorter, and of varying length,
 /// which a loop would mispredict.
 #[inline(always)]
-pub(super) fn prefix(key: &[u8]) -> u64 {
+fn prefix(key: &[u8]) -> u64 {
     if let Some(first) = key.first_chunk() {
         return u64::from_be_bytes(*first);
     }

@@ -45,7 +45,7 @@ impl Limits {
 /// A handle of a string. Its elements are its bytes, and it keeps no journal.
 #[derive(Clone, Debug)]
 pub struct ByteString {
-    buffer: Buffer,
+    buffer: Box<Buffer>,
     len: usize,
     page_bytes: usize,
     /// `None` if it is chunked.

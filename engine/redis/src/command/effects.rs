@@ -50,7 +50,7 @@ pub fn effect_payloads(
     let mut payloads: SortedMap<u32, Vec<u8>> = SortedMap::new();
     for (key, action) in changes.last_writes() {
         let payload = payloads.entry(Commands::range_of(key));
-        put_write(payload.or_insert_with(|| vec![EFFECTS]), key, action);
+        put_write(payload.or_insert_with(new_payload), key, action);
     }
     for (part, commands) in changes.parts() {
         if let Some(out) = payloads.get_mut(&u32::from(part.range)) {
@@ -64,7 +64,7 @@ pub fn effect_payloads(
     }
     if state.tally.messages > 0 {
         let payload = payloads.entry(state.scope.ranges.start.into());
-        let out = payload.or_insert_with(|| vec![EFFECTS]);
+        let out = payload.or_insert_with(new_payload);
         out.push(MESSAGES);
         put_varint(out, state.tally.messages as u64);
     }
@@ -77,6 +77,13 @@ pub fn effect_payloads(
     payloads
         .map(|(range, payload)| (range, payload.into()))
         .collect()
+}
+
+/// An empty payload, with room for the effects of a small command.
+fn new_payload() -> Vec<u8> {
+    let mut payload = Vec::with_capacity(256);
+    payload.push(EFFECTS);
+    payload
 }
 
 /// The payload of an entry without effects. It moves the log's time forward.

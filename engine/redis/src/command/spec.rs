@@ -292,6 +292,7 @@ impl Spec {
     }
 
     /// Parses its words, without a limit on the length of keys.
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn read(&'static self, words: &mut [Bytes]) -> Result<Parsed, Reply> {
         if !self.accepts(words.len()) {
             return Err(Reply::wrong_arity(self.name));

@@ -248,7 +248,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// `Full`, `ReadOnly` and `Closed` if no write is taken at present.
     pub async fn admit(&self, bytes: usize) -> Result<()> {
         let ranges = self.ranges();
-        match self.unless_unwritable(ranges.admit(bytes)).await.flatten() {
+        let admitted = std::pin::pin!(ranges.admit(bytes));
+        match self.unless_unwritable(admitted).await.flatten() {
             // Which writes are accepted is decided when they are appended.
             Err(error) if error.kind() == ErrorKind::Full && ranges.is_delete_only() => Ok(()),
             admitted => admitted,

@@ -328,7 +328,10 @@ impl SortedSet {
             }
         };
         let old = table.replace(nodes, buffer, member, score.short(), |buffer, run, old| {
-            Ok(Score::decode(&buffer.content(nodes, run, old)?)?)
+            Ok(match old.overflows {
+                true => Score::decode(&buffer.content(nodes, run, old)?)?,
+                false => Score::decode(old.bytes)?,
+            })
         })?;
         let old = self.unless_stale(nodes, member, old)?;
         let buffer = &mut self.map.buffer;

@@ -42,7 +42,7 @@ use trilith_store::halt::Halt;
 
 /// A handle of a stream.
 pub struct Stream {
-    buffer: Buffer,
+    buffer: Box<Buffer>,
     counters: Counters,
     /// The ID of the first entry, or 0-0. It is in the header because every group's read needs it.
     first_id: Id,
@@ -65,12 +65,16 @@ impl Collection for Stream {
 
     fn open(context: Context, stored: Stored) -> Result<Self, Halt> {
         let (buffer, mut decoder) = Buffer::open(context, &stored.bytes)?;
+        let counters = records::take_counters(&mut decoder)?;
+        let first_id = records::take_id(&mut decoder)?;
+        let groups = Tree::decode(&mut decoder)?;
+        let left = decoder.rest().len();
         Ok(Self {
             buffer,
-            counters: records::take_counters(&mut decoder)?,
-            first_id: records::take_id(&mut decoder)?,
-            groups: Tree::decode(&mut decoder)?,
-            entries: Deque::decode(&stored.bytes, &mut decoder)?,
+            counters,
+            first_id,
+            groups,
+            entries: Deque::decode(stored.bytes, left)?,
         })
     }
 

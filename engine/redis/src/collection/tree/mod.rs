@@ -21,7 +21,7 @@ use bytes::Bytes;
 use super::buffer::{Buffer, read_count};
 use super::overflow::Contents;
 use super::paging::within;
-use super::run::{Entry, Part, Run, Span, Visitor, order, prefix};
+use super::run::{Entry, Part, Run, Span, Visitor, order};
 use super::{Damaged, End, Nodes};
 use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
@@ -51,7 +51,7 @@ impl Child {
         Self::decode(&mut Decoder::new(entry.value.bytes))
     }
 
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Damaged> {
         Ok(Self {
             len: read_count(decoder)?,
@@ -78,6 +78,7 @@ enum Target<'a> {
     /// A key and its rank, for which the counts of all earlier children have to be added up.
     RankedKey(&'a [u8]),
     Rank(u64),
+    Last,
 }
 
 /// A node as it was read.
@@ -91,7 +92,7 @@ struct Path {
     /// The inner nodes, each with the entry that was followed.
     inner: Vec<(Node, Span)>,
     leaf: Node,
-    /// The number of entries in the leaves before this one; 0 for [`Target::Key`].
+    /// The number of entries in the leaves before this one; 0 for [`Target::Key`] and [`Target::Last`].
     before: u64,
 }
 
@@ -305,6 +306,7 @@ impl Tree {
 
 /// The entry of an inner node that leads to `target`. Adds the counts of the entries before it to `before`, unless the
 /// target has no use for them.
+#[cfg_attr(not(target_family = "wasm"), inline(always))]
 fn choose<'a>(
     nodes: &dyn Nodes,
     buffer: &Buffer,
@@ -313,14 +315,15 @@ fn choose<'a>(
     before: &mut u64,
 ) -> Result<Entry<'a>, Halt> {
     let first = match target {
+        Target::Last => return Ok(run.entry(run.len().wrapping_sub(1))?),
         // Every child before the last separator that is certainly lower can be passed unseen.
-        Target::Key(key) => last_below(run, key)?,
+        Target::Key(key) => run.skip_below(1, key)?.0,
         Target::RankedKey(_) | Target::Rank(_) => run.end(End::Front),
     };
     let mut chosen = run.entry_after(first)?.ok_or(Damaged)?;
     while let Some(next) = run.entry_after(chosen.span.after())? {
         let passed = match target {
-            Target::Key(_) => 0,
+            Target::Key(_) | Target::Last => 0,
             Target::RankedKey(_) | Target::Rank(_) => Child::len_of(&chosen)?,
         };
         let next_rank = before.saturating_add(passed);
@@ -329,6 +332,7 @@ fn choose<'a>(
                 compare(nodes, buffer, next.key, key)?.is_gt()
             }
             Target::Rank(rank) => next_rank > rank,
+            Target::Last => false,
         };
         if is_beyond {
             break;
@@ -338,20 +342,6 @@ fn choose<'a>(
     Ok(chosen)
 }
 
-/// Whether the first bytes of a stored key show that it is below one with this [`prefix`].
-#[inline(always)]
-fn is_below(stored: Part<'_>, key_prefix: u64) -> bool {
-    !stored.overflows && prefix(stored.bytes) < key_prefix
-}
-
-/// The position of the last entry of an inner node that [is below](is_below) `key`, or else of the first.
-#[inline]
-fn last_below(run: &Run, key: &[u8]) -> Result<Span, Damaged> {
-    let key_prefix = prefix(key);
-    let (last, _) = run.skip_while(|index, stored| index == 0 || is_below(stored, key_prefix))?;
-    Ok(last)
-}
-
 /// The entry of `key` in a leaf, or the position for one.
 pub(super) fn search(
     nodes: &dyn Nodes,
@@ -359,8 +349,7 @@ pub(super) fn search(
     leaf: &Run,
     key: &[u8],
 ) -> Result<Span, Halt> {
-    let key_prefix = prefix(key);
-    let (_, mut position) = leaf.skip_while(|_, stored| is_below(stored, key_prefix))?;
+    let (_, mut position) = leaf.skip_below(0, key)?;
     while let Some(entry) = leaf.entry_after(position)? {
         match compare(nodes, buffer, entry.key, key)? {
             Ordering::Less => position = entry.span.after(),

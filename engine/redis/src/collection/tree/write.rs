@@ -272,6 +272,7 @@ impl Tree {
 
 impl Outcome {
     /// A copy of `parent` with these nodes in the place of `span`, the first of them under `key`.
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     fn enter(&self, parent: &Run, span: Span, key: Part<'_>, scratch: &mut Vec<u8>) -> Run {
         scratch.clear();
         match self {
@@ -353,7 +354,7 @@ impl Node {
 fn outermost(end: End) -> Target<'static> {
     match end {
         End::Front => Target::Rank(0),
-        End::Back => Target::Rank(u64::MAX),
+        End::Back => Target::Last,
     }
 }
 

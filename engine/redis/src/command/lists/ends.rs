@@ -55,7 +55,7 @@ pub(in crate::command) fn rpushx(
 }
 
 fn push(
-    mut list: Open<List>,
+    mut list: Open<'_, List>,
     end: End,
     elements: &[Bytes],
     state: &mut State<'_>,

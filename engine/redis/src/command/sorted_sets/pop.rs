@@ -114,7 +114,7 @@ fn pop_first(
 }
 
 fn pop(
-    mut set: Open<SortedSet>,
+    mut set: Open<'_, SortedSet>,
     end: End,
     count: u64,
     (shape, items): (Shape, Items),

@@ -19,14 +19,14 @@ const NOT_UPGRADED: Reply =
     Reply::error("ERR hash fields cannot have a TTL until every node of the cluster is upgraded");
 
 /// A collection that a command works on. Nothing changes until it is [saved](State::save).
-pub struct Open<C> {
+pub struct Open<'k, C> {
     collection: C,
-    target: Target,
+    target: Target<'k>,
 }
 
 /// The key that a collection is saved to.
-pub(super) struct Target {
-    pub key: Bytes,
+pub(super) struct Target<'k> {
+    pub key: &'k Bytes,
     pub home: Home,
     pub origin: Origin,
     pub deadline_ms: u64,
@@ -44,7 +44,7 @@ pub(super) enum Origin {
     Created,
 }
 
-impl<C> Open<C> {
+impl<C> Open<'_, C> {
     /// Whether the key had it when it was opened.
     pub fn exists(&self) -> bool {
         self.target.origin == Origin::Found
@@ -61,7 +61,7 @@ impl<C> Open<C> {
     }
 }
 
-impl<C> Deref for Open<C> {
+impl<C> Deref for Open<'_, C> {
     type Target = C;
 
     fn deref(&self) -> &C {
@@ -69,7 +69,7 @@ impl<C> Deref for Open<C> {
     }
 }
 
-impl<C> DerefMut for Open<C> {
+impl<C> DerefMut for Open<'_, C> {
     fn deref_mut(&mut self) -> &mut C {
         &mut self.collection
     }
@@ -80,7 +80,7 @@ impl State<'_> {
     ///
     /// # Errors
     /// WRONGTYPE, and those of [`State::get`].
-    pub fn open<C: Collection>(&mut self, key: &Bytes) -> Result<Open<C>, Stop> {
+    pub fn open<'k, C: Collection>(&mut self, key: &'k Bytes) -> Result<Open<'k, C>, Stop> {
         let (open, expiring) = self.open_timeless(key)?;
         self.reads.depend_on(expiring.has_expired, expiring.next_ms);
         Ok(open)
@@ -88,10 +88,10 @@ impl State<'_> {
 
     /// The same, but the caller records how its reply depends on the deadlines of elements.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub(super) fn open_timeless<C: Collection>(
+    pub(super) fn open_timeless<'k, C: Collection>(
         &mut self,
-        key: &Bytes,
-    ) -> Result<(Open<C>, Expiring), Stop> {
+        key: &'k Bytes,
+    ) -> Result<(Open<'k, C>, Expiring), Stop> {
         let mut target = self.target(key, Origin::Absent);
         let context = self.context(target.home, key);
         let mut collection = match self.get_at(target.home, key)? {
@@ -108,7 +108,7 @@ impl State<'_> {
     }
 
     /// An empty collection. Saving it replaces whatever `key` has, and its deadline.
-    pub fn create<C: Collection>(&mut self, key: &Bytes) -> Open<C> {
+    pub fn create<'k, C: Collection>(&mut self, key: &'k Bytes) -> Open<'k, C> {
         let target = self.target(key, Origin::Created);
         let collection = C::new(self.context(target.home, key));
         Open { collection, target }
@@ -118,7 +118,7 @@ impl State<'_> {
     ///
     /// # Errors
     /// They exceed the quota; and those of [`State::get`].
-    pub fn save<C: Collection>(&mut self, open: Open<C>) -> Result<(), Stop> {
+    pub fn save<C: Collection>(&mut self, open: Open<'_, C>) -> Result<(), Stop> {
         let event = self.row.and_then(|row| row.event);
         self.save_as(open, event.as_slice())
     }
@@ -129,7 +129,7 @@ impl State<'_> {
     /// As [`State::save`].
     pub fn save_as<C: Collection>(
         &mut self,
-        open: Open<C>,
+        open: Open<'_, C>,
         events: &[EventKind],
     ) -> Result<(), Stop> {
         let Open { collection, target } = open;
@@ -144,14 +144,14 @@ impl State<'_> {
     /// is. That is then no change for WATCH or tracking, and a script or build that overlaps it may undo it.
     pub(in crate::command) fn save_bookkeeping<C: Collection>(
         &mut self,
-        open: Open<C>,
+        open: Open<'_, C>,
     ) -> Result<(), Stop> {
         let Open { collection, target } = open;
         if !collection.is_changed() {
             return Ok(());
         }
         let saved = collection.save(&mut || self.new_id(target.home.range))?;
-        let before = self.record(&internal_key(target.home, &target.key))?;
+        let before = self.record(&internal_key(target.home, target.key))?;
         let unchanged = saved
             .record
             .as_ref()
@@ -166,9 +166,9 @@ impl State<'_> {
         Ok(())
     }
 
-    pub(super) fn target(&self, key: &Bytes, origin: Origin) -> Target {
+    pub(super) fn target<'k>(&self, key: &'k Bytes, origin: Origin) -> Target<'k> {
         Target {
-            key: key.clone(),
+            key,
             home: self.home(key),
             origin,
             deadline_ms: 0,
@@ -197,12 +197,12 @@ impl State<'_> {
 
     pub(super) fn store(
         &mut self,
-        target: &Target,
+        target: &Target<'_>,
         of: Type,
         saved: Saved,
         events: &[EventKind],
     ) -> Result<(), Stop> {
-        let (home, key, deadline_ms) = (target.home, &target.key, target.deadline_ms);
+        let (home, key, deadline_ms) = (target.home, target.key, target.deadline_ms);
         let is_new = target.origin != Origin::Found;
         let Some(record) = saved.record else {
             if self.remove(home, key)? {

@@ -73,7 +73,8 @@ impl State<'_> {
                 }
                 Some(_) if budget == 0 => break,
                 Some(_) => {
-                    let mut hash = self.open::<Hash>(&Bytes::copy_from_slice(key))?;
+                    let name = Bytes::copy_from_slice(key);
+                    let mut hash = self.open::<Hash>(&name)?;
                     for field in hash.remove_expired(self, budget.div_ceil(FIELD_COST_BYTES))? {
                         budget = budget.saturating_sub(FIELD_COST_BYTES + field.len() as u64);
                         self.tally.expired_fields += 1;

@@ -38,7 +38,7 @@ impl State<'_> {
     #[inline]
     pub(in crate::command) fn try_in_place<C: Collection, T>(
         &mut self,
-        mut collection: Open<C>,
+        mut collection: Open<'_, C>,
         remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<T, Halt>,
     ) -> Result<Option<T>, Stop> {
         let removed = self.attempt_removal(&mut *collection, remove)?;

@@ -115,7 +115,7 @@ impl Outcome {
 
     fn save(
         &self,
-        mut stream: Open<Stream>,
+        mut stream: Open<'_, Stream>,
         mut group: Group,
         consumer: &Bytes,
         state: &mut State<'_>,

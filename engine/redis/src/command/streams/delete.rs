@@ -152,7 +152,7 @@ pub(in crate::command) fn xackdel(
 }
 
 /// A change of pending entries alone has no keyspace event.
-fn save(stream: Open<Stream>, old_len: u64, state: &mut State<'_>) -> Result<(), Stop> {
+fn save(stream: Open<'_, Stream>, old_len: u64, state: &mut State<'_>) -> Result<(), Stop> {
     match stream.len() < old_len {
         true => state.save(stream),
         false => state.save_as(stream, &[]),

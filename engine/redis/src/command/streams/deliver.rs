@@ -23,7 +23,7 @@ impl Reader<'_> {
     /// Delivers the idle entries that CLAIM asks for, and then entries after the group's position.
     pub(super) fn deliver_new(
         &self,
-        mut stream: Open<Stream>,
+        mut stream: Open<'_, Stream>,
         mut group: Group,
         count: u64,
         state: &mut State<'_>,
@@ -91,7 +91,7 @@ impl Reader<'_> {
     /// Delivers the consumer's pending entries from `start` on. A deleted one is answered without fields.
     pub(super) fn deliver_again(
         &self,
-        stream: Open<Stream>,
+        stream: Open<'_, Stream>,
         group: Group,
         start: Id,
         count: u64,
@@ -126,7 +126,7 @@ impl Reader<'_> {
 
     fn save(
         &self,
-        mut stream: Open<Stream>,
+        mut stream: Open<'_, Stream>,
         mut group: Group,
         activity: Activity,
         deliveries: &[Delivery],

@@ -105,7 +105,7 @@ pub(in crate::command) fn xgroup(call: Subcall<'_>, state: &mut State<'_>) -> Re
 }
 
 fn destroy(
-    (key, stream): (&Bytes, Open<Stream>),
+    (key, stream): (&Bytes, Open<'_, Stream>),
     name: &Bytes,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -136,7 +136,7 @@ fn create_consumer(
 }
 
 fn delete_consumer(
-    (key, stream): (&Bytes, Open<Stream>),
+    (key, stream): (&Bytes, Open<'_, Stream>),
     group: Group,
     name: &Bytes,
     state: &mut State<'_>,

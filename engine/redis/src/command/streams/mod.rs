@@ -87,7 +87,7 @@ impl Subcall<'_> {
     }
 }
 
-fn open_existing(key: &Bytes, state: &mut State<'_>) -> Result<Open<Stream>, Stop> {
+fn open_existing<'k>(key: &'k Bytes, state: &mut State<'_>) -> Result<Open<'k, Stream>, Stop> {
     let stream = state.open::<Stream>(key)?;
     if !stream.exists() {
         return Err(Reply::error("ERR no such key").into());
@@ -96,12 +96,12 @@ fn open_existing(key: &Bytes, state: &mut State<'_>) -> Result<Open<Stream>, Sto
 }
 
 /// A stream and one of its groups. `suffix` ends the error if either is missing.
-fn open_group(
-    key: &Bytes,
+fn open_group<'k>(
+    key: &'k Bytes,
     name: &Bytes,
     suffix: &str,
     state: &mut State<'_>,
-) -> Result<(Open<Stream>, Group), Stop> {
+) -> Result<(Open<'k, Stream>, Group), Stop> {
     let stream = state.open::<Stream>(key)?;
     let Some(group) = stream.group(state, name)? else {
         let (key, name) = (shown(key), shown(name));

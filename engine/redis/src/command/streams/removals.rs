@@ -15,7 +15,7 @@ use trilith_store::sorted::sort_cold;
 
 /// Removes entries. Returns how many were there.
 pub(super) fn entries(
-    (key, stream): (&Bytes, Open<Stream>),
+    (key, stream): (&Bytes, Open<'_, Stream>),
     mut ids: Vec<Id>,
     state: &mut State<'_>,
 ) -> Result<u64, Stop> {
@@ -73,7 +73,7 @@ pub(super) fn trim_in_place(
 /// [`trim_in_place`], or a rebuild. With DELREF, a rebuild also drops references to entries that were deleted from among the
 /// trimmed ones earlier.
 pub(super) fn trim(
-    (key, stream): (&Bytes, Open<Stream>),
+    (key, stream): (&Bytes, Open<'_, Stream>),
     runs: Vec<Range<u64>>,
     references: References,
     state: &mut State<'_>,
@@ -121,7 +121,7 @@ pub(super) fn trim(
 
 /// Removes pending entries of a group. Returns how many were there.
 pub(super) fn pending(
-    (key, stream): (&Bytes, Open<Stream>),
+    (key, stream): (&Bytes, Open<'_, Stream>),
     mut group: Group,
     mut ids: Vec<Id>,
     state: &mut State<'_>,
@@ -155,7 +155,7 @@ pub(super) fn pending(
 
 /// Removes a consumer with its pending entries.
 pub(super) fn consumer(
-    (key, mut stream): (&Bytes, Open<Stream>),
+    (key, mut stream): (&Bytes, Open<'_, Stream>),
     mut group: Group,
     consumer: Consumer,
     state: &mut State<'_>,
@@ -190,7 +190,7 @@ pub(super) fn consumer(
 
 /// Removes a group with its consumers.
 pub(super) fn group(
-    (key, mut stream): (&Bytes, Open<Stream>),
+    (key, mut stream): (&Bytes, Open<'_, Stream>),
     group: Group,
     state: &mut State<'_>,
 ) -> Result<(), Stop> {
