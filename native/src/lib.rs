@@ -73,6 +73,8 @@ mod store;
 #[cfg(feature = "server")]
 mod stream;
 mod sys;
+#[cfg(feature = "server")]
+mod task;
 mod threads;
 mod workers;
 

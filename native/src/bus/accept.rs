@@ -24,6 +24,7 @@ use super::shared::Shared;
 use super::strangers::{Stranger, Strangers};
 use crate::log_limit::LogLimit;
 use crate::stream::Stream;
+use crate::task::boxed;
 
 /// How long a bus that cannot accept (no descriptors are left) waits before it tries again.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -57,7 +58,7 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener, deliver: 
             stranger,
             Arc::clone(&deliver),
         );
-        connections.spawn(serving);
+        connections.spawn(boxed(serving));
     }
 }
 

@@ -64,6 +64,7 @@ pub use tls::Tls;
 pub use version::PROTOCOL;
 
 use crate::last_map::LastMap;
+use crate::task::boxed;
 use accept::Deliver;
 use handshake::Identity;
 use peer::Peer;
@@ -226,7 +227,7 @@ impl Bus {
             Ok(listener) => {
                 let deliver: Deliver = Arc::new(move |packets| Box::pin(deliver(packets)));
                 let task = accept::listen(Arc::clone(shared), listener, deliver);
-                *listening = Listening::Started(shared.handle.spawn(task));
+                *listening = Listening::Started(shared.handle.spawn(boxed(task)));
             }
             Err(error) => tracing::error!(%error, "cannot listen on the cluster bus"),
         }
@@ -319,7 +320,10 @@ impl Bus {
     /// (each `HOST:PORT`), and members that stay unreachable are logged.
     pub fn seek(&self, contacts: Vec<String>) {
         let shared = Arc::clone(&self.0.shared);
-        self.0.shared.handle.spawn(seek::keep(shared, contacts));
+        self.0
+            .shared
+            .handle
+            .spawn(boxed(seek::keep(shared, contacts)));
     }
 
     /// The state of the link to each known peer.
@@ -353,7 +357,7 @@ impl Bus {
     pub async fn close(&self) {
         let shared = Arc::clone(&self.0.shared);
         let listening = std::mem::replace(&mut *self.0.listening.lock(), Listening::Closed);
-        let closing = self.0.shared.handle.spawn(async move {
+        let closing = self.0.shared.handle.spawn(boxed(async move {
             let late = tokio::time::timeout(LEAVE, leave(&shared)).await.is_err();
             if late {
                 tracing::debug!("closed the cluster bus with unsent packets");
@@ -364,7 +368,7 @@ impl Bus {
                 let _aborted = task.await;
             }
             shared.close();
-        });
+        }));
         // It fails only when the runtime is gone, and the bus with it.
         let _gone = closing.await;
     }

@@ -18,6 +18,7 @@ use super::peer::Peer;
 use super::published::Listener;
 use super::refusal::{Broken, Refusals};
 use super::version;
+use crate::task::boxed;
 
 /// Nodes that are no members and are remembered, at most.
 const STRANGERS_MOST: usize = 1024;
@@ -198,7 +199,7 @@ impl Shared {
     pub(super) fn keep_sending(self: &Arc<Self>, peer: &Arc<Peer>) -> bool {
         peer.keep_sending(|| {
             let task = dial::keep(Arc::clone(self), Arc::clone(peer));
-            self.handle.spawn(task).abort_handle()
+            self.handle.spawn(boxed(task)).abort_handle()
         })
     }
 

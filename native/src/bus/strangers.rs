@@ -1,7 +1,7 @@
 //! Connections that are not authenticated yet. There is room for so many of them, and the newest gets it: a client that
 //! holds connections open and says nothing keeps no node out.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -17,7 +17,7 @@ pub(super) struct Strangers {
 struct Registry {
     admitted: u64,
     /// By when they came. Dropped, it ends one.
-    ends: BTreeMap<u64, oneshot::Sender<()>>,
+    ends: VecDeque<(u64, oneshot::Sender<()>)>,
 }
 
 /// One connection's place. Dropped, it is free.
@@ -39,12 +39,12 @@ impl Strangers {
     pub(super) fn admit(self: &Arc<Self>) -> Stranger {
         let mut registry = self.registry.lock();
         if registry.ends.len() >= self.most {
-            registry.ends.pop_first();
+            registry.ends.pop_front();
         }
         let number = registry.admitted;
         registry.admitted += 1;
         let (keep, end) = oneshot::channel();
-        registry.ends.insert(number, keep);
+        registry.ends.push_back((number, keep));
         Stranger {
             number,
             end,
@@ -63,6 +63,7 @@ impl Stranger {
 
 impl Drop for Stranger {
     fn drop(&mut self) {
-        self.strangers.registry.lock().ends.remove(&self.number);
+        let ends = &mut self.strangers.registry.lock().ends;
+        ends.retain(|&(number, _)| number != self.number);
     }
 }

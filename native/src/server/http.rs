@@ -30,6 +30,7 @@ use super::Member;
 use super::metrics;
 use super::shared::Shared;
 use super::surroundings;
+use crate::task::boxed;
 
 pub(super) use readiness::Readiness;
 
@@ -110,12 +111,12 @@ where
             continue;
         };
         let connection = serve_one(stream, origin);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "HTTP connection failed");
             }
             drop(place);
-        });
+        }));
     }
 }
 

@@ -24,6 +24,7 @@ use super::descriptors;
 use super::shared::Shared;
 use super::tls::ClientTls;
 use crate::stream::{Stream, WebSocket};
+use crate::task::boxed;
 
 /// How long a server that cannot accept (no descriptors are left) waits before it tries again.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -194,7 +195,7 @@ pub async fn receive<F>(
     }
     arrival.set_options(shared.live.get(Setting::TcpKeepalive));
     let present = shared.register(origin, arrival.descriptor());
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         let served = async {
             let stream = tokio::select! {
                 stream = arrival.open() => stream?,
@@ -205,7 +206,7 @@ pub async fn receive<F>(
         if let Err(error) = served.await {
             tracing::debug!(id = present.entry.id, %error, "client connection lost");
         }
-    });
+    }));
 }
 
 /// Takes a socket of this machine, in the place of one that no process listens on any more.

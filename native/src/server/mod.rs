@@ -75,6 +75,7 @@ pub use trilith_frontend::stats::{Figure, Stats};
 pub(crate) use trilith_frontend::units::{parse_rdb_version, parse_size};
 pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
 
+use crate::task::boxed;
 use access::StartupUsers;
 use listen::Entrance;
 use notify::{Notice, notify};
@@ -197,16 +198,33 @@ impl Server {
         } = self;
         member.serve(&shared);
 
-        let following = tokio::spawn(access::follow(member.clone(), Arc::clone(&shared), users));
-        tokio::spawn(standing::follow(member.clone(), Arc::clone(&shared)));
-        tokio::spawn(stale_ranges::follow(member.clone(), Arc::clone(&shared)));
-        tokio::spawn(announcements::follow(member.clone(), Arc::clone(&shared)));
-        tokio::spawn(clocks::follow(member.clone(), Arc::clone(&shared)));
-        tokio::spawn(leaderless::follow(member.clone(), Arc::clone(&shared)));
-        tokio::spawn(sentinel::follow(member.clone(), Arc::clone(&shared)));
-        tokio::spawn(Arc::clone(&shared).maintain(member.clone()));
+        let following = tokio::spawn(boxed(access::follow(
+            member.clone(),
+            Arc::clone(&shared),
+            users,
+        )));
+        tokio::spawn(boxed(standing::follow(member.clone(), Arc::clone(&shared))));
+        tokio::spawn(boxed(stale_ranges::follow(
+            member.clone(),
+            Arc::clone(&shared),
+        )));
+        tokio::spawn(boxed(announcements::follow(
+            member.clone(),
+            Arc::clone(&shared),
+        )));
+        tokio::spawn(boxed(clocks::follow(member.clone(), Arc::clone(&shared))));
+        tokio::spawn(boxed(leaderless::follow(
+            member.clone(),
+            Arc::clone(&shared),
+        )));
+        tokio::spawn(boxed(sentinel::follow(member.clone(), Arc::clone(&shared))));
+        tokio::spawn(boxed(Arc::clone(&shared).maintain(member.clone())));
         if let Some(listener) = http {
-            tokio::spawn(http::serve(listener, member.clone(), Arc::clone(&shared)));
+            tokio::spawn(boxed(http::serve(
+                listener,
+                member.clone(),
+                Arc::clone(&shared),
+            )));
         }
         let mut accepting = JoinSet::new();
         let serving = async {
@@ -214,7 +232,7 @@ impl Server {
             access::await_users(&shared).await;
             let mut accept = |entrance, connect: listen::Connect| {
                 let (member, shared) = (member.clone(), Arc::clone(&shared));
-                accepting.spawn(listen::accept(entrance, connect, member, shared));
+                accepting.spawn(boxed(listen::accept(entrance, connect, member, shared)));
             };
             for entrance in entrances {
                 accept(entrance, Connection::new);

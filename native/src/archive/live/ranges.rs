@@ -4,7 +4,6 @@
 //! no leader, or move to a node that has been asked already. So a range counts as done only if a node led it in the same
 //! term before and after the command. In standalone mode any node answers for all keys.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
@@ -13,6 +12,7 @@ use serde::Deserialize;
 use trilith::command::Reply;
 use trilith::ring::Mode;
 use trilith::slot::RANGE_COUNT;
+use trilith::sorted::SortedSet;
 
 use super::Live;
 use crate::archive::connection::unexpected;
@@ -23,7 +23,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// A row of `RING RANGES`.
-#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Deserialize, PartialEq)]
 struct Replica {
     range: u32,
     term: u64,
@@ -43,7 +43,7 @@ impl Live {
         if self.mode == Mode::Standalone {
             return Ok(action(self)?.break_value());
         }
-        let mut missing: BTreeSet<u32> = (0..RANGE_COUNT.into()).collect();
+        let mut missing: SortedSet<u32> = (0..RANGE_COUNT.into()).collect();
         let began = Instant::now();
         loop {
             if let ControlFlow::Break(refusal) = self.visit_all(&mut missing, &mut action)? {
@@ -64,7 +64,7 @@ impl Live {
 
     fn visit_all(
         &mut self,
-        missing: &mut BTreeSet<u32>,
+        missing: &mut SortedSet<u32>,
         action: &mut impl FnMut(&mut Self) -> Step,
     ) -> Step {
         let mut step = self.visit(missing, action)?;
@@ -81,7 +81,7 @@ impl Live {
     /// Calls `action` if this node leads a missing range, and removes the ranges that it has reached.
     fn visit(
         &mut self,
-        missing: &mut BTreeSet<u32>,
+        missing: &mut SortedSet<u32>,
         action: &mut impl FnMut(&mut Self) -> Step,
     ) -> Step {
         let Some(before) = self.led()? else {
@@ -92,17 +92,18 @@ impl Live {
             return Ok(ControlFlow::Continue(()));
         }
         let step = action(self)?;
-        for led in before.intersection(&self.led()?.unwrap_or_default()) {
+        let after = self.led()?.unwrap_or_default();
+        for led in before.iter().filter(|led| after.contains(led)) {
             missing.remove(&led.range);
         }
         Ok(step)
     }
 
     /// The replicas that lead their ranges on this node. `None` for a single server that does not list them.
-    fn led(&mut self) -> io::Result<Option<BTreeSet<Replica>>> {
+    fn led(&mut self) -> io::Result<Option<Vec<Replica>>> {
         match self.connection.ask(&["RING", "RANGES"])? {
             Reply::Bulk(json) => {
-                let mut replicas: BTreeSet<Replica> = serde_json::from_slice(&json)?;
+                let mut replicas: Vec<Replica> = serde_json::from_slice(&json)?;
                 replicas.retain(|replica| replica.role == "master");
                 Ok(Some(replicas))
             }

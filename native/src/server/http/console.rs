@@ -33,6 +33,7 @@ use crate::server::Member;
 use crate::server::listen::{self, Arrival};
 use crate::server::shared::Shared;
 use crate::stream::Stream;
+use crate::task::boxed;
 
 /// Where it is; behind it may stand the id of another node.
 pub const PATH: &str = "/resp";
@@ -81,7 +82,7 @@ pub fn open(
     };
     let received = listen::receive(arrival, origin.clone(), Arc::clone(shared), serve);
     // The browser becomes a WebSocket's other end by this answer.
-    tokio::spawn(received);
+    tokio::spawn(boxed(received));
 
     let mut response = Response::new(Full::default());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;

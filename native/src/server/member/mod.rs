@@ -28,6 +28,7 @@ use super::{joining, mode};
 use crate::archive::alone::Node;
 use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
 use crate::last_map::LastMap;
+use crate::task::boxed;
 use crate::{FileStorage, NativeRuntime};
 
 /// A running cluster node: its store, its replicas and its cluster bus. Clones share the same node.
@@ -121,9 +122,13 @@ impl Member {
             .set_save_points(config.archive.save.points(), config.archive.save.is_auto);
         let unwritten = db.clone();
         let unwritten = move || unwritten.unflushed_bytes() as u64;
-        tokio::spawn(Arc::clone(&this.room).follow(Arc::clone(&this.data), unwritten));
+        tokio::spawn(boxed(
+            Arc::clone(&this.room).follow(Arc::clone(&this.data), unwritten),
+        ));
         let known = this.driver.clone();
-        tokio::spawn(Arc::clone(&this.last_map).follow(move || known.view()));
+        tokio::spawn(boxed(
+            Arc::clone(&this.last_map).follow(move || known.view()),
+        ));
         Ok(this)
     }
 

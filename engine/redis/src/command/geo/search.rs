@@ -43,14 +43,11 @@ pub fn search(mut args: Args<'_>, state: &mut State<'_>) -> Result<Reply, Stop> 
     let enough = if query.takes_any { count } else { usize::MAX };
     let mut matches = find(&set, state, area, enough)?;
     let wants_nearest = query.count.is_some() && !query.takes_any;
-    match query.order.or(wants_nearest.then_some(Order::NearestFirst)) {
-        Some(Order::NearestFirst) => {
-            sort_long(&mut matches, |a, b| a.distance_m.total_cmp(&b.distance_m))
-        }
-        Some(Order::FarthestFirst) => {
-            sort_long(&mut matches, |a, b| b.distance_m.total_cmp(&a.distance_m))
-        }
-        None => {}
+    if let Some(order) = query.order.or(wants_nearest.then_some(Order::NearestFirst)) {
+        sort_long(&mut matches, |a, b| match order {
+            Order::NearestFirst => a.distance_m.total_cmp(&b.distance_m),
+            Order::FarthestFirst => b.distance_m.total_cmp(&a.distance_m),
+        });
     }
     let matches = matches.into_iter().take(count);
     if query.has_details() {

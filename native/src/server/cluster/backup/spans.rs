@@ -15,6 +15,7 @@ use trilith::ring::store::{Position, RangeBackup};
 
 use super::{ClusterSession, NOT_OPEN, range, refused};
 use crate::server::Member;
+use crate::task::boxed;
 use crate::{FileStorage, NativeRuntime};
 
 /// How long a state is kept after its last span. Meanwhile compaction cannot free what was overwritten.
@@ -41,12 +42,12 @@ impl Kept {
             until,
         });
         let kept = Arc::downgrade(&self.0);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             sleep_until(until).await;
             if let Some(kept) = kept.upgrade() {
                 kept.lock().take_if(|state| state.until <= until);
             }
-        });
+        }));
     }
 
     /// Releases the state at this position, whose backup is complete.

@@ -1,0 +1,10 @@
+//! Erases the types of tokio's tasks.
+
+use std::pin::Pin;
+
+/// Boxes a task before it is spawned. Tokio is otherwise compiled four times for each type of future.
+pub(crate) fn boxed(
+    task: impl Future<Output = ()> + Send + 'static,
+) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    Box::pin(task)
+}
