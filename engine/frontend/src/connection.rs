@@ -216,15 +216,20 @@ impl<H: Host> Connection<H> {
         Ok(())
     }
 
-    /// Prefetches the keys of a pipeline's next reads. The applier prefetches for writes.
+    /// Prefetches the keys of a pipeline's next reads. Those after a write run much later, and are prefetched then.
     fn prefetch(&self, requests: &Requests) {
-        if self.request.is_multiple_of(PREFETCH_KEYS) && !requests.is_empty() {
+        if self.request.is_multiple_of(PREFETCH_KEYS)
+            && !requests.is_empty()
+            && !self.batch.begins_with_write()
+        {
             let next = self.request..self.request + PREFETCH_KEYS.min(1 + requests.len());
-            let key_of_read = |request| {
-                let [name, key] = requests.head_of(request)?;
-                (find(name)?.is(Flag::ReadOnly)).then_some((self.client.database(), key))
-            };
-            self.host.store().prefetch(next.filter_map(key_of_read));
+            let keys = next
+                .filter_map(|request| requests.head_of(request))
+                .filter_map(|[name, key]| Some((find(name)?, key)))
+                .take_while(|(spec, _)| !spec.is(Flag::Write))
+                .filter(|(spec, _)| spec.is(Flag::ReadOnly))
+                .map(|(_, key)| (self.client.database(), key));
+            self.host.store().prefetch(keys);
         }
     }
 

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::keyspace::InternalKey;
+use super::keyspace::{InternalKey, prefetch_hash};
 use super::{Bounds, Command, Paging, Quota, Reads, Reply, Scope, State, apply, is_alive};
 use crate::Mode;
 use crate::collection::Type;
@@ -19,6 +19,8 @@ pub const MAX_SHARED_BYTES: usize = 4096;
 const MAX_READ_BYTES: u64 = 256 << 10;
 /// Once the replies to reads take this much memory, the other reads are left until those have been sent.
 const MAX_REPLY_BYTES: u64 = 1 << 20;
+/// The reads among so many commands are prefetched together.
+const PREFETCHED_COMMANDS: usize = 32;
 
 /// What has become of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +53,8 @@ pub struct Pipeline {
     pub reads: Reads,
     /// The commands that are yet to run. The first is a write.
     left: Range<usize>,
+    /// The reads before this command have been prefetched.
+    prefetched: usize,
     options: ReadOptions,
     reply_bytes: u64,
     pins: usize,
@@ -89,6 +93,9 @@ impl Pipeline {
         let mut wants_pin = false;
         while self.next().is_some_and(|command| !command.is_write()) {
             state = state.filter(|_| self.reply_bytes < MAX_REPLY_BYTES);
+            if let Some(state) = state.filter(|_| self.left.start >= self.prefetched) {
+                self.prefetch(state);
+            }
             if state
                 .and_then(|state| self.get(state).or_else(|| self.read(state)))
                 .is_none()
@@ -100,6 +107,28 @@ impl Pipeline {
         }
         self.pins += usize::from(wants_pin);
         wants_pin
+    }
+
+    /// Lets the cache misses of the next reads overlap.
+    fn prefetch(&mut self, records: &dyn Records) {
+        self.prefetched = self.left.end.min(self.left.start + PREFETCHED_COMMANDS);
+        let hash_of = |command: &Command| {
+            let (database, key) = match command.unwrapped() {
+                (database, Command::Get(key)) => (database, key),
+                (_, command) if command.is_write() => return None,
+                (database, command) => (database, command.keys().next()?),
+            };
+            prefetch_hash(self.options.mode.home_of(database, key), key)
+        };
+        let (mut hashes, mut len) = ([0; PREFETCHED_COMMANDS], 0);
+        for hash in self.commands[self.left.start..self.prefetched]
+            .iter()
+            .filter_map(hash_of)
+        {
+            hashes[len] = hash;
+            len += 1;
+        }
+        records.prefetch_hashes(&hashes[..len]);
     }
 
     /// Answers the next command if it is a GET of a plain string or an absent key. Setting up a [`State`] would take longer

@@ -52,6 +52,11 @@ pub trait Records {
         Ok(())
     }
 
+    /// Hints that the keys with these [hashes](hash_key) are about to be read. Only the processor's cache is affected.
+    fn prefetch_hashes(&self, hashes: &[u64]) {
+        let _ = hashes;
+    }
+
     /// Halts at once for all of these keys whose [`meta`](Self::meta) would.
     fn prefetch_metas(&self, keys: &mut dyn Iterator<Item = Bytes>) -> Result<(), Halt> {
         let keys: Vec<Bytes> = keys
@@ -88,7 +93,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
     }
 
     /// The version of `key`. If it has to be loaded, `with_value` says whether a separated value is loaded too.
-    #[cfg_attr(not(target_family = "wasm"), inline(always))]
+    #[inline]
     fn find(&self, hash: u64, key: &[u8], with_value: bool) -> Result<Option<Found>, Halt> {
         let found = match self.loaded.get(key) {
             Some(loaded) => Some(loaded.clone()),
@@ -105,6 +110,16 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
     /// [`Records::get`] for a key with this hash.
     #[inline]
     pub(super) fn get_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
+        if self.loaded.is_empty()
+            && let Some(record) = self.core.tree.get_resident(hash, key, self.seq)
+        {
+            return Ok(Some(record));
+        }
+        self.get_anywhere(hash, key)
+    }
+
+    #[inline(never)]
+    fn get_anywhere(&self, hash: u64, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
         let Some(found) = self.find(hash, key, true)? else {
             return Ok(None);
         };
@@ -220,6 +235,10 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
 
     fn is_unseen(&self, key: &[u8]) -> bool {
         self.core.tree.is_cold(hash_key(key), key, self.seq)
+    }
+
+    fn prefetch_hashes(&self, hashes: &[u64]) {
+        self.core.tree.memory().prefetch(hashes);
     }
 
     fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Halt> {

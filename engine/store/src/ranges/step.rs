@@ -395,6 +395,10 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Buffered<'_, S, R, M> {
         self.writes.get(hash_key(key), key).is_none() && self.below.is_unseen(key)
     }
 
+    fn prefetch_hashes(&self, hashes: &[u64]) {
+        self.below.prefetch_hashes(hashes);
+    }
+
     fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Halt> {
         let mut stored = keys.filter(|key| self.writes.get(hash_key(key), key).is_none());
         self.below.prefetch(&mut stored, max_bytes)

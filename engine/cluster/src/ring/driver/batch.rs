@@ -32,6 +32,12 @@ impl Batch {
         self.commands.is_empty()
     }
 
+    /// Whether the first command is a write.
+    #[inline]
+    pub fn begins_with_write(&self) -> bool {
+        self.commands.first().is_some_and(Command::is_write)
+    }
+
     /// Frees the memory for more than `len` commands.
     pub fn shrink_to(&mut self, len: usize) {
         self.commands.shrink_to(len);

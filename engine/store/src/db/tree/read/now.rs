@@ -8,7 +8,7 @@ use super::{Found, Known, Search, ValueAt, Visible, large_in_memtable};
 use crate::db::tree::writer::IN_MEMTABLE;
 use crate::db::tree::{Meta, Tree};
 use crate::lsm::values::ValueRef;
-use crate::record::hash_key;
+use crate::record::{Kind, hash_key};
 use crate::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
@@ -84,7 +84,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     /// As [`Tree::find`], without waiting: `None` if a block is not cached.
-    #[cfg_attr(not(target_family = "wasm"), inline(always))]
+    #[inline]
     pub(crate) fn find_now(
         &self,
         hash: u64,
@@ -99,6 +99,24 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         };
         let search = Search::begin(self, hash, key, seq_max);
         self.find_below_now(search, memtables).transpose()
+    }
+
+    /// The value of a key, if the hash table has it. This common case avoids the copies of a [`Found`].
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
+    pub(crate) fn get_resident(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+    ) -> Option<(Bytes, Meta)> {
+        let mut value = Vec::new();
+        match self.probe_visible(hash, key, seq_max, &mut value) {
+            Visible::Hit {
+                kind: Kind::Put(of),
+                deadline_ms,
+            } => Some((value.into(), Meta { of, deadline_ms })),
+            _ => None,
+        }
     }
 
     /// As [`Tree::find_now`], for callers that need no value.
