@@ -32,8 +32,12 @@ pub use trilith_store::{
 pub use trilith_cluster::{restore, ring};
 #[doc(hidden)]
 pub use trilith_redis::{archive, archiver, collection, command, double, resp, slot};
+#[cfg(feature = "sim")]
 #[doc(hidden)]
 pub use trilith_sim as sim;
+#[cfg(not(feature = "sim"))]
+#[doc(hidden)]
+pub use trilith_store::sim;
 #[doc(hidden)]
 pub use trilith_store::{halt, log, lsm, memory, random, ranges, record, sorted, striped};
 

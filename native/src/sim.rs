@@ -8,8 +8,8 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use trilith::Sync;
 use trilith::ring::replica::Mutation;
 use trilith::ring::{Mode, Quorum};
-use trilith::sim::live::{Ring, Script, Verdict};
-use trilith::sim::{
+use trilith_sim::live::{Ring, Script, Verdict};
+use trilith_sim::{
     Fault, FaultKind, Progress, Report, Scenario, Setup, Simulation, TransactionCounts,
     mutation_named, shrink,
 };
@@ -155,7 +155,7 @@ fn parse_mutation(name: &str) -> Result<Mutation, String> {
     mutation_named(name).ok_or_else(|| {
         let names: Vec<String> = Mutation::ALL
             .into_iter()
-            .map(trilith::sim::mutation_name)
+            .map(trilith_sim::mutation_name)
             .collect();
         format!("expected one of: {}", names.join(", "))
     })
