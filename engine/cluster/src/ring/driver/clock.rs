@@ -114,12 +114,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let skips = self.options.ring.mutation == Some(Mutation::StepBackUnswept);
         let is_same = |hold: &Hold| hold.time_ms == first.time_ms;
         let mut cursor = SweepCursor::from_deadline(0);
+        let mut is_whole_scan = true;
         while let Some(hold) = self.hold_of(range).filter(is_same) {
             let (payloads, _) = self
                 .store
                 .expired(range, &mut cursor, hold.time_ms, false)
                 .await?;
-            if payloads.is_empty() || skips {
+            if (payloads.is_empty() && is_whole_scan) || skips {
                 self.step(self.shard_of(range), |shard, now| {
                     shard.step(now, NodeInput::Range(range, Input::StepBack(hold)));
                 });
@@ -127,7 +128,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 self.store.commands().note_deadline(0);
                 break;
             }
-            if !self.log_upkeep(range, payloads).await {
+            is_whole_scan = payloads.is_empty();
+            if is_whole_scan {
+                // Keys that were listed early have moved to their deadlines, which may be behind the cursor.
+                cursor = SweepCursor::from_deadline(0);
+            } else if !self.log_upkeep(range, payloads).await {
                 break;
             }
         }

@@ -139,6 +139,27 @@ fn no_expired_key_comes_back_with_a_step_back() {
     }
 }
 
+/// A renewed key is listed early. The sweep moves it to its deadline, which it has passed on its way to the later key.
+#[test]
+fn an_expired_key_whose_ttl_was_renewed_does_not_come_back() {
+    let cluster = Cluster::founded(BALANCED, 2);
+    cluster.node(0).remove_expired(false);
+    cluster.run(
+        0,
+        &[
+            "SET {a}renewed x EX 30",
+            "EXPIRE {a}renewed 60",
+            "SET {a}later x EX 90",
+        ],
+    );
+    cluster.step_clocks([0], HOUR_MS);
+    cluster.pass(200);
+    assert_eq!(cluster.ask(0, "GET {a}renewed"), Reply::Null);
+    cluster.step_clocks([0], -HOUR_MS);
+    assert_eq!(cluster.ask(0, "SET {a}later again NX"), Reply::OK);
+    assert_eq!(cluster.ask(0, "GET {a}renewed"), Reply::Null);
+}
+
 #[test]
 fn a_cluster_follows_the_steps_of_a_majority() {
     let cluster = Cluster::of(3, BALANCED);
