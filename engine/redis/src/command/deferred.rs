@@ -37,10 +37,7 @@ pub(super) fn defer(command: &Command, state: &mut State<'_>) -> Result<Reply, H
             | Ok(Some(Meta {
                 has_field_deadlines: true,
                 ..
-            })) => {
-                state.reads.has_expired = true;
-                state.reads.first_deadline_ms = Some(state.now_ms());
-            }
+            })) => state.depend_on(key, true, Some(state.now_ms())),
             found => drop(found?),
         }
     }

@@ -52,6 +52,8 @@ pub(super) enum Logged {
 pub(super) struct RanAlone {
     pub reply: Reply,
     pub reads: Reads,
+    /// See [`State::expired_in`].
+    pub expired_in: SortedSet<RangeId>,
     /// Its effects on each range.
     pub payloads: SortedMap<RangeId, Bytes>,
     pub builds: Option<Box<Builds>>,
@@ -96,7 +98,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 self.try_atomic(command, &ranges, how).await
             };
             match tried {
-                Ok(Some(reply)) | Err(reply) => return reply,
+                Ok(Some((ran, time_ms))) => {
+                    // Its effects are applied, so the reply stands even if this fails.
+                    self.log_expiry(&ran.expired_in, time_ms).await;
+                    return ran.reply;
+                }
+                Err(reply) => return reply,
                 Ok(None) => tries += 1,
             }
             // However long it takes, it gets one attempt that no write can overtake.
@@ -114,13 +121,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    /// `None` if the ranges were written to meanwhile, or are not all under exclusive ownership.
+    /// The result and its time. `None` if the ranges were written to meanwhile, or are not all under exclusive ownership.
     async fn try_atomic(
         self: &Arc<Self>,
         command: &Command,
         ranges: &SortedSet<RangeId>,
         how: Consistency,
-    ) -> Result<Option<Reply>, Reply> {
+    ) -> Result<Option<(RanAlone, u64)>, Reply> {
         if command.is_write()
             && let Some(error) = self.store.trouble()
         {
@@ -134,22 +141,18 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             None => return Ok(None),
         };
-        let RanAlone {
-            reply,
-            reads,
-            payloads,
-            ..
-        } = self
+        let mut ran = self
             .run_on_overlay(command, self.scope_of_overlay(now_ms), how, None)
             .await?
             .0;
+        let payloads = std::mem::take(&mut ran.payloads);
         if let Some(standing) = standing
             && let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await?
         {
             return Ok(None);
         }
-        self.counters.note_reads(reads.hits, reads.misses);
-        Ok(Some(reply))
+        self.counters.note_reads(ran.reads.hits, ran.reads.misses);
+        Ok(Some((ran, now_ms)))
     }
 
     /// Runs a command by itself on the present state. With `built` it may ask for large values to be built.
@@ -180,6 +183,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let ran = RanAlone {
                 reply,
                 reads: state.reads,
+                expired_in: std::mem::take(&mut state.expired_in),
                 payloads: effect_payloads(state, author.as_slice()),
                 builds: state.builds.take(),
             };

@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::clients::{Kind, Op};
 use super::execute::RETRY_TIMEOUT_MS;
 use super::inner::Inner;
-use crate::ring::effect::{Hold, Input};
+use super::view::Consistency;
+use crate::ring::effect::{Hold, Input, Outcome};
 use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
 use crate::ring::replica::{Mutation, Replica};
@@ -68,6 +71,28 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         {
             self.sleep_ms(1).await;
         }
+    }
+
+    /// Advances the logs of ranges to a time at which a key was found expired, so that a restart with an earlier clock
+    /// cannot revive it. The caller must not hold the gate. Returns whether all logs have reached that time.
+    pub(super) async fn log_expiry(self: &Arc<Self>, ranges: &[RangeId], time_ms: u64) -> bool {
+        let is_logged = |range| {
+            (self.store.ranges().status(range))
+                .is_ok_and(|status| status.applied.time_ms >= time_ms)
+        };
+        let elapse = |&range| Op {
+            kind: Kind::Elapse,
+            ..Op::own(range, Bytes::new())
+        };
+        let behind = ranges.iter().filter(|&&range| !is_logged(range));
+        let mut ops: Vec<_> = behind.map(elapse).collect();
+        if ops.is_empty() {
+            return true;
+        }
+        let outcomes = Box::pin(self.ask(&mut ops, Consistency::default())).await;
+        outcomes
+            .iter()
+            .all(|outcome| matches!(outcome, Some(Outcome::Read { .. })))
     }
 
     /// Begins a step back in every range that waits for one.

@@ -82,7 +82,7 @@ impl State<'_> {
     /// WRONGTYPE, and those of [`State::get`].
     pub fn open<'k, C: Collection>(&mut self, key: &'k Bytes) -> Result<Open<'k, C>, Stop> {
         let (open, expiring) = self.open_timeless(key)?;
-        self.reads.depend_on(expiring.has_expired, expiring.next_ms);
+        self.depend_on(key, expiring.has_expired, expiring.next_ms);
         Ok(open)
     }
 

@@ -24,8 +24,7 @@ impl State<'_> {
         for field in fields {
             let deadline_ms = hash.stored_deadline(self, field)?;
             let is_alive = is_alive(deadline_ms, self.scope.now_ms);
-            self.reads
-                .depend_on(!is_alive, is_alive.then_some(deadline_ms));
+            self.depend_on(key, !is_alive, is_alive.then_some(deadline_ms));
         }
         Ok(hash)
     }

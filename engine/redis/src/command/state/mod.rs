@@ -46,6 +46,7 @@ use trilith_store::db::{self, MIN_COMMAND_BYTES};
 use trilith_store::halt::Halt;
 use trilith_store::random::Random;
 use trilith_store::ranges::{Changes, Records};
+use trilith_store::sorted::SortedSet;
 
 /// Everything that a command depends on besides the records.
 #[derive(Clone, Debug)]
@@ -105,17 +106,6 @@ pub struct Reads {
     pub has_expired: bool,
 }
 
-impl Reads {
-    #[inline]
-    fn depend_on(&mut self, has_expired: bool, deadline_ms: Option<u64>) {
-        self.has_expired |= has_expired;
-        if let Some(deadline_ms @ 1..) = deadline_ms {
-            self.first_deadline_ms =
-                Some(deadline_ms.min(self.first_deadline_ms.unwrap_or(u64::MAX)));
-        }
-    }
-}
-
 /// See the module. Reads see the writes made through the same state. Every error is to be handed on: `?` does.
 pub struct State<'a> {
     below: &'a dyn Records,
@@ -134,6 +124,8 @@ pub struct State<'a> {
     pub(super) ends_blind_writes: bool,
     pub(super) tally: Tally,
     pub reads: Reads,
+    /// The ranges in which a key or field was found expired.
+    pub expired_in: SortedSet<u32>,
     /// The readers of the replies that were left to be read in pages: see [`Reply::Paged`](super::Reply::Paged).
     pub pagers: Vec<Pager>,
     /// Present if the host can build large results in steps.
@@ -164,6 +156,7 @@ impl<'a> State<'a> {
             ends_blind_writes: false,
             tally: Tally::default(),
             reads: Reads::default(),
+            expired_in: SortedSet::new(),
             pagers: Vec::new(),
             builds: None,
         }
@@ -214,7 +207,7 @@ impl<'a> State<'a> {
     fn get_at(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Halt> {
         let mut place = InternalKey::EMPTY;
         let found = self.record(place.set(home, key))?;
-        let is_alive = self.note_read(found.as_ref().map(|(_, meta)| meta.deadline_ms));
+        let is_alive = self.note_read(key, found.as_ref().map(|(_, meta)| meta.deadline_ms));
         let alive = found.filter(|_| is_alive);
         alive
             .map(|(bytes, meta)| Value::stored(bytes, meta))
@@ -227,7 +220,7 @@ impl<'a> State<'a> {
     /// As [`State::get`].
     pub fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
         let found = self.record_meta(&internal_key(self.home(key), key))?;
-        let is_alive = self.note_read(found.map(|meta| meta.deadline_ms));
+        let is_alive = self.note_read(key, found.map(|meta| meta.deadline_ms));
         found.filter(|_| is_alive).map(Meta::stored).transpose()
     }
 
@@ -237,34 +230,51 @@ impl<'a> State<'a> {
     /// As [`State::get`].
     pub(super) fn value_len(&mut self, key: &[u8]) -> Result<Option<(Type, u64)>, Halt> {
         let home = self.home(key);
-        let key = internal_key(home, key);
-        let mut found = match self.changes.written(&key) {
+        let place = internal_key(home, key);
+        let mut found = match self.changes.written(&place) {
             Some(written) => written.map(|(value, meta)| (value.len() as u64, meta)),
-            None => self.below.value_len(&key)?,
+            None => self.below.value_len(&place)?,
         };
         if found.is_some_and(|(_, meta)| meta.of == Type::String.stored(true))
-            && let Some((header, meta)) = self.record(&key)?
+            && let Some((header, meta)) = self.record(&place)?
         {
             found = Some((
                 self.string_of(home, Value::stored(header, meta)?)?.len(),
                 meta,
             ));
         }
-        let is_alive = self.note_read(found.map(|(_, meta)| meta.deadline_ms));
+        let is_alive = self.note_read(key, found.map(|(_, meta)| meta.deadline_ms));
         let typed = |(len, meta)| Ok((Meta::stored(meta)?.of, len));
         found.filter(|_| is_alive).map(typed).transpose()
     }
 
     /// Counts the look-up of a key, given its deadline if it has a record. Returns whether it is alive.
-    fn note_read(&mut self, deadline_ms: Option<u64>) -> bool {
+    fn note_read(&mut self, key: &[u8], deadline_ms: Option<u64>) -> bool {
         let alive = deadline_ms.filter(|&deadline_ms| is_alive(deadline_ms, self.scope.now_ms));
-        let reads = &mut self.reads;
-        reads.depend_on(alive != deadline_ms, alive);
+        self.depend_on(key, alive != deadline_ms, alive);
         match alive {
-            Some(_) => reads.hits += 1,
-            None => reads.misses += 1,
+            Some(_) => self.reads.hits += 1,
+            None => self.reads.misses += 1,
         }
         alive.is_some()
+    }
+
+    /// Records how the reply depends on the deadlines of a key or its fields.
+    #[inline]
+    pub(super) fn depend_on(&mut self, key: &[u8], has_expired: bool, next_ms: Option<u64>) {
+        if has_expired {
+            self.note_expired(key);
+        }
+        if let Some(next_ms @ 1..) = next_ms {
+            let first_ms = &mut self.reads.first_deadline_ms;
+            *first_ms = Some(next_ms.min(first_ms.unwrap_or(u64::MAX)));
+        }
+    }
+
+    #[cold]
+    fn note_expired(&mut self, key: &[u8]) {
+        self.reads.has_expired = true;
+        self.expired_in.insert(self.home(key).range.into());
     }
 
     #[inline]

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::super::backlog::Backlog;
 use super::super::batch::{Batch, Executed};
-use super::super::clients::{Kind, Op};
+use super::super::clients::Kind;
 use super::super::execute::{NO_LEADER, UNKNOWN};
 use super::super::inner::Inner;
 use super::super::payloads::small_bytes;
@@ -16,7 +16,7 @@ use super::super::rounds::COMMAND_BYTES;
 use super::super::route::Route;
 use super::super::view::Consistency;
 use super::{Finished, Owned};
-use crate::ring::effect::{Now, Outcome};
+use crate::ring::effect::Now;
 use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
 use crate::ring::store::{LocalEntry, Submission, Ticket};
@@ -291,18 +291,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         };
         drop(pin);
         self.counters.note_reads(reads.hits, reads.misses);
-        let status = || self.store.ranges().status(range);
-        if !reads.has_expired || status().is_ok_and(|status| status.applied.time_ms >= time_ms) {
-            return reply;
+        if reads.has_expired && !self.log_expiry(&[range], time_ms).await {
+            return self.store.trouble().map_or(NO_LEADER, Reply::from);
         }
-        // A key must not come back after a restart, so the log's clock has to pass its deadline first.
-        let elapse = Op {
-            kind: Kind::Elapse,
-            ..Op::own(range, Bytes::new())
-        };
-        match self.ask(&mut [elapse], how).await.pop().flatten() {
-            Some(Outcome::Read { .. }) => reply,
-            _ => self.store.trouble().map_or(NO_LEADER, Reply::from),
-        }
+        reply
     }
 }

@@ -19,7 +19,7 @@ use trilith_redis::command::{
 };
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Records};
-use trilith_store::sorted::SortedMap;
+use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{Runtime, Storage};
 
 /// How often a batch runs again for records that only the disk has. A script that needs more is slow.
@@ -47,8 +47,8 @@ pub(super) struct Ran {
     pub(super) payloads: SortedMap<RangeId, Bytes>,
     /// Whether any command has run to its end. Otherwise no reply depends on the state.
     pub(super) has_completed: bool,
-    /// Whether a key was missing because it had expired.
-    pub(super) saw_expired: bool,
+    /// The ranges in which a key or field was missing because it had expired.
+    pub(super) expired_in: SortedSet<RangeId>,
     /// What a speculative batch has read.
     pub(super) read_set: Vec<u8>,
     builds: Option<Box<Builds>>,
@@ -169,7 +169,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             progress: vec![progress],
             payloads: alone.payloads,
             has_completed: true,
-            saw_expired: alone.reads.has_expired,
+            expired_in: alone.expired_in,
             ..Ran::default()
         })
     }
@@ -235,7 +235,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         self.counters
             .note_reads(state.reads.hits, state.reads.misses);
-        ran.saw_expired = state.reads.has_expired;
+        ran.expired_in = std::mem::take(&mut state.expired_in);
         ran.payloads = effect_payloads(&state, &authors);
         (ran.builds, ran.held_by) = (state.builds, held_by.get());
         Ok(ran)

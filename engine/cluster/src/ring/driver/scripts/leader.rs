@@ -144,7 +144,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Result<Vec<Progress>, Failure> {
         let (range, term, how) = (fence.range, fence.term, batch.consistency());
         // A key that has expired by the clock must also have by the log, or the next leader could revive it (rule 11).
-        let elapses = ran.saw_expired && !self.is_read_only();
+        let elapses = !ran.expired_in.is_empty() && !self.is_read_only();
         let effects = ran.payloads.remove(&range);
         let Some(effects) = effects.or_else(|| elapses.then(no_effects_payload)) else {
             drop(fence);

@@ -42,7 +42,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             gate = Some(self.close_gate().await);
         }
         match self.log_atomic(&standing, ran.payloads, gate).await? {
-            Logged::Applied => Ok(Some(ran.progress)),
+            Logged::Applied => {
+                // Its effects are applied, so the reply stands even if this fails.
+                self.log_expiry(&ran.expired_in, standing.time_ms).await;
+                Ok(Some(ran.progress))
+            }
             Logged::Overtaken => Ok(None),
         }
     }

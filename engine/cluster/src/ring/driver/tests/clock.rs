@@ -161,6 +161,36 @@ fn an_expired_key_whose_ttl_was_renewed_does_not_come_back() {
 }
 
 #[test]
+fn what_a_read_has_found_expired_stays_so_after_a_restart_with_an_earlier_clock() {
+    let reads: [fn(&Cluster) -> Reply; 5] = [
+        |cluster| cluster.ask(0, "EXISTS key"),
+        |cluster| cluster.run(0, &["SET other x", "EXISTS key"]).remove(1),
+        |cluster| cluster.ask(0, "EXISTS key elsewhere"),
+        |cluster| cluster.eval(0, "EXISTS key"),
+        |cluster| cluster.eval(0, "HEXISTS hash field"),
+    ];
+    for (number, read) in reads.into_iter().enumerate() {
+        let mut cluster = Cluster::founded(BALANCED, 2);
+        cluster.pass(100);
+        cluster.node(0).remove_expired(false);
+        cluster.run(
+            0,
+            &[
+                "SET key x PX 100",
+                "HSET hash field x other x",
+                "HPEXPIRE hash 100 FIELDS 1 field",
+            ],
+        );
+        assert_eq!(read(&cluster), Reply::Int(1), "{number}");
+        cluster.pass(200);
+        assert_eq!(read(&cluster), Reply::Int(0), "{number}");
+        cluster.restart_skewed(0, -HOUR_MS);
+        cluster.pass(1_000);
+        assert_eq!(read(&cluster), Reply::Int(0), "{number}");
+    }
+}
+
+#[test]
 fn a_cluster_follows_the_steps_of_a_majority() {
     let cluster = Cluster::of(3, BALANCED);
     let mut offset_ms = 0;
