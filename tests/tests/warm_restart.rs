@@ -153,9 +153,10 @@ fn a_note_that_is_damaged_does_not_keep_a_server_from_starting() -> io::Result<(
     let (server, mut client) = back(&data, "300")?;
     assert_eq!(figure(&mut client, "warm_restart_keys_loaded")?, 0);
     read_hot(&mut client)?;
-    let output = server.output();
-    assert!(output.contains("hot.keys"), "{output}");
-    Ok(())
+    // The loader logs after INFO shows that it has ended, and its thread has the lowest priority.
+    await_some("a warning that names hot.keys", LIMIT, || {
+        server.output().contains("hot.keys").then_some(())
+    })
 }
 
 fn metrics(server: &Server) -> io::Result<String> {
