@@ -23,17 +23,17 @@ FULL=(
   "wasm32             cargo  3600 wasm32-unknown-unknown  install/npm                lint_wasm32"
   "windows            cargo  3600 x86_64-pc-windows-gnu   -                          check_embedded --target x86_64-pc-windows-gnu"
   "embedded           cargo  3600 -                       -                          check_embedded --all-targets"
-  "docs               cargo  3600 -                       -                          env RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps"
-  "lints              cargo  3600 -                       -                          cargo clippy --workspace --all-targets -- -D warnings"
+  "docs               cargo  3600 -                       -                          RUSTDOCFLAGS=-Dwarnings with_clippy doc --workspace --no-deps --lib --bin figures --examples"
+  "lints              cargo  3600 -                       -                          with_clippy check --workspace --all-targets"
 
   "format             cpu     900 -                       -                          format"
   "install/npm        cpu    1800 node                    -                          install_npm"
-  "install/clients    cpu    1800 -                       -                          tests/clients/run --install"
-  "deny               cpu    1800 -                       -                          deny"
-  "test-lints         cpu     900 node                    install/npm                test_lints"
   "build/package      cpu    4800 wasm32-unknown-unknown  install/npm                build_package"
   "build/model        cpu    3600 -                       build/package              build_model"
   "build/demo         cpu    1800 -                       build/package              build_demo"
+  "install/clients    cpu    1800 -                       -                          tests/clients/run --install"
+  "deny               cpu    1800 -                       -                          deny"
+  "test-lints         cpu     900 node                    install/npm                test_lints"
   "console            cpu     900 -                       install/npm                console"
   "web-lints          cpu    1800 -                       build/package              web_lints"
   "unit/engine        cpu    3600 -                       build/unit                 built unit | of_engine | run_programs"
@@ -320,6 +320,12 @@ format() {
   cargo fmt --all --check
   cargo fmt --manifest-path tests/clients/redis-rs/Cargo.toml --check
   cargo fmt --manifest-path web/build/Cargo.toml --check
+}
+
+# What `cargo clippy -- -D warnings` does, for any cargo command, so that `docs` and `lints` check each library once between
+# them. Both must select a target with dev-dependencies, or their features would differ.
+with_clippy() {
+  RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo "$@"
 }
 
 lint_wasm32() {

@@ -17,6 +17,8 @@ mod state;
 mod steps;
 mod warm;
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -188,14 +190,21 @@ fn alone() -> Configuration {
     Configuration::founding(&[NODE], Quorum::ALONE)
 }
 
+thread_local! {
+    /// A hash tag of each range, cached because searching for it would dominate the crash tests.
+    static TAGS: RefCell<BTreeMap<RangeId, String>> = RefCell::default();
+}
+
 /// The `n`th key of a range.
 fn key(range: RangeId, n: u64) -> Bytes {
     let in_range = |key: &String| u32::from(range_of_slot(slot_of(key.as_bytes()))) == range;
-    let tag = (0..)
-        .map(|tag| format!("{{{tag}}}"))
-        .find(in_range)
-        .unwrap();
-    format!("{tag}{n}").into()
+    let search = || {
+        (0..)
+            .map(|tag| format!("{{{tag}}}"))
+            .find(in_range)
+            .unwrap()
+    };
+    TAGS.with_borrow_mut(|tags| format!("{}{n}", tags.entry(range).or_insert_with(search)).into())
 }
 
 /// The modes to crash in: the exact ones and one torn one that is drawn, or all if there is time.
