@@ -20,7 +20,7 @@ has() {
 
 obtain() {
   case $1 in
-    chromium) install_packages chromium ;;
+    chromium) install_packages chromium && install_packages chromium-headless-shell ;;
     redis) install_packages redis-tools redis-server ;;
     oracles) install_oracle redis redis-server=8.8 && install_oracle valkey valkey-server=9.1 ;;
     prometheus) install_packages prometheus prometheus-redis-exporter ;;
@@ -83,4 +83,5 @@ prepare() {
     has "$need" || { lacking+=("$need") && echo "$need is missing: $(remedy "$need")"; }
   done
   CHROMIUM=$(command -v "${CHROMIUM:-chromium}") && export CHROMIUM || unset CHROMIUM
+  HEADLESS_SHELL=$(command -v "${HEADLESS_SHELL-${CHROMIUM:-chromium}-headless-shell}") && export HEADLESS_SHELL || unset HEADLESS_SHELL
 }

@@ -92,6 +92,7 @@ LONG=(
   "cases/crates       alone 14400 -                       long-build                 many_cases"
   "cases/live         alone 14400 -                       -                          many_live_cases"
   "web-suites         alone  1800 chromium                build/model                web_suites"
+  "full-browser       alone  3600 chromium,redis          build/model,build/demo,build/server full_browser"
   "web-install        alone  3600 node,wasm32-unknown-unknown -                      web_install"
   "www/size           alone   900 -                       build/demo                 node www/build/budget.mjs"
   "wasm-pack          alone  1800 -                       build/model                tests/web/wasm-pack"
@@ -276,6 +277,13 @@ web_suites() {
   TRILITH_LONG=1 node run.mjs bundlers
   node keyv-suite.mjs
   node level.mjs
+}
+
+# `web/browser` and `www/browser` once more, without the headless shell.
+full_browser() {
+  unset HEADLESS_SHELL
+  (cd tests/web && node run.mjs)
+  (cd tests/www && node run.mjs)
 }
 
 # The last commit, installed from a git URL and packed in a fresh clone. Each compiles the package from scratch.

@@ -1,6 +1,6 @@
 // Fresh apps, which install the package as it would be published.
 import { execFile } from 'node:child_process';
-import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -28,13 +28,21 @@ const IN_TERMINAL = 'import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty
 /** Runs a program in a pseudo-terminal, which Node cannot open by itself, and gives what that showed. */
 export const runInTerminal = (cwd, ...command) => run(cwd, 'python3', '-c', IN_TERMINAL, ...command);
 
+const pack = async (folder) => {
+  await run(WEB, 'npm', 'pack', '--pack-destination', folder);
+  const [name] = await readdir(folder);
+  return { [name]: await readFile(path.join(folder, name)) };
+};
+/** The tarball by its name. All apps of a run install the same one. */
+let packed;
+
 /** Gives `use` the folder of a new app with these files, in which the package is installed, and what else is named. */
 export const withApp = async (packages, files, use) => {
   const folder = await mkdtemp(path.join(tmpdir(), 'trilith-app-'));
   try {
-    await run(WEB, 'npm', 'pack', '--pack-destination', folder);
-    const [tarball] = (await readdir(folder)).filter((name) => name.endsWith('.tgz'));
-    for (const [name, text] of Object.entries({ 'package.json': '{ "type": "module", "private": true }', ...files })) {
+    packed ??= await pack(folder);
+    const [tarball] = Object.keys(packed);
+    for (const [name, text] of Object.entries({ 'package.json': '{ "type": "module", "private": true }', ...packed, ...files })) {
       await mkdir(path.dirname(path.join(folder, name)), { recursive: true });
       await writeFile(path.join(folder, name), text);
     }

@@ -1,6 +1,6 @@
 // Pages that may store nothing: opening says so at once, and what to take instead.
 import assert from 'node:assert/strict';
-import { withBrowser } from './harness.mjs';
+import { withFullBrowser } from './harness.mjs';
 
 /** Tries to open stores, and tells what became of it; then one in memory. */
 const TRIES = `async (origin) => {
@@ -34,7 +34,7 @@ const check = ({ outcomes, kept, uncaught }) => {
 };
 
 export const a_sandboxed_frame_is_told_at_once_that_it_may_not_store = () =>
-  withBrowser(async (browser) => {
+  withFullBrowser(async (browser) => {
     const page = await browser.tab();
     const told = await page.evaluate(
       ([tries, origin]) =>
@@ -55,11 +55,10 @@ export const a_sandboxed_frame_is_told_at_once_that_it_may_not_store = () =>
   });
 
 export const a_page_whose_site_data_the_user_blocks_is_told_at_once = () =>
-  withBrowser(
+  withFullBrowser(
     async (browser) => {
       const page = await browser.tab();
       return check(await page.evaluate(`(${TRIES})('${browser.origin}')`));
     },
-    {},
     { profile: { default_content_setting_values: { cookies: 2 } } },
   );

@@ -26,6 +26,8 @@ const TYPES = {
   '.svg': 'image/svg+xml',
 };
 const CHROMIUM = process.env.CHROMIUM ?? '/usr/bin/chromium';
+/** The same engine and storage without the browser's own interface. It starts in a fraction of the time. */
+const HEADLESS_SHELL = process.env.HEADLESS_SHELL || CHROMIUM;
 const DISABLED_FEATURES = [
   // The address bar's hidden pages and the spare process take more CPU time than most tests.
   'WebUIOmniboxPopup', 'WebUIOmniboxAimPopup', 'SpareRendererForSitePerProcess',
@@ -69,8 +71,8 @@ const serve = async (folders) => {
   return server;
 };
 
-const launch = async (profile) => {
-  const context = await chromium.launchPersistentContext(profile, { executablePath: CHROMIUM, args: ARGUMENTS });
+const launch = (executablePath) => async (profile) => {
+  const context = await chromium.launchPersistentContext(profile, { executablePath, args: ARGUMENTS });
   return { context, close: () => context.close() };
 };
 
@@ -98,7 +100,7 @@ const launchFreezable = async (profile) => {
 };
 
 /** Gives `use` a browser with a fresh profile of these settings, and a server that has these folders besides. */
-export const withBrowser = async (use, folders = {}, settings = {}, start = launch) => {
+const withProfile = async (start, use, { folders = {}, settings = {} } = {}) => {
   const server = await serve({ ...FOLDERS, ...folders });
   const profile = await mkdtemp(path.join(tmpdir(), 'trilith-web-'));
   let started;
@@ -115,7 +117,12 @@ export const withBrowser = async (use, folders = {}, settings = {}, start = laun
   }
 };
 
-export const withFreezableBrowser = (use) => withBrowser(use, {}, {}, launchFreezable);
+export const withBrowser = (use, folders) => withProfile(launch(HEADLESS_SHELL), use, { folders });
+
+/** For tests of the user's settings and of security policies, which the headless shell may not apply. */
+export const withFullBrowser = (use, settings) => withProfile(launch(CHROMIUM), use, { settings });
+
+export const withFreezableBrowser = (use) => withProfile(launchFreezable, use);
 
 /** Freezes a page of such a browser. Returns the function that resumes it. */
 export const freeze = async (page) => {

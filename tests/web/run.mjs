@@ -1,6 +1,6 @@
 // Runs the tests and counts them, see README.md.
 import { readdir } from 'node:fs/promises';
-import { withBrowser, withFreezableBrowser } from './harness.mjs';
+import { withBrowser, withFreezableBrowser, withFullBrowser } from './harness.mjs';
 import * as appTests from './apps.mjs';
 import * as blockedTests from './blocked.mjs';
 import * as browserTests from './browser.mjs';
@@ -78,7 +78,8 @@ for (const file of files.sort()) {
   });
 }
 for (const [name, test] of Object.entries(blockedTests)) await run(`blocked: ${name}`, test);
-for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...portTests, ...tabsTests, ...traceTests })) {
+for (const [name, test] of Object.entries(portTests)) await run(`browser: ${name}`, () => withFullBrowser(test));
+for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...tabsTests, ...traceTests })) {
   await run(`browser: ${name}`, () => withBrowser((browser) => test(browser)));
 }
 for (const [name, test] of Object.entries(frozenTests)) await run(`frozen: ${name}`, () => withFreezableBrowser(test));
