@@ -7,7 +7,7 @@
 # Lanes run side by side. Each runs one step at a time: the first in this file that is ready.
 #
 #   cargo   Low priority. Builds in target/debug, which cargo locks: no step of the next two lanes may build there.
-#   cpu     Low priority. Other builds, and tests that never read a real clock.
+#   cpu     Low priority. Other builds, and tests without real timeouts.
 #   timed   Tests with real timeouts. They mostly wait, and the lanes above use the idle time.
 #   alone   Tests that a busy machine could fail. They run last, with nothing beside them.
 #
@@ -36,6 +36,7 @@ FULL=(
   "test-lints         cpu     900 node                    install/npm                test_lints"
   "console            cpu     900 -                       install/npm                console"
   "web-lints          cpu    1800 -                       build/package              web_lints"
+  "web/level          cpu    1800 -                       build/package              web_level"
   "unit/engine        cpu    3600 -                       build/unit                 built unit | of_engine | run_programs"
   "wasm               cpu    3600 node                    build/wasm,build/server    wasm"
   "models/engine      cpu    3600 -                       build/server               built server | of_engine | TRILITH_FULL=1 run_programs"
@@ -48,7 +49,6 @@ FULL=(
   "real-input         timed  1200 -                       build/server               tests/real-input target/debug/trilith"
   "examples           timed  1200 -                       build/server               examples"
   "web/node           timed   900 -                       build/package              web_node"
-  "web/level          timed   900 -                       build/package              web_level"
   "web/browser        timed  1800 chromium                build/model,build/server   cd tests/web && node run.mjs"
   "www/browser        timed  1800 chromium,redis          build/demo,build/server    cd tests/www && node run.mjs"
 
