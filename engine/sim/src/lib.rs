@@ -67,3 +67,7 @@ pub use setup::{Scenario, Setup, mutation_name, mutation_named, sync_named};
 pub use shrink::shrink;
 pub use simulation::{Progress, Simulation};
 pub use trilith_store::sim::TestRuntime;
+
+// The tests reuse the node that was compiled for the library, which halves their build time.
+#[cfg(test)]
+use trilith_sim as _;
