@@ -13,6 +13,8 @@ use trilith_redis::command::{is_step_back, step_back_payload};
 
 /// Clocks that differ by more than this disagree. A range's clock that is ahead by less waits for the others.
 pub(super) const STEP_MS: u64 = 500;
+/// How far rounding and the delay of the voters' reports can put the range's clock behind wall clocks that agree.
+const MAX_LAG_MS: u64 = 5;
 
 /// What a clock showed at a moment of this host's monotonic clock.
 #[derive(Clone, Copy, Debug)]
@@ -90,6 +92,10 @@ impl Replica {
             && (self.shares_clock() || !is_ahead(before_ms, voters.latest_ms))
         {
             time_ms = time_ms.min(voters.latest_ms).max(voters.earliest_ms);
+            // Otherwise a key that is set to expire ten seconds from the wall clock's time has 10,001 ms to live.
+            if now.wall_ms <= time_ms.saturating_add(MAX_LAG_MS) {
+                time_ms = time_ms.max(now.wall_ms);
+            }
         }
         self.clock = Some(Reading::new(time_ms.max(before_ms), now));
     }

@@ -274,3 +274,17 @@ fn a_leader_names_the_followers_whose_clocks_keep_them_from_taking_over() {
     cluster.pass(500);
     assert_eq!(skewed(), Some(vec![cluster.node(follower).id()]));
 }
+
+#[test]
+fn a_write_is_not_dated_just_before_the_wall_clock_of_its_leader() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let (leader, _) = cluster.leader_and_follower();
+    cluster.step_clocks([leader], 3);
+    cluster.pass(1_000);
+    let wall_ms = cluster.machines[leader].process.wall_ms() as i64;
+    let replies = cluster.run(leader, &["SET k v PX 10000", "PEXPIRETIME k"]);
+    assert!(
+        matches!(replies[1], Reply::Int(deadline_ms) if deadline_ms >= wall_ms + 10_000),
+        "{replies:?} at {wall_ms}"
+    );
+}
