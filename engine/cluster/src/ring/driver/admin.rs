@@ -232,7 +232,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     let detail = "the change may or may not have been committed";
                     return Err(failed(ErrorKind::Unknown, detail));
                 }
-                _ if self.now_ms() >= began_ms + PATIENCE_MS / 2 => {
+                _ if self.due_ms() >= began_ms + PATIENCE_MS / 2 => {
                     // `trilith cluster` of every version matches "the meta range had no master".
                     let detail = "the meta range had no master to accept the change";
                     return Err(failed(ErrorKind::Failed, detail));

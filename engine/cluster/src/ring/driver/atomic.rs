@@ -107,7 +107,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Ok(None) => tries += 1,
             }
             // However long it takes, it gets one attempt that no write can overtake.
-            if (tries > TRIES && self.now_ms() >= began_ms + RETRY_TIMEOUT_MS)
+            if (tries > TRIES && self.due_ms() >= began_ms + RETRY_TIMEOUT_MS)
                 || self.stop_reason().is_some()
             {
                 self.counters.refused.add(1);

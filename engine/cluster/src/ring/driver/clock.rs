@@ -67,7 +67,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             .local
             .awaits_step_back(writes().map(|op| op.range), self.now())
             && self.store.trouble().is_none()
-            && self.now_ms() < began_ms + RETRY_TIMEOUT_MS
+            && self.due_ms() < began_ms + RETRY_TIMEOUT_MS
         {
             self.sleep_ms(1).await;
         }

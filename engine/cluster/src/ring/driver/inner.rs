@@ -27,7 +27,7 @@ use super::view::View;
 use super::watches::Watches;
 use crate::ring::effect::Now;
 use crate::ring::ids::{META, NodeId, RangeId};
-use crate::ring::node::NodeInput;
+use crate::ring::node::{NodeInput, Pauses};
 use crate::ring::store::RangeStore;
 use trilith_redis::Mode;
 use trilith_redis::command::{Cursors, Task};
@@ -52,6 +52,7 @@ pub(super) struct Inner<S: Storage, R: Runtime> {
     pub(super) known: Mutex<Known>,
     pub(super) heard: Mutex<Heard>,
     pub(super) slack: Mutex<Slack>,
+    pub(super) pauses: Mutex<Pauses>,
     pub(super) build_slots: BuildSlots,
     pub(super) remote_replies: Mutex<RemoteReplies>,
     /// [`Heard::smallest_quota`], for writers, which do not take that lock.
@@ -121,6 +122,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             known: Mutex::default(),
             heard: Mutex::default(),
             slack: Mutex::default(),
+            pauses: Mutex::default(),
             build_slots: BuildSlots::default(),
             remote_replies: Mutex::default(),
             smallest_quota: AtomicU64::new(u64::MAX),
@@ -154,6 +156,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn now_ms(&self) -> u64 {
         // Never zero, which a replica takes for "not begun".
         self.runtime.monotonic().as_millis() as u64 + 1
+    }
+
+    /// What the deadlines of clients' requests are compared with: the time, less a recent pause of this process.
+    pub(super) fn due_ms(&self) -> u64 {
+        // A closed driver does not tick, which would look like an endless pause.
+        if self.is_closed() {
+            return self.now_ms();
+        }
+        self.pauses.lock().due_ms(self.now_ms())
     }
 
     pub(super) async fn sleep_ms(&self, time_ms: u64) {

@@ -74,7 +74,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let is_for_all = matches!(proposal, Proposal::Users(changes) if !changes.is_empty())
             || matches!(proposal, Proposal::Libraries(_));
         while !(is_known() && (!is_for_all || is_known_to_all()))
-            && self.now_ms() < until_ms
+            && self.due_ms() < until_ms
             && self.stop_reason().is_none()
         {
             self.sleep_ms(5).await;

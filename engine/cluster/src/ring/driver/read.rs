@@ -170,7 +170,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     pub(super) fn expire_remote(&self) {
         let mut wakers = Vec::new();
-        let due_ms = self.now_ms().saturating_sub(self.slack_ms());
+        let due_ms = self.due_ms().saturating_sub(self.slack_ms());
         self.remote.lock().expire(due_ms, &mut wakers);
         wakers.into_iter().for_each(|waker| waker.wake());
     }

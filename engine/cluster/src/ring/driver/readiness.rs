@@ -18,7 +18,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let deadline_ms = self.now_ms() + super::execute::RETRY_TIMEOUT_MS;
         let level = ReadLevel::Strong { at_least: 0 };
         while !self.is_readable(range, level).await {
-            if self.now_ms() >= deadline_ms || self.stop_reason().is_some() {
+            if self.due_ms() >= deadline_ms || self.stop_reason().is_some() {
                 return false;
             }
             self.sleep_ms(RETRY_MS).await;

@@ -72,7 +72,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             self.learn_map(&map);
         }
         while !self.leads(range) {
-            if self.now_ms() >= now.monotonic_ms + PATIENCE_MS || self.stop_reason().is_some() {
+            if self.due_ms() >= now.monotonic_ms + PATIENCE_MS || self.stop_reason().is_some() {
                 let detail = "the range was recreated but has no leader yet; check its status";
                 return failed(ErrorKind::Unknown, detail);
             }

@@ -72,7 +72,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         // A new leader has yet to hear from its followers.
         let is_short = *outcome == Outcome::Refused(Refusal::TooFewReplicas);
         *short_since_ms = is_short.then(|| short_since_ms.unwrap_or(self.now_ms()));
-        if short_since_ms.is_some_and(|since_ms| self.now_ms() >= since_ms + QUORUM_TIMEOUT_MS) {
+        if short_since_ms.is_some_and(|since_ms| self.due_ms() >= since_ms + QUORUM_TIMEOUT_MS) {
             self.counters.refused.add(1);
             return Some(NOREPLICAS);
         }
@@ -86,7 +86,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// The reply to a request that has had no effect, if there is no time left for another attempt.
     pub(super) fn timed_out(&self, began_ms: u64) -> Option<Reply> {
-        let is_late = self.now_ms() >= began_ms + RETRY_TIMEOUT_MS + self.slack_ms()
+        let is_late = self.due_ms() >= began_ms + RETRY_TIMEOUT_MS + self.slack_ms()
             || self.stop_reason().is_some();
         self.counters.refused.add(is_late.into());
         is_late.then_some(NO_LEADER)

@@ -241,7 +241,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if let Some(held) = self.try_hold(bytes) {
                 return Some(held);
             }
-            if self.now_ms() >= began_ms + RETRY_TIMEOUT_MS + self.slack_ms() {
+            if self.due_ms() >= began_ms + RETRY_TIMEOUT_MS + self.slack_ms() {
                 return None;
             }
             self.sleep_ms(5).await;

@@ -40,6 +40,7 @@ pub(super) async fn tick_forever<S: Storage, R: Runtime>(inner: Weak<Inner<S, R>
         let Some(inner) = inner.upgrade() else {
             return;
         };
+        inner.pauses.lock().tick(inner.now_ms());
         if inner.is_closed() || inner.failure().is_some() {
             inner.store.holds_on_keys().expire(u64::MAX);
         }
@@ -107,7 +108,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     fn expire_requests(&self) {
         let mut wakers = Vec::new();
         for shard in &self.shards {
-            let due_ms = self.now_ms().saturating_sub(self.slack_ms());
+            let due_ms = self.due_ms().saturating_sub(self.slack_ms());
             shard.lock().waiting.expire(due_ms, &mut wakers);
         }
         wakers.into_iter().for_each(|waker| waker.wake());

@@ -69,7 +69,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             {
                 return reply;
             }
-            if self.now_ms() >= deadline_ms || self.stop_reason().is_some() {
+            if self.due_ms() >= deadline_ms || self.stop_reason().is_some() {
                 return NO_LEADER;
             }
             tries += 1;
@@ -154,7 +154,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         // During an election no node leads the range, so it would survive a flush that every node has confirmed.
         let deadline_ms = self.now_ms() + RETRY_TIMEOUT_MS;
         while self.has_leaderless_range() {
-            if self.now_ms() >= deadline_ms {
+            if self.due_ms() >= deadline_ms {
                 return NO_LEADER;
             }
             self.sleep_ms(5).await;

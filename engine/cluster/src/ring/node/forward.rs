@@ -298,7 +298,8 @@ impl Node {
             true if !self.can_tell_outcome(sent) => SILENT_TIMEOUT_MS,
             _ => TIMEOUT_MS + self.others.slack_ms,
         };
-        (sent.since_ms + timeout_ms <= now.monotonic_ms).then_some(Outcome::Unknown)
+        let due_ms = self.pauses.due_ms(now.monotonic_ms);
+        (sent.since_ms + timeout_ms <= due_ms).then_some(Outcome::Unknown)
     }
 
     /// Whether another node has turned out to lead the only term in which a request is valid. The node that was asked

@@ -9,6 +9,7 @@ mod orphans;
 mod ownership;
 mod pace;
 mod packet;
+mod pauses;
 mod receipts;
 mod serve;
 mod steer;
@@ -35,6 +36,7 @@ pub use packet::{
     Forwarded, ForwardedRead, Inquiry, OldestWaiter, Packet, PageRequest, RequestKind,
     RequestStatus, Said,
 };
+pub(crate) use pauses::Pauses;
 pub use serve::{Call, Origin};
 pub use steer::Progress;
 
@@ -147,6 +149,7 @@ pub struct Node {
     /// The last incarnation of each range's replicas that were destroyed here: none of them may come back.
     destroyed: SortedMap<RangeId, LogId>,
     forwards: Forwards,
+    pauses: Pauses,
     served: Served,
     packets: Packets,
     steering: Steering,
@@ -172,6 +175,7 @@ impl Node {
             id,
             options,
             forwards: Forwards::new(random.next()),
+            pauses: Pauses::default(),
             served: Served::default(),
             random,
             ranges: SortedMap::new(),
@@ -301,6 +305,11 @@ impl Node {
     }
 
     fn tick(&mut self, now: Now, out: &mut Vec<NodeEffect>) {
+        if let pause_ms @ 1.. = self.pauses.tick(now.monotonic_ms) {
+            for replica in self.ranges.values_mut() {
+                replica.postpone_undecided(pause_ms);
+            }
+        }
         self.step_all(now, &Input::Tick, out);
         self.tick_forwards(now, out);
         self.served.expire(now);

@@ -81,6 +81,13 @@ impl Replica {
         self.reply(write.pending.request, write.pending.replies.finish(rest));
     }
 
+    /// Waits longer for the successor, which this process could not hear while it was paused.
+    pub(crate) fn postpone_undecided(&mut self, pause_ms: u64) {
+        for write in &mut self.undecided {
+            write.until_ms += pause_ms;
+        }
+    }
+
     /// Answers writes as unknown that no successor has decided in time.
     pub(super) fn expire_undecided(&mut self) {
         let now_ms = self.now.monotonic_ms;

@@ -135,6 +135,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     fn may_wait(&self, began_ms: u64) -> bool {
-        self.now_ms() < began_ms + RETRY_TIMEOUT_MS && self.stop_reason().is_none()
+        self.due_ms() < began_ms + RETRY_TIMEOUT_MS && self.stop_reason().is_none()
     }
 }

@@ -72,6 +72,24 @@ fn requests_to_a_paused_leader_go_to_its_successor() {
 }
 
 #[test]
+fn a_pause_of_their_own_node_does_not_time_requests_out() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    for (delay_ms, is_leader) in (5..9).flat_map(|delay_ms| [(delay_ms, true), (delay_ms, false)]) {
+        let (leader, follower) = cluster.leader_and_follower();
+        let place = if is_leader { leader } else { follower };
+        let clients = start_clients(&cluster, place);
+        let reads = cluster.client(place, vec![vec![command("GET absent")]; CALLS]);
+        cluster.pass(delay_ms);
+        cluster.machines[place].process.pause();
+        cluster.pass(12_000);
+        cluster.machines[place].process.resume();
+        cluster.pass(4_000);
+        assert!(ran_exactly_once(&cluster, place, &clients));
+        assert_eq!(*reads.lock(), vec![Reply::Null; CALLS]);
+    }
+}
+
+#[test]
 fn a_request_or_its_answer_may_be_lost_or_late() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let (leader, follower) = cluster.leader_and_follower();

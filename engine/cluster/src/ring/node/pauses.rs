@@ -1,0 +1,73 @@
+//! Notices that this process has not run for a while, as after `SIGSTOP` or the migration of a virtual machine.
+//!
+//! Its clients' requests are then overdue, although their answers may be waiting in a socket. They get time to finish.
+
+/// A longer gap between two ticks is a pause.
+const MAX_GAP_MS: u64 = 1_000;
+/// How long a node may need after a pause to find the leader and catch up.
+const GRACE_MS: u64 = 3_000;
+
+/// Further pauses do not extend a grace period, so requests still time out on a host that throttles timers.
+#[derive(Default)]
+pub(crate) struct Pauses {
+    ticked_ms: Option<u64>,
+    total_ms: u64,
+    grace_until_ms: u64,
+}
+
+impl Pauses {
+    /// Returns the length of the pause since the last tick, or 0.
+    pub(crate) fn tick(&mut self, now_ms: u64) -> u64 {
+        let pause_ms = self.pause_since_tick_ms(now_ms);
+        self.total_ms = self.recent_ms(now_ms) + pause_ms;
+        if pause_ms > 0 && self.grace_until_ms <= now_ms {
+            self.grace_until_ms = now_ms + GRACE_MS;
+        }
+        self.ticked_ms = Some(now_ms);
+        pause_ms
+    }
+
+    /// The latest deadline of a request that counts as passed.
+    pub(crate) fn due_ms(&self, now_ms: u64) -> u64 {
+        // A request may wake before the first tick does.
+        now_ms.saturating_sub(self.recent_ms(now_ms) + self.pause_since_tick_ms(now_ms))
+    }
+
+    fn recent_ms(&self, now_ms: u64) -> u64 {
+        if now_ms < self.grace_until_ms {
+            self.total_ms
+        } else {
+            0
+        }
+    }
+
+    fn pause_since_tick_ms(&self, now_ms: u64) -> u64 {
+        let gap_ms = now_ms.saturating_sub(self.ticked_ms.unwrap_or(now_ms));
+        if gap_ms > MAX_GAP_MS { gap_ms } else { 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn due_at_ticks<const N: usize>(times_ms: [u64; N]) -> [u64; N] {
+        let mut pauses = Pauses::default();
+        times_ms.map(|now_ms| {
+            let due_ms = pauses.due_ms(now_ms);
+            pauses.tick(now_ms);
+            assert_eq!(pauses.due_ms(now_ms), due_ms);
+            due_ms
+        })
+    }
+
+    #[test]
+    fn deadlines_pass_although_every_tick_is_late() {
+        assert_eq!(due_at_ticks([1, 60_000, 120_000]), [1, 1, 60_000]);
+    }
+
+    #[test]
+    fn a_second_pause_neither_ends_nor_extends_the_grace_period() {
+        assert_eq!(due_at_ticks([1, 60_000, 62_000, 63_000]), [1, 1, 1, 63_000]);
+    }
+}
