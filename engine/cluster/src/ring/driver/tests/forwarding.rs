@@ -81,7 +81,12 @@ fn a_pause_of_their_own_node_does_not_time_requests_out() {
         let reads = cluster.client(place, vec![vec![command("GET absent")]; CALLS]);
         cluster.pass(delay_ms);
         cluster.machines[place].process.pause();
+        // Requests that are answered at their first attempt never look at their deadline.
+        for to in 0..3 {
+            cluster.wire.take(cluster.node(to).id());
+        }
         cluster.pass(12_000);
+        cluster.wire.take(cluster.node(place).id());
         cluster.machines[place].process.resume();
         cluster.pass(4_000);
         assert!(ran_exactly_once(&cluster, place, &clients));
