@@ -213,6 +213,21 @@ fn a_failover_under_load_fails_no_write_and_lasts() {
 }
 
 #[test]
+fn a_failover_waits_for_its_successor_although_another_node_leads_first() {
+    let directory = tempfile::tempdir().unwrap();
+    let nodes = Sentinels::start(directory.path());
+    let (mut sentinel, mut operator) = (connect(nodes.ports[0]), nodes.cluster.connect(0).unwrap());
+    sentinel.send(b"SENTINEL FAILOVER mymaster\r\n").unwrap();
+    // This is rejected in the rare case that the failover is already over.
+    ask(
+        &mut operator,
+        &format!("RING TRANSFER 0 {}", nodes.cluster.id(1)),
+    );
+    assert_eq!(sentinel.receive().unwrap(), Reply::ok());
+    assert_eq!(nodes.leader(0), Some(2));
+}
+
+#[test]
 fn concurrent_failovers_all_succeed_and_no_event_names_one_node_twice() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = Sentinels::start(directory.path());

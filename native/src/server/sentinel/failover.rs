@@ -36,12 +36,12 @@ pub(super) fn voters(member: &Member) -> Vec<NodeId> {
     status.map(|status| status.voters).unwrap_or_default()
 }
 
-/// Answers SENTINEL FAILOVER, once another node leads.
+/// Answers SENTINEL FAILOVER, once the new preferred leader leads.
 pub(super) async fn run(member: &Member) -> Reply {
     if member.trouble().is_some() {
         return UNWRITABLE;
     }
-    let former = leader(&member.view());
+    let former_version = member.view().map.as_ref().map_or(0, |map| map.version);
     let successor = match choose(member, &candidates(member).await) {
         Ok(successor) => successor,
         Err(reply) => return reply,
@@ -55,8 +55,7 @@ pub(super) async fn run(member: &Member) -> Reply {
     );
     let began = Instant::now();
     // By itself a leader hands over only to a node that has its whole log, which may be rare under load.
-    // A concurrent failover may have preferred another successor.
-    while leader(&member.view()).is_none_or(|leader| Some(leader) == former) {
+    while !has_taken_over(member, successor, former_version) {
         if began.elapsed() > TIMEOUT {
             return LATE;
         }
@@ -65,6 +64,15 @@ pub(super) async fn run(member: &Member) -> Reply {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
     Reply::OK
+}
+
+/// Whether the successor leads, or another node that a concurrent failover has preferred since `former_version` of the map.
+fn has_taken_over(member: &Member, successor: NodeId, former_version: u64) -> bool {
+    let view = member.view();
+    let (Some(map), Some(leader)) = (&view.map, leader(&view)) else {
+        return false;
+    };
+    leader == successor || (map.version > former_version && map.holders(0).first() == Some(&leader))
 }
 
 /// Changes the preferred leader. That is idempotent, so it is repeated while its outcome is unknown, as it is when the
