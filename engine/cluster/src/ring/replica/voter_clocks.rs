@@ -230,7 +230,10 @@ impl Replica {
         });
         self.review_clocks();
         // A follower that has just started goes by its own clock until it is told better.
-        if report.wall_ms.abs_diff(self.entry_time_ms()) > STEP_MS {
+        let is_skewed = report.wall_ms.abs_diff(self.entry_time_ms()) > STEP_MS;
+        // A follower that was held up has taken old reports for current ones.
+        let is_late = answered_ms > asked_ms + self.options.heartbeat_ms;
+        if is_skewed || is_late {
             self.report_clock(node);
         }
     }

@@ -288,3 +288,23 @@ fn a_write_is_not_dated_just_before_the_wall_clock_of_its_leader() {
         "{replies:?} at {wall_ms}"
     );
 }
+
+#[test]
+fn a_resumed_follower_does_not_keep_the_time_of_a_report_that_waited() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let (leader, follower) = cluster.leader_and_follower();
+    let deadline_ms = cluster.runtime.wall_ms() + 60_000;
+    cluster.ask(leader, &format!("SET k v PXAT {deadline_ms}"));
+    for pause_ms in [1_300, 2_300, 3_300] {
+        cluster.machines[follower].process.pause();
+        cluster.pass(pause_ms);
+        cluster.machines[follower].process.resume();
+        cluster.pass(20);
+        let left_ms = (deadline_ms - cluster.runtime.wall_ms()) as i64;
+        let reply = cluster.ask(follower, "PTTL k");
+        assert!(
+            matches!(reply, Reply::Int(ttl_ms) if ttl_ms.abs_diff(left_ms) <= 10),
+            "{reply:?} instead of {left_ms}"
+        );
+    }
+}
