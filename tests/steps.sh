@@ -25,6 +25,8 @@ FULL=(
   "embedded           cargo  3600 -                       -                          check_embedded --all-targets"
   "docs               cargo  3600 -                       -                          RUSTDOCFLAGS=-Dwarnings with_clippy doc --workspace --no-deps --lib --bin figures --examples"
   "lints              cargo  3600 -                       -                          with_clippy check --workspace --all-targets"
+  # It builds nothing, but this lane ends first.
+  "processes/sim      cargo  3600 -                       build/server               process_tests sim::"
 
   "format             cpu     900 -                       -                          format"
   "install/npm        cpu    1800 node                    -                          install_npm"
@@ -40,7 +42,6 @@ FULL=(
   "unit/engine        cpu    3600 -                       build/unit                 built unit | of_engine | run_programs"
   "wasm               cpu    3600 node                    build/wasm,build/server    wasm"
   "models/engine      cpu    3600 -                       build/server               built server | of_engine | TRILITH_FULL=1 run_programs"
-  "processes/sim      cpu    3600 -                       build/server               process_tests sim::"
 
   "processes/suites   timed  2400 redis,+oracles,+prometheus,+openssl build/server               suites_except sim cluster_security"
   "redis-suite        timed   900 -                       build/server               tests/redis-suite/run target/debug/trilith"

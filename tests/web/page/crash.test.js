@@ -4,7 +4,14 @@ import init, { Store } from '/web/dist/wasm/trilith.js';
 import { all, bytes, operations } from './flat.js';
 import { check, equal } from './assert.js';
 
-/** What was committed to databases, in its order: the transaction's durability and its requests. */
+/** The records after a request: a put if it has a value, and otherwise a delete of a key or a range. */
+const applyRequest = (records, request) => {
+  const range = request.key instanceof IDBKeyRange ? request.key : IDBKeyRange.only(request.key);
+  const others = records.filter(({ store, key }) => store !== request.store || !range.includes(key));
+  return 'value' in request ? [...others, request] : others;
+};
+
+/** The committed transactions in order, each with its durability and the database's records after it. */
 class Recorder {
   committed = [];
   #originals = {};
@@ -20,17 +27,19 @@ class Recorder {
       if (mode === 'readwrite') {
         const requests = [];
         recorder.#open.set(begun, requests);
-        const entry = { database: this.name, strict: options?.durability === 'strict', requests };
-        begun.addEventListener('complete', () => recorder.committed.push(entry));
+        begun.addEventListener('complete', () => {
+          const records = requests.reduce(applyRequest, recorder.committed.at(-1)?.records ?? []);
+          recorder.committed.push({ strict: options?.durability === 'strict', records });
+        });
       }
       return begun;
     };
     IDBObjectStore.prototype.put = function (value, key) {
-      recorder.#open.get(this.transaction)?.push((store) => store(this.name).put(value, key));
+      recorder.#open.get(this.transaction)?.push({ store: this.name, key, value });
       return put.call(this, value, key);
     };
     IDBObjectStore.prototype.delete = function (key) {
-      recorder.#open.get(this.transaction)?.push((store) => store(this.name).delete(key));
+      recorder.#open.get(this.transaction)?.push({ store: this.name, key });
       return remove.call(this, key);
     };
     return this;
@@ -49,9 +58,7 @@ class Recorder {
     await new Promise((resolve, reject) => Object.assign(opening, { onsuccess: resolve, onerror: reject }));
     const database = opening.result;
     const transaction = database.transaction(['store', 'objects', 'rows'], 'readwrite');
-    for (const { requests } of this.committed.slice(0, count)) {
-      for (const request of requests) request((store) => transaction.objectStore(store));
-    }
+    for (const { store, key, value } of this.committed[count - 1]?.records ?? []) transaction.objectStore(store).put(value, key);
     await new Promise((resolve, reject) => Object.assign(transaction, { oncomplete: resolve, onabort: reject }));
     database.close();
   }
