@@ -228,6 +228,33 @@ fn a_failover_waits_for_its_successor_although_another_node_leads_first() {
 }
 
 #[test]
+fn writes_go_on_when_the_successor_dies_during_a_failover() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut nodes = Sentinels::start(directory.path());
+    let (mut sentinel, mut client) = (connect(nodes.ports[0]), nodes.cluster.connect(0).unwrap());
+    let failover = std::thread::spawn(move || ask(&mut sentinel, "SENTINEL FAILOVER mymaster"));
+    while !failover.is_finished() && !nodes.cluster.output(0).contains("preferred leader changed") {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    nodes.cluster.kill(2).unwrap();
+
+    // A handover to a dead node holds writes for 800 ms. A dozen of them would fit in the failover's timeout.
+    let mut stalls = 0;
+    while !failover.is_finished() {
+        let began = Instant::now();
+        ask(&mut client, "INCR count");
+        stalls += u32::from(began.elapsed() > Duration::from_millis(600));
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    assert!(stalls <= 3, "{stalls} writes stalled");
+    // The successor may have taken over just before it died.
+    let reply = failover.join().unwrap();
+    let is_late = is_error(&reply, "ERR the preferred leader was changed");
+    assert!(is_late || reply == Reply::ok(), "{reply:?}");
+    assert_eq!(ask(&mut client, "SET key value"), Reply::ok());
+}
+
+#[test]
 fn concurrent_failovers_all_succeed_and_no_event_names_one_node_twice() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = Sentinels::start(directory.path());

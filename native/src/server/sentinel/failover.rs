@@ -27,7 +27,7 @@ const PAUSED: Reply = Reply::error(
 const UNWRITABLE: Reply =
     Reply::error("ERR cannot fail over: this node cannot write to its disk; ask another Sentinel");
 const LATE: Reply = Reply::error(
-    "ERR the preferred leader was changed, but does not lead yet; it takes over once it has caught up",
+    "ERR the preferred leader was changed, but does not lead yet; it takes over once it is healthy and has caught up",
 );
 
 /// The voters, the preferred leader first. Empty on a node without a replica.
@@ -152,7 +152,9 @@ pub(super) fn hand_over(member: &Member) {
         .map
         .as_ref()
         .is_some_and(|map| map.holders(0).first() == preferred.as_ref());
-    if member.leads(0) && is_current && preferred.is_some_and(|node| node != member.id()) {
+    // Writes wait during a handover, so none is offered to a node that has failed since it was chosen.
+    let can_take_over = member.inspect(0, Replica::has_better_leader) == Some(true);
+    if is_current && can_take_over {
         member.hand_over(0, preferred);
     }
 }
