@@ -1,4 +1,4 @@
-//! Compiles Lua 5.1 for the script sandbox, with the change in `src/whole_string_hash.h`.
+//! Compiles Lua 5.1 for the script sandbox, with the changes in `src/string_patches.h`.
 //!
 //! Native targets use the system's C compiler. WebAssembly needs only Node: see `src/wasm/compile.mjs`.
 
@@ -14,7 +14,7 @@ fn main() -> ExitCode {
     if let Some(record) = env::var_os(SOURCE_RECORD) {
         return record_source_directory(Path::new(&record));
     }
-    println!("cargo::rerun-if-changed=src/whole_string_hash.h");
+    println!("cargo::rerun-if-changed=src/string_patches.h");
     match cargo_variable("CARGO_CFG_TARGET_ARCH").as_str() {
         "wasm32" => build_wasm(),
         _ => build_native(),
@@ -30,7 +30,7 @@ fn build_native() {
     println!("cargo::rerun-if-env-changed=CFLAGS");
     // `lua_src` takes compiler flags from the environment only. They are split at spaces, so the path is relative.
     let mut flags = env::var_os("CFLAGS").unwrap_or_default();
-    flags.push(" -Isrc -DLUA_USER_H=<whole_string_hash.h>");
+    flags.push(" -Isrc -DLUA_USER_H=<string_patches.h>");
     // SAFETY: this program has one thread.
     unsafe { env::set_var("CFLAGS", flags) };
     lua_src::Build::new()

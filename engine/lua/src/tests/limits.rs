@@ -96,6 +96,19 @@ fn every_byte_of_a_string_is_hashed() {
 }
 
 #[test]
+fn strings_compare_as_unsigned_bytes() {
+    let body = r"
+        local sorted = {'', '\0', '\0\0', '\0a', '\1', 'B', 'a', 'a\0', 'a\0a', 'a\0b', 'ab', '\127', '\128', '\255'}
+        for i, left in ipairs(sorted) do
+            for j, right in ipairs(sorted) do
+                if (left < right) ~= (i < j) or (left <= right) ~= (i <= j) then return {i, j} end
+            end
+        end
+        return 1";
+    assert_eq!(eval(body), ":1");
+}
+
+#[test]
 fn nothing_gets_around_the_memory_limit() {
     let scripts = "
         return pcall(string.rep, 'x', 2^30)

@@ -14,7 +14,7 @@ const CACHE = new URL('.cache/trilith-lua/', NODE_MODULES);
 const UNUSED = ['ldblib.c', 'linit.c', 'liolib.c', 'loadlib.c', 'loslib.c'];
 
 const FLAGS = [
-  ['-Os', '-w', '-I.', '-include', 'port.h', '-DLUA_USER_H=<whole_string_hash.h>', '-DLUA_USELONGLONG'],
+  ['-Os', '-w', '-I.', '-include', 'port.h', '-DLUA_USER_H=<string_patches.h>', '-DLUA_USELONGLONG'],
   // Lua's errors are `longjmp`s, which become exceptions. Node 20 supports only their legacy encoding.
   ['-mexception-handling', '-mllvm', '-wasm-enable-sjlj', '-mllvm', '-wasm-use-legacy-eh'],
 ].flat();
@@ -45,7 +45,7 @@ const readSources = (directory) => {
     if (!files[name].includes(text)) throw new Error(`cannot patch Lua: ${name} does not contain ${text}`);
     files[name] = files[name].replaceAll(text, replacement);
   }
-  for (const name of ['port.h', 'no_system.c', '../whole_string_hash.h']) files[path.basename(name)] = read(name);
+  for (const name of ['port.h', 'no_system.c', '../string_patches.h']) files[path.basename(name)] = read(name);
   return files;
 };
 

@@ -1,5 +1,7 @@
+/* Changes how Lua hashes and compares strings. lua.h includes this file as LUA_USER_H. */
+
 /*
- * Makes Lua hash every byte of a string, as the Lua in Redis does. lua.h includes this file as LUA_USER_H.
+ * Hash every byte of a string, as the Lua in Redis does.
  *
  * Lua 5.1 samples at most 32 bytes, so long strings that differ only elsewhere share one chain of the string table,
  * and creating n of them takes quadratic time. luaS_newlstr computes its stride, `step`, on line 78 of lstring.c and
@@ -34,4 +36,22 @@ static unsigned int hash_words(const char *bytes, size_t len) {
 #define STEP_ON_LINE(line) STEP_ON_LINE_##line
 #define STEP_ON_LINE_78 stride = l <= MAX_BYTEWISE_LEN ? 1 : (h = hash_words(str, l), l + 1), unused_step
 #define STEP_ON_LINE_80 stride
+#endif
+
+/*
+ * Compare strings with memcmp, which gives the order of the C locale.
+ *
+ * l_strcmp calls strcoll and strlen once for each NUL. On binary strings that is far slower than the time limit assumes
+ * (see hook_instructions in limits.rs). The macro turns its first `int temp = strcoll(l, r);` into a comparison of the
+ * whole strings, whose lengths are `ll` and `lr`, and returns the result.
+ */
+
+#ifdef lvm_c
+
+static int compare_bytes(const char *left, size_t left_len, const char *right, size_t right_len) {
+  int order = memcmp(left, right, left_len < right_len ? left_len : right_len);
+  return order != 0 ? order : (left_len > right_len) - (left_len < right_len);
+}
+
+#define strcoll(l, r) compare_bytes(l, ll, r, lr); return temp
 #endif
