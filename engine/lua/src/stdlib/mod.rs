@@ -5,6 +5,7 @@
 
 mod base;
 mod clock;
+mod coercion;
 mod pattern;
 mod random;
 mod strings;
@@ -26,7 +27,9 @@ pub(super) fn install(stack: &Stack<'_>) -> Result<(), Exit> {
         ("_G", base::GLOBAL),
         ("_G", tables::GLOBAL),
         ("coroutine", base::COROUTINE),
+        ("math", coercion::MATH),
         ("math", random::MATH),
+        ("string", coercion::STRING),
         ("string", strings::STRING),
         ("table", tables::TABLE),
     ] {

@@ -33,6 +33,7 @@ fn rep(stack: &Stack<'_>) -> Result<i32, Exit> {
 /// The text, the pattern, and the offset at which a search starts.
 fn search_arguments<'a>(stack: &'a Stack<'_>) -> Result<(&'a [u8], &'a [u8], usize), Exit> {
     let (text, pattern) = (stack.string_argument(1)?, stack.string_argument(2)?);
+    stack.shared.work(pattern.len())?;
     let from = match stack.integer_or(3, 1)? {
         position @ ..0 => text.len().saturating_sub(position.unsigned_abs() as usize),
         position => text.len().min((position as usize).saturating_sub(1)),

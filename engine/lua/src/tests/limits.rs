@@ -52,6 +52,33 @@ fn nothing_outlasts_the_time_limit_or_a_kill() {
     assert_stopped(scripts, &Limits { kill, ..AMPLE }, Stopped::Killed);
 }
 
+#[test]
+fn parsing_many_long_arguments_does_not_outlast_the_time_limit() {
+    let time = Duration::from_millis(200);
+    for function in [
+        "math.max",
+        "math.min",
+        "string.char",
+        "('%%%5d'):rep(#t):format",
+    ] {
+        let body = format!(
+            "local s, t = ('0'):rep(4e6), {{}} for i = 1, 7e3 do t[i] = s end while true do {function}(unpack(t)) end"
+        );
+        assert_stopped(&body, &Limits { time, ..AMPLE }, Stopped::Time);
+    }
+}
+
+#[test]
+fn only_numeric_parameters_convert_their_strings() {
+    let body = r#"
+        assert(('%%d %s %03d %%%-4s|%q %.1f'):format('01', '0x10', '1e1', '02', ' 3 ') == '%d 01 016 %1e1 |"02" 3.0')
+        assert(math.max('9', '10') == 10 and math.min('9', 10) == 9 and string.char('65', 66) == 'AB')
+        local _, message = pcall(math.max, '1', {}, 'x')
+        assert(message:find('#2 .* got table'), message)
+        return 1"#;
+    assert_eq!(eval(body), ":1");
+}
+
 #[cfg(unix)]
 #[test]
 fn waiting_does_not_count_as_processor_time() {
