@@ -67,10 +67,13 @@ impl Run {
                 let _ = node.store().archiver().rewrite_aof();
                 return Err(format!("the AOF is incomplete: {aof:?}"));
             }
+            let stored = node.store().ranges().progress();
             for range in self.ranges() {
                 let records = records(node, range);
-                if !machine.has_replica(range) && !records.keys().is_empty() {
-                    return Err(format!("a removed replica of range {range} has left keys"));
+                // A replica is destroyed seconds after its removal. Even an empty one may then leave a gap in the AOF.
+                let is_stored = stored.contains_key(&range) || !records.keys().is_empty();
+                if is_stored && !machine.has_replica(range) {
+                    return Err(format!("a removed replica of range {range} remains"));
                 }
                 records.check_swept(machine.process.wall_ms())?;
             }
