@@ -9,6 +9,7 @@ use std::cell::{Cell, OnceCell};
 use std::ffi::c_long;
 use std::ptr;
 
+use libmimalloc_sys::{mi_free, mi_malloc, mi_zalloc};
 use mimalloc::MiMalloc;
 
 /// mimalloc's `mi_option_purge_delay`, which the bindings do not name.
@@ -18,7 +19,8 @@ const PURGE_DELAY_OPTION: libmimalloc_sys::mi_option_t = 15;
 /// added 60 MiB to the resident size. `MIMALLOC_PURGE_DELAY` overrides it.
 const PURGE_DELAY_MS: c_long = 25;
 
-/// The alignment of cached blocks, and the unit of their sizes.
+/// The alignment of cached blocks, and the unit of their sizes. `mi_malloc` guarantees it. [`MiMalloc`] would add room to
+/// align each block, which moves it into the next size class.
 const ALIGN: usize = 16;
 /// The block size of each class. These are sizes of mimalloc too, so rounding up to them wastes nothing more.
 const SIZES: [usize; 28] = [
@@ -46,18 +48,6 @@ static CLASSES: [u8; MAX_SIZE / ALIGN + 1] = {
 #[inline]
 fn class_of(size: usize, align: usize) -> Option<usize> {
     (size <= MAX_SIZE && align <= ALIGN).then(|| CLASSES[size.div_ceil(ALIGN)].into())
-}
-
-/// The layout with which mimalloc allocates a block, so that any request of the same class can reuse it.
-#[inline]
-fn padded(layout: Layout) -> Layout {
-    class_of(layout.size(), layout.align()).map_or(layout, layout_of)
-}
-
-#[inline]
-fn layout_of(class: usize) -> Layout {
-    // SAFETY: the alignment is a power of two, and the sizes are small.
-    unsafe { Layout::from_size_align_unchecked(SIZES[class], ALIGN) }
 }
 
 /// Free blocks of one class. It is not linked through the blocks, because a freed block may be cold.
@@ -98,10 +88,10 @@ struct ThreadCache([Stack; SIZES.len()]);
 
 impl Drop for ThreadCache {
     fn drop(&mut self) {
-        for (class, stack) in self.0.iter().enumerate() {
+        for stack in &self.0 {
             while let Some(block) = stack.pop() {
-                // SAFETY: the cache owns its blocks, which mimalloc allocated with their class's layout.
-                unsafe { MiMalloc.dealloc(block, layout_of(class)) };
+                // SAFETY: the cache owns its blocks, which mimalloc allocated.
+                unsafe { mi_free(block.cast()) };
             }
         }
     }
@@ -144,8 +134,8 @@ impl Allocator {
     }
 }
 
-// SAFETY: every block comes from mimalloc with the padded layout, which is at least as large and as aligned as the
-// requested one. A block is in at most one cache, and only between its deallocation and its next allocation.
+// SAFETY: every block comes from mimalloc and, if its layout has a class, is large and aligned enough for any request
+// of that class. A block is in at most one cache, and only between its deallocation and its next allocation.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -153,13 +143,23 @@ unsafe impl GlobalAlloc for Allocator {
             return block;
         }
         // SAFETY: the size is not zero.
-        unsafe { MiMalloc.alloc(padded(layout)) }
+        unsafe {
+            match class_of(layout.size(), layout.align()) {
+                Some(class) => mi_malloc(SIZES[class]).cast(),
+                None => MiMalloc.alloc(layout),
+            }
+        }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the size is not zero.
-        unsafe { MiMalloc.alloc_zeroed(padded(layout)) }
+        unsafe {
+            match class_of(layout.size(), layout.align()) {
+                Some(class) => mi_zalloc(SIZES[class]).cast(),
+                None => MiMalloc.alloc_zeroed(layout),
+            }
+        }
     }
 
     #[inline]
@@ -167,8 +167,8 @@ unsafe impl GlobalAlloc for Allocator {
         if with_stack(layout, |stack| stack.push(block)) == Some(true) {
             return;
         }
-        // SAFETY: mimalloc allocated the block with this layout.
-        unsafe { MiMalloc.dealloc(block, padded(layout)) }
+        // SAFETY: mimalloc allocated the block.
+        unsafe { mi_free(block.cast()) }
     }
 
     #[inline]
@@ -242,6 +242,20 @@ mod tests {
         enable_thread_cache();
         let address = Block::new(100, 1, 0).0;
         assert_eq!(Block::new(112, 16, 0).0, address);
+    }
+
+    #[test]
+    fn a_block_takes_no_more_than_its_size_class() {
+        for size in SIZES {
+            // More than mimalloc has ready, so that its slow path runs too.
+            for block in Vec::from_iter((0..1000).map(|_| Block::new(size, ALIGN, 0))) {
+                // SAFETY: the block is live.
+                assert_eq!(
+                    unsafe { libmimalloc_sys::mi_usable_size(block.0.cast()) },
+                    size
+                );
+            }
+        }
     }
 
     #[test]

@@ -95,7 +95,9 @@ struct ByMemory;
 
 impl Weighter<Key, CachedBlock> for ByMemory {
     fn weight(&self, _: &Key, block: &CachedBlock) -> u64 {
-        block.bytes().len() as u64 + OVERHEAD_BYTES
+        // Allocators round a size up to a class, of which each power of two has four. That adds up to a quarter.
+        let len = block.bytes().len() as u64;
+        len.next_multiple_of(len.next_power_of_two().div_ceil(8)) + OVERHEAD_BYTES
     }
 }
 
@@ -283,6 +285,15 @@ mod tests {
         let stats = cache.stats();
         assert!(stats.bytes <= 1 << 20, "{stats:?}");
         assert!(stats.bytes > 1 << 19, "{stats:?}");
+    }
+
+    #[test]
+    fn a_block_counts_with_its_size_class() {
+        for (len, class) in [(0, 0), (3100, 3584), (4096, 4096), (4097, 5120)] {
+            let cache = BlockCache::new(1 << 20);
+            cache.insert(1, 0, filter(len));
+            assert_eq!(cache.stats().bytes, class + OVERHEAD_BYTES);
+        }
     }
 
     #[test]
