@@ -54,6 +54,7 @@ mod scripts;
 mod service;
 mod shard;
 mod slack;
+mod stop;
 mod submit;
 mod sweep;
 mod tick;
@@ -329,7 +330,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// Hands over all ranges led here that have another voter, and declines handovers from then on. Returns when that
-    /// is done and other nodes know of it, or after three seconds.
+    /// is done, other nodes know of it and the writes that it delayed are answered, or after three seconds.
     pub async fn step_down(&self) {
         self.inner.step_down().await;
     }

@@ -107,6 +107,15 @@ impl Waiting {
         self.by_request.get(request).is_some()
     }
 
+    /// The requests that may have an effect.
+    pub(super) fn writes(&self) -> Vec<RequestId> {
+        self.by_request
+            .iter()
+            .filter(|(_, waiter)| waiter.at_last == Outcome::Unknown)
+            .map(|(request, _)| request)
+            .collect()
+    }
+
     pub(super) fn answer(&mut self, request: RequestId, outcome: Outcome) -> Option<Waker> {
         let waiter = self.by_request.remove(request)?;
         waiter.round.put(waiter.place, outcome)

@@ -1,4 +1,4 @@
-//! A node that is shutting down delays no client of the others.
+//! A node that is shutting down delays no client of the others, and gives its own time to move.
 
 use super::*;
 
@@ -39,4 +39,32 @@ fn a_write_does_not_wait_for_a_leader_that_vanishes_after_its_handover() {
         cluster.kill(leaver);
         cluster.restart(leaver);
     }
+}
+
+#[test]
+fn a_node_that_steps_down_still_answers_after_a_slow_forwarded_write() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    cluster.pass(3_000);
+    let leaver = cluster.leader_of(0);
+    let is_done = Arc::new(Mutex::new(false));
+    let (node, flag) = (cluster.node(leaver).clone(), Arc::clone(&is_done));
+    cluster.machines[leaver]
+        .process
+        .spawn(Work::Ring, async move {
+            node.step_down().await;
+            *flag.lock() = true;
+        });
+    cluster.pass(50);
+    let successor = cluster.leader_of(0);
+    assert_ne!(successor, leaver);
+    cluster.machines[successor].process.pause();
+    let replies = cluster.client(leaver, vec![vec![command("SET k v")]]);
+    cluster.pass(250);
+    assert!(replies.lock().is_empty());
+    cluster.machines[successor].process.resume();
+    cluster.pass(50);
+    assert_eq!(*replies.lock(), [Reply::OK]);
+    assert!(!*is_done.lock());
+    cluster.pass(150);
+    assert!(*is_done.lock());
 }
