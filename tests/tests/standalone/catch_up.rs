@@ -102,6 +102,7 @@ fn disturb(cluster: &mut Cluster, follower: usize, next: &AtomicU64, scale: &Sca
 
     let sent = |cluster: &Cluster| sum(cluster, "snapshot_sent_bytes");
     let (before, bytes) = (sent(cluster), next.load(Relaxed) * VALUE_BYTES);
+    let elections = sum(cluster, "elections");
     let new = cluster.add().unwrap();
     let is_half_way = || (sent(cluster) - before > bytes / 2).then_some(());
     await_some("half of the snapshot is sent", scale.limit, is_half_way).unwrap();
@@ -112,7 +113,8 @@ fn disturb(cluster: &mut Cluster, follower: usize, next: &AtomicU64, scale: &Sca
     let again = (sent(cluster) - before).saturating_sub(bytes);
     assert!(
         again < bytes / 3,
-        "{again} of {bytes} bytes were sent twice"
+        "{again} of {bytes} bytes were sent twice, with {} elections",
+        sum(cluster, "elections") - elections
     );
     check_memory(cluster, scale);
 }
