@@ -250,10 +250,8 @@ mod tests {
             // More than mimalloc has ready, so that its slow path runs too.
             for block in Vec::from_iter((0..1000).map(|_| Block::new(size, ALIGN, 0))) {
                 // SAFETY: the block is live.
-                assert_eq!(
-                    unsafe { libmimalloc_sys::mi_usable_size(block.0.cast()) },
-                    size
-                );
+                let usable = unsafe { libmimalloc_sys::mi_usable_size(block.0.cast()) };
+                assert_eq!(usable, size);
             }
         }
     }
