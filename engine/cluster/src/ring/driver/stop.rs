@@ -73,9 +73,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// Later writes are not waited for: clients that are not redirected never stop sending them.
     async fn await_pending_writes(&self, is_late: impl Fn() -> bool) {
-        for shard in &self.shards {
-            let pending = shard.lock().waiting.writes();
-            for request in pending {
+        let shards = self.shards.iter();
+        let pending = Vec::from_iter(shards.map(|shard| (shard, shard.lock().waiting.writes())));
+        for (shard, requests) in pending {
+            for request in requests {
                 while shard.lock().waiting.has(request) && !is_late() {
                     self.sleep_ms(LOOK_MS).await;
                 }
