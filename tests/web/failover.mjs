@@ -5,10 +5,42 @@ import { freeze } from './harness.mjs';
 const KILLED_BEHIND = 150;
 const PUTS_BETWEEN_FREEZES = 20;
 
+/**
+ * Defines `tell(...values)` in a page, which resolves once `listener` has been called with them. Playwright's
+ * `exposeFunction` takes several round trips for each call, which cost more than the writes under test.
+ */
+const exposeTell = async (page, listener) => {
+  const session = await page.context().newCDPSession(page);
+  session.on('Runtime.bindingCalled', ({ payload }) => {
+    for (const values of JSON.parse(payload)) listener(...values);
+    // The page may be gone by now.
+    session.send('Runtime.evaluate', { expression: 'acknowledge()' }).catch(() => {});
+  });
+  await session.send('Runtime.addBinding', { name: 'sendBatch' });
+  await page.evaluate(() => {
+    const queued = [];
+    let sent = [];
+    const flush = () => {
+      if (sent.length > 0 || queued.length === 0) return;
+      sent = queued.splice(0);
+      window.sendBatch(JSON.stringify(sent.map(({ values }) => values)));
+    };
+    window.acknowledge = () => {
+      for (const { resolve } of sent.splice(0)) resolve();
+      flush();
+    };
+    window.tell = (...values) =>
+      new Promise((resolve) => {
+        queued.push({ values, resolve });
+        flush();
+      });
+  });
+};
+
 /** A tab with the store open, and a load in it that tells of each write before it is issued and when it is answered. */
 const loadedTab = async (browser, name, tab, told, options = {}) => {
   const page = await browser.tab();
-  await page.exposeFunction('tell', (what, at) => told(tab, what, at));
+  await exposeTell(page, (what, at) => told(tab, what, at));
   await page.evaluate(
     async ([name, tab, options]) => {
       const { open } = await import('/web/dist/index.js');
