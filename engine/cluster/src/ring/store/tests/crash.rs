@@ -168,7 +168,8 @@ impl Workload<'_> {
 fn run(storage: &FaultyStorage, sync: Sync, busy: bool, notes: &mut Notes) -> Result<()> {
     let runtime = TestRuntime::new(4);
     let done = runtime.block_on(async {
-        let (store, _) = RangeStore::open(storage.clone(), runtime.clone(), options(sync)).await?;
+        let (store, _) =
+            RangeStore::open(storage.clone(), runtime.clone(), crash_options(sync)).await?;
         let mut workload = Workload {
             store: &store,
             notes,
@@ -251,7 +252,7 @@ fn check_keys(process: &Process, range: RangeId, shape: &Shape) {
 }
 
 fn check(storage: &FaultyStorage, sync: Sync, notes: &Notes, loses_power: bool, torn: bool) {
-    let process = Process::start_with(storage, options(sync)).unwrap();
+    let process = Process::start_with(storage, crash_options(sync)).unwrap();
     let least = if loses_power && sync != Sync::Always {
         &notes.synced
     } else {
@@ -282,7 +283,7 @@ fn check(storage: &FaultyStorage, sync: Sync, notes: &Notes, loses_power: bool, 
     // What was served has to last, and nothing is left over.
     let before = (shape(&process, A), shape(&process, B));
     let again = process
-        .restart_with(CrashMode::PowerLoss, options(sync))
+        .restart_with(CrashMode::PowerLoss, crash_options(sync))
         .unwrap();
     assert_eq!((shape(&again, A), shape(&again, B)), before);
     again.runtime.kill_all();

@@ -70,7 +70,8 @@ async fn flush(store: &RangeStore<FaultyStorage, TestRuntime>) -> Result<()> {
 fn run(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged) -> Result<()> {
     let runtime = TestRuntime::new(4);
     let done = runtime.block_on(async {
-        let (store, _) = RangeStore::open(storage.clone(), runtime.clone(), options(sync)).await?;
+        let (store, _) =
+            RangeStore::open(storage.clone(), runtime.clone(), crash_options(sync)).await?;
         store.found_all(&RANGES, founder(), &alone()).await?;
         let [a, b, c] = RANGES.map(|range| write(&store, range, acknowledged));
         let writes = futures_lite::future::zip(futures_lite::future::zip(a, b), c);
@@ -82,7 +83,7 @@ fn run(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged) -> Resu
 }
 
 fn check(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged, survives: bool) {
-    let process = Process::start_with(storage, options(sync)).unwrap();
+    let process = Process::start_with(storage, crash_options(sync)).unwrap();
     for found in &process.found {
         let range = found.range;
         let behind: Vec<u64> = found.entries.iter().map(|entry| entry.index).collect();

@@ -61,6 +61,14 @@ fn options(sync: Sync) -> Options {
     }
 }
 
+/// For tests that open a store at every crash point. Opening zeroes the whole budget.
+fn crash_options(sync: Sync) -> Options {
+    Options {
+        memory_bytes: 1 << 20,
+        ..options(sync)
+    }
+}
+
 impl Process {
     fn keys(&self, range: RangeId, now_ms: u64) -> Vec<(Bytes, Type)> {
         let (home, mut found) = (
