@@ -7,7 +7,7 @@ const PUTS_BETWEEN_FREEZES = 20;
 
 /**
  * Defines `tell(...values)` in a page, which resolves once `listener` has been called with them. Playwright's
- * `exposeFunction` takes several round trips for each call, which cost more than the writes under test.
+ * `exposeFunction` takes several round trips for each call; this takes one for each batch.
  */
 const exposeTell = async (page, listener) => {
   const session = await page.context().newCDPSession(page);
