@@ -148,6 +148,9 @@ async fn look(source: Source, mends: bool) -> Result<Place, Problem> {
         });
     }
     drop(bar);
+    if let Some(survey) = &survey {
+        show::warn_of_future_timestamps(&source, survey);
+    }
     if mends {
         for file in &mut files {
             mend_file(&source, &folder, file).await?;

@@ -125,6 +125,9 @@ pub async fn load<K: Sink>(
                 .await
                 .map_err(fail)?
         };
+        if wanted.to.is_some() {
+            show::warn_of_future_timestamps(source, &survey);
+        }
         let is_whole = match wanted.to {
             Some(_) => survey.chain(wanted.to).is_some(),
             None => has_newest(&survey),

@@ -1,15 +1,39 @@
 //! What was done and found, for people and for programs.
 
+use std::io::{self, Write};
+
 use serde_json::{Value, json};
+use trilith::Runtime;
 use trilith::archive::aof::Covered;
-use trilith::restore::{FileReport, Loaded, Report, describe_skipped};
+use trilith::restore::{FileReport, Loaded, Report, Survey, describe_skipped};
 use trilith::ring::Mode;
 
 use super::source::Source;
 use super::time;
+use crate::NativeRuntime;
 use crate::operate::count;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
 use crate::server::human;
+
+/// An archive may come from another machine, whose clock differs a little.
+const CLOCK_SKEW_SECONDS: u64 = 60;
+
+/// Warns on standard error if an archive ends in the future. Its timestamps never decrease, so a clock that was briefly
+/// ahead hides all later writes from point-in-time restores.
+pub fn warn_of_future_timestamps(source: &Source, survey: &Survey) {
+    let limit = NativeRuntime::new().wall_ms() / 1000 + CLOCK_SKEW_SECONDS;
+    let Some(last) = survey.last().filter(|last| *last > limit) else {
+        return;
+    };
+    let _ = writeln!(
+        io::stderr(),
+        "trilith: warning: {} ends in the future, at {}. If the node's clock was ahead, all writes since then have \
+         that timestamp, and a restore to an earlier time omits them. To record correct times again, send the \
+         node COMPACT, stop it, move its archive directory away and start it.",
+        source.path().display(),
+        time::show(last)
+    );
+}
 
 /// Covered seconds in words; empty if there are none.
 pub fn covered(all: &[Covered]) -> String {
@@ -64,11 +88,15 @@ pub fn report(source: &Source, report: &Report, keys: u64, where_to: &str) -> St
         ]);
     }
     match source {
-        Source::Backup(_) => text.push_str(&format!("Loaded {} files.\n", report.files.len())),
+        Source::Backup(_) => {
+            let files = count(report.files.len() as u64, "file");
+            text.push_str(&format!("Loaded {files}.\n"));
+        }
         _ => text.push_str(&table.text(Paint::for_stdout())),
     }
     if report.expired > 0 {
-        text.push_str(&format!("Skipped {} expired keys.\n", report.expired));
+        let expired = count(report.expired, "expired key");
+        text.push_str(&format!("Skipped {expired}.\n"));
     }
     for (what, count) in report.skipped() {
         let what = describe_skipped(&what);

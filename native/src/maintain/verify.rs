@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::{MEMORY_BYTES, check_directory};
 use crate::archive::Reading;
 use crate::block_on;
-use crate::operate::{Problem, put_out};
+use crate::operate::{Problem, count, put_out};
 
 const NOTES: &str = "\
     The exit code is 0 if the data directory is intact, and 1 if it is corrupt or cannot be read.";
@@ -71,12 +71,12 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
             "corrupt"
         };
         put_out(format!(
-            "Checked {} records in {} SSTables, {} value files, and {} entries in {} WAL segments.\nThe store is in {mode} mode, and is {verdict}.",
-            verified.records,
-            verified.tables,
-            verified.values_files,
-            verified.entries,
-            verified.segments
+            "Checked {} in {}, {}, and {} in {}.\nThe store is in {mode} mode, and is {verdict}.",
+            count(verified.records, "record"),
+            count(verified.tables as u64, "SSTable"),
+            count(verified.values_files as u64, "value file"),
+            count(verified.entries, "log record"),
+            count(verified.segments as u64, "WAL segment")
         ))?;
     }
     if verified.is_sound() {

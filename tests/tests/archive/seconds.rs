@@ -8,7 +8,7 @@ use trilith::archive::aof::encode;
 use trilith::random::Random;
 use trilith_tests::redis::{RedisServer, version};
 
-use crate::archive::files::{fails, folder_of, served, succeeds, text};
+use crate::archive::files::{fails, folder_of, served, succeeds, text, trilith};
 use crate::archive::keys::{all_of, assert_same, bytes, now_ms};
 use crate::archive::map;
 use crate::archive::tools::{check_aof, stop};
@@ -163,5 +163,36 @@ fn times_that_are_not_covered_are_refused_and_those_that_are_are_told() -> io::R
     );
     let said = fails(&["restore", "--from", text(&from), "--into", text(&into)]);
     assert!(said.contains("already exists"), "{said}");
+    Ok(())
+}
+
+#[test]
+fn the_tools_warn_of_an_archive_that_ends_in_the_future() -> io::Result<()> {
+    for (ahead, warns) in [(5, false), (86_400, true)] {
+        let mut log = Vec::new();
+        for second in [FIRST, now_ms() / 1000 + ahead] {
+            encode::timestamp(&mut log, second);
+            encode::set(&mut log, b"key", b"value", 0);
+        }
+        let root = tempfile::tempdir()?;
+        let manifest = folder_of(root.path(), &log)?;
+        let (from, to) = (text(&manifest), FIRST.to_string());
+        let into = root.path().join("restored");
+        let restore = [
+            "restore",
+            "--from",
+            from,
+            "--to",
+            &to,
+            "--into",
+            text(&into),
+        ];
+        for command in [&["check-archive", from][..], &restore] {
+            let output = trilith(command);
+            let errors = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success(), "{errors}");
+            assert_eq!(errors.contains("ends in the future"), warns, "{command:?}");
+        }
+    }
     Ok(())
 }

@@ -59,6 +59,10 @@ impl Archive {
         let bar = Bar::new(&format!("Scanning {}", directory.display()));
         let survey = log.survey(Depth::Times, to, |progress| bar.show(progress));
         let survey = survey.await.map_err(fail)?;
+        drop(bar);
+        if to.is_some() {
+            words::warn_of_future_timestamps(&source, &survey);
+        }
         Ok(Self {
             directory: directory.to_owned(),
             origin: Origin::of(directory),

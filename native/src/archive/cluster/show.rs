@@ -33,7 +33,8 @@ pub fn text(plan: &Plan, report: &Report, keys: u64, where_to: &str) -> String {
     }
     text.push_str(&table.text(Paint::for_stdout()));
     if report.expired > 0 {
-        text.push_str(&format!("Skipped {} expired keys.\n", report.expired));
+        let expired = count(report.expired, "expired key");
+        text.push_str(&format!("Skipped {expired}.\n"));
     }
     for remark in &plan.remarks {
         text.push_str(remark);
