@@ -27,9 +27,10 @@ pub fn warn_of_future_timestamps(source: &Source, survey: &Survey) {
     };
     let _ = writeln!(
         io::stderr(),
-        "trilith: warning: {} ends in the future, at {}. If the node's clock was ahead, all writes since then have \
-         that timestamp, and a restore to an earlier time omits them. To record correct times again, send the \
-         node COMPACT, stop it, move its archive directory away and start it.",
+        "trilith: warning: {} ends in the future, at {}. If the node's clock was ahead, all later writes have that \
+         timestamp, and a restore to an earlier time omits them. To record correct times again, correct the clock, \
+         send the node COMPACT, stop it, move its archive directory elsewhere, and start the node. Keep the old \
+         archive for restores to earlier times.",
         source.path().display(),
         time::show(last)
     );
