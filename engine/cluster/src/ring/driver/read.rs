@@ -88,6 +88,22 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self.tell_all(to, reads.map(ask).collect());
     }
 
+    /// Whether a forwarded weak read saw an older state than the local replica has. It must then be repeated: a client
+    /// that was told of a change here, by a wake-up or an invalidation, would miss it and never be told again.
+    pub(super) fn is_outdated(&self, range: RangeId, read_at: LogId, how: Consistency) -> bool {
+        // A void replica has another history. So may one with a full disk, which cannot find out; it reports no changes.
+        let is_comparable = (self.shards[self.shard_of(range)].lock().node.range(range))
+            .is_some_and(|replica| {
+                !replica.state().void
+                    && !replica.is_read_only()
+                    && replica.may_be_stale(how.level())
+            });
+        // The store reports a change before the replica learns that it is applied.
+        is_comparable
+            && (self.store.ranges().status(range))
+                .is_ok_and(|status| read_at.index < status.applied.index)
+    }
+
     /// Has another node count or scan the keys that it serves.
     pub(super) async fn read_keys_at(
         &self,

@@ -146,6 +146,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let verdict = match outcome.filter(|_| !is_read || !repeated.contains(&range)) {
                 None => Verdict::AtOnce(op),
                 Some(_) if is_read && backlog.ends_before(place) => continue,
+                Some(Outcome::Done { at, .. }) if is_read && self.is_outdated(range, at, how) => {
+                    self.again(Op { hint: None, ..op }, began_ms)
+                }
                 Some(Outcome::Done { reply, .. }) if !op.rides => {
                     backlog.add(&reply);
                     (replies[place], judged.has_progressed) = (Some(reply), true);

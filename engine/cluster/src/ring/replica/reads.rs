@@ -161,14 +161,19 @@ impl Replica {
         if self.state.void {
             return self.reply(request, Outcome::Refused(Refusal::Void));
         }
-        let strong = match level {
-            ReadLevel::Weak => None,
-            ReadLevel::Strong { at_least } => Some(at_least),
-            ReadLevel::Configured => self.log.configuration().reads_are_strong().then_some(0),
-        };
-        match strong {
-            Some(at_least) => self.read_strongly(request, at_least),
-            None => self.read_weakly(request),
+        match level {
+            ReadLevel::Strong { at_least } => self.read_strongly(request, at_least),
+            _ if self.may_be_stale(level) => self.read_weakly(request),
+            _ => self.read_strongly(request, 0),
+        }
+    }
+
+    /// Whether a read at this level is weak.
+    pub fn may_be_stale(&self, level: ReadLevel) -> bool {
+        match level {
+            ReadLevel::Weak => true,
+            ReadLevel::Strong { .. } => false,
+            ReadLevel::Configured => !self.log.configuration().reads_are_strong(),
         }
     }
 

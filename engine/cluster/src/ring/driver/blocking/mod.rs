@@ -140,6 +140,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Result<(), Reply> {
         while let Some(mut round) = until(end.as_mut(), ticket.next_round()).await? {
             let queue = &round.queue;
+            // Another node may answer the probe from stale state, and polling may end before the next one.
+            let may_be_stale = !self.follows(queue.range);
             let probe = queue.source.probe(queue.database, &queue.key);
             // A probe has no effect, so unlike a pop it may be abandoned.
             let probed = until(end.as_mut(), self.execute(probe, how)).await?;
@@ -149,7 +151,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 let supply = queue.source.supply(&probed);
                 self.try_clients(&mut round, supply).await;
             }
-            if round.queue.source.depends_on_time() {
+            if may_be_stale || round.queue.source.depends_on_time() {
                 round.retry_later();
             }
             round.finish();

@@ -1,6 +1,7 @@
 //! Replicas that are far behind, with more data than memory.
 
 use super::*;
+use trilith_store::storage::faulty::{Fault, OpKind, Plan, When};
 
 /// Writes about 4 kB that do not compress to each of these keys.
 pub(super) fn fill(cluster: &Cluster, node: usize, keys: std::ops::Range<u64>) {
@@ -58,6 +59,38 @@ fn a_follower_that_was_away_catches_up_from_the_log_on_disk() {
     assert_eq!(snapshots(&cluster), before);
 }
 
+/// With R=1, the follower forwarded its probe to a leader that had not applied the push, and was never woken again.
+#[test]
+fn a_follower_that_catches_up_wakes_its_client_before_the_leader_has_applied_the_push() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, (3, 1, 1));
+    let (leader, follower) = cluster.leader_and_follower();
+    fill(&cluster, leader, 0..2500);
+    await_keys(&cluster, follower, 2500);
+    let client = cluster.block(follower, "BLPOP k 0");
+
+    let (id, queues) = (cluster.node(follower).id(), &cluster.wire.queues);
+    queues.lock().remove(&id);
+    // The leader logs and commits, but applies nothing while it waits for a key on disk.
+    let disk = &cluster.machines[leader].storage;
+    disk.set_cold_reads(true);
+    disk.set_plan(Plan::new().always(When::kind(OpKind::Read), Fault::Hold));
+    let writes = vec![command("APPEND key500 x"), command("RPUSH k job")];
+    cluster.client(leader, vec![writes]);
+    for _ in 0..40 {
+        cluster.pass(1);
+        let set = command(&format!("SET filler {}", "x".repeat(50_000)));
+        cluster.client(leader, vec![vec![set]]);
+    }
+    queues.lock().insert(id, Vec::new());
+    cluster.pass(300);
+    assert_eq!(cluster.node(leader).store().dbsize(), 2500);
+
+    disk.set_plan(Plan::new());
+    disk.release_all();
+    cluster.pass(500);
+    assert_eq!(client.state(), "[$k $job]");
+}
+
 #[test]
 fn a_new_node_that_is_killed_continues_its_snapshot() {
     let mut cluster = Cluster::in_mode(Mode::Standalone, 1, BALANCED);
@@ -95,6 +128,25 @@ fn a_node_without_its_snapshot_serves_reads_from_others_and_gets_no_second_one_w
     assert_eq!(snapshots(&cluster), 1);
     cluster.restart(1);
     await_keys(&cluster, 1, 5000);
+}
+
+#[test]
+fn a_follower_that_receives_a_snapshot_forwards_reads_even_if_they_may_be_stale() {
+    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, (3, 1, 1));
+    cluster.wal_retention = 0;
+    (0..3).for_each(|node| cluster.restart(node));
+    cluster.pass(5_000);
+    let (leader, follower) = cluster.leader_and_follower();
+    cluster.kill(follower);
+    fill(&cluster, leader, 0..5000);
+    let sent = |cluster: &Cluster| cluster.node(leader).view().progress.sent_bytes;
+    let before = sent(&cluster);
+    cluster.restart(follower);
+    while sent(&cluster) < before + (4 << 20) {
+        cluster.pass(10);
+    }
+    assert_eq!(cluster.ask(follower, "STRLEN key4999"), Reply::Int(3840));
+    assert_eq!(cluster.node(follower).store().dbsize(), 0);
 }
 
 #[test]

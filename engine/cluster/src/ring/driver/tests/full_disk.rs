@@ -265,6 +265,19 @@ fn where_two_of_three_disks_are_full_everything_is_read_and_nothing_written() {
 }
 
 #[test]
+fn a_follower_with_a_full_disk_sees_new_writes_even_if_reads_may_be_stale() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, (3, 1, 1));
+    let (leader, follower) = cluster.leader_and_follower();
+    cluster.fill(follower);
+    cluster.await_full(follower, leader);
+    let client = cluster.block(follower, "BLPOP k 0");
+    assert_eq!(cluster.ask(leader, "RPUSH k a b"), Reply::Int(2));
+    cluster.pass(500);
+    assert_eq!(client.state(), "[$k $a]");
+    assert_eq!(cluster.ask(follower, "LLEN k"), Reply::Int(1));
+}
+
+#[test]
 fn a_disk_that_is_full_for_long_is_caught_up_with_by_snapshots() {
     let mut cluster = Cluster::of(3, BALANCED);
     cluster.wal_retention = 0;
