@@ -244,6 +244,13 @@ impl Buffer {
         nodes.prefetch(&keys)
     }
 
+    /// See [`Nodes::hint`].
+    pub(super) fn hint(&self, nodes: &dyn Nodes, numbers: [u64; 2]) {
+        if let [Some(one), Some(other)] = numbers.map(|number| self.node_key(number)) {
+            nodes.hint([one, other]);
+        }
+    }
+
     /// Writes a new node and returns its number.
     pub(super) fn add(&mut self, bytes: Bytes) -> u64 {
         let number = self.next_node;
@@ -298,7 +305,7 @@ impl Buffer {
     /// Takes the changed nodes, which the caller stores under this id before the handle reads any.
     pub(super) fn take_changed(&mut self, id: u64) -> NodeWrites {
         (self.id, self.first_new_node, self.changed_bytes) = (Some(id), self.next_node, 0);
-        self.changed.take_sorted()
+        self.changed.take()
     }
 
     /// Saves a packed collection. An empty run removes the key.
@@ -337,7 +344,7 @@ impl Buffer {
                 bytes: header.into(),
                 is_large: true,
             }),
-            nodes: self.changed.take_sorted(),
+            nodes: self.changed.take(),
             journal: self.journal.finish(),
             journal_bytes: self.journal_bytes,
         })

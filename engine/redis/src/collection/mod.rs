@@ -179,6 +179,11 @@ pub trait Nodes {
     /// `Cold`, with all that are not in memory.
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt>;
 
+    /// Hints that two nodes are about to be read, so that their cache misses overlap. Nothing is loaded from disk.
+    fn hint(&self, keys: [NodeKey; 2]) {
+        let _ = keys;
+    }
+
     /// Accounts for memory that a handle takes for decoded elements, changed nodes or its journal. Readers that go
     /// page by page have no limit.
     ///
@@ -273,7 +278,7 @@ pub type NodeWrites = Vec<(u64, Option<Bytes>)>;
 pub struct Saved {
     /// The key's record; `None` if the collection is empty and the key goes.
     pub record: Option<Stored>,
-    /// The changed nodes under the record's id, by ascending number.
+    /// The changed nodes under the record's id, each of them once.
     pub nodes: NodeWrites,
     /// The changes as RESP commands, if the context asked for them.
     pub journal: Vec<u8>,

@@ -112,6 +112,11 @@ impl<'a> Entry<'a> {
     pub(super) fn pair(&self) -> Pair<'a> {
         (self.key, self.value)
     }
+
+    /// Where the bytes of its value begin in the run.
+    pub(super) fn value_offset(&self) -> usize {
+        self.span.end - self.value.bytes.len()
+    }
 }
 
 /// Receives entries, each with the run that it lies in.

@@ -335,11 +335,10 @@ impl SortedSet {
         })?;
         let old = self.unless_stale(nodes, member, old)?;
         let buffer = &mut self.map.buffer;
-        if old != Some(score) {
-            self.tree.insert(nodes, buffer, &score.key(member), &[])?;
-            if let Some(old) = old {
-                self.tree.remove(nodes, buffer, &old.key(member))?;
-            }
+        match old {
+            Some(old) if old == score => {}
+            Some(old) => (self.tree).rekey(nodes, buffer, &old.key(member), &score.key(member))?,
+            None => _ = self.tree.insert(nodes, buffer, &score.key(member), &[])?,
         }
         Ok(old)
     }

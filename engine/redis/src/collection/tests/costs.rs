@@ -48,6 +48,18 @@ fn a_write_changes_few_bytes() {
 }
 
 #[test]
+fn a_new_score_rewrites_no_node_above_the_fork_of_its_two_paths() {
+    let score = |number| Random::new(number).below(1 << 30) as f64;
+    let mut key = filled(Limits::default(), LEN, |set: &mut SortedSet, n, number| {
+        set.insert(n, &name(number), score(number))
+    });
+    // The header, a bucket and a leaf.
+    assert_writes("ZINCRBY", &mut key, (1000, 3.05), |set, n, number| {
+        set.insert(n, &name(number - LEN), score(number - LEN) + 1.0)
+    });
+}
+
+#[test]
 fn a_queue_stays_cheap_however_long_it_is_used() {
     for (is_legacy, len, job_bytes, most) in [
         (true, 40, 100, (750, 2.0)),

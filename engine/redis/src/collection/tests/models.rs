@@ -260,6 +260,32 @@ fn a_sorted_set_is_a_sorted_vector() {
 }
 
 #[test]
+fn ranks_stay_right_while_scores_change_and_counts_pass_multiples_of_128() {
+    const LEN: u64 = 3_000;
+    for limits in [TINY, Limits::default()] {
+        let (mut key, mut random) = (Key::<SortedSet>::new(limits), Random::new(1));
+        let mut scores = BTreeMap::new();
+        for step in 0..10 * LEN {
+            let member = element(random.below(LEN));
+            // Scores drift upwards, so that subtrees fill and empty.
+            let score = match scores.get(&member) {
+                Some(old) if random.coin() => old + random.below(9),
+                _ => step + random.below(4 * LEN),
+            };
+            key.run(|set, n| set.insert(n, &member, score as f64));
+            scores.insert(member, score);
+        }
+        let sorted = BTreeSet::from_iter(scores.iter().map(|(member, score)| (score, member)));
+        for (rank, (_, member)) in (0..).zip(sorted) {
+            assert_eq!(key.run(|set, n| set.rank(n, member)), Some(rank));
+        }
+        key.assert_no_leak(|set, n| {
+            (scores.keys()).for_each(|member| assert!(set.remove(n, member).unwrap()));
+        });
+    }
+}
+
+#[test]
 fn a_deep_tree_and_a_deque_share_a_buffer() {
     let (n, b) = (&NoNodes, &mut Buffer::new(Key::<List>::new(TINY).context));
     let (mut tree, mut deque, mut model) = (Tree::default(), Deque::default(), Vec::new());

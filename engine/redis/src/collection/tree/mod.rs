@@ -11,6 +11,7 @@
 
 mod batch;
 mod detach;
+mod rekey;
 mod write;
 
 use std::cmp::Ordering;
@@ -63,6 +64,15 @@ impl Child {
     #[inline]
     fn len_of(entry: &Entry<'_>) -> Result<u64, Damaged> {
         read_count(&mut Decoder::new(entry.value.bytes))
+    }
+
+    #[inline]
+    fn read_leaf(self, nodes: &dyn Nodes, buffer: &Buffer) -> Result<Run, Halt> {
+        let run = buffer.read_run(nodes, self.node)?;
+        if run.is_empty() || run.len() as u64 != self.len {
+            return Err(Damaged.into());
+        }
+        Ok(run)
     }
 
     fn encode(self, out: &mut Vec<u8>) {
@@ -147,11 +157,8 @@ impl Tree {
             inner.push((Node { child, run }, span));
             child = next;
         }
-        let run = buffer.read_run(nodes, child.node)?;
-        if run.is_empty()
-            || run.len() as u64 != child.len
-            || before.saturating_add(child.len) > self.len()
-        {
+        let run = child.read_leaf(nodes, buffer)?;
+        if before.saturating_add(child.len) > self.len() {
             return Err(Damaged.into());
         }
         Ok(Path {

@@ -30,7 +30,12 @@ fn inner_bytes_max(buffer: &Buffer) -> usize {
 /// Whether a leaf has to be split after `added` were put into it.
 ///
 /// Keys that arrive out of order, as a sorted set's do, each rewrite another leaf. Those leaves are split at half the size.
-fn is_overfull(buffer: &Buffer, leaf: &Run, added: &[Pair<'_>], grows_at: Option<End>) -> bool {
+pub(super) fn is_overfull(
+    buffer: &Buffer,
+    leaf: &Run,
+    added: &[Pair<'_>],
+    grows_at: Option<End>,
+) -> bool {
     let max_bytes = buffer.limits().node_bytes;
     let is_member = |(key, value): &Pair<'_>| !key.bytes.is_empty() && value.bytes.is_empty();
     let splits_early = grows_at.is_none()

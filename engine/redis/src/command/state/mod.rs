@@ -46,6 +46,7 @@ use trilith_store::db::{self, MIN_COMMAND_BYTES};
 use trilith_store::halt::Halt;
 use trilith_store::random::Random;
 use trilith_store::ranges::{Changes, Records};
+use trilith_store::record::hash_key;
 use trilith_store::sorted::SortedSet;
 
 /// Everything that a command depends on besides the records.
@@ -340,6 +341,11 @@ impl Nodes for State<'_> {
 
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
         crate::collection::prefetch_nodes(self.below, keys, self.meter.limit())
+    }
+
+    fn hint(&self, keys: [NodeKey; 2]) {
+        let hashes = keys.map(|key| hash_key(&key.internal_key()));
+        self.below.prefetch_hashes(&hashes);
     }
 
     fn charge(&self, bytes: u64) -> Result<(), Halt> {
