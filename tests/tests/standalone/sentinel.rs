@@ -218,6 +218,12 @@ fn a_failover_waits_for_its_successor_although_another_node_leads_first() {
     let nodes = Sentinels::start(directory.path());
     let (mut sentinel, mut operator) = (connect(nodes.ports[0]), nodes.cluster.connect(0).unwrap());
     sentinel.send(b"SENTINEL FAILOVER mymaster\r\n").unwrap();
+    // A failover that began during the transfer would find no leader.
+    let began = Instant::now();
+    while !nodes.cluster.output(0).contains("preferred leader changed") {
+        assert!(began.elapsed() < LIMIT, "the failover has not begun");
+        std::thread::sleep(Duration::from_millis(1));
+    }
     // This is rejected in the rare case that the failover is already over.
     ask(
         &mut operator,
