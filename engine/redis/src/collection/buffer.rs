@@ -305,7 +305,7 @@ impl Buffer {
     /// Takes the changed nodes, which the caller stores under this id before the handle reads any.
     pub(super) fn take_changed(&mut self, id: u64) -> NodeWrites {
         (self.id, self.first_new_node, self.changed_bytes) = (Some(id), self.next_node, 0);
-        self.changed.take()
+        self.changed.take_sorted()
     }
 
     /// Saves a packed collection. An empty run removes the key.
@@ -344,7 +344,7 @@ impl Buffer {
                 bytes: header.into(),
                 is_large: true,
             }),
-            nodes: self.changed.take(),
+            nodes: self.changed.take_sorted(),
             journal: self.journal.finish(),
             journal_bytes: self.journal_bytes,
         })

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use hashbrown::HashMap;
-use trilith_store::sorted::sort_cold_by_key;
+use trilith_store::sorted::{sort_cold_by_key, sort_short};
 
 /// From so many nodes on they are looked up in a hash table.
 const MANY: usize = 24;
@@ -70,11 +70,12 @@ impl ChangedNodes {
         Some(change)
     }
 
-    /// Removes all changes, and returns them in a deterministic order: by ascending number, if they are many.
+    /// Removes all changes, and returns them by ascending number.
     #[inline]
-    pub(super) fn take(&mut self) -> Vec<(u64, Change)> {
-        if self.nodes.len() >= MANY {
-            sort_cold_by_key(&mut self.nodes, |&(number, _)| number);
+    pub(super) fn take_sorted(&mut self) -> Vec<(u64, Change)> {
+        match self.nodes.len() < MANY {
+            true => sort_short(&mut self.nodes, |&(number, _)| number),
+            false => sort_cold_by_key(&mut self.nodes, |&(number, _)| number),
         }
         self.index.clear();
         std::mem::take(&mut self.nodes)
@@ -106,11 +107,7 @@ mod tests {
                 let number = random.below(numbers);
                 assert_eq!(nodes.get(number), model.get(&number));
             }
-            let mut taken = nodes.take();
-            if taken.len() < MANY {
-                taken.sort();
-            }
-            assert_eq!(taken, Vec::from_iter(model));
+            assert_eq!(nodes.take_sorted(), Vec::from_iter(model));
         }
     }
 }

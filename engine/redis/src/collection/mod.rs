@@ -278,7 +278,7 @@ pub type NodeWrites = Vec<(u64, Option<Bytes>)>;
 pub struct Saved {
     /// The key's record; `None` if the collection is empty and the key goes.
     pub record: Option<Stored>,
-    /// The changed nodes under the record's id, each of them once.
+    /// The changed nodes under the record's id, by ascending number.
     pub nodes: NodeWrites,
     /// The changes as RESP commands, if the context asked for them.
     pub journal: Vec<u8>,
