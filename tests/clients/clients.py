@@ -4,6 +4,7 @@ import hashlib
 import os
 import shutil
 import subprocess
+import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
@@ -59,6 +60,8 @@ def up_to_date(directory, sources):
     return False, note
 
 
+PIP_INSTALL = ["python3", "-m", "pip", "install"]
+UV = os.path.join(TARGET, "uv")
 PYTHON = os.path.join(TARGET, "python")
 PYTHON_LIBRARIES = os.path.join(TARGET, "python-libraries")
 PYTHON_OLDER = os.path.join(TARGET, "python-older")
@@ -69,18 +72,30 @@ RUST_TARGET = os.path.join(TARGET, "rust")
 RUST = os.path.join(RUST_TARGET, "debug", "trilith-redis-rs")
 
 
-def pip_install(requirements, directory, option):
+def uv_install(arguments):
+    """Like `pip install`, which would spend over a minute reading the libraries' index pages."""
+    program = os.path.join(UV, "bin", "uv")
+    if not os.path.exists(program):
+        run_quietly("pip.log", [*PIP_INSTALL, "--target", UV, "uv==0.14.0"])
+    run_quietly("uv.log", [program, "pip", "install", "--python", sys.executable, *arguments])
+
+
+def pip_install(requirements, directory, *options):
     done, note = up_to_date(directory, [requirements])
     if done:
         return
     shutil.rmtree(directory, ignore_errors=True)
-    pip = ["python3", "-m", "pip", "install", "--no-deps", option, "--target", directory, "-r", requirements]
-    run_quietly("pip.log", pip)
+    arguments = ["--no-deps", *options, "--target", directory, "-r", requirements]
+    try:
+        uv_install(arguments)
+    except CannotBeHad:
+        # uv ignores pip's configuration, which may name the only index that can be reached.
+        run_quietly("pip.log", [*PIP_INSTALL, *arguments])
     note()
 
 
 def install_python():
-    pip_install(script("requirements.txt"), PYTHON, "--require-hashes")
+    pip_install(script("requirements.txt"), PYTHON, "--require-hashes", "--compile")
 
 
 def install_python_libraries():
