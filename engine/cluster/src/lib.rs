@@ -14,3 +14,8 @@
 pub mod restore;
 #[doc(hidden)]
 pub mod ring;
+
+// The tests would spend over a tenth of their time in the system's allocator.
+#[cfg(all(test, not(target_family = "wasm")))]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -71,3 +71,8 @@ pub use trilith_store::sim::TestRuntime;
 // The tests reuse the node that was compiled for the library, which halves their build time.
 #[cfg(test)]
 use trilith_sim as _;
+
+// The tests would spend over a tenth of their time in the system's allocator.
+#[cfg(all(test, not(target_family = "wasm")))]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
