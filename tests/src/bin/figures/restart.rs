@@ -28,7 +28,7 @@ pub struct Options {
     #[arg(long, default_value_t = 3)]
     rounds: u16,
 
-    /// Duration of the leaderboard workload before the kill
+    /// Duration of the leaderboard workload before the kill; each further round adds a second
     #[arg(long, default_value_t = 60)]
     seconds: u64,
 
@@ -91,7 +91,7 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
             for index in turn_order(programs.len(), round) {
                 let program = &programs[index];
                 progress.say(format!("{}: {}", case.name, program.name));
-                let time = measure(&case, program, setup, options.keys);
+                let time = measure(&case, program, setup, options.keys, round);
                 let time = time.map_err(|error| program.blame(&error))?;
                 times_ms[index].push(time.as_secs_f64() * 1e3);
                 progress.step();
@@ -120,12 +120,20 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
     })
 }
 
-fn measure(case: &Case, program: &Program, setup: Setup, keys: u64) -> io::Result<Duration> {
+fn measure(
+    case: &Case,
+    program: &Program,
+    setup: Setup,
+    keys: u64,
+    round: u16,
+) -> io::Result<Duration> {
     let mut process = Process::start(program, setup, None)?;
     let mut load = Load::prepare(&[process.address], case.workload, keys)?;
     await_idle(&[process.pid()])?;
     if let Some(duration) = case.load_time {
-        load.run(duration)?;
+        // Logs are flushed or rewritten every few seconds. Rounds of equal length would tend to end at the same
+        // point of that cycle, which decides how much is replayed.
+        load.run(duration.saturating_add(Duration::from_secs(round.into())))?;
     }
     drop(load);
     process.restart(case.probe)
