@@ -91,7 +91,8 @@ LONG=(
   "soak/node          alone  1800 -                       long-build                 long_process_tests soak::"
   "soak/cluster       alone  7200 oracles,faketime        long-build                 long_process_tests soak::cluster:: --ignored"
   "cases/crates       alone 14400 -                       long-build                 many_cases"
-  "cases/live         alone 14400 -                       -                          many_live_cases"
+  "cases/live/1       alone 14400 -                       -                          half_of_live_cases"
+  "cases/live/2       alone 14400 -                       -                          half_of_live_cases"
   "web-suites         alone  1800 chromium                build/model                web_suites"
   "full-browser       alone  3600 chromium,redis          build/model,build/demo,build/server full_browser"
   "web-install        alone  3600 node,wasm32-unknown-unknown -                      web_install"
@@ -226,10 +227,11 @@ many_cases() {
   built long | grep -v '^tests ' | PROPTEST_CASES=$MANY_CASES TRILITH_LONG=1 run_programs --skip "$LIVE_PROPERTY"
 }
 
-# Each case simulates a cluster, so the cases are shared by two processes of the fastest build. Each draws its own seeds.
-many_live_cases() {
+# Each case simulates a cluster, which takes up to two seconds on a slow machine. The cases are therefore shared by two
+# steps, each with two processes of the fastest build. Each process draws its own seeds.
+half_of_live_cases() {
   build live test --profile dist --no-run -p trilith-sim --lib
-  export LIVE_PROGRAM LIVE_PROPERTY PROPTEST_CASES=$((MANY_CASES / 2))
+  export LIVE_PROGRAM LIVE_PROPERTY PROPTEST_CASES=$((MANY_CASES / 4))
   LIVE_PROGRAM=$(built live | cut -d' ' -f2)
   "$LIVE_PROGRAM" --list | grep -x "$LIVE_PROPERTY: test"
   seq 2 | two_at_a_time live_cases

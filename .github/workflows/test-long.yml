@@ -18,7 +18,8 @@ jobs:
           - --long --except fuzz --except cases --except soaks
           - fuzz
           - cases/crates
-          - cases/live
+          - cases/live/1
+          - cases/live/2
           - soaks
     runs-on: ubuntu-24.04
     timeout-minutes: 360
