@@ -78,6 +78,7 @@ FAST=(format lints unit)
 LONG=(
   "release            alone  1800 -                       -                          cargo build --release -p trilith-server"
   "cargo-install      alone  1800 -                       -                          cargo install --locked --path native --root target/installed"
+  "pgo                alone  7200 -                       -                          profile_guided_build"
   "failover           alone  1800 redis                   release                    failover"
   "queues             alone  3600 node,redis,sidekiq      release                    env TRILITH_BIN=target/release/trilith tests/clients/queues/run"
   "redis-long         alone  7200 -                       release                    tests/redis-suite/run --long target/release/trilith"
@@ -292,6 +293,13 @@ full_browser() {
 # The last commit, installed from a git URL and packed in a fresh clone. Each compiles the package from scratch.
 web_install() {
   node --test --test-reporter=tap tests/web/install.test.mjs
+}
+
+# Redis's suite on the program that releases ship.
+profile_guided_build() {
+  local program
+  program=$(packaging/build)
+  tests/redis-suite/run "$program"
 }
 
 # Redis's clients against the release build, while nodes die, stop and join.

@@ -41,8 +41,8 @@ jobs:
     strategy:
       matrix:
         include:
-          - { target: x86_64-unknown-linux-gnu, runner: ubuntu-22.04 }
-          - { target: aarch64-unknown-linux-gnu, runner: ubuntu-22.04-arm }
+          - { target: x86_64-unknown-linux-gnu, runner: ubuntu-22.04, pgo: true }
+          - { target: aarch64-unknown-linux-gnu, runner: ubuntu-22.04-arm, pgo: true }
           - { target: x86_64-unknown-linux-musl, runner: ubuntu-22.04 }
           - { target: aarch64-unknown-linux-musl, runner: ubuntu-22.04-arm }
           - { target: x86_64-apple-darwin, runner: macos-15 }
@@ -53,13 +53,18 @@ jobs:
       - if: endsWith(matrix.target, '-musl')
         run: sudo apt-get update && sudo apt-get install -y musl-tools
       - run: rustup target add ${{ matrix.target }}
-      - run: cargo build --profile dist --locked -p trilith-server --target ${{ matrix.target }}
+      - if: matrix.pgo
+        run: program=$(packaging/build) && cp "$program" trilith
+      - if: ${{ !matrix.pgo }}
+        run: |
+          cargo build --profile dist --locked -p trilith-server --target ${{ matrix.target }}
+          cp target/${{ matrix.target }}/dist/trilith trilith
       - name: Pack the program with its licences and configuration
         env:
           NAME: trilith-${{ github.ref_name }}-${{ matrix.target }}
         run: |
           mkdir "$NAME"
-          cp "target/${{ matrix.target }}/dist/trilith" README.md CHANGELOG.md LICENSE-* packaging/trilith.toml packaging/trilith.service packaging/prometheus-alerts.yaml "$NAME"
+          cp trilith README.md CHANGELOG.md LICENSE-* packaging/trilith.toml packaging/trilith.service packaging/prometheus-alerts.yaml "$NAME"
           packaging/notices server ${{ matrix.target }} >"$NAME/LICENSE-THIRD-PARTY"
           tar -czf "$NAME.tar.gz" "$NAME"
           shasum -a 256 "$NAME.tar.gz" > "$NAME.tar.gz.sha256"

@@ -15,12 +15,13 @@ jobs:
       fail-fast: false
       matrix:
         steps:
-          - --long --except fuzz --except cases --except soaks
+          - --long --except fuzz --except cases --except soaks --except pgo
           - fuzz
           - cases/crates
           - cases/live/1
           - cases/live/2
           - soaks
+          - pgo
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     steps:

@@ -15,6 +15,7 @@ mod router;
 mod servers;
 mod survey;
 mod table;
+mod train;
 mod workloads;
 
 use std::io;
@@ -48,6 +49,8 @@ enum What {
     Failover(failover::Options),
     /// Data moved and client latency while nodes join and leave
     Growth(growth::Options),
+    /// Run every workload without measuring, to record the profile of an instrumented build
+    Train,
 }
 
 fn main() -> ExitCode {
@@ -74,5 +77,6 @@ fn run(what: &What) -> io::Result<Outcome> {
         What::Quorum(options) => quorum::run(options),
         What::Failover(options) => failover::run(options),
         What::Growth(options) => growth::run(options),
+        What::Train => train::run(),
     }
 }

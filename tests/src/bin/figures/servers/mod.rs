@@ -89,6 +89,14 @@ impl Server {
         }
     }
 
+    /// Stops its processes cleanly. Dropping it kills them.
+    pub fn shut_down(self) -> io::Result<()> {
+        match self {
+            Self::Processes(processes) => processes.into_iter().try_for_each(Process::shut_down),
+            Self::Cluster { mut cluster, .. } => cluster.stop_all(),
+        }
+    }
+
     pub fn pids(&self) -> Vec<u32> {
         match self {
             Self::Processes(processes) => processes.iter().map(Process::pid).collect(),

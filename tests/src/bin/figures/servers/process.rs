@@ -11,6 +11,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+use trilith_tests::cluster::await_some;
 use trilith_tests::process::is_busy;
 use trilith_tests::server::cluster_port;
 use trilith_tests::{Client, Reply};
@@ -18,6 +19,7 @@ use trilith_tests::{Client, Reply};
 use super::program::{Program, Setup};
 
 const START_TIMEOUT: Duration = Duration::from_secs(300);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The resolution of restart times.
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);
@@ -84,6 +86,19 @@ impl Process {
             other => Err(io::Error::other(format!(
                 "unexpected reply to {probe:?} after the restart: {other:?}"
             ))),
+        }
+    }
+
+    /// Sends SHUTDOWN, and waits until it has exited successfully.
+    pub fn shut_down(mut self) -> io::Result<()> {
+        // There is a reply only if the command is rejected.
+        if let Ok(reply) = Client::connect(self.address)?.call(&["SHUTDOWN"]) {
+            return Err(io::Error::other(format!("SHUTDOWN replied {reply:?}")));
+        }
+        let has_exited = || self.child.try_wait().transpose();
+        match await_some("the server's exit", STOP_TIMEOUT, has_exited)?? {
+            status if status.success() => Ok(()),
+            status => Err(io::Error::other(format!("the server exited with {status}"))),
         }
     }
 

@@ -110,14 +110,13 @@ impl Selection {
                 "cannot compare with {peer:?}: --memory-mib needs Kvrocks, and three nodes need Redis or Valkey"
             )));
         }
-        let build = |kind, name: &str, path: &Path| Program {
-            kind,
-            name: name.into(),
-            path: path.into(),
-        };
-        let mut programs = vec![build(Kind::Trilith, "Trilith", binary()?)];
+        let mut programs = vec![Program::trilith()?];
         if let Some(path) = &self.baseline {
-            programs.push(build(Kind::Baseline, "Baseline", path));
+            programs.push(Program {
+                kind: Kind::Baseline,
+                name: "Baseline".into(),
+                path: path.clone(),
+            });
         }
         let directories = self.directories()?;
         for &peer in peers {
@@ -177,6 +176,15 @@ impl Peer {
 }
 
 impl Program {
+    /// The build under test.
+    pub fn trilith() -> io::Result<Self> {
+        Ok(Self {
+            kind: Kind::Trilith,
+            name: "Trilith".into(),
+            path: binary()?.into(),
+        })
+    }
+
     /// Prefixes an error with the program's name.
     pub fn blame(&self, error: &io::Error) -> io::Error {
         io::Error::new(error.kind(), format!("{}: {error}", self.name))
