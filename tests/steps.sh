@@ -295,7 +295,7 @@ web_install() {
   node --test --test-reporter=tap tests/web/install.test.mjs
 }
 
-# Redis's suite on the program that releases ship.
+# Redis's suite on a program that is built like those of a release.
 profile_guided_build() {
   local program
   program=$(packaging/build)

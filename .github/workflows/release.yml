@@ -54,7 +54,11 @@ jobs:
         run: sudo apt-get update && sudo apt-get install -y musl-tools
       - run: rustup target add ${{ matrix.target }}
       - if: matrix.pgo
-        run: program=$(packaging/build) && cp "$program" trilith
+        run: |
+          program=$(packaging/build)
+          cp "$program" trilith
+          # Each profile gives different code, which no earlier test has run.
+          ./trilith sim --seed 1 --seconds 60
       - if: ${{ !matrix.pgo }}
         run: |
           cargo build --profile dist --locked -p trilith-server --target ${{ matrix.target }}
