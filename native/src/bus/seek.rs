@@ -14,7 +14,7 @@ use super::handshake::Wanted;
 use super::peer::LinkState;
 use super::refusal::{Broken, Refusal};
 use super::shared::Shared;
-use super::version::PROTOCOL;
+use super::version::NEWS_SINCE;
 
 /// How often is looked whether a member is missing.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -91,7 +91,7 @@ async fn introduce_at(shared: &Shared, address: &str) -> Result<Found, Broken> {
         Some(Some(mode)) => Found::Member(session.node, mode),
         Some(None) => Found::New(session.node),
         // A node that has no news to tell is of a version that listens only once it is a member.
-        None if session.protocol < PROTOCOL => Found::Member(session.node, Mode::Cluster),
+        None if session.protocol < NEWS_SINCE => Found::Member(session.node, Mode::Cluster),
         None => return Err(Broken::closed()),
     })
 }

@@ -8,17 +8,21 @@ use trilith::ring::meta::OLDEST_SEMANTICS;
 use super::refusal::{Broken, Refusal};
 
 /// The latest cluster bus protocol version that this build supports.
-pub const PROTOCOL: u16 = 4;
+pub const PROTOCOL: u16 = 5;
 
 /// The oldest one.
 pub(super) const OLDEST_PROTOCOL: u16 = 2;
+
+/// The first version whose nodes tell a new peer whether they belong to a cluster.
+pub(super) const NEWS_SINCE: u16 = 4;
 
 /// The semantics that a node of this version knows.
 pub(super) fn semantics_of(protocol: u16) -> u8 {
     match protocol {
         ..=OLDEST_PROTOCOL => OLDEST_SEMANTICS,
         3 => 3,
-        _ => 4,
+        4 => 4,
+        _ => 5,
     }
 }
 

@@ -19,11 +19,14 @@ use trilith_store::{Error, ErrorKind, Result};
 
 /// The version of the commands' meaning. Raised when the same bytes get another meaning, and only once every member of
 /// a cluster knows the new one.
-pub const SEMANTICS: u8 = 4;
+pub const SEMANTICS: u8 = SEMANTICS_0_3;
 
 /// The semantics from which entries have a memory quota, lists have long ends, and a later deadline leaves the index of
 /// deadlines as it is.
 pub const METERED_SINCE: u8 = 4;
+
+/// The semantics of release 0.3.0, shared by all of its changes to what an entry does.
+pub const SEMANTICS_0_3: u8 = 5;
 
 /// Operations from here on came with semantics 2. The others are written as 1, for programs that know no more.
 const SINCE_2: u8 = operation::WORDS;

@@ -183,24 +183,25 @@ impl Machine for Commands {
         let mut scope = Scope {
             journals: next.is_archived,
             bounds: Bounds::default(),
-            semantics: METERED_SINCE - 1,
             ..Scope::of_ranges(range..range + 1, entry.time_ms, entry.seed)
         };
         match &payload {
-            Payload::Command(command, bounds) => {
+            Payload::Command {
+                command,
+                bounds,
+                has_quota,
+            } => {
                 // Others may be refused for their memory, which must not depend on what they know of the old value.
-                scope.writes_blindly = (bounds.is_none() || matches!(**command, Command::Set(_)))
+                scope.writes_blindly = (!has_quota || matches!(**command, Command::Set(_)))
                     && below.allows_blind_writes()
                     && self.is_plain(range, below)?;
-                scope.bounds = bounds.unwrap_or_default();
-                if let Quota::Memory(_) = scope.bounds.quota {
-                    scope.semantics = METERED_SINCE;
-                }
+                scope.bounds = *bounds;
             }
             Payload::Prune { node_bytes, .. } => scope.bounds.limits.node_bytes = *node_bytes,
             Payload::ExpireFields { node_bytes, .. } => {
                 // The size of a step bounds its memory.
-                (scope.bounds.quota, scope.semantics) = (Quota::Memory(u64::MAX), METERED_SINCE);
+                scope.bounds.quota = Quota::Memory(u64::MAX);
+                scope.bounds.semantics = METERED_SINCE;
                 scope.bounds.limits.node_bytes = *node_bytes;
             }
             Payload::Evict { .. }
@@ -352,7 +353,7 @@ impl Machine for Commands {
 fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply, Halt> {
     let mut removed = 0;
     match payload {
-        Payload::Command(command, _) => return apply(command, state),
+        Payload::Command { command, .. } => return apply(command, state),
         Payload::Expire(database, keys) => {
             state.select(*database);
             for &(deadline_ms, key) in keys {

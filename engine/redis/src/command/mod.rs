@@ -101,7 +101,7 @@ pub use data_size::{DataSize, key_size, stored_size};
 pub use deferred::DeferredReads;
 pub use dump::{KEY_EXISTS, Restore, restored_key};
 pub use effects::{effect_payloads, no_effects_payload};
-pub use encoding::{METERED_SINCE, SEMANTICS};
+pub use encoding::{METERED_SINCE, SEMANTICS, SEMANTICS_0_3};
 pub use events::{Event, EventKind, Message, Watcher};
 pub use growth::STORAGE_FULL;
 pub use hashes::field_args::FieldArgs;

@@ -8,13 +8,15 @@
 //!           6 · sweep*                                nodes to be removed
 //!           7 · effects                               a range's part of what ran on an overlay
 //!           8 · read set bytes · effects              those of scripts, if what they have read is unchanged
-//!           9 · quota · command                       any command, from semantics 4 on
+//!           9 · quota · command                       any command, under semantics 4
 //!           11                                         a step back of the range's clock; it removes nothing
 //!           12 · receipts bytes · payload             any other, with the forwarded requests that it carries out
 //!           13 · node bytes varint · database u8 · key   a step of pruning a key
 //!           14 · step                                 a step of building a value
 //!           15 · node bytes varint · database u8 · expired*   hashes with expired fields
 //!           16 · database u8 · expired*               keys to evict; deadline 0: any
+//!           17 · quota · command                      as 9, under semantics 5
+//!           18 · command                              as 2, under semantics 5
 //!           20 · author u64 · payload                 a command, with the connection that sent it
 //! step      database u8 · id varint · owner varint · steps so far varint · (node varint · (0 | 1 · value bytes))*
 //! expired   deadline varint · key bytes
@@ -36,7 +38,7 @@ pub use self::upkeep::{
 use super::keyspace::DATABASES;
 use super::step_back::STEP_BACK;
 use super::{BuildStep, Stamp, author};
-use super::{Command, Reply};
+use super::{Command, METERED_SINCE, Reply, SEMANTICS, SEMANTICS_0_3};
 use crate::collection::Limits;
 use trilith_store::codec::{Decoder, put_bytes, put_varint};
 use trilith_store::{Error, Result};
@@ -53,12 +55,16 @@ const PRUNE: u8 = 13;
 const BUILD_STEP: u8 = 14;
 pub(super) const EXPIRE_FIELDS: u8 = 15;
 const EVICT: u8 = 16;
+const METERED_COMMAND_0_3: u8 = 17;
+const COMMAND_0_3: u8 = 18;
 
 /// How much a command may take, and in what shape it writes. An entry states them, so that all replicas decide alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     pub quota: Quota,
     pub limits: Limits,
+    /// The version of the commands' effects that every replica knows.
+    pub semantics: u8,
 }
 
 /// The limit of a command, a transaction or a script.
@@ -101,11 +107,15 @@ impl Reply {
 }
 
 impl Bounds {
-    /// A quota with the default sizes of collections.
+    /// A quota with the default sizes of collections, under the newest semantics that has such a quota.
     pub fn of(quota: Quota) -> Self {
         Self {
             quota,
             limits: Limits::default(),
+            semantics: match quota {
+                Quota::Memory(_) => SEMANTICS,
+                Quota::Saved(_) => METERED_SINCE - 1,
+            },
         }
     }
 }
@@ -130,7 +140,12 @@ pub struct Sweep {
 /// See the module.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Payload<'a> {
-    Command(Cow<'a, Command>, Option<Bounds>),
+    Command {
+        command: Cow<'a, Command>,
+        bounds: Bounds,
+        /// Whether the entry states a quota. Otherwise `bounds` has the default one.
+        has_quota: bool,
+    },
     /// A database, and deadlines with their keys.
     Expire(u8, Vec<(u64, &'a [u8])>),
     ExpireFields {
@@ -163,16 +178,9 @@ impl<'a> Payload<'a> {
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn decode_known(payload: &'a Bytes, parsed: Option<&'a Command>) -> Result<Self> {
         let mut from = Decoder::new(author::split(payload).1);
-        let bounds = match from.u8() {
-            Some(COMMAND) => None,
-            Some(kind @ (BOUNDED_COMMAND | METERED_COMMAND)) => {
-                Some(read_bounds(kind, &mut from).ok_or_else(malformed)?)
-            }
-            kind => {
-                return kind
-                    .and_then(|kind| Self::read_other(kind, payload, from))
-                    .ok_or_else(malformed);
-            }
+        let kind = from.u8().ok_or_else(malformed)?;
+        let Some(bounds) = read_bounds(kind, &mut from) else {
+            return Self::read_other(kind, payload, from).ok_or_else(malformed);
         };
         let decode = || Command::decode_shared(payload, from.rest());
         debug_assert!(parsed.is_none_or(|parsed| decode().is_ok_and(|logged| logged == *parsed)));
@@ -180,7 +188,11 @@ impl<'a> Payload<'a> {
             Some(parsed) => Cow::Borrowed(parsed),
             None => Cow::Owned(decode()?),
         };
-        Ok(Self::Command(command, bounds))
+        Ok(Self::Command {
+            command,
+            bounds,
+            has_quota: !matches!(kind, COMMAND | COMMAND_0_3),
+        })
     }
 
     fn read_other(kind: u8, payload: &Bytes, mut from: Decoder<'a>) -> Option<Self> {
@@ -228,12 +240,25 @@ pub(super) fn read_database(from: &mut Decoder<'_>) -> Option<u8> {
     from.u8().filter(|&database| database < DATABASES)
 }
 
+/// The bounds of a payload that holds a command. `None` for any other kind, and for malformed bounds.
 #[inline]
 fn read_bounds(kind: u8, from: &mut Decoder<'_>) -> Option<Bounds> {
+    let semantics = match kind {
+        COMMAND | BOUNDED_COMMAND => METERED_SINCE - 1,
+        METERED_COMMAND => METERED_SINCE,
+        COMMAND_0_3 | METERED_COMMAND_0_3 => SEMANTICS_0_3,
+        _ => return None,
+    };
+    if let COMMAND | COMMAND_0_3 = kind {
+        return Some(Bounds {
+            semantics,
+            ..Bounds::default()
+        });
+    }
     let bytes = from.varint()?.checked_mul(1 << 10)?;
     let quota = match kind {
-        METERED_COMMAND => Quota::Memory(bytes),
-        _ => Quota::Saved(bytes.try_into().ok()?),
+        BOUNDED_COMMAND => Quota::Saved(bytes.try_into().ok()?),
+        _ => Quota::Memory(bytes),
     };
     let mut size = || usize::try_from(from.varint()?).ok();
     Some(Bounds {
@@ -242,6 +267,7 @@ fn read_bounds(kind: u8, from: &mut Decoder<'_>) -> Option<Bounds> {
             packed_bytes: size()?,
             node_bytes: size()?,
         },
+        semantics,
     })
 }
 
@@ -277,18 +303,14 @@ fn read_build_step<'a>(payload: &Bytes, mut from: Decoder<'a>) -> Option<BuildSt
 #[inline]
 pub(super) fn encoded_command(payload: &[u8]) -> Option<&[u8]> {
     let mut from = Decoder::new(author::split(payload).1);
-    match from.u8()? {
-        COMMAND => {}
-        kind @ (BOUNDED_COMMAND | METERED_COMMAND) => _ = read_bounds(kind, &mut from)?,
-        _ => return None,
-    }
+    read_bounds(from.u8()?, &mut from)?;
     Some(from.rest())
 }
 
 /// The command in a payload, if it has one.
 pub fn command_in(payload: &Bytes) -> Option<Command> {
     match Payload::decode(payload) {
-        Ok(Payload::Command(command, _)) => Some(command.into_owned()),
+        Ok(Payload::Command { command, .. }) => Some(command.into_owned()),
         _ => None,
     }
 }
@@ -310,10 +332,13 @@ pub fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Bytes {
 /// Appends such a payload to a buffer.
 #[inline]
 pub fn put_payload(payload: &mut Vec<u8>, command: &Command, bounds: Option<Bounds>) {
+    let is_0_3 = bounds.is_some_and(|bounds| bounds.semantics >= SEMANTICS_0_3);
     match bounds.filter(|bounds| command.needs_bounds(bounds.quota)) {
+        None if is_0_3 => payload.push(COMMAND_0_3),
         None => payload.push(COMMAND),
-        Some(Bounds { quota, limits }) => {
+        Some(Bounds { quota, limits, .. }) => {
             let (kind, bytes) = match quota {
+                Quota::Memory(bytes) if is_0_3 => (METERED_COMMAND_0_3, bytes),
                 Quota::Memory(bytes) => (METERED_COMMAND, bytes),
                 Quota::Saved(bytes) => (BOUNDED_COMMAND, bytes as u64),
             };
@@ -343,6 +368,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::effects;
+    use super::super::testing::parse;
     use super::*;
     use trilith_store::ranges::Changes;
 
@@ -361,9 +387,35 @@ mod tests {
         );
     }
 
+    #[test]
+    fn an_entry_keeps_the_semantics_that_it_was_logged_under() {
+        let under = |semantics| Bounds {
+            semantics,
+            ..Bounds::of(Quota::Memory(1 << 20))
+        };
+        for (line, logged, kind, applied) in [
+            ("DEL k", METERED_SINCE, COMMAND, METERED_SINCE - 1),
+            ("HSET k f v", METERED_SINCE, METERED_COMMAND, METERED_SINCE),
+            ("DEL k", SEMANTICS_0_3, COMMAND_0_3, SEMANTICS_0_3),
+            (
+                "HSET k f v",
+                SEMANTICS_0_3,
+                METERED_COMMAND_0_3,
+                SEMANTICS_0_3,
+            ),
+        ] {
+            let payload = bounded_payload(&parse(line).unwrap(), Some(under(logged)));
+            assert_eq!(payload[0], kind, "{line}");
+            let Ok(Payload::Command { bounds, .. }) = Payload::decode(&payload) else {
+                panic!("{line} is not decoded as a command");
+            };
+            assert_eq!(bounds.semantics, applied, "{line}");
+        }
+    }
+
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused(kind in 0_u8..17, rest in prop::collection::vec(0_u8..20, 0..40)) {
+        fn any_bytes_are_read_or_refused(kind in 0_u8..21, rest in prop::collection::vec(0_u8..20, 0..40)) {
             let payload = Bytes::from([&[kind], &rest[..]].concat());
             if let Ok(Payload::Effects(_, bytes)) = Payload::decode(&payload) {
                 let _read = effects::read(0, &payload, bytes, &mut Changes::default());

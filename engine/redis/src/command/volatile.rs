@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::keyspace::{InternalKeyKind, internal_key_kind, span_of, split_key};
 use super::payload::{Bounds, Quota};
-use super::{Command, METERED_SINCE, Reply, Scope, State, Value, apply};
+use super::{Command, Reply, Scope, State, Value, apply};
 use crate::Mode;
 use crate::collection::{Limits, Type};
 use trilith_store::db::Meta;
@@ -39,11 +39,10 @@ impl Volatile {
         self.runs += 1;
         let scope = Scope {
             bounds: Bounds {
-                quota,
                 limits: self.limits,
+                ..Bounds::of(quota)
             },
             journals: true,
-            semantics: METERED_SINCE - u8::from(matches!(quota, Quota::Saved(_))),
             ..Scope::at(Mode::Cluster, now_ms, self.runs)
         };
         let mut changes = Changes::default();

@@ -8,6 +8,7 @@
 //!
 //! Version 2 says that the store's records may have types, which an engine of version 1 would take for damage.
 //! Version 3 adds staged tables, and a table's sequence numbers here may be higher than those in its file.
+//! Version 4 has the same layout, and says that the log may hold entries which version 3 cannot apply.
 //!
 //! Integers are little-endian; `varint` is LEB128; `bytes` is a varint length and that many bytes.
 //!
@@ -80,7 +81,7 @@ use crate::{Error, ErrorKind, Result};
 use tables::{put_levels, put_staged, take_levels, take_staged};
 
 /// The newest format this engine reads, which it writes for stores whose records may have types.
-pub const FORMAT_VERSION: u32 = 3;
+pub const FORMAT_VERSION: u32 = 4;
 
 /// The format of stores whose values are all plain bytes.
 const UNTYPED_VERSION: u32 = 1;

@@ -340,7 +340,7 @@ fn info_and_the_metrics_count_members_and_replicas() {
         fields.collect::<Vec<_>>().join(" "),
         "quorum_n:3 quorum_w:2 quorum_r:2 quorum_elect:2 quorum_commit:2 quorum_confirm:2 reads_are_strong:1 \
          writes_survive:1 ranges_held:2 ranges_mastered:1 ranges_learning:0 ranges_without_master:0 map_version:3 \
-         semantics:4 members:3 members_silent:0 ranges_in_place:0 ranges_moving:0 snapshot_sent_bytes:0 links:0"
+         semantics:5 members:3 members_silent:0 ranges_in_place:0 ranges_moving:0 snapshot_sent_bytes:0 links:0"
     );
     let shared = crate::server::shared::new_shared(config(&[]), 0);
     let page = metrics::metrics(&shared, &Stats::default(), &figures);

@@ -234,7 +234,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn scope_of_overlay(&self, now_ms: u64) -> Scope {
         Scope {
             bounds: self.overlay_bounds(),
-            semantics: self.semantics(),
             // The AOF may be on where and when the effects are applied.
             journals: true,
             logs_effects: true,

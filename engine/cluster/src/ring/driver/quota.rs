@@ -19,21 +19,30 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// What new entries state; `None` while some member knows neither collections nor databases.
     pub(super) fn bounds(&self) -> Option<Bounds> {
-        let quota = match self.semantics() {
+        let semantics = self.semantics();
+        let quota = match semantics {
             METERED_SINCE.. => self.cluster_quota(),
             3 => Quota::Saved(self.store.entry_bytes()),
             _ => return None,
         };
-        Some(self.store.bounds(quota))
+        Some(Bounds {
+            semantics,
+            ..self.store.bounds(quota)
+        })
     }
 
     /// The bounds of what runs on an overlay, and is logged as its effects.
     pub(super) fn overlay_bounds(&self) -> Bounds {
-        self.store.bounds(match self.semantics() {
+        let semantics = self.semantics();
+        let quota = match semantics {
             METERED_SINCE.. => self.cluster_quota(),
             // An older member stops at an entry that its memtable cannot hold.
             _ => Quota::Memory(self.store.entry_bytes() as u64),
-        })
+        };
+        Bounds {
+            semantics,
+            ..self.store.bounds(quota)
+        }
     }
 
     /// The announcement of this node's quota, if every member can read it.

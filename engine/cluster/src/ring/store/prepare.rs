@@ -56,8 +56,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// What new entries state.
     pub(crate) fn bounds(&self, quota: Quota) -> Bounds {
         Bounds {
-            quota,
             limits: self.limits(),
+            ..Bounds::of(quota)
         }
     }
 

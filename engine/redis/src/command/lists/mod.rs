@@ -117,7 +117,7 @@ pub(super) fn lrem(
     (key, wanted, element): (&Bytes, i64, &Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    if wanted == i64::MIN && state.scope.semantics >= METERED_SINCE {
+    if wanted == i64::MIN && state.scope.bounds.semantics >= METERED_SINCE {
         return Ok(OUT_OF_RANGE);
     }
     let list = state.open::<List>(key)?;

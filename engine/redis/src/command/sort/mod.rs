@@ -190,7 +190,7 @@ fn sorted(
     if options.is_alpha {
         return Ok(options.select(&elements, &|a, b| weights[a].cmp(&weights[b])));
     }
-    let parse = match state.scope.semantics {
+    let parse = match state.scope.bounds.semantics {
         METERED_SINCE.. => double::parse,
         _ => double::parse_sort_key,
     };

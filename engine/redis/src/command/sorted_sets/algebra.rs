@@ -148,7 +148,7 @@ impl Operation {
         let inputs = inputs.collect::<Result<Vec<_>, _>>()?;
         let options = operands.options?;
         // Older versions logged the command before they rejected this option.
-        if options.names_count && state.scope.semantics < METERED_SINCE {
+        if options.names_count && state.scope.bounds.semantics < METERED_SINCE {
             return Err(Reply::SYNTAX.into());
         }
         let weights = options

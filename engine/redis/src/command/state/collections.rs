@@ -190,7 +190,7 @@ impl State<'_> {
         Context {
             home,
             limits: self.scope.bounds.limits,
-            is_legacy: self.scope.semantics < METERED_SINCE,
+            is_legacy: self.scope.bounds.semantics < METERED_SINCE,
             ..Context::default()
         }
     }
@@ -222,7 +222,7 @@ impl State<'_> {
         let value = Value::of_record(of, record, deadline_ms);
         // Older members would store the effects of a script without being able to read them.
         if self.scope.logs_effects
-            && self.scope.semantics < METERED_SINCE
+            && self.scope.bounds.semantics < METERED_SINCE
             && value.field_deadline_ms() != 0
         {
             return Err(NOT_UPGRADED.into());

@@ -72,7 +72,7 @@ impl State<'_> {
     /// `None` for a deadline that has to be listed exactly.
     fn window_of(&self, deadline_ms: u64) -> Option<u64> {
         let distance_ms = deadline_ms.saturating_sub(self.scope.now_ms);
-        if self.scope.semantics < METERED_SINCE || distance_ms >= MAX_EARLY_ENTRY_MS {
+        if self.scope.bounds.semantics < METERED_SINCE || distance_ms >= MAX_EARLY_ENTRY_MS {
             return None;
         }
         (WINDOWS_MS.into_iter()).find(|window_ms| 2 * window_ms <= distance_ms)

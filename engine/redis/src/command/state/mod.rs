@@ -39,7 +39,7 @@ use super::events::{self, EventKind};
 use super::keyspace::{InternalKey, internal_key};
 use super::long::{Pager, Paging};
 use super::payload::{Bounds, Quota};
-use super::{Builds, Published, SEMANTICS, Spec, Tally};
+use super::{Builds, Published, Spec, Tally};
 use crate::Mode;
 use crate::collection::{Collection, Home, NodeKey, Nodes, Type};
 use trilith_store::db::{self, MIN_COMMAND_BYTES};
@@ -59,8 +59,6 @@ pub struct Scope {
     /// The ranges that keys may be in, and that commands about all keys mean.
     pub ranges: Range<u16>,
     pub bounds: Bounds,
-    /// The version of the commands' effects that every replica knows.
-    pub semantics: u8,
     /// Whether changes are also written as commands for the AOF.
     pub journals: bool,
     /// Whether the changes are logged as effects, which copies them several times more than applying them does.
@@ -86,7 +84,6 @@ impl Scope {
             seed,
             ranges,
             bounds: Bounds::of(Quota::Memory(MIN_COMMAND_BYTES as u64)),
-            semantics: SEMANTICS,
             journals: false,
             logs_effects: false,
             is_delete_only: false,

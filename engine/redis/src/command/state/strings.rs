@@ -122,7 +122,7 @@ impl State<'_> {
     ) -> Result<Value, Halt> {
         if value.bytes.len() <= max_bytes
             || !value.is_whole_string()
-            || self.scope.semantics < METERED_SINCE
+            || self.scope.bounds.semantics < METERED_SINCE
         {
             return Ok(value);
         }

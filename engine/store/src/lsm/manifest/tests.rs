@@ -134,7 +134,7 @@ fn a_new_store_round_trips() {
 
 #[test]
 fn only_a_store_with_types_has_the_newest_version() {
-    for (typed, version) in [(false, 1), (true, 3)] {
+    for (typed, version) in [(false, 1), (true, 4)] {
         let manifest = Manifest {
             typed,
             ..Manifest::default()
@@ -165,7 +165,7 @@ fn a_newer_version_is_told_from_damage_and_both_are_named() {
     );
     let error = Manifest::decode(&sealed(blob)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Newer);
-    assert!(error.to_string().contains("version 9") && error.to_string().contains("version 3"));
+    assert!(error.to_string().contains("version 9") && error.to_string().contains("version 4"));
 }
 
 #[test]

@@ -130,8 +130,8 @@ fn logged_commands() -> Outcome {
         write("aof", name, &[2], file)?;
     }
     let bounds = Bounds {
-        quota: Quota::Memory(1 << 20),
         limits: TINY,
+        ..Bounds::of(Quota::Memory(1 << 20))
     };
     for (name, command) in all {
         write("command_decode", name, &[], encoded(&command))?;

@@ -56,11 +56,11 @@ fn log_of(seed: u64) -> Vec<Arc<Entry>> {
         String::from_utf8(key(RANGE, 0).into()).unwrap(),
     );
     let bounds = Bounds {
-        quota: Quota::Memory(24 << 10),
         limits: Limits {
             packed_bytes: 300,
             node_bytes: 128,
         },
+        ..Bounds::of(Quota::Memory(24 << 10))
     };
     let next = |index| {
         let command = match random.below(400) {
