@@ -32,7 +32,7 @@ use bytes::Bytes;
 
 pub use crate::lsm::trace::{BlockKind, BlockSource};
 #[doc(hidden)]
-pub use crate::memory::Usage;
+pub use crate::memory::AccessOrder;
 pub use anatomy::{Anatomy, MemtableAnatomy, TableAnatomy};
 pub use apply::Applying;
 pub use batch::Batch;

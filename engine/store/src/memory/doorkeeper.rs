@@ -39,15 +39,6 @@ impl Doorkeeper {
         }
     }
 
-    /// Whether the key with this hash has been seen, and forgets it.
-    pub(super) fn take(&self, hash: u64) -> bool {
-        self.locate(hash).is_some_and(|(entry, print)| {
-            entry
-                .compare_exchange(print, 0, Ordering::Relaxed, Ordering::Relaxed)
-                .is_ok()
-        })
-    }
-
     /// Whether the key with this hash was seen recently. Records that it is seen now.
     pub(super) fn admits(&self, hash: u64) -> bool {
         let Some((entry, print)) = self.locate(hash) else {

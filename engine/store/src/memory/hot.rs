@@ -7,7 +7,7 @@ use std::sync::atomic::{Ordering, fence};
 use super::Memory;
 use super::bucket::SLOTS;
 use crate::prefetch::prefetch;
-use crate::record::{Kind, hash_key};
+use crate::record::Kind;
 
 /// How many buckets are gone through before fills and evictions may run.
 const BUCKETS_AT_ONCE: usize = 256;
@@ -26,40 +26,12 @@ pub struct Hot<'a> {
     pub record_bytes: usize,
 }
 
-/// How a key that is in memory has been used.
-#[derive(Clone, Copy, Debug)]
-pub struct Usage {
-    /// When it was written.
-    pub seq: u64,
-    /// Whether it has the mark.
-    pub is_marked: bool,
-}
-
 impl Memory {
-    /// Records the use of a key whose value is too long to be cached here.
-    pub(crate) fn record_use(&self, hash: u64) {
-        self.doorkeeper.admits(hash);
-    }
-
-    /// How a key has been used, if it is in memory, or was read from below since the last call. Unlike a read, this does not mark it.
-    pub fn usage(&self, key: &[u8], clears_mark: bool) -> Option<Usage> {
-        let hash = hash_key(key);
+    /// Whether a key has the mark, or `None` if it is not in memory. Unlike a read, this does not set the mark.
+    pub(crate) fn is_referenced(&self, hash: u64, key: &[u8]) -> Option<bool> {
         let home = self.table.lock(hash);
-        let Some(found) = home.find(|addr| self.arena.has_key(addr, self.arena.header(addr), key))
-        else {
-            return self.doorkeeper.take(hash).then_some(Usage {
-                seq: 0,
-                is_marked: true,
-            });
-        };
-        let usage = Usage {
-            seq: self.arena.header(found.held.addr()?).seq(),
-            is_marked: home.is_referenced(found),
-        };
-        if clears_mark {
-            home.unreference(found);
-        }
-        Some(usage)
+        let found = home.find(|addr| self.arena.has_key(addr, self.arena.header(addr), key))?;
+        Some(home.is_referenced(found))
     }
 
     /// Calls `each` for the keys of some buckets, from `from` (0 at first) on, whose values are not separated and that

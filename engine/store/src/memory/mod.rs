@@ -36,6 +36,7 @@
 //! chunk can be reused. The eviction mutex, taken before any bucket, never after, orders evictions,
 //! fills and sweeps.
 
+mod access;
 mod arena;
 mod bucket;
 mod budget;
@@ -62,9 +63,11 @@ use parking_lot::Mutex;
 use crate::record::{Kind, Record};
 use crate::{Error, ErrorKind, Result};
 
+pub use access::AccessOrder;
+pub(crate) use access::AccessTable;
 pub use budget::Budget;
 pub use chunk_set::{ChunkSet, Chunks, Overwrite};
-pub use hot::{Hot, Usage};
+pub use hot::Hot;
 pub use layout::Addr;
 pub use probe::{Probe, ValueOut};
 

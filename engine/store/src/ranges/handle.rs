@@ -12,13 +12,13 @@ use super::{
     Applied, ApplyHook, Counts, LocalEntry, LogOperation, Lookups, Machine, Progress, RangeCore,
     RangeStatus, Ranges, StoredRange, Submission, blind, full,
 };
-use crate::db::Usage;
 use crate::db::context::{APPLY, Effect};
 use crate::db::wal::Pending;
 use crate::db::{
     Applying, Context, Meta, Needs, Opening, Pin, ScopedPin, Sync, Ticket, as_rejection,
     unless_full,
 };
+use crate::record::hash_key;
 use crate::sorted::SortedMap;
 use crate::{Contents, Db, Durability, Error, MaybeSend, Options, Result, Runtime, Storage, Work};
 
@@ -327,17 +327,16 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         out: &mut Vec<u8>,
         is_alive: impl Fn(Meta) -> Option<bool>,
     ) -> Result<Option<bool>> {
-        self.core.tree.get_now(key, out, is_alive)
+        let found = self.core.tree.get_now(key, out, is_alive);
+        if self.core.layer.accesses.is_enabled() && matches!(found, Ok(Some(true))) {
+            self.core.layer.record_read(hash_key(key), key);
+        }
+        found
     }
 
     /// Brings the records with these hashes of their keys into the processor's cache.
     pub fn prefetch(&self, hashes: &[u64]) {
         self.core.tree.memory().prefetch(hashes);
-    }
-
-    /// How a key has been used, if it is in memory.
-    pub fn usage(&self, key: &[u8], clears_mark: bool) -> Option<Usage> {
-        self.core.tree.memory().usage(key, clears_mark)
     }
 
     /// The size of all tables and files of large values.

@@ -22,6 +22,7 @@ use crate::db::wal::{Appended, Pending};
 use crate::db::{Applier, Layer, ReplayEnd, Sync};
 use crate::log::Replayed;
 use crate::lsm::manifest::Manifest;
+use crate::memory::AccessTable;
 use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 
 /// With more segments than this, the memtable is flushed even if little has changed.
@@ -33,6 +34,7 @@ pub struct Ranges<M> {
     pub(super) table: Mutex<RangeTable>,
     pub(super) hook: OnceLock<Arc<dyn ApplyHook>>,
     pub(super) blind_writes: BlindWrites,
+    pub(super) accesses: AccessTable,
     pub(super) requests: PendingRequests,
     pub(super) max_step_entries: AtomicUsize,
     /// Whether a task is looking for dead records.
@@ -55,6 +57,7 @@ impl<M> Ranges<M> {
             table: Mutex::default(),
             hook: OnceLock::new(),
             blind_writes: BlindWrites::default(),
+            accesses: AccessTable::default(),
             requests: PendingRequests::default(),
             max_step_entries: AtomicUsize::new(MAX_STEP_ENTRIES),
             is_surveying: AtomicBool::new(false),

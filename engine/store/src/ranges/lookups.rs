@@ -99,6 +99,9 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
             Some(loaded) => Some(loaded.clone()),
             None => self.core.tree.find_now(hash, key, self.seq)?,
         };
+        if let Some(Some(_)) = found {
+            self.core.layer.record_read(hash, key);
+        }
         found.ok_or_else(|| cold(key, with_value))
     }
 
@@ -113,6 +116,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
         if self.loaded.is_empty()
             && let Some(record) = self.core.tree.get_resident(hash, key, self.seq)
         {
+            self.core.layer.record_read(hash, key);
             return Ok(Some(record));
         }
         self.get_anywhere(hash, key)
@@ -131,10 +135,13 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
     /// [`Records::meta`] for a key with this hash.
     #[inline]
     pub(super) fn meta_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        if let Some(loaded) = self.loaded.get(key) {
-            return Ok(loaded.as_ref().map(Found::meta));
+        let found = match self.loaded.get(key) {
+            Some(loaded) => Some(loaded.as_ref().map(Found::meta)),
+            None => self.core.tree.meta_now(hash, key, self.seq)?,
+        };
+        if let Some(Some(_)) = found {
+            self.core.layer.record_read(hash, key);
         }
-        let found = self.core.tree.meta_now(hash, key, self.seq)?;
         found.ok_or_else(|| cold(key, false))
     }
 

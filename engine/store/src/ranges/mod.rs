@@ -11,6 +11,7 @@
 //!
 //! This is a [layer](crate::db::Layer) above the store, which does not depend on it.
 
+mod access;
 mod apply;
 mod blind;
 mod buffer;

@@ -231,6 +231,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Stepping<'a, S, R, M> {
         } else {
             overwrite(core, writer, &step.writes);
         }
+        core.layer.record_writes(&step.writes);
         step.writes.clear();
         // After the writes, so that a task which this wakes finds them in the store.
         let machine = &core.layer.machine;

@@ -1,31 +1,33 @@
 //! Chooses keys to evict.
 //!
-//! An LSM tree cannot draw a random key cheaply, and records have no access time. So a *hand* goes round the keys in their
-//! stored order, or round the index of deadlines, and samples some of those that it passes. For LRU and LFU it spares the
-//! keys that are in memory. If nearly all are, it works as in the CLOCK algorithm, on the marks that reads leave there.
+//! An LSM tree cannot draw a random key cheaply, so a *hand* goes round the keys in their
+//! stored order, or round the index of deadlines. Under a random policy it takes a sample of those that it passes. Under LRU
+//! and LFU it takes those whose rank would have been in the lowest eighth of the last lap. Neighbouring keys are often
+//! used alike, so comparing a key with its neighbours would not do.
 
 use bytes::Bytes;
 use trilith_redis::collection::Home;
 use trilith_redis::command::{
     KEYS_PREFIX_BYTES, deadlines_of, internal_key, keys_of, split_deadline,
 };
-use trilith_store::db::{Range, Usage};
+use trilith_store::db::Range;
 use trilith_store::random::Random;
 use trilith_store::sorted::sort_cold;
 use trilith_store::{Result, Runtime, Storage};
 
 use super::RangeStore;
 
-/// The hand samples one key in so many. That also makes it overtake a client that appends keys in order.
+/// Of the keys without a rank, the hand takes one in so many. That also makes it overtake a client that appends keys in order.
 const SAMPLE_ONE_IN: u64 = 4;
 /// The most records that one call passes.
 const MAX_PASSED: usize = 8192;
-/// A lap with fewer samples is judged together with the next one.
-const MIN_LAP_SAMPLES: u64 = 16;
-/// Keys in memory are spared while at least one sample in so many is not.
-const COLD_ONE_IN: u64 = 8;
-/// After so many laps without a victim, all keys are in constant use, and any of them will do.
-const MAX_FUTILE_LAPS: u32 = 4;
+/// A lap takes about one in so many ranked keys. Fewer would be closer to true LRU, and cost more scanning.
+const LOWEST_ONE_IN: usize = 8;
+/// The number of scores from which the next lap's cutoff is estimated.
+const SAMPLE_LEN: usize = 256;
+/// A score is a rank followed by so many random bits, which break ties.
+const TIE_BITS: u32 = 8;
+const MIN_CUTOFF: u64 = (1 << TIE_BITS) / SAMPLE_ONE_IN - 1;
 
 /// A key to evict.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -36,37 +38,53 @@ pub(in crate::ring) struct Victim {
     pub key: Bytes,
 }
 
-/// See the module.
+/// The position of the search for victims, and its criterion.
 pub(in crate::ring) struct Hand {
     only_volatile: bool,
-    spares_used: bool,
+    uses_ranks: bool,
     random: Random,
     /// The internal key at which it continues.
     position: Vec<u8>,
-    lap: Lap,
-    /// Keys in memory may be evicted if they were written up to this sequence number; 0 spares them all.
-    old_seq: u64,
-    futile_laps: u32,
+    /// The highest score of a victim in this lap.
+    cutoff: u64,
+    survivors: Reservoir,
 }
 
+/// A uniform sample of the scores of the keys that a lap has spared.
 #[derive(Default)]
-struct Lap {
-    first_seq: u64,
-    samples: u64,
-    cold: u64,
-    victims: u64,
+struct Reservoir {
+    scores: Vec<u64>,
+    offered: u64,
+}
+
+impl Reservoir {
+    fn offer(&mut self, score: u64, random: &mut Random) {
+        self.offered += 1;
+        if self.scores.len() < SAMPLE_LEN {
+            return self.scores.push(score);
+        }
+        if let slot @ ..SAMPLE_LEN =
+            usize::try_from(random.below(self.offered)).unwrap_or(usize::MAX)
+        {
+            self.scores[slot] = score;
+        }
+    }
+
+    fn into_low_quantile(mut self) -> Option<u64> {
+        sort_cold(&mut self.scores, Ord::cmp);
+        self.scores.get(self.scores.len() / LOWEST_ONE_IN).copied()
+    }
 }
 
 impl Hand {
-    pub fn new(only_volatile: bool, spares_used: bool, seed: u64) -> Self {
+    pub fn new(only_volatile: bool, uses_ranks: bool, seed: u64) -> Self {
         Self {
             only_volatile,
-            spares_used,
+            uses_ranks,
             random: Random::new(seed),
             position: Vec::new(),
-            lap: Lap::default(),
-            old_seq: 0,
-            futile_laps: 0,
+            cutoff: MIN_CUTOFF,
+            survivors: Reservoir::default(),
         }
     }
 
@@ -75,36 +93,26 @@ impl Hand {
         self.position.is_empty()
     }
 
-    /// Decides about the next key. `usage` is told whether to clear the key's mark.
-    fn takes(&mut self, usage: impl FnOnce(bool) -> Option<Usage>) -> bool {
-        if self.random.below(SAMPLE_ONE_IN) != 0 {
-            return false;
+    /// Decides whether the next key is a victim.
+    fn takes(&mut self, rank: impl FnOnce() -> u64) -> bool {
+        let rank = if self.uses_ranks { rank() } else { 0 };
+        let is_victim = self.draw_score(rank) <= self.cutoff;
+        if !is_victim && self.uses_ranks {
+            // A new draw, as the next lap will make: the survivors of a tie all had high ones.
+            let score = self.draw_score(rank);
+            self.survivors.offer(score, &mut self.random);
         }
-        let usage = self.spares_used.then(|| usage(self.old_seq != 0)).flatten();
-        let is_victim = self.futile_laps >= MAX_FUTILE_LAPS
-            || usage.is_none_or(|usage| !usage.is_marked && usage.seq <= self.old_seq);
-        self.lap.samples += 1;
-        self.lap.cold += u64::from(usage.is_none());
-        self.lap.victims += u64::from(is_victim);
         is_victim
     }
 
-    fn end_lap(&mut self, seq: u64) {
+    fn draw_score(&mut self, rank: u64) -> u64 {
+        rank << TIE_BITS | self.random.below(1 << TIE_BITS)
+    }
+
+    fn end_lap(&mut self) {
         self.position.clear();
-        if self.lap.samples >= MIN_LAP_SAMPLES {
-            let lap = std::mem::take(&mut self.lap);
-            self.lap.first_seq = seq;
-            self.old_seq = if lap.cold * COLD_ONE_IN < lap.samples {
-                lap.first_seq.max(seq / 2)
-            } else {
-                0
-            };
-            self.futile_laps = if lap.victims == 0 {
-                self.futile_laps + 1
-            } else {
-                0
-            };
-        }
+        let quantile = std::mem::take(&mut self.survivors).into_low_quantile();
+        self.cutoff = quantile.map_or(MIN_CUTOFF, |score| score.max(MIN_CUTOFF));
     }
 }
 
@@ -135,11 +143,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 passed += 1;
                 let listed = split_deadline(place).filter(|_| hand.only_volatile);
                 let (listed_ms, key) = listed.unwrap_or((0, &place[KEYS_PREFIX_BYTES..]));
-                if is_alive
-                    && hand.takes(|clears_mark| {
-                        self.ranges().usage(&internal_key(home, key), clears_mark)
-                    })
-                {
+                let rank = || self.ranges().eviction_rank(&internal_key(home, key));
+                if is_alive && hand.takes(rank) {
                     victims.push(Victim {
                         listed_ms,
                         home,
@@ -148,7 +153,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 }
             }
         }
-        hand.end_lap(self.ranges().pin().seq());
+        hand.end_lap();
         Ok(victims)
     }
 

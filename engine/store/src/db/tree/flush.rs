@@ -142,9 +142,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
         for frozen in all.iter().filter(|frozen| frozen.memtable.has_large()) {
             frozen.memtable.for_each_large(|addr, record| {
-                let hash = hash_key(record.key);
-                self.memory.forget_if(hash, addr);
-                self.memory.record_use(hash);
+                self.memory.forget_if(hash_key(record.key), addr);
             });
         }
         for frozen in all {

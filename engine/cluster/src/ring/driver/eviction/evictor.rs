@@ -36,7 +36,7 @@ impl Evictor {
     pub fn new(policy: EvictionPolicy, seed: u64) -> Self {
         Self {
             policy,
-            hand: Hand::new(policy.is_volatile(), policy.spares_used(), seed),
+            hand: Hand::new(policy.is_volatile(), policy.access_order().is_some(), seed),
             from_ms: 0,
             rescan_at_ms: 0,
         }

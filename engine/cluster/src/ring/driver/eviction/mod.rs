@@ -126,8 +126,18 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
+    fn track_access(&self) {
+        let order = self.eviction.limit().policy.access_order();
+        let (order, keys) = (
+            order.filter(|_| self.eviction.is_on()),
+            self.store.commands().keys(),
+        );
+        self.store.ranges().track_access(order, keys, self.now_ms());
+    }
+
     /// Starts the tasks that have something to do.
     pub(super) fn enforce_data_limit(self: &Arc<Self>) {
+        self.track_access();
         if !self.eviction.is_on() {
             self.store.ranges().conserve_space(None);
             return self.store.commands().data_size().stop();

@@ -1,5 +1,7 @@
 //! The settings of a node that limits its data.
 
+use trilith_store::db::AccessOrder;
+
 /// How much data a node holds, and what happens beyond that.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataLimit {
@@ -68,10 +70,12 @@ impl EvictionPolicy {
         )
     }
 
-    pub(super) fn spares_used(self) -> bool {
-        matches!(
-            self,
-            Self::AllKeysLru | Self::AllKeysLfu | Self::VolatileLru | Self::VolatileLfu
-        )
+    /// How keys are ranked by their use, if they are.
+    pub(super) fn access_order(self) -> Option<AccessOrder> {
+        match self {
+            Self::AllKeysLru | Self::VolatileLru => Some(AccessOrder::Recency),
+            Self::AllKeysLfu | Self::VolatileLfu => Some(AccessOrder::Frequency),
+            _ => None,
+        }
     }
 }

@@ -130,7 +130,51 @@ fn keys_in_use_survive_whether_or_not_the_data_fits_in_memory() {
         }
         cluster.assert_at_limit(limit);
         // Random eviction would leave about ten.
-        assert!(cluster.existing(0..100, "hot#") >= 90, "{limit}");
+        assert_eq!(cluster.existing(0..100, "hot#"), 100, "{limit}");
+    }
+}
+
+/// A node whose limit holds about 1,500 values of `hundreds` times 100 bytes, all of them in memory if they are short.
+fn cache_of_1500(policy: EvictionPolicy, hundreds: usize) -> (Cluster, String) {
+    let mut cluster = Cluster::founded_in(Mode::Standalone, BALANCED, 1);
+    cluster.memory_bytes = 8 << 20;
+    cluster.restart(0);
+    cluster.limit_data(1500 * (100 * hundreds as u64 + 25), policy);
+    (cluster, format!("SET key# {}", "$".repeat(hundreds)))
+}
+
+#[test]
+fn keys_that_were_read_once_outlast_older_keys_that_never_were() {
+    for hundreds in [1, 45] {
+        let (cluster, set) = cache_of_1500(EvictionPolicy::AllKeysLru, hundreds);
+        cluster.run_each(0..1400, &set);
+        cluster.run_each(0..140, "GET key#0");
+        cluster.run_each(1..140, "GET key#");
+        for first in (2000..2800).step_by(50) {
+            cluster.run_each(first..first + 50, &set);
+            cluster.pass(50);
+        }
+        assert!(cluster.node(0).store().commands().evicted() > 600);
+        assert_eq!(cluster.existing(1..140, "key#0"), 139, "{hundreds}");
+        assert_eq!(cluster.existing(1..140, "key#"), 139, "{hundreds}");
+        assert_eq!(cluster.existing(2000..2800, "key#"), 800, "{hundreds}");
+    }
+}
+
+#[test]
+fn only_lfu_keeps_popular_keys_through_a_flood_of_new_ones() {
+    for (policy, kept) in [
+        (EvictionPolicy::AllKeysLfu, 100),
+        (EvictionPolicy::AllKeysLru, 0),
+    ] {
+        let (cluster, set) = cache_of_1500(policy, 1);
+        cluster.run_each(0..1400, &set);
+        (0..10).for_each(|_| drop(cluster.run_each(0..100, "GET key#")));
+        for first in (2000..6000).step_by(100) {
+            cluster.run_each(first..first + 100, &set);
+            cluster.pass(50);
+        }
+        assert_eq!(cluster.existing(0..100, "key#"), kept, "{policy:?}");
     }
 }
 

@@ -143,8 +143,6 @@ impl<'a> Search<'a> {
                 value: &found.value,
             };
             tree.memory.fill(self.hash, &record, self.read_seq);
-        } else if found.kind.is_separated() {
-            tree.memory.record_use(self.hash);
         }
         Found::new(found.kind, found.deadline_ms, found.value, table)
     }
