@@ -4,6 +4,7 @@ use bytes::Bytes;
 use trilith_cluster::ring::driver::{DataLimit, EvictionPolicy};
 use trilith_redis::command::{Flag, Reply, Spec, subcommand};
 use trilith_session::Client;
+use trilith_store::archive::ArchiveOptions;
 
 /// Clients recognize the error by Redis's text, with which it begins.
 pub const OOM: Reply = Reply::error(
@@ -23,8 +24,18 @@ pub fn parse_policy(text: &str) -> Result<EvictionPolicy, String> {
         })
 }
 
-/// The limit for the driver. Logs a hint if the policy has no effect.
-pub fn data_limit(bytes: u64, policy: EvictionPolicy) -> DataLimit {
+/// The limit for the driver. Logs a hint if the policy has no effect, or if the archive would outgrow the cache.
+pub fn data_limit(bytes: u64, policy: EvictionPolicy, archive: &ArchiveOptions) -> DataLimit {
+    let keeps_history = archive.aof && archive.retain_bytes > 0 && !archive.retain.is_zero();
+    if bytes > 0 && policy != EvictionPolicy::NoEviction && keeps_history {
+        // The AOF doubles before it is rewritten, and the RDB snapshot is one more copy.
+        let current_bytes = bytes.saturating_mul(3).max(archive.rewrite_least_bytes);
+        tracing::warn!(
+            archive_mib = current_bytes.saturating_add(archive.retain_bytes) >> 20,
+            "max-data does not limit the archive, which can take about this much more disk; for a cache, start with \
+             --appendonly no --save \"\", or keep no history with --archive-retain 0"
+        );
+    }
     if bytes == 0 && policy != EvictionPolicy::NoEviction {
         tracing::warn!(
             policy = policy.name(),

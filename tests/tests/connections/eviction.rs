@@ -2,7 +2,9 @@
 
 use trilith_tests::Client;
 
-use crate::connections::trial::{Trial, await_that, converse, hear, info_number, say, shown};
+use crate::connections::trial::{
+    Trial, await_that, converse, hear, info_number, say, shown, start,
+};
 
 fn fill(client: &mut Client) {
     for key in 0..200 {
@@ -87,4 +89,23 @@ fn a_policy_evicts_only_with_a_limit_and_reports_each_key() {
     );
     converse(client, &[("DBSIZE", "0"), ("CONFIG RESETSTAT", "OK")]);
     assert_eq!(info_number(client, "evicted_keys"), 0);
+}
+
+#[test]
+fn a_cache_is_told_that_its_archive_is_not_limited() {
+    const CACHE: &str = "--max-data 32mb --maxmemory-policy allkeys-lru";
+    for (more, is_told) in [
+        ("", true),
+        ("--appendonly no", false),
+        ("--archive-retain 0", false),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let arguments = Vec::from_iter(CACHE.split(' ').chain(more.split_whitespace()));
+        let log = start(directory.path(), &arguments).output();
+        assert_eq!(
+            log.contains("max-data does not limit the archive"),
+            is_told,
+            "{log}"
+        );
+    }
 }

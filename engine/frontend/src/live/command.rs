@@ -213,6 +213,7 @@ async fn set<H: Host>(
         host.set_data_limit(eviction::data_limit(
             shared.live.max_data(),
             shared.live.policy(),
+            &host.store().ranges().context().options().archive,
         ));
     }
     shared.heed_settings();

@@ -113,6 +113,7 @@ impl Member {
         this.set_data_limit(eviction::data_limit(
             config.eviction.max_data,
             config.eviction.maxmemory_policy,
+            &config.archive.options(),
         ));
         let db = this.driver.store().db();
         // A store without an archive has none to write.
