@@ -11,6 +11,7 @@ mod replica;
 mod scripts;
 mod sentinel;
 mod transaction;
+mod wait;
 mod wire;
 mod writer;
 

@@ -63,6 +63,9 @@ impl<H: Host> Connection<H> {
             Answer::Host if session == Session::Sync => {
                 return Box::pin(self.replicate(words)).await;
             }
+            Answer::Host if session == Session::Wait => {
+                return Box::pin(self.take_wait(&words[1..])).await;
+            }
             Answer::Transaction => return self.transact(session, words).await,
             Answer::Subscriptions
                 if self.host.is_standalone_cluster() && !self.client.is_sentinel() =>
@@ -182,7 +185,8 @@ impl<H: Host> Connection<H> {
             Session::BgSave | Session::Shutdown => Reply::SYNTAX,
             Session::BgRewriteAof => archive::answer(host, Asked::Rewrite).await,
             Session::LastSave => archive::answer(host, Asked::LastSave).await,
-            Session::Consistency | Session::Wait | Session::WaitAof => {
+            Session::Wait => self.wait_in_transaction(&words[1..]),
+            Session::Consistency | Session::WaitAof => {
                 Box::pin(consistency::answer(
                     session,
                     &words[1..],

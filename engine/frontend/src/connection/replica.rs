@@ -17,8 +17,8 @@ use super::{BATCH_MAX, Connection};
 use crate::Host;
 use crate::live::Setting;
 use crate::replication::{
-    Handshake, NOT_CURRENT, Replica, acknowledged_offset, await_current, exact_position,
-    max_backlog_bytes, replication_id, supervise,
+    FieldTtlWarning, Handshake, NOT_CURRENT, Replica, acknowledged_offset, await_current,
+    exact_position, max_backlog_bytes, replication_id, supervise,
 };
 use crate::wait::unless;
 
@@ -214,12 +214,16 @@ impl<H: Host> Connection<H> {
             self.await_activity(std::future::pending::<()>()).await?;
         }
         transfer.replica.is_online.store(true, Relaxed);
+        self.shared.replicas.acknowledgements.notify();
         let backlog = subscription.backlog();
+        // Only Redis 8 and Valkey 9 reveal a version, and both support TTLs on fields.
+        let mut warning = FieldTtlWarning::new(transfer.handshake.rdb_version.is_some());
         loop {
             subscription
                 .read(&mut self.wire.out, PART_BYTES)
                 .await
                 .map_err(io::Error::other)?;
+            warning.check(&self.wire.out, &self.client.entry.origin);
             let is_idle = self.wire.out.is_empty();
             self.send_part(transfer).await?;
             // Input first, or a steady stream of writes would keep acknowledgements from being read.
@@ -277,6 +281,7 @@ impl<H: Host> Connection<H> {
             while requests.next_into(&mut words) {
                 if let Some(offset) = acknowledged_offset(&words) {
                     transfer.replica.offset.fetch_max(offset, Relaxed);
+                    self.shared.replicas.acknowledgements.notify();
                     found = true;
                 }
             }

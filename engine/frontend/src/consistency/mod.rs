@@ -31,7 +31,7 @@ impl Quorums {
     }
 }
 
-/// Answers CONSISTENCY, WAIT and WAITAOF.
+/// Answers CONSISTENCY and WAITAOF.
 pub(crate) async fn answer<H: Host>(
     session: Session,
     arguments: &[Bytes],
@@ -40,7 +40,6 @@ pub(crate) async fn answer<H: Host>(
 ) -> Reply {
     match session {
         Session::Consistency => consistency(arguments, quorums, &host.view()),
-        Session::Wait => wait(arguments, quorums, &host.view(), &host.ranges()),
         _ => fsync::wait_aof(arguments, quorums, host)
             .await
             .unwrap_or_else(|error| error),
@@ -118,13 +117,30 @@ fn tell(consistency: Consistency, quorum: Quorum) -> Reply {
     ])
 }
 
-/// WAIT: how many other replicas are sure to have this connection's acknowledged writes.
-pub fn wait(words: &[Bytes], quorums: &Quorums, view: &View, ranges: &[RangeStatus]) -> Reply {
-    match (parse_integer(&words[0]), parse_timeout_ms(&words[1])) {
-        (None, _) => Reply::NOT_AN_INTEGER,
-        (_, Err(error)) => error,
-        _ => Reply::Int(i64::from(stored_by(quorums, view, ranges)) - 1),
+/// The arguments of WAIT.
+#[derive(Clone, Copy, Debug)]
+pub struct WaitRequest {
+    /// The number of replicas to wait for.
+    pub replicas: usize,
+    /// `None` to wait indefinitely.
+    pub timeout: Option<Duration>,
+}
+
+impl WaitRequest {
+    /// Parses the two arguments.
+    pub fn parse(words: &[Bytes]) -> Result<Self, Reply> {
+        let replicas = parse_integer(&words[0]).ok_or(Reply::NOT_AN_INTEGER)?;
+        let timeout_ms = parse_timeout_ms(&words[1])?;
+        Ok(Self {
+            replicas: replicas.max(0).try_into().unwrap_or(usize::MAX),
+            timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)),
+        })
     }
+}
+
+/// The number of followers that are sure to have this connection's acknowledged writes.
+pub fn followers(quorums: &Quorums, view: &View, ranges: &[RangeStatus]) -> usize {
+    usize::from(stored_by(quorums, view, ranges)) - 1
 }
 
 pub(super) fn parse_timeout_ms(word: &[u8]) -> Result<u64, Reply> {

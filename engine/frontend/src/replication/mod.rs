@@ -1,9 +1,12 @@
 //! Redis's replication protocol, as a primary speaks it: SYNC, PSYNC and REPLCONF.
 //!
-//! A *replica* here is a client of that protocol. It is no member of the cluster and counts towards no quorum. Every
-//! synchronization is a full one. The snapshot and the stream come from the archiver, and `connection::replica` sends them.
+//! A *replica* here is a client of that protocol. It is no member of the cluster and counts towards no quorum,
+//! only for WAIT. Every synchronization is a full one. The snapshot and the stream come from the archiver, and
+//! `connection::replica` sends them.
 
+mod acknowledge;
 pub mod fence;
+mod field_ttls;
 mod handshake;
 mod registry;
 mod supervise;
@@ -18,6 +21,8 @@ use crate::Host;
 use crate::access::confirm_map;
 use crate::info::Lines;
 
+pub use acknowledge::{await_acknowledgements, offset_of_writes};
+pub use field_ttls::FieldTtlWarning;
 pub use handshake::{Handshake, acknowledged_offset};
 pub use registry::{Replica, Replicas};
 pub use supervise::{keep_alive, max_backlog_bytes, supervise};

@@ -1,8 +1,9 @@
-//! The replicas that are connected to this node, for INFO and ROLE.
+//! The replicas that are connected to this node, for INFO, ROLE and WAIT.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
+use event_listener::Event;
 use parking_lot::Mutex;
 use trilith_redis::command::Reply;
 use trilith_session::clients::Origin;
@@ -19,7 +20,7 @@ const TOO_MANY: Reply =
     Reply::error("ERR this node already serves 16 replicas: disconnect one, or use another node");
 
 /// One replica. It is listed until it is dropped.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Replica {
     host: String,
     port: u16,
@@ -29,12 +30,51 @@ pub struct Replica {
     pub offset: AtomicU64,
     /// Seconds since its last sign of life.
     pub silent_s: AtomicU64,
+    acknowledgements: Arc<Acknowledgements>,
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        self.acknowledgements.notify();
+    }
+}
+
+/// Coordinates the clients that wait for acknowledgements.
+#[derive(Debug, Default)]
+pub struct Acknowledgements {
+    /// The highest offset for which REPLCONF GETACK was sent.
+    requested: AtomicU64,
+    changed: Event,
+}
+
+impl Acknowledgements {
+    /// Whether the caller has to request the acknowledgement of `offset`, because no other client has.
+    pub(super) fn claim_request(&self, offset: u64) -> bool {
+        self.requested.fetch_max(offset, Relaxed) < offset
+    }
+
+    /// Call after a replica has acknowledged an offset or has left.
+    pub fn notify(&self) {
+        self.changed.notify(usize::MAX);
+    }
+
+    pub(super) async fn wait_until(&self, is_done: impl Fn() -> bool) {
+        loop {
+            let listener = self.changed.listen();
+            if is_done() {
+                return;
+            }
+            listener.await;
+        }
+    }
 }
 
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Replicas {
     connected: Mutex<Vec<Weak<Replica>>>,
+    /// For WAIT.
+    pub acknowledgements: Arc<Acknowledgements>,
     /// Synchronizations that were started.
     pub full_syncs: AtomicU64,
     /// Those for which the replica had asked to continue at an offset.
@@ -59,7 +99,10 @@ impl Replicas {
         let replica = Arc::new(Replica {
             host: handshake.host.clone().unwrap_or_else(peer),
             port: handshake.port,
-            ..Replica::default()
+            is_online: false.into(),
+            offset: 0.into(),
+            silent_s: 0.into(),
+            acknowledgements: Arc::clone(&self.acknowledgements),
         });
         connected.push(Arc::downgrade(&replica));
         Ok(replica)
@@ -71,6 +114,24 @@ impl Replicas {
             .iter()
             .filter_map(Weak::upgrade)
             .collect()
+    }
+
+    /// Whether no replica is connected.
+    pub fn is_empty(&self) -> bool {
+        self.all().is_empty()
+    }
+
+    /// The number of replicas that have loaded their snapshot and acknowledged `offset`.
+    pub fn count_at(&self, offset: u64) -> usize {
+        let has_offset = |replica: &Arc<Replica>| {
+            replica.is_online.load(Relaxed) && replica.offset.load(Relaxed) >= offset
+        };
+        self.all().into_iter().filter(has_offset).count()
+    }
+
+    /// Whether `wanted` replicas are at `offset`, or all of them.
+    pub(super) fn are_enough_at(&self, offset: u64, wanted: usize) -> bool {
+        self.count_at(offset) >= wanted.min(self.all().len())
     }
 
     pub(super) fn for_info(&self) -> Vec<(&'static str, String)> {

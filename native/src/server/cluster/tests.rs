@@ -381,17 +381,19 @@ fn a_connection_may_ask_for_more_copies_but_not_for_fewer() {
 #[test]
 fn wait_answers_how_many_others_are_sure_to_have_what_was_written() {
     let (session, mut replicas) = (&mut Quorums::default(), replicas());
-    let wait = |arguments, session: &_, replicas: &_| {
-        consistency::wait(&split(arguments), session, &interleaved(), replicas)
-    };
-    assert_eq!(wait("2 100", session, &replicas[..]), Reply::Int(1));
+    let followers =
+        |session: &_, replicas: &_| consistency::followers(session, &interleaved(), replicas);
+    assert_eq!(followers(session, &replicas[..]), 1);
     // A range that is still to be replicated acknowledges by itself.
     replicas[1].w = 1;
-    assert_eq!(wait("2 100", session, &replicas), Reply::Int(0));
+    assert_eq!(followers(session, &replicas), 0);
     assert_eq!(consistency("W 3", session), Reply::OK);
     session.writes();
-    assert_eq!(wait("2 100", session, &replicas), Reply::Int(2));
+    assert_eq!(followers(session, &replicas), 2);
     for line in ["x 0", "1 x", "1 -1"] {
-        assert!(wait(line, session, &replicas).is_error(), "{line}");
+        assert!(
+            consistency::WaitRequest::parse(&split(line)).is_err(),
+            "{line}"
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! SYNC and PSYNC, with Redis and Valkey as replicas and redis-cli as a client.
 
 mod protocol;
+mod wait;
 
 use std::net::SocketAddr;
 use std::process::Command;

@@ -51,6 +51,12 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.stream.add_commands(b"*1\r\n$4\r\nPING\r\n");
     }
 
+    /// Adds a REPLCONF GETACK to the stream, to which replicas reply with their offset.
+    pub fn request_acknowledgements(&self) {
+        self.stream
+            .add_commands(b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n");
+    }
+
     /// A number that grows whenever a range is replaced or removed as a whole.
     pub fn stream_gaps(&self) -> u64 {
         self.stream.gaps()

@@ -207,3 +207,29 @@ fn a_replica_that_stalls_in_its_snapshot_is_dropped_while_writes_continue() -> i
     assert!(io::copy(&mut listener.0, &mut io::sink())? < bytes);
     Ok(())
 }
+
+#[test]
+fn a_field_ttl_for_a_replica_of_unknown_version_is_logged_once() -> io::Result<()> {
+    for (handshake, warnings) in [("PING", 1), ("REPLCONF capa rdb-channel-repl", 0)] {
+        let root = tempfile::tempdir()?;
+        let server = in_mode("standalone").start(root.path())?;
+        let mut listener = Listener::attach(server.address(), handshake)?;
+        let mut client = server.connect()?;
+        let count = || {
+            server
+                .output()
+                .matches("replica of unknown version")
+                .count()
+        };
+        send(&mut client, "HSET h f v; PEXPIRE h 99000")?;
+        listener.writes(2)?;
+        assert_eq!(count(), 0);
+        for _ in 0..3 {
+            send(&mut client, "HSETEX h EX 99 FIELDS 1 f v")?;
+            assert!(listener.writes(4)?.contains("HPEXPIREAT"));
+        }
+        await_some("the warning", LIMIT, || (count() >= warnings).then_some(()))?;
+        assert_eq!(count(), warnings);
+    }
+    Ok(())
+}

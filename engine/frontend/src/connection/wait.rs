@@ -1,0 +1,75 @@
+//! WAIT. The cluster's followers are counted from the write quorum, without waiting; Redis replicas are waited for.
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_lite::future::or;
+use trilith_redis::command::Reply;
+
+use super::Connection;
+use crate::Host;
+use crate::consistency::{WaitRequest, followers};
+use crate::replication::{await_acknowledgements, offset_of_writes};
+use crate::wait::timeout;
+
+impl<H: Host> Connection<H> {
+    /// Replies to a WAIT outside a transaction, which may block.
+    pub(super) async fn take_wait(&mut self, arguments: &[Bytes]) -> io::Result<()> {
+        let reply = match WaitRequest::parse(arguments) {
+            Ok(_) if self.shared.replicas.is_empty() => self.replicas_at(None),
+            Ok(request) => self.wait_for_replicas(request).await?,
+            Err(error) => error,
+        };
+        self.reply(reply);
+        Ok(())
+    }
+
+    /// The reply to a WAIT in a transaction. It does not block, so no Redis replica can have the transaction's writes.
+    pub(super) fn wait_in_transaction(&self, arguments: &[Bytes]) -> Reply {
+        WaitRequest::parse(arguments).map_or_else(|error| error, |_| self.replicas_at(None))
+    }
+
+    async fn wait_for_replicas(&mut self, request: WaitRequest) -> io::Result<Reply> {
+        let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
+        let entry = Arc::clone(&self.client.entry);
+        let wanted = request.replicas.saturating_sub(self.followers());
+        let (mut offset, mut error, began) = (None, None, shared.now());
+        let acknowledged = async {
+            offset = offset_of_writes(&host).await;
+            if let Some(offset) = offset {
+                await_acknowledgements(offset, wanted, &shared, &host).await;
+            }
+        };
+        // CLIENT UNBLOCK without ERROR ends the wait like a timeout.
+        let unblocked = async { error = entry.block().await.ok().filter(Reply::is_error) };
+        let limit = request.timeout.unwrap_or(Duration::MAX);
+        let waiting = timeout(&host, limit, or(acknowledged, unblocked));
+        let attended = self.attend_until(waiting).await;
+        entry.unblock(shared.hub.clients.now_s());
+        // Waiting is no part of a command's time.
+        self.waited = shared.now().saturating_sub(began);
+        self.round.begin(shared.now());
+        attended?;
+        Ok(error.unwrap_or_else(|| self.replicas_at(offset)))
+    }
+
+    /// Serves the socket until `done` completes or the connection has to end.
+    async fn attend_until(&mut self, done: impl Future) -> io::Result<()> {
+        let mut done = pin!(done);
+        while self.keep_waiting().await? && !self.await_activity(&mut done).await? {}
+        Ok(())
+    }
+
+    fn followers(&self) -> usize {
+        followers(&self.quorums, &self.host.view(), &self.host.ranges())
+    }
+
+    /// Counts the followers, and the Redis replicas that have acknowledged `offset`.
+    fn replicas_at(&self, offset: Option<u64>) -> Reply {
+        let replicas = offset.map_or(0, |offset| self.shared.replicas.count_at(offset));
+        Reply::Int((self.followers() + replicas) as i64)
+    }
+}

@@ -1,0 +1,76 @@
+//! WAIT with Redis replicas.
+
+use super::*;
+
+/// A Redis that replicates from `primary`, if one is installed.
+fn replica_of(root: &Path, primary: SocketAddr) -> io::Result<Option<RedisServer>> {
+    if version().is_none() {
+        return Ok(None);
+    }
+    let replica = RedisServer::start(&folder(root, "replica")?, PLAIN)?;
+    replicate(&replica, primary)?;
+    Ok(Some(replica))
+}
+
+fn signal(replica: &RedisServer, name: &str) -> io::Result<()> {
+    let pid = replica.pid().to_string();
+    assert!(Command::new("kill").args([name, &pid]).status()?.success());
+    Ok(())
+}
+
+/// After each kind of write, WAIT returns `count` only once the replica has it.
+fn assert_waits(client: &mut Client, replica: &RedisServer, count: i64) -> io::Result<()> {
+    let mut reader = replica.connect()?;
+    let writes = [
+        "INCR n",
+        "EVAL redis.call('incr','n') 1 n",
+        "MULTI; INCR n; EXEC",
+    ];
+    for (number, write) in (1..=30).zip(writes.iter().cycle()) {
+        send(client, write)?;
+        assert_eq!(
+            client.call(&["WAIT", &count.to_string(), "0"])?,
+            Reply::Integer(count)
+        );
+        assert_eq!(
+            reader.call(&["GET", "n"])?,
+            Reply::Bulk(number.to_string().into())
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn wait_counts_a_redis_replica_once_it_has_the_write() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let server = in_mode("cluster").start(&root.path().join("node"))?;
+    let Some(replica) = replica_of(root.path(), server.address())? else {
+        return Ok(());
+    };
+    let (mut client, mut other) = (server.connect()?, server.connect()?);
+    assert_waits(&mut client, &replica, 1)?;
+    // It does not wait for replicas that do not exist.
+    assert_eq!(client.call(&["WAIT", "5", "0"])?, Reply::Integer(1));
+
+    signal(&replica, "-STOP")?;
+    send(&mut client, "INCR n")?;
+    assert_eq!(client.call(&["WAIT", "1", "100"])?, Reply::Integer(0));
+    send(&mut client, "MULTI; WAIT 1 0; EXEC")?;
+    thread::scope(|scope| {
+        let waiting = scope.spawn(|| client.call(&["WAIT", "1", "0"]));
+        await_info(&mut other, "blocked_clients", "1")?;
+        signal(&replica, "-KILL")?;
+        assert_eq!(waiting.join().unwrap()?, Reply::Integer(0));
+        Ok(())
+    })
+}
+
+#[test]
+fn wait_at_a_follower_adds_its_redis_replica_to_the_quorum() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let (cluster, follower) = standalone_cluster(&folder(root.path(), "cluster")?)?;
+    match replica_of(root.path(), cluster.address(follower))? {
+        Some(replica) => assert_waits(&mut cluster.connect(follower)?, &replica, 2),
+        None => Ok(()),
+    }
+}
