@@ -13,6 +13,7 @@ const READMES = [
   '../../docs/embedding-javascript.md',
   '../../docs/redis-in-javascript.md',
   '../fixtures/0.1.0/programs/web/README.md',
+  '../fixtures/0.2.0/programs/web/README.md',
 ];
 
 /** The code blocks, each with the words behind its fence and the line that it begins on. */

@@ -27,6 +27,23 @@ program!(Embed, "", "0.1.0/programs/native/examples/embed.rs");
 program!(Pairs, "", "0.1.0/programs/native/examples/pairs.rs");
 program!(Host, "", "0.1.0/programs/own/host.rs");
 program!(Store, "", "0.1.0/programs/own/store.rs");
+program!(
+    Embedded020,
+    "",
+    "0.2.0/programs/engine/examples/embedded.rs"
+);
+program!(
+    Placement020,
+    "no_run",
+    "0.2.0/programs/engine/examples/placement.rs"
+);
+program!(
+    TraceHash020,
+    "no_run",
+    "0.2.0/programs/engine/examples/trace_hash.rs"
+);
+program!(Embed020, "", "0.2.0/programs/native/examples/embed.rs");
+program!(Pairs020, "", "0.2.0/programs/native/examples/pairs.rs");
 
 /// Makes a doc test of a README's lines, which open `data` in the working directory.
 macro_rules! readme {
@@ -44,6 +61,7 @@ macro_rules! readme {
 }
 
 readme!(ReleasedReadme, "../../fixtures/0.1.0/programs/readme.rs");
+readme!(Readme020, "../../fixtures/0.2.0/programs/readme.rs");
 // A test in tests/tests/docs keeps this file equal to the example in today's README.
 readme!(Readme, "../readme.txt");
 

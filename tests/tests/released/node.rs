@@ -66,6 +66,19 @@ fn a_node_that_was_killed_has_all_that_it_acknowledged() -> io::Result<()> {
 }
 
 #[test]
+fn a_standalone_node_replays_its_log() -> io::Result<()> {
+    let mut versions = versions();
+    versions.retain(|version| version.join("standalone.jsonl").exists());
+    assert!(!versions.is_empty());
+    for version in versions {
+        let root = tempfile::tempdir()?;
+        let data = unpack(&version, "standalone", root.path());
+        assert_opens(&data, &version, "standalone")?;
+    }
+    Ok(())
+}
+
+#[test]
 fn an_archive_and_a_backup_are_restored() -> io::Result<()> {
     for version in versions() {
         let root = tempfile::tempdir()?;

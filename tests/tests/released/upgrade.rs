@@ -17,10 +17,11 @@ use trilith_tests::{Client, Cluster, ClusterOptions, Reply, Server, ServerOption
 
 use crate::released::held::{unpack, versions};
 
-/// The released commits: with strings only, and with all types.
-const RELEASED_COMMITS: [&str; 2] = [
+/// The released commits: with strings only, with all types, and 0.2.0.
+const RELEASED_COMMITS: [&str; 3] = [
     "395cab1475e1fe36412d06a33237f861ce3cb120",
     "6d02c394e8683a11a43bfeffd0f03dc4d91f1f96",
+    "306bd34eabab4b7d3bad463106521c89502e3832",
 ];
 
 /// The semantics that brought collections, databases and scripts.
