@@ -33,6 +33,7 @@ use bytes::Bytes;
 pub use crate::lsm::trace::{BlockKind, BlockSource};
 #[doc(hidden)]
 pub use crate::memory::AccessOrder;
+pub(crate) use crate::memory::AccessTable;
 pub use anatomy::{Anatomy, MemtableAnatomy, TableAnatomy};
 pub use apply::Applying;
 pub use batch::Batch;

@@ -3,7 +3,7 @@
 use super::buffer::WriteBuffer;
 use super::layer::Ranges;
 use super::{Machine, RangeDb};
-use crate::memory::AccessOrder;
+use crate::db::AccessOrder;
 use crate::record::hash_key;
 use crate::{Runtime, Storage};
 

@@ -16,13 +16,13 @@ use super::relog::{copy_log, forward};
 use super::step::Step;
 use super::table::{Forwarded, RangeTable, Replay, Settings};
 use super::{ApplyHook, Machine, RangeCore, Submission, full};
+use crate::db::AccessTable;
 use crate::db::context::{OnFull, Policy};
 use crate::db::tree::Frozen;
 use crate::db::wal::{Appended, Pending};
 use crate::db::{Applier, Layer, ReplayEnd, Sync};
 use crate::log::Replayed;
 use crate::lsm::manifest::Manifest;
-use crate::memory::AccessTable;
 use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 
 /// With more segments than this, the memtable is flushed even if little has changed.
