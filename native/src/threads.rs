@@ -1,8 +1,7 @@
 //! Starting threads.
 //!
-//! A new thread has the priority of the one that starts it, and may not raise it. Threads of all kinds are started when
-//! they are first needed, which may be by long work that leaves the processors to others: so one thread that never
-//! does starts them all.
+//! A new thread inherits the scheduling policy of the one that starts it. Threads of all kinds are started when they are
+//! first needed, which may be by background work, so one thread with the default policy starts them all.
 
 use std::io;
 use std::sync::OnceLock;

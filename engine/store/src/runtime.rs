@@ -1,5 +1,6 @@
 //! The [`Runtime`] trait, through which the store gets time, randomness and background tasks.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::storage::{MaybeSend, MaybeSync};
@@ -27,6 +28,31 @@ pub enum Work {
     Dump,
     /// Saving the hot-key list and loading those keys after a restart. One task, low priority.
     Warm,
+}
+
+/// Tracks whether a client is waiting for one class of [`Work`]. See [`Runtime::expedite`].
+#[derive(Debug, Default)]
+pub struct Urgency(Arc<()>);
+
+impl Urgency {
+    /// Marks the work as urgent until the result is dropped.
+    pub fn raise(&self) -> Urgent {
+        Urgent {
+            _raised: Some(Arc::clone(&self.0)),
+        }
+    }
+
+    /// Returns whether any result of [`raise`](Self::raise) still exists.
+    pub fn is_raised(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+}
+
+/// A guard that keeps a class of [`Work`] urgent. The default value has no effect.
+#[must_use]
+#[derive(Debug, Default)]
+pub struct Urgent {
+    _raised: Option<Arc<()>>,
 }
 
 /// Clocks, randomness and task scheduling for a store.
@@ -64,6 +90,14 @@ pub trait Runtime: Clone + MaybeSend + MaybeSync + 'static {
 
     /// Runs `task` in the background, on the thread or queue assigned to `work`.
     fn spawn<F: Future<Output = ()> + MaybeSend + 'static>(&self, work: Work, task: F);
+
+    /// Reports that a client is waiting for low-priority `work`, or is about to, until the result is dropped.
+    ///
+    /// A runtime that slows such work down must run it at the clients' priority meanwhile. The default does nothing.
+    fn expedite(&self, work: Work) -> Urgent {
+        let _ = work;
+        Urgent::default()
+    }
 
     /// Hints that a large, long-lived, randomly accessed memory region would benefit from huge pages.
     ///

@@ -9,5 +9,6 @@ mod db;
 mod errors;
 mod full;
 mod model;
+mod priority;
 mod regressions;
 mod support;

@@ -6,13 +6,13 @@ use std::panic::{self, AssertUnwindSafe};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
 
 use async_task::{Runnable, Task};
 use parking_lot::{Condvar, Mutex};
+use trilith::runtime::{Urgency, Urgent};
 
-use super::shift::{self, RELIEF};
-use crate::{blocking, sys, threads};
+use super::pacing;
+use crate::{blocking, threads};
 
 pub(super) struct Lane {
     queue: Arc<Queue>,
@@ -25,7 +25,6 @@ struct Owned {
     /// Dropping a task cancels it. Those that are done go when the next one comes.
     tasks: Vec<Task<()>>,
     threads: Vec<JoinHandle<()>>,
-    relief: Option<JoinHandle<()>>,
     is_closed: bool,
 }
 
@@ -43,10 +42,9 @@ impl Owned {
 enum Manner {
     /// They may wait for the disk.
     Blocking,
-    /// They may wait for the disk, get less of a processor than the threads that serve clients, and rest a moment each
-    /// millisecond.
+    /// They may wait for the disk, and rest a moment each millisecond.
     Resting,
-    /// They may wait for the disk, and leave the processors to other threads that have something to do. See `shift`.
+    /// They may wait for the disk, and give way to other threads unless their work is urgent. See [`pacing`].
     Patient,
     /// Nothing waits for the disk there.
     Unblocked,
@@ -57,15 +55,12 @@ struct Queue {
     manner: Manner,
     state: Mutex<State>,
     work: Condvar,
-    /// Wakes the thread that relieves the patient ones.
-    relief: Condvar,
+    urgency: Arc<Urgency>,
 }
 
 #[derive(Default)]
 struct State {
     ready: VecDeque<Runnable>,
-    /// Until then the tasks are the relief's.
-    relieved_until: Option<Instant>,
     is_closed: bool,
 }
 
@@ -79,7 +74,7 @@ impl Lane {
         Self::with(name, threads_max, Manner::Resting)
     }
 
-    /// For long work that nothing waits for.
+    /// For long work that clients seldom wait for.
     pub(super) fn patient(name: &'static str, threads_max: usize) -> Self {
         Self::with(name, threads_max, Manner::Patient)
     }
@@ -96,7 +91,7 @@ impl Lane {
                 manner,
                 state: Mutex::default(),
                 work: Condvar::new(),
-                relief: Condvar::new(),
+                urgency: Arc::default(),
             }),
             threads_max: threads_max.max(1),
             owned: Mutex::default(),
@@ -112,7 +107,7 @@ impl Lane {
         }
         owned.tasks.retain(|task| !task.is_finished());
         if owned.threads.len() < self.threads_max {
-            self.start(&mut owned);
+            owned.threads.extend(self.start_thread());
         }
         let queue = self.queue.clone();
         let (runnable, task) = async_task::spawn(task, move |runnable| queue.push(runnable));
@@ -121,17 +116,15 @@ impl Lane {
         runnable.schedule();
     }
 
-    fn start(&self, owned: &mut Owned) {
-        if self.queue.manner == Manner::Patient && owned.relief.is_none() {
-            owned.relief = self.start_thread(Queue::relieve);
-        }
-        owned.threads.extend(self.start_thread(Queue::serve));
+    /// Runs the lane's tasks at the clients' priority until the result is dropped.
+    pub(super) fn expedite(&self) -> Urgent {
+        self.queue.urgency.raise()
     }
 
     /// `None` if it cannot be: the next task tries again, until then this one waits, or shares a thread.
-    fn start_thread(&self, work: fn(&Queue)) -> Option<JoinHandle<()>> {
+    fn start_thread(&self) -> Option<JoinHandle<()>> {
         let queue = self.queue.clone();
-        match threads::start(queue.name, move || work(&queue)) {
+        match threads::start(queue.name, move || queue.serve()) {
             Ok(thread) => Some(thread),
             Err(error) => {
                 tracing::error!(%error, name = self.queue.name, "cannot start a thread");
@@ -142,18 +135,13 @@ impl Lane {
 
     /// Cancels the tasks and ends the threads.
     pub(super) fn close(&self) {
-        let Owned {
-            tasks,
-            threads,
-            relief,
-            ..
-        } = std::mem::replace(&mut *self.owned.lock(), Owned::closed());
+        let Owned { tasks, threads, .. } =
+            std::mem::replace(&mut *self.owned.lock(), Owned::closed());
         // Schedules each once more, for its future to be dropped by a thread of the lane.
         drop(tasks);
         self.queue.state.lock().is_closed = true;
         self.queue.work.notify_all();
-        self.queue.relief.notify_all();
-        for thread in threads.into_iter().chain(relief) {
+        for thread in threads {
             if thread.thread().id() != thread::current().id() {
                 // Panics of tasks do not come this far.
                 let _ = thread.join();
@@ -168,77 +156,30 @@ impl Drop for Lane {
     }
 }
 
-impl State {
-    /// Until when a relief does the work, if it does.
-    fn relief_ends(&mut self) -> Option<Instant> {
-        self.relieved_until = self.relieved_until.filter(|until| Instant::now() < *until);
-        self.relieved_until
-    }
-}
-
 impl Queue {
     fn push(&self, runnable: Runnable) {
-        let mut state = self.state.lock();
-        state.ready.push_back(runnable);
-        let is_relieved = state.relief_ends().is_some();
-        drop(state);
-        match is_relieved {
-            true => self.relief.notify_one(),
-            false => self.work.notify_one(),
-        };
+        self.state.lock().ready.push_back(runnable);
+        self.work.notify_one();
     }
 
     fn serve(&self) {
         let _allowed = (self.manner != Manner::Unblocked).then(blocking::allow);
         match self.manner {
-            Manner::Resting => {
-                shift::begin_resting();
-                sys::give_way(shift::SOMEWHAT);
-            }
-            Manner::Patient => shift::begin_patient(),
+            Manner::Resting => pacing::begin_resting(),
+            Manner::Patient => pacing::begin_deferring(Arc::clone(&self.urgency)),
             Manner::Blocking | Manner::Unblocked => {}
         }
         let mut state = self.state.lock();
         loop {
-            if !state.is_closed
-                && let Some(until) = state.relief_ends()
-            {
-                self.work.wait_until(&mut state, until);
-            } else if let Some(runnable) = state.ready.pop_front() {
+            if let Some(runnable) = state.ready.pop_front() {
                 drop(state);
+                pacing::follow_urgency();
                 self.run(runnable);
-                let is_over = shift::is_over();
                 state = self.state.lock();
-                if is_over {
-                    state.relieved_until = Some(Instant::now() + RELIEF);
-                    self.relief.notify_one();
-                }
             } else if state.is_closed {
                 return;
             } else {
                 self.work.wait(&mut state);
-            }
-        }
-    }
-
-    /// Does what the patient threads do not get to.
-    fn relieve(&self) {
-        let _allowed = blocking::allow();
-        sys::give_way(shift::BARELY);
-        let mut state = self.state.lock();
-        loop {
-            let until = state.relief_ends();
-            if (until.is_some() || state.is_closed)
-                && let Some(runnable) = state.ready.pop_front()
-            {
-                drop(state);
-                shift::begin_relief(until);
-                self.run(runnable);
-                state = self.state.lock();
-            } else if state.is_closed {
-                return;
-            } else {
-                self.relief.wait(&mut state);
             }
         }
     }

@@ -1,10 +1,11 @@
 //! [`NativeRuntime`], which runs a store's background tasks on dedicated threads.
 //!
 //! Each class of [`Work`] has its own threads, so background tasks never occupy an async executor and a long
-//! compaction never delays a flush. Long-running, low-priority work yields the CPU to threads that serve clients.
+//! compaction never delays a flush. Long-running, low-priority work yields the CPU to threads that serve clients,
+//! unless a client is waiting for it.
 
 mod lane;
-mod shift;
+mod pacing;
 mod timer;
 
 use std::future::Future;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant, SystemTime};
 
+use trilith::runtime::Urgent;
 use trilith::{Runtime, Work};
 
 use crate::sys;
@@ -142,8 +144,7 @@ impl Runtime for NativeRuntime {
     }
 
     async fn breathe(&self) {
-        shift::rest();
-        if shift::is_over() {
+        if pacing::pause() {
             self.let_others_go().await;
         }
     }
@@ -162,6 +163,10 @@ impl Runtime for NativeRuntime {
 
     fn spawn<F: Future<Output = ()> + Send + 'static>(&self, work: Work, task: F) {
         self.lane(work).spawn(Box::pin(task));
+    }
+
+    fn expedite(&self, work: Work) -> Urgent {
+        self.lane(work).expedite()
     }
 
     fn advise_huge(&self, start: *const u8, bytes: usize) {

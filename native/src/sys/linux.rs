@@ -144,47 +144,53 @@ unsafe fn advise(start: *const u8, bytes: usize, advice: Advice) {
     }
 }
 
-/// From now on this thread gets less than others that want the same processor: a third of it at 5, a tenth at 10.
-pub(crate) fn give_way(nice: i32) {
-    // Linux keeps a priority for each thread, POSIX one for the process.
-    if let Err(error) = rustix::process::setpriority_process(None, nice) {
-        tracing::debug!(%error, "cannot lower the priority of a background thread");
+/// The first version of the kernel's `struct sched_attr`.
+#[repr(C)]
+#[derive(Default)]
+struct SchedAttr {
+    size: u32,
+    policy: libc::c_int,
+    flags: u64,
+    nice: i32,
+    priority: u32,
+    runtime_ns: u64,
+    deadline_ns: u64,
+    period_ns: u64,
+}
+
+/// Sets whether this thread lets others run first. Its share of the processor stays the same, so this is reversible
+/// without privileges.
+///
+/// Under `SCHED_BATCH` a thread preempts no other when it wakes up. Since Linux 6.12, a time slice above the default also
+/// lets waking threads preempt it at once.
+pub(crate) fn set_background(is_background: bool) {
+    const SCHED_NORMAL: libc::c_int = 0;
+    const SLICE_NS: u64 = 5_000_000;
+    let mut attr = SchedAttr::default();
+    let size = size_of::<SchedAttr>();
+    // SAFETY: the kernel writes at most `size` bytes to `attr`.
+    let failed = unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attr, size, 0) } != 0;
+    // Any other policy is the operator's choice.
+    if failed || !matches!(attr.policy, SCHED_NORMAL | libc::SCHED_BATCH) {
+        return;
+    }
+    (attr.policy, attr.runtime_ns) = match is_background {
+        true => (libc::SCHED_BATCH, SLICE_NS),
+        false => (SCHED_NORMAL, 0),
+    };
+    // SAFETY: the kernel reads `attr.size` bytes, which it has set to at most `size`.
+    if unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attr, 0) } != 0 {
+        let error = io::Error::last_os_error();
+        tracing::debug!(%error, "cannot set the scheduling policy of a background thread");
     }
 }
 
-/// From now on this thread runs only where a processor has nothing else to do. `None` if that cannot be had, or if
-/// there were no way to tell whether it ever runs.
-pub(crate) fn leave_processors() -> Option<Turns> {
-    const WHO_PROCESS: libc::c_int = 1;
-    const BEST_EFFORT: libc::c_int = 2 << 13;
-    let turns = Turns::of_this_thread()?;
-    // SAFETY: an all-zero parameter is a valid one; what is passed lives longer than the calls, which are about this
-    // thread.
-    let has_left = unsafe {
-        // The processor, not the disk: a thread that writes a file may hold what others wait for.
-        libc::syscall(libc::SYS_ioprio_set, WHO_PROCESS, 0, BEST_EFFORT | 6);
-        let parameter: libc::sched_param = std::mem::zeroed();
-        // The raw call: not every libc has it for a single thread.
-        libc::syscall(
-            libc::SYS_sched_setscheduler,
-            0,
-            libc::SCHED_IDLE,
-            &raw const parameter,
-        )
-    };
-    (has_left == 0).then_some(turns)
-}
-
 /// How long a thread has run, and how long it has waited for a processor.
-pub(crate) struct Turns(File);
+pub(crate) struct SchedStat(File);
 
-impl Turns {
-    fn of_this_thread() -> Option<Self> {
-        let turns = Self(File::open("/proc/thread-self/schedstat").ok()?);
-        // A thread's time is counted when it lets go; a kernel that does not count says that it has never run.
-        std::thread::yield_now();
-        turns.read().filter(|(ran, _)| !ran.is_zero())?;
-        Some(turns)
+impl SchedStat {
+    pub(crate) fn of_this_thread() -> Option<Self> {
+        File::open("/proc/thread-self/schedstat").ok().map(Self)
     }
 
     /// `None` if that cannot be told any more.

@@ -46,17 +46,16 @@ pub(crate) fn populate(_start: *const u8, _bytes: usize) {}
 pub(crate) unsafe fn release(_start: *const u8, _bytes: usize) {}
 
 /// Threads are all alike.
-pub(crate) fn give_way(_nice: i32) {}
-
-/// No thread stands back for all others.
-pub(crate) fn leave_processors() -> Option<Turns> {
-    None
-}
+pub(crate) fn set_background(_is_background: bool) {}
 
 /// Not counted.
-pub(crate) enum Turns {}
+pub(crate) enum SchedStat {}
 
-impl Turns {
+impl SchedStat {
+    pub(crate) fn of_this_thread() -> Option<Self> {
+        None
+    }
+
     pub(crate) fn read(&self) -> Option<(Duration, Duration)> {
         match *self {}
     }

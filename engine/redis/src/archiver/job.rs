@@ -167,6 +167,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     /// # Errors
     /// A snapshot is being written; or what kept it from being written.
     pub async fn save(&self) -> Result<Result<()>, Busy> {
+        let _urgent = self.context.runtime().expedite(Work::Dump);
         self.begin_job(Kind::Save, true)?;
         let ended = || {
             let jobs = self.jobs.lock();

@@ -82,6 +82,8 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
         self.0.apply_log().await?;
         // As this kind of work it delays only compactions.
         core.spawn(Work::Compaction, |core| async move {
+            // DBSIZE and flushes wait for the counts.
+            let _urgent = core.context.runtime.expedite(Work::Compaction);
             blind::count_forever(&core).await
         });
         let db = self.0.finish().await?;

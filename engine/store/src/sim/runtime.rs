@@ -31,7 +31,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::random::Random;
-use crate::runtime::{Runtime, Work};
+use crate::runtime::{Runtime, Urgency, Urgent, Work};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::MaybeSend;
 use crate::task::Task;
@@ -57,6 +57,7 @@ pub struct TestRuntime {
 struct Inner {
     state: Mutex<State>,
     ready: Arc<Ready>,
+    urgencies: Mutex<SortedMap<(u32, Work), Urgency>>,
 }
 
 struct State {
@@ -135,6 +136,7 @@ impl TestRuntime {
         let inner = Inner {
             state: Mutex::new(state),
             ready: Arc::default(),
+            urgencies: Mutex::default(),
         };
         Self {
             inner: Arc::new(inner),
@@ -174,6 +176,12 @@ impl TestRuntime {
     /// left their thread no processor time.
     pub fn starve(&self, work: Work) {
         self.inner.state.lock().starved.insert((self.process, work));
+    }
+
+    /// Whether this process has [expedited](Runtime::expedite) one kind of work. That does not affect the schedule.
+    pub fn is_expedited(&self, work: Work) -> bool {
+        let urgencies = self.inner.urgencies.lock();
+        (urgencies.get(&(self.process, work))).is_some_and(Urgency::is_raised)
     }
 
     /// Runs starved tasks again.
@@ -441,6 +449,14 @@ impl Runtime for TestRuntime {
             context.waker().wake_by_ref();
             Poll::Pending
         })
+    }
+
+    fn expedite(&self, work: Work) -> Urgent {
+        let (mut urgencies, key) = (self.inner.urgencies.lock(), (self.process, work));
+        let urgency = urgencies.remove(&key).unwrap_or_default();
+        let urgent = urgency.raise();
+        urgencies.insert(key, urgency);
+        urgent
     }
 
     fn spawn<F: Future<Output = ()> + MaybeSend + 'static>(&self, work: Work, task: F) {

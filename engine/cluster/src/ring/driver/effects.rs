@@ -157,7 +157,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             Job::ReadLog(..) if self.mode == Mode::Standalone => Work::Upkeep,
             _ => Work::Copies,
         };
+        // A quorum may need the follower that these entries are read for.
+        let urgent = matches!(job, Job::ReadLog(..)).then(|| self.runtime.expedite(work));
         self.runtime.spawn(work, async move {
+            let _urgent = urgent;
             if matches!(job, Job::Effect(range, _, Effect::Destroy) if range != META) {
                 // Replicas that leave at about the same time are destroyed in one batch. That of the meta range may
                 // have to return at once, while a cluster forms.

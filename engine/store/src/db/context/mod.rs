@@ -224,6 +224,8 @@ impl<S: Storage, R: Runtime> Context<S, R> {
 
     /// Waits until all background tasks have ended.
     pub(crate) async fn await_tasks(&self) {
+        let _urgent = [Work::Compaction, Work::Copies, Work::Dump, Work::Warm]
+            .map(|work| self.runtime.expedite(work));
         let have_ended = || (self.tasks.running.load(SeqCst) == 0).then_some(());
         self.tasks.ended.wait(have_ended).await;
     }

@@ -26,7 +26,7 @@ use crate::lsm::sstable::CursorOptions;
 use crate::record::{Kind, Record};
 use crate::signal::Signal;
 use crate::sorted::SortedSet;
-use crate::{Error, MaybeSync, Result, Runtime, Storage};
+use crate::{Error, MaybeSync, Result, Runtime, Storage, Work};
 
 /// How far clocks that are read at one moment may differ.
 const CLOCK_MARGIN_MS: u64 = 1000;
@@ -186,6 +186,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// Waits until there is nothing to flush and nothing to compact.
     pub(crate) async fn quiesce(&self) -> Result<()> {
+        let _urgent = self.context.runtime.expedite(Work::Compaction);
         self.compactions.is_idle.store(false, SeqCst);
         self.compactions.wake();
         let check = || match !self.has_frozen() && self.compactions.is_idle.load(SeqCst) {
@@ -197,6 +198,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// Compacts everything that is in tables now.
     pub(crate) async fn compact_all(&self) -> Result<()> {
+        let _urgent = self.context.runtime.expedite(Work::Compaction);
         let manual = &self.compactions.manual;
         *manual.lock() = Some(Manual {
             upto_seq: self.visible_seq(),
@@ -226,6 +228,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// As [`Self::compact_all`], but level by level and between other compactions.
     pub(crate) async fn compact_gradually(&self, seq: u64) -> Result<()> {
+        let _urgent = self.context.runtime.expedite(Work::Compaction);
         let reclaim = &self.compactions.reclaim;
         reclaim.lock().full = Some((seq, self.context.next_id()));
         self.compactions.wake();

@@ -7,8 +7,11 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use super::{Tree, View};
-use crate::{Runtime, Storage};
+use crate::runtime::Urgent;
+use crate::{Runtime, Storage, Work};
 
 /// The rate at which slowing begins, in bytes a second.
 const RATE_MOST: f64 = 256.0 * 1048576.0;
@@ -58,6 +61,11 @@ impl Default for Limits {
 }
 
 impl Behind {
+    /// Whether compaction is so far behind that writers are slowed, or soon will be.
+    fn needs_compaction(&self, limits: &Limits) -> bool {
+        self.l0_runs >= limits.l0_slow * 2 / 3 || self.debt_bytes >= limits.debt_slow_bytes * 2 / 3
+    }
+
     /// From 0 (writers run free) to 1 (writers stop).
     pub(crate) fn pressure(&self, limits: &Limits) -> f64 {
         let between =
@@ -91,6 +99,8 @@ pub(crate) struct Pressure {
     /// When the bytes admitted so far will have passed at the present rate, in nanoseconds of the
     /// monotonic clock.
     paid_until_ns: AtomicU64,
+    /// Held while writers depend on compaction.
+    compaction: Mutex<Option<Urgent>>,
 }
 
 impl Pressure {
@@ -160,7 +170,10 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             debt_bytes: debt.bytes,
             pinned: self.is_pinned(&view),
         };
-        self.pressure.set(behind, &Limits::default());
+        let limits = Limits::default();
+        self.pressure.set(behind, &limits);
+        let expedite = || self.context.runtime.expedite(Work::Compaction);
+        *self.pressure.compaction.lock() = behind.needs_compaction(&limits).then(expedite);
     }
 
     /// Whether memtables that were flushed long ago, but that idle scans still hold, leave too little of the
