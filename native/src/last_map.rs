@@ -17,10 +17,12 @@ use trilith::ring::NodeId;
 use trilith::ring::driver::View;
 use trilith::ring::meta::Map;
 
-use crate::sys;
+use crate::files::DataDir;
+use crate::sys::OpenMode;
 
 /// Its name, which no object of a store has.
 const NAME: &str = "cluster.json";
+const DRAFT: &str = "cluster.new";
 
 /// How often it is compared with what is known, as the disk may have been full when that was news.
 const EVERY: Duration = Duration::from_millis(200);
@@ -44,7 +46,7 @@ pub fn read(data: &Path) -> Option<Map> {
 /// The file of a node that runs.
 #[derive(Debug)]
 pub struct LastMap {
-    data: PathBuf,
+    dir: Arc<DataDir>,
     /// The version in the file.
     kept: AtomicU64,
     writing: Mutex<()>,
@@ -55,11 +57,11 @@ pub struct LastMap {
 impl LastMap {
     /// The file beside the store of this node, and the map in it. A map that does not know the node is of another
     /// store. Must run within tokio.
-    pub fn open(data: &Path, node: NodeId) -> (Self, Option<Map>) {
+    pub(crate) fn open(dir: Arc<DataDir>, node: NodeId) -> (Self, Option<Map>) {
         let knows = |map: &Map| map.members.contains_key(&node) || map.removed.contains(&node);
-        let map = read(data).filter(knows);
+        let map = read(dir.path()).filter(knows);
         let this = Self {
-            data: data.to_owned(),
+            dir,
             kept: AtomicU64::new(map.as_ref().map_or(0, |map| map.version)),
             writing: Mutex::new(()),
             handle: Handle::current(),
@@ -71,7 +73,7 @@ impl LastMap {
     fn write(&self, map: &Map) -> io::Result<()> {
         let _writing = self.writing.lock();
         if map.version > self.kept.load(SeqCst) {
-            write(&self.data, map)?;
+            write_in(&self.dir, map)?;
             self.kept.store(map.version, SeqCst);
         }
         Ok(())
@@ -90,12 +92,15 @@ impl LastMap {
         }
     }
 
-    /// Keeps the file up to date, for ever. `view` tells what is known.
+    /// Keeps the file up to date, for as long as the directory exists. `view` tells what is known.
     pub async fn follow(self: Arc<Self>, view: impl Fn() -> Arc<View>) {
         loop {
             if let Some(map) = &view().map
                 && map.version > self.kept.load(SeqCst)
             {
+                if self.dir.check().is_err() {
+                    return;
+                }
                 Arc::clone(&self).keep(map.clone()).await;
             }
             tokio::time::sleep(EVERY).await;
@@ -111,14 +116,18 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Replaces the file as a whole, so that after a crash either map is there.
 pub fn write(data: &Path, map: &Map) -> io::Result<()> {
-    let path = path_of(data);
-    let new = path.with_extension("new");
+    write_in(&DataDir::open(data)?, map)
+}
+
+fn write_in(dir: &DataDir, map: &Map) -> io::Result<()> {
     // It tells what is kept of users' passwords.
-    let mut file = sys::create_private(&new)?;
+    let mut file = dir.run(|dir| dir.open_file(DRAFT.as_ref(), OpenMode::CreatePrivate))?;
     file.write_all(&serde_json::to_vec_pretty(map)?)?;
     file.sync_all()?;
-    fs::rename(new, path)?;
-    sys::sync_dir(data)
+    dir.run(|dir| {
+        dir.rename(DRAFT.as_ref(), NAME.as_ref())?;
+        dir.sync(".".as_ref())
+    })
 }
 
 #[cfg(test)]
@@ -129,6 +138,10 @@ mod tests {
     use super::*;
 
     const ME: NodeId = NodeId(7);
+
+    fn opened(directory: &tempfile::TempDir) -> Arc<DataDir> {
+        Arc::new(DataDir::open(directory.path()).unwrap())
+    }
 
     fn map(members: u64) -> Map {
         let quorum = Quorum::new(3, 2, 2).unwrap();
@@ -153,13 +166,13 @@ mod tests {
     #[tokio::test]
     async fn an_older_map_never_takes_the_place_of_a_newer_one() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, before) = LastMap::open(directory.path(), ME);
+        let (file, before) = LastMap::open(opened(&directory), ME);
         assert_eq!(before, None);
         for (given, kept) in [(map(2), map(2)), (map(1), map(2)), (map(3), map(3))] {
             file.write(&given).unwrap();
             assert_eq!(read(directory.path()), Some(kept));
         }
-        let (file, before) = LastMap::open(directory.path(), ME);
+        let (file, before) = LastMap::open(opened(&directory), ME);
         assert_eq!(before, Some(map(3)));
         file.write(&map(2)).unwrap();
         assert_eq!(read(directory.path()), Some(map(3)));
@@ -169,7 +182,7 @@ mod tests {
     async fn a_map_of_another_store_does_not_count() {
         let directory = tempfile::tempdir().unwrap();
         write(directory.path(), &map(3)).unwrap();
-        let (file, before) = LastMap::open(directory.path(), NodeId(8));
+        let (file, before) = LastMap::open(opened(&directory), NodeId(8));
         assert_eq!(before, None);
         file.write(&map(2)).unwrap();
         assert_eq!(read(directory.path()), Some(map(2)));

@@ -22,4 +22,5 @@ mod server;
 mod sim;
 mod soak;
 mod standalone;
+mod storage_faults;
 mod warm_restart;

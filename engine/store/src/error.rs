@@ -26,7 +26,7 @@ pub enum ErrorKind {
     Missing,
     /// The store is already open, in this or another process or browser tab.
     Locked,
-    /// The connection to the storage was lost. Reopen the store.
+    /// The connection to the storage was lost, or its data was removed or moved. Reopen the store.
     Lost,
     /// An argument is invalid or exceeds a limit. Nothing was changed.
     Invalid,

@@ -16,7 +16,8 @@ use std::task::{Context, Poll};
 use parking_lot::Mutex;
 use trilith::{Durability, Error, ErrorKind, Object, Result, Writer};
 
-use super::directory::Directory;
+use super::data_dir::DataDir;
+use super::directory::{Directory, sync_folder};
 use super::failure::failure;
 use super::group_sync::GroupSync;
 use super::growth::Growth;
@@ -59,6 +60,7 @@ pub(super) struct AppendFile {
     id: u64,
     object: Object,
     file: File,
+    dir: Arc<DataDir>,
     folder: PathBuf,
     pending: Mutex<Pending>,
     disk: Mutex<Disk>,
@@ -98,6 +100,8 @@ pub(super) struct Start {
     pub id: u64,
     pub file: File,
     pub object: Object,
+    pub dir: Arc<DataDir>,
+    /// The folder in `dir` that has the file.
     pub folder: PathBuf,
     /// Bytes that are there, synced and under a synced name; 0 for a new file.
     pub len: u64,
@@ -109,6 +113,7 @@ impl AppendFile {
             id,
             file,
             object,
+            dir,
             folder,
             len,
         } = start;
@@ -117,6 +122,7 @@ impl AppendFile {
             id,
             object,
             file,
+            dir,
             folder,
             pending: Mutex::new(Pending {
                 bytes: Vec::new(),
@@ -185,6 +191,8 @@ impl AppendFile {
         {
             return Err(error.clone());
         }
+        // Writes to a removed file succeed, and would be acknowledged.
+        (self.dir.check_cached()).map_err(|error| failure("writing", &error))?;
         std::mem::swap(&mut self.pending.lock().bytes, &mut disk.spare);
         let from = self.written.load(Ordering::Relaxed);
         let end = from + disk.spare.len() as u64;
@@ -249,7 +257,10 @@ impl AppendFile {
             let at = self.group.synced();
             let error = failure("syncing", &error).on(self.object.clone()).at(at);
             // No room for the journal is still a failed sync: freeing some does not repair this file.
-            let error = error.into_kind(ErrorKind::Failed);
+            let error = match error.kind() {
+                ErrorKind::Lost => error,
+                _ => error.into_kind(ErrorKind::Failed),
+            };
             self.failures.lock().sync = Some(error.clone());
             self.has_failed.store(true, Ordering::Release);
             error
@@ -258,7 +269,7 @@ impl AppendFile {
 
     fn sync_name(&self) -> io::Result<()> {
         if !self.is_name_synced.load(Ordering::Acquire) {
-            self.directory.sync_folder(&self.folder)?;
+            sync_folder(&self.dir, &self.folder)?;
             self.is_name_synced.store(true, Ordering::Release);
         }
         Ok(())
@@ -274,7 +285,7 @@ impl Drop for AppendFile {
         self.directory.writer_gone(&self.object, self.id, || {
             if allocated > written {
                 // Only space is lost if this fails: zeros at the end are a clean end.
-                let _ = self.file.set_len(written);
+                let _ = self.dir.run(|_| self.file.set_len(written));
             }
         });
     }
@@ -337,7 +348,8 @@ mod tests {
             id: 1,
             file: File::options().write(true).open(path).unwrap(),
             object: Object::Archive("device".into()),
-            folder: "/".into(),
+            dir: Arc::new(DataDir::open("/".as_ref()).unwrap()),
+            folder: ".".into(),
             len: 0,
         };
         let directory = Arc::new(Directory::new("/".into(), None));

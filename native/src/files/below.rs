@@ -24,7 +24,8 @@ pub(super) struct Below {
 impl Below {
     pub(super) fn new(root: PathBuf) -> Self {
         Self {
-            root,
+            // A relative path would be resolved in the directory above.
+            root: std::path::absolute(&root).unwrap_or(root),
             removed: Mutex::default(),
         }
     }
@@ -46,22 +47,22 @@ impl Below {
         fs::read(self.root.join(names::META))
     }
 
-    /// The file to read: `above`, unless only this store has the object.
-    pub(super) fn path_of(&self, object: &Object, above: PathBuf) -> Result<PathBuf> {
-        if above.exists() || self.removed.lock().contains(object) {
-            return Ok(above);
+    /// The object's file, if only this store has it and not the directory `above`.
+    pub(super) fn path_of(&self, object: &Object, above: &Path) -> Result<Option<PathBuf>> {
+        if names::path_of(above, object)?.exists() || self.removed.lock().contains(object) {
+            return Ok(None);
         }
-        names::path_of(&self.root, object)
+        names::path_of(&self.root, object).map(Some)
     }
 
-    /// Copies an object up that is going to be changed.
+    /// Copies an object that is going to be changed to the directory `above`.
     pub(super) fn lift(&self, object: &Object, above: &Path) -> Result<io::Result<()>> {
-        let path = self.path_of(object, above.to_owned())?;
-        if path == above {
+        let Some(from) = self.path_of(object, above)? else {
             return Ok(Ok(()));
-        }
+        };
+        let to = names::path_of(above, object)?;
         // Not by fs::copy, which would copy the mode of a read-only file.
-        let copy = || io::copy(&mut File::open(&path)?, &mut File::create(above)?).map(|_| ());
+        let copy = || io::copy(&mut File::open(&from)?, &mut File::create(&to)?).map(|_| ());
         Ok(copy())
     }
 

@@ -10,10 +10,12 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use trilith::{Error, ErrorKind, Object, Result};
 
+use super::data_dir::DataDir;
 use super::directory::{Directory, create_folder, folder_of, write_synced};
 use super::failure::failure;
 use super::names;
-use crate::sys;
+use super::tables::open_file;
+use crate::sys::{self, OpenMode};
 
 const DOING: &str = "creating a checkpoint";
 
@@ -24,6 +26,8 @@ pub(super) fn make(
     meta: &Bytes,
 ) -> Result<()> {
     let fail = |error: io::Error| failure(DOING, &error);
+    // The destination may be within the directory, which must not be created again.
+    of.readable().and_then(|dir| dir.check()).map_err(fail)?;
     let building = building_path(to)?;
     check_free(to)?;
     if building.symlink_metadata().is_ok() {
@@ -80,17 +84,18 @@ fn check_free(to: &Path) -> Result<()> {
 
 fn build(of: &Directory, into: &Path, objects: &[(Object, u64)], meta: &Bytes) -> Result<()> {
     let fail = |error: io::Error| failure(DOING, &error);
+    let dir = of.readable().map_err(fail)?;
     create_folder(into).map_err(fail)?;
     let mut folders = vec![into.to_owned()];
     for (object, len) in objects {
-        let from = of.path_of(object)?;
+        let from = of.source_of(object)?;
         let to = names::path_of(into, object)?;
         let folder = folder_of(&to);
         create_folder(folder).map_err(fail)?;
         if !folders.iter().any(|known| known == folder) {
             folders.push(folder.to_owned());
         }
-        bring(object, &from, &to, *len).map_err(|error| error.on(object.clone()))?;
+        bring(&dir, object, &from, &to, *len).map_err(|error| error.on(object.clone()))?;
     }
     write_synced(&into.join(names::META), meta).map_err(fail)?;
     for folder in folders {
@@ -99,10 +104,14 @@ fn build(of: &Directory, into: &Path, objects: &[(Object, u64)], meta: &Bytes) -
     Ok(())
 }
 
-fn bring(object: &Object, from: &Path, to: &Path, len: u64) -> Result<()> {
+fn bring(dir: &DataDir, object: &Object, from: &Path, to: &Path, len: u64) -> Result<()> {
     let fail = |error: io::Error| failure(DOING, &error);
     // Windows syncs only what is open for writing.
-    let source = sys::open(from, cfg!(windows)).map_err(fail)?;
+    let mode = match cfg!(windows) {
+        true => OpenMode::ReadWrite,
+        false => OpenMode::Read,
+    };
+    let source = open_file(dir, from, mode).map_err(fail)?;
     let there = source.metadata().map_err(fail)?.len();
     if there < len {
         let detail = format!("file is truncated: expected {len} bytes, found {there}");
@@ -110,7 +119,7 @@ fn bring(object: &Object, from: &Path, to: &Path, len: u64) -> Result<()> {
     }
     // Only tables never change again. A file system that refuses links gets a copy.
     let is_final = matches!(object, Object::Table(_)) && there == len;
-    if is_final && fs::hard_link(from, to).is_ok() {
+    if is_final && dir.run(|dir| dir.link_out(from, to)).is_ok() {
         return source.sync_all().map_err(fail);
     }
     copy(source, to, len).map_err(fail)

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -15,12 +15,13 @@ use trilith::{Contents, Error, ErrorKind, Object, Result};
 
 use super::append::{AppendFile, FileWriter, Start};
 use super::below::Below;
+use super::data_dir::DataDir;
 use super::failure::failure;
 use super::kill_point::{self, Point};
 use super::read::{FileReader, Source};
-use super::tables::{Tables, with_descriptor};
+use super::tables::{Tables, open_file, with_descriptor};
 use super::{lock, names};
-use crate::sys;
+use crate::sys::{self, OpenDir, OpenMode};
 use crate::workers::Queue;
 
 pub(super) struct Directory {
@@ -32,8 +33,6 @@ pub(super) struct Directory {
     commits: Mutex<()>,
     writers: Mutex<Writers>,
     tables: Tables,
-    /// `root`, kept open so that no sync fails for lack of a descriptor.
-    open_root: OnceLock<sys::OpenDir>,
 }
 
 /// The present writer of each object: an object has one.
@@ -52,7 +51,6 @@ impl Directory {
             commits: Mutex::default(),
             writers: Mutex::default(),
             tables: Tables::default(),
-            open_root: OnceLock::new(),
         }
     }
 
@@ -82,22 +80,14 @@ impl Directory {
         if let Some(below) = &self.below {
             below.add_to(&mut objects).map_err(fail)?;
         }
-        let open_root = sys::OpenDir::open(&self.root).map_err(fail)?;
-        self.open_root.get_or_init(|| open_root);
+        // All of this went by path.
+        lock.dir().check().map_err(fail)?;
         *held = Some(lock);
         Ok(Contents {
             meta,
             objects,
             host_epoch: sys::boot_id(),
         })
-    }
-
-    /// Makes the names in a folder of the store survive a power loss.
-    pub(super) fn sync_folder(&self, folder: &Path) -> io::Result<()> {
-        match self.open_root.get().filter(|_| folder == self.root) {
-            Some(root) => root.sync(),
-            None => with_descriptor(|| sys::sync_dir(folder)),
-        }
     }
 
     /// Lets the readers of an object continue when its file at `path` is removed, or else renamed.
@@ -109,39 +99,42 @@ impl Directory {
     }
 
     /// Removes the file of an object, if there is one. Its readers continue.
-    fn unlink(&self, object: &Object, path: &Path) -> io::Result<()> {
-        self.detach_readers(object, path, true)?;
-        names::ignore_missing(fs::remove_file(path))
+    fn unlink(&self, dir: &DataDir, object: &Object, name: &Path) -> io::Result<()> {
+        self.detach_readers(object, name, true)?;
+        names::ignore_missing(dir.run(|dir| dir.remove_file(name)))
     }
 
-    /// Nothing may be changed without the lock.
-    fn check_held(&self) -> Result<()> {
-        if self.lock.lock().is_some() {
-            return Ok(());
-        }
-        let detail = "the storage is not locked; call Storage::load first";
-        Err(Error::new(
-            ErrorKind::Invalid,
-            "writing to the store",
-            detail,
-        ))
+    /// The open directory. Nothing may be changed without the lock.
+    pub(super) fn locked(&self) -> Result<Arc<DataDir>> {
+        let dir = self.lock.lock().as_ref().map(|lock| Arc::clone(lock.dir()));
+        dir.ok_or_else(|| {
+            let detail = "the storage is not locked; call Storage::load first";
+            Error::new(ErrorKind::Invalid, "writing to the store", detail)
+        })
+    }
+
+    /// The open directory, for reading, which needs no lock.
+    pub(super) fn readable(&self) -> io::Result<Arc<DataDir>> {
+        (self.locked()).or_else(|_| DataDir::open(&self.root).map(Arc::new))
     }
 
     pub(super) fn commit(&self, meta: &[u8]) -> Result<()> {
-        self.check_held()?;
+        let dir = self.locked()?;
         let _alone = self.commits.lock();
         let doing = "writing the manifest (META)";
-        let new = self.root.join(names::META_NEW);
-        if let Err(error) = write_synced(&new, meta) {
+        let new = Path::new(names::META_NEW);
+        let file = open_file(&dir, new, OpenMode::Create);
+        if let Err(error) = file.and_then(|file| fill_and_sync(&file, meta)) {
             // The old blob is in place; of the new one nothing should stay.
-            let _ = fs::remove_file(&new);
+            let _ = dir.run(|dir| dir.remove_file(new));
             return Err(failure(doing, &error));
         }
         kill_point::reach(Point::Prepare);
-        fs::rename(&new, self.root.join(names::META)).map_err(|error| failure(doing, &error))?;
+        dir.run(|dir| dir.rename(new, names::META.as_ref()))
+            .map_err(|error| failure(doing, &error))?;
         kill_point::reach(Point::Commit);
         // From here on either blob may be found after a crash.
-        self.sync_folder(&self.root)
+        sync_folder(&dir, folder_of(new))
             .map_err(|error| failure(doing, &error).into_kind(ErrorKind::Unknown))
     }
 
@@ -150,22 +143,20 @@ impl Directory {
         object: Object,
         syncs: Arc<Queue>,
     ) -> Result<FileWriter> {
-        self.check_held()?;
-        let path = names::path_of(&self.root, &object)?;
+        let (dir, name) = (self.locked()?, names::name_of(&object)?);
         let fail = |error: io::Error| failure("creating the file", &error).on(object.clone());
         self.take_over(&object);
         if matches!(object, Object::Archive(_)) {
-            create_folder(folder_of(&path)).map_err(fail)?;
+            dir.run(|dir| create_folder_in(dir, folder_of(&name)))
+                .map_err(fail)?;
         }
         // Not truncated but removed: readers of the old file, and checkpoints linked to it, keep it.
-        self.unlink(&object, &path).map_err(fail)?;
-        let mut options = File::options();
-        options.read(true).write(true).create_new(true);
-        let file = with_descriptor(|| options.open(&path)).map_err(fail)?;
+        self.unlink(&dir, &object, &name).map_err(fail)?;
+        let file = open_file(&dir, &name, OpenMode::CreateNew).map_err(fail)?;
         if matches!(object, Object::Segment(_)) {
             kill_point::reach(Point::Rotation);
         }
-        Ok(self.writer(file, object, &path, 0, syncs))
+        self.writer(file, object, 0, syncs)
     }
 
     pub(super) fn resume(
@@ -174,13 +165,12 @@ impl Directory {
         cut_at: u64,
         syncs: Arc<Queue>,
     ) -> Result<FileWriter> {
-        self.check_held()?;
-        let path = names::path_of(&self.root, &object)?;
+        let (dir, name) = (self.locked()?, names::name_of(&object)?);
         let fail = |error: io::Error| failure("reopening the file", &error).on(object.clone());
         if let Some(below) = &self.below {
-            below.lift(&object, &path)?.map_err(fail)?;
+            below.lift(&object, &self.root)?.map_err(fail)?;
         }
-        let file = with_descriptor(|| sys::open(&path, true)).map_err(fail)?;
+        let file = open_file(&dir, &name, OpenMode::ReadWrite).map_err(fail)?;
         self.take_over(&object);
         let len = file.metadata().map_err(fail)?.len();
         if len < cut_at {
@@ -192,18 +182,17 @@ impl Directory {
         file.set_len(cut_at).map_err(fail)?;
         // The whole file, not the cut alone: what an earlier process merely wrote counts as synced now.
         file.sync_all().map_err(fail)?;
-        self.sync_folder(folder_of(&path)).map_err(fail)?;
-        Ok(self.writer(file, object, &path, cut_at, syncs))
+        sync_folder(&dir, folder_of(&name)).map_err(fail)?;
+        self.writer(file, object, cut_at, syncs)
     }
 
     fn writer(
         self: &Arc<Self>,
         file: File,
         object: Object,
-        path: &Path,
         len: u64,
         syncs: Arc<Queue>,
-    ) -> FileWriter {
+    ) -> Result<FileWriter> {
         let id = {
             let mut writers = self.writers.lock();
             writers.last_id += 1;
@@ -213,13 +202,14 @@ impl Directory {
             id,
             file,
             object: object.clone(),
-            folder: folder_of(path).to_owned(),
+            dir: self.locked()?,
+            folder: folder_of(&names::name_of(&object)?).to_owned(),
             len,
         };
         let file = Arc::new(AppendFile::new(start, self.clone(), syncs));
         let entry = (id, Arc::downgrade(&file));
         self.writers.lock().by_object.insert(object, entry);
-        FileWriter::new(file)
+        Ok(FileWriter::new(file))
     }
 
     /// Ensures that no earlier writer writes to, or trims, the object's file any more.
@@ -244,18 +234,19 @@ impl Directory {
         }
     }
 
-    /// Where an object is read from.
-    pub(super) fn path_of(&self, object: &Object) -> Result<PathBuf> {
-        let path = names::path_of(&self.root, object)?;
-        match &self.below {
-            Some(below) => below.path_of(object, path),
-            None => Ok(path),
+    /// Where an object is read from: a name in this directory, or an absolute path in the store below.
+    pub(super) fn source_of(&self, object: &Object) -> Result<PathBuf> {
+        let below = self.below.as_ref();
+        match below.map_or(Ok(None), |below| below.path_of(object, &self.root))? {
+            Some(path) => Ok(path),
+            None => names::name_of(object),
         }
     }
 
     pub(super) fn open(&self, object: Object, reads: Arc<Queue>) -> Result<FileReader> {
-        let path = self.path_of(&object)?;
+        let path = self.source_of(&object)?;
         let fail = |error: io::Error| failure("opening the file", &error).on(object.clone());
+        let dir = self.readable().map_err(fail)?;
         // What a writer has set aside ahead of itself is not yet part of the object.
         let live = self
             .writers
@@ -267,9 +258,9 @@ impl Directory {
             .and_then(|file| file.upgrade())
             .map(|file| file.written());
         let source = match object {
-            Object::Table(id) => Source::Table(self.tables.get(id, path)),
+            Object::Table(id) => Source::Table(self.tables.get(id, dir, path)),
             Object::Segment(_) | Object::Archive(_) => {
-                let file = with_descriptor(|| sys::open(&path, false)).map_err(fail)?;
+                let file = open_file(&dir, &path, OpenMode::Read).map_err(fail)?;
                 Source::Open(Arc::new(file))
             }
         };
@@ -282,35 +273,35 @@ impl Directory {
     }
 
     pub(super) fn replace(&self, from: Object, to: Object) -> Result<()> {
-        self.check_held()?;
-        let old = names::path_of(&self.root, &from)?;
-        let new = names::path_of(&self.root, &to)?;
+        let dir = self.locked()?;
+        let (old, new) = (names::name_of(&from)?, names::name_of(&to)?);
         let fail = |error: io::Error| failure("renaming the file", &error).on(from.clone());
         self.take_over(&to);
         // The writer of `from` goes on, in the same file under its new name.
         self.writers.lock().by_object.remove(&from);
         if matches!(to, Object::Archive(_)) {
-            create_folder(folder_of(&new)).map_err(fail)?;
+            dir.run(|dir| create_folder_in(dir, folder_of(&new)))
+                .map_err(fail)?;
         }
         self.detach_readers(&from, &old, false).map_err(fail)?;
         self.detach_readers(&to, &new, false).map_err(fail)?;
-        fs::rename(&old, &new).map_err(fail)?;
-        self.sync_folder(folder_of(&new)).map_err(fail)?;
+        dir.run(|dir| dir.rename(&old, &new)).map_err(fail)?;
+        sync_folder(&dir, folder_of(&new)).map_err(fail)?;
         if folder_of(&old) != folder_of(&new) {
-            self.sync_folder(folder_of(&old)).map_err(fail)?;
+            sync_folder(&dir, folder_of(&old)).map_err(fail)?;
         }
         Ok(())
     }
 
     pub(super) fn remove(&self, objects: Vec<Object>) -> Result<()> {
-        self.check_held()?;
+        let dir = self.locked()?;
         for object in objects {
-            let path = names::path_of(&self.root, &object)?;
+            let name = names::name_of(&object)?;
             self.take_over(&object);
             if let Some(below) = &self.below {
                 below.remove(&object);
             }
-            self.unlink(&object, &path)
+            self.unlink(&dir, &object, &name)
                 .map_err(|error| failure("removing the file", &error).on(object))?;
         }
         Ok(())
@@ -339,9 +330,30 @@ pub(super) fn create_folder(path: &Path) -> io::Result<()> {
     sys::sync_dir(above)
 }
 
+/// As [`create_folder`], within an open directory.
+fn create_folder_in(dir: &OpenDir, folder: &Path) -> io::Result<()> {
+    if folder == Path::new(".") || dir.exists(folder) {
+        return Ok(());
+    }
+    let above = folder_of(folder);
+    create_folder_in(dir, above)?;
+    match dir.create_dir(folder) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        _ => dir.sync(above),
+    }
+}
+
+/// Makes the names in a folder of the store survive a power loss.
+pub(super) fn sync_folder(dir: &DataDir, folder: &Path) -> io::Result<()> {
+    dir.run(|dir| with_descriptor(|| dir.sync(folder)))
+}
+
 /// Writes a small file whole and syncs it, but not its name.
 pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let file = with_descriptor(|| File::create(path))?;
-    sys::write_all_at(&file, bytes, 0)?;
+    fill_and_sync(&with_descriptor(|| File::create(path))?, bytes)
+}
+
+fn fill_and_sync(file: &File, bytes: &[u8]) -> io::Result<()> {
+    sys::write_all_at(file, bytes, 0)?;
     file.sync_data()
 }

@@ -43,7 +43,7 @@ const DOING: &str = "installing the recovered store";
 #[derive(Debug)]
 pub struct Exchange {
     root: PathBuf,
-    _lock: lock::Lock,
+    lock: lock::Lock,
 }
 
 impl Exchange {
@@ -54,7 +54,7 @@ impl Exchange {
     pub fn begin(root: &Path) -> Result<Self> {
         let this = Self {
             root: root.to_owned(),
-            _lock: lock_soon(root)?,
+            lock: lock_soon(root)?,
         };
         this.go_on()?;
         this.remove_unfinished().map_err(fail)?;
@@ -72,6 +72,8 @@ impl Exchange {
     /// # Errors
     /// Those of the system. If the old files have begun to move, opening the directory goes on with that.
     pub fn finish(self, aside: &str, report: &str) -> Result<()> {
+        // Making the new store may have taken long.
+        self.lock.dir().check().map_err(fail)?;
         let draft = self.draft();
         let written = write_synced(&draft.join(REPORT), report.as_bytes());
         let written = written.and_then(|()| write_synced(&draft.join(ASIDE), aside.as_bytes()));
@@ -140,7 +142,7 @@ impl Exchange {
     }
 
     fn remove_unfinished(&self) -> io::Result<()> {
-        names::ignore_missing(fs::remove_dir_all(self.draft()))
+        names::ignore_missing(self.lock.dir().run(|_| fs::remove_dir_all(self.draft())))
     }
 }
 
@@ -164,7 +166,7 @@ pub fn go_on(root: &Path) -> Result<bool> {
     }
     let exchange = Exchange {
         root: root.to_owned(),
-        _lock: lock_soon(root)?,
+        lock: lock_soon(root)?,
     };
     exchange.go_on()
 }

@@ -4,6 +4,7 @@ use std::io;
 
 use trilith::{Error, ErrorKind};
 
+use super::data_dir::Lost;
 use crate::sys;
 
 /// Error numbers for which `std` has no kind. They are the same on every Unix.
@@ -20,6 +21,9 @@ pub(crate) fn failure(doing: &'static str, error: &io::Error) -> Error {
 }
 
 fn kind_of(error: &io::Error) -> ErrorKind {
+    if error.get_ref().is_some_and(|cause| cause.is::<Lost>()) {
+        return ErrorKind::Lost;
+    }
     if sys::is_out_of_descriptors(error) {
         return ErrorKind::OutOfDescriptors;
     }

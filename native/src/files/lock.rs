@@ -6,9 +6,11 @@
 use std::fs::{File, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;
+use std::sync::Arc;
 
 use trilith::{Error, ErrorKind, Result};
 
+use super::data_dir::DataDir;
 use super::failure::failure;
 use super::{names, note};
 use crate::sys;
@@ -18,8 +20,16 @@ const DOING: &str = "locking the store";
 /// The lock, which is held until this is dropped.
 #[derive(Debug)]
 pub(super) struct Lock {
-    file: File,
+    file: Arc<File>,
+    dir: Arc<DataDir>,
     pid: u32,
+}
+
+impl Lock {
+    /// The locked directory. Keeping it does not keep the lock.
+    pub(super) fn dir(&self) -> &Arc<DataDir> {
+        &self.dir
+    }
 }
 
 impl Drop for Lock {
@@ -27,33 +37,29 @@ impl Drop for Lock {
     fn drop(&mut self) {
         // A forked copy must not release its parent's lock.
         if self.pid == std::process::id() {
+            self.dir.release();
             let _ = self.file.unlock();
         }
     }
 }
 
 pub(super) fn take(root: &Path) -> Result<Lock> {
-    let path = root.join(names::LOCK);
-    let mut options = File::options();
-    let opened = options
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(&path);
+    let opened = sys::open_lock_file(&root.join(names::LOCK));
     let mut file = opened.map_err(|error| match sys::is_shut_by_others(&error) {
         true => locked(root, None),
         false => failure(DOING, &error),
     })?;
     match file.try_lock() {
         Ok(()) => {
-            let pid = std::process::id();
-            let mut lock = Lock { file, pid };
+            let (file, pid) = (Arc::new(file), std::process::id());
+            let dir = DataDir::take_over(root, &file).map_err(|error| failure(DOING, &error))?;
+            let dir = Arc::new(dir);
+            let lock = Lock { file, dir, pid };
             if let Some(holder) = note::holder(root) {
                 return Err(locked(root, holder.pid));
             }
             // The number is for people only: without it the lock holds just as well.
-            let _ = write_pid(&mut lock.file);
+            let _ = write_pid(&lock.file);
             Ok(lock)
         }
         Err(TryLockError::WouldBlock) => Err(locked(root, read_pid(&mut file))),
@@ -73,7 +79,7 @@ pub(super) fn locked(root: &Path, pid: Option<u32>) -> Error {
     Error::new(ErrorKind::Locked, DOING, detail)
 }
 
-fn write_pid(file: &mut File) -> io::Result<()> {
+fn write_pid(mut file: &File) -> io::Result<()> {
     file.set_len(0)?;
     file.rewind()?;
     let text = format!("{} {}", std::process::id(), note::here());

@@ -7,6 +7,7 @@
 mod append;
 mod below;
 mod checkpoint;
+mod data_dir;
 mod directory;
 mod exchange;
 mod failure;
@@ -25,6 +26,7 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
 use trilith::{Contents, Object, Result, Storage};
@@ -37,8 +39,9 @@ pub(crate) use tables::MAX_OPEN_TABLES;
 pub use tables::set_max_open_tables;
 
 use crate::blocking;
-use crate::sys;
 use crate::workers::Workers;
+#[cfg(feature = "server")]
+pub(crate) use data_dir::DataDir;
 use directory::Directory;
 pub(crate) use failure::failure;
 
@@ -49,6 +52,9 @@ const JOB_THREADS: usize = 4;
 ///
 /// Clones share the directory. [`Storage::load`] locks it until all clones and writers have been dropped. Most
 /// applications call [`open`](crate::open) and do not use this type directly.
+///
+/// If the directory is removed, moved or emptied, operations fail with `Lost`: appends within a second, and all others at
+/// once. A new store at the same path is not affected.
 ///
 /// # Examples
 ///
@@ -111,6 +117,12 @@ impl FileStorage {
     /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         self.0.directory.root()
+    }
+
+    /// The open directory, for the files that a node keeps beside its store.
+    #[cfg(feature = "server")]
+    pub(crate) fn data_dir(&self) -> Result<Arc<DataDir>> {
+        self.0.directory.locked()
     }
 
     /// Does what waits for the disk: here if this thread may block, else on a thread of the storage.
@@ -182,9 +194,21 @@ impl Storage for FileStorage {
         self.run(move |directory| checkpoint::make(directory, &to, &objects, &meta))
     }
 
+    fn owner_check_interval(&self) -> Option<Duration> {
+        Some(data_dir::CHECK_INTERVAL)
+    }
+
+    fn check_owner(&self) -> impl Future<Output = Result<()>> + Send {
+        self.run(|directory| {
+            let checked = directory.locked()?.check();
+            checked.map_err(|error| failure("checking the store's lock", &error))
+        })
+    }
+
     fn room(&self) -> impl Future<Output = Result<Option<u64>>> + Send {
         self.run(|directory| {
-            sys::room(directory.root()).map_err(|error| failure("checking free space", &error))
+            let free = (directory.readable()).and_then(|dir| dir.run(|dir| dir.free_bytes()));
+            free.map_err(|error| failure("checking free space", &error))
         })
     }
 }

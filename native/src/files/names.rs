@@ -31,14 +31,19 @@ const UNFINISHED: &str = ".new";
 /// How the name of a table ends that only stays for its readers.
 const REMOVED: &str = ".removed";
 
-/// The file that holds `object`.
-pub(super) fn path_of(root: &Path, object: &Object) -> Result<PathBuf> {
+/// The file that holds `object`, relative to the store's directory.
+pub(super) fn name_of(object: &Object) -> Result<PathBuf> {
     object.check_name()?;
     Ok(match object {
-        Object::Table(id) => root.join(format!("{id:06}.table")),
-        Object::Segment(id) => root.join(format!("{id:06}.segment")),
-        Object::Archive(name) => root.join(ARCHIVE).join(&**name),
+        Object::Table(id) => format!("{id:06}.table").into(),
+        Object::Segment(id) => format!("{id:06}.segment").into(),
+        Object::Archive(name) => Path::new(ARCHIVE).join(&**name),
     })
+}
+
+/// The file that holds `object` in the store at `root`.
+pub(super) fn path_of(root: &Path, object: &Object) -> Result<PathBuf> {
+    Ok(root.join(name_of(object)?))
 }
 
 /// Where the table at `path` stays for its readers once it is removed. `serial` makes the name unique.

@@ -5,7 +5,7 @@
 //! them is dropped.
 
 use std::collections::HashMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -15,8 +15,9 @@ use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, UnitWeighter};
 
+use super::data_dir::DataDir;
 use super::names;
-use crate::sys;
+use crate::sys::{self, OpenMode};
 
 /// Bounds on the number of open tables, whatever the limit of the process is.
 const MIN_OPEN_TABLES: u64 = 4;
@@ -66,13 +67,18 @@ pub(super) fn with_descriptor<T>(mut open: impl FnMut() -> io::Result<T>) -> io:
     }
 }
 
+/// Opens a file of a store, and closes tables if that takes their descriptors.
+pub(super) fn open_file(dir: &DataDir, name: &Path, mode: OpenMode) -> io::Result<File> {
+    dir.run(|dir| with_descriptor(|| dir.open_file(name, mode)))
+}
+
 /// The tables of one directory that have readers, by id.
 #[derive(Default)]
 pub(super) struct Tables(Mutex<HashMap<u64, Weak<TableFile>>>);
 
 impl Tables {
-    /// The table `id` at `path`. All of its readers share one descriptor.
-    pub(super) fn get(&self, id: u64, path: PathBuf) -> Arc<TableFile> {
+    /// The table `id` at `path` in `dir`. All of its readers share one descriptor.
+    pub(super) fn get(&self, id: u64, dir: Arc<DataDir>, path: PathBuf) -> Arc<TableFile> {
         let mut tables = self.0.lock();
         let known = tables.get(&id).and_then(Weak::upgrade);
         if let Some(table) = known.filter(|table| table.location.lock().path == path) {
@@ -80,6 +86,7 @@ impl Tables {
         }
         let table = Arc::new(TableFile {
             key: NEXT_KEY.fetch_add(1, Relaxed),
+            dir,
             location: Mutex::new(Location {
                 path,
                 is_removed: false,
@@ -110,6 +117,7 @@ impl Tables {
 pub(super) struct TableFile {
     /// Unique in the process.
     key: u64,
+    dir: Arc<DataDir>,
     /// Locked while the file is opened or renamed.
     location: Mutex<Location>,
     /// The descriptor of a file that has lost its name.
@@ -137,7 +145,7 @@ impl TableFile {
         if let Some(file) = self.if_open() {
             return Ok(file);
         }
-        let file = Arc::new(with_descriptor(|| sys::open(&location.path, false))?);
+        let file = Arc::new(open_file(&self.dir, &location.path, OpenMode::Read)?);
         sys::skip_access_times(&file);
         OPEN.insert(self.key, Arc::clone(&file));
         Ok(file)
@@ -148,7 +156,7 @@ impl TableFile {
         let mut location = self.location.lock();
         if location.path == path {
             let aside = names::removed(path, self.key);
-            fs::rename(path, &aside)?;
+            self.dir.run(|dir| dir.rename(path, &aside))?;
             (location.path, location.is_removed) = (aside, true);
         }
         Ok(())
@@ -159,7 +167,9 @@ impl Drop for TableFile {
     fn drop(&mut self) {
         OPEN.remove(&self.key);
         let Location { path, is_removed } = self.location.get_mut();
-        if *is_removed && let Err(error) = names::ignore_missing(fs::remove_file(&path)) {
+        if *is_removed
+            && let Err(error) = names::ignore_missing(self.dir.run(|dir| dir.remove_file(path)))
+        {
             tracing::warn!(%error, path = %path.display(), "cannot remove an obsolete SSTable; retrying on the next open");
         }
     }

@@ -131,6 +131,12 @@ impl Failure {
 
     /// Describes a failure to close the store.
     pub fn of_close(error: &trilith::Error) -> Self {
+        if error.kind() == ErrorKind::Lost {
+            return Self::new(
+                format!("cannot close the store: {}", error.detail()),
+                "if the directory was moved, start the node with its new path; otherwise restore a backup",
+            );
+        }
         let (cause, advice) = diagnose(error);
         let advice = advice.as_deref().unwrap_or(CHECK_DISK);
         Self::new(

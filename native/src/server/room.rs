@@ -1,13 +1,12 @@
 //! Whether the disk has room for what the store is going to write. The store itself notices only when that fails: its
 //! log has set room aside, and goes on for as long as there is some.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::sys;
+use crate::files::DataDir;
 use trilith_frontend::info::human;
 
 /// From one look to the next.
@@ -27,10 +26,10 @@ impl Room {
     }
 
     /// Looks at the disk of `data` for ever. `unwritten` tells what is in memory alone, in bytes.
-    pub async fn follow(self: Arc<Self>, data: Arc<Path>, unwritten: impl Fn() -> u64) {
+    pub async fn follow(self: Arc<Self>, data: Arc<DataDir>, unwritten: impl Fn() -> u64) {
         loop {
-            let path = Arc::clone(&data);
-            let free = tokio::task::spawn_blocking(move || sys::room(&path)).await;
+            let data = Arc::clone(&data);
+            let free = tokio::task::spawn_blocking(move || data.run(|dir| dir.free_bytes())).await;
             // Not every file system tells.
             if let Ok(Ok(Some(free))) = free {
                 self.note(free, unwritten());

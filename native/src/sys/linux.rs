@@ -96,7 +96,6 @@ pub(crate) fn boot_id() -> Option<u128> {
 }
 
 /// Milliseconds since the Unix epoch, as of the last timer tick: a few nanoseconds to ask.
-#[cfg(feature = "server")]
 pub(crate) fn coarse_wall_ms() -> u64 {
     use rustix::time::{ClockId, clock_gettime};
     let now = clock_gettime(ClockId::RealtimeCoarse);

@@ -3,13 +3,17 @@
 
 #[cfg(unix)]
 mod unix;
+#[cfg(unix)]
+mod unix_dir;
 #[cfg(windows)]
 mod windows;
+#[cfg(windows)]
+mod windows_dir;
 
 #[cfg(unix)]
-pub(crate) use unix::*;
+pub(crate) use {unix::*, unix_dir::*};
 #[cfg(windows)]
-pub(crate) use windows::*;
+pub(crate) use {windows::*, windows_dir::*};
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 mod linux;
@@ -19,3 +23,17 @@ pub(crate) use linux::*;
 mod portable;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 pub(crate) use portable::*;
+
+/// How [`OpenDir::open_file`] opens a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OpenMode {
+    Read,
+    ReadWrite,
+    /// For reading and writing; the file must not exist.
+    CreateNew,
+    /// For writing; an existing file is truncated.
+    Create,
+    /// As `Create`, and only the owner has access to a new file.
+    #[cfg(feature = "server")]
+    CreatePrivate,
+}

@@ -26,7 +26,6 @@ pub(crate) fn boot_id() -> Option<u128> {
 }
 
 /// Milliseconds since the Unix epoch.
-#[cfg(feature = "server")]
 pub(crate) fn coarse_wall_ms() -> u64 {
     use std::time::SystemTime;
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);

@@ -1,16 +1,22 @@
 //! Files on Unix.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
+#[cfg(feature = "server")]
+use std::fs::OpenOptions;
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
+#[cfg(feature = "server")]
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use rustix::buffer::spare_capacity;
+#[cfg(feature = "server")]
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
 /// Opens an existing file; a symbolic link is refused.
+#[cfg(feature = "server")]
 pub(crate) fn open(path: &Path, to_write: bool) -> io::Result<File> {
     OpenOptions::new()
         .read(true)
@@ -62,19 +68,6 @@ pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// A directory that stays open, to be synced.
-pub(crate) struct OpenDir(File);
-
-impl OpenDir {
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
-        File::open(path).map(Self)
-    }
-
-    pub(crate) fn sync(&self) -> io::Result<()> {
-        self.0.sync_all()
-    }
-}
-
 /// The soft limit on the open files of this process.
 pub(crate) fn descriptor_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
@@ -89,6 +82,7 @@ pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
 }
 
 /// Bytes free to this process on the file system that holds `path`.
+#[cfg(feature = "server")]
 pub(crate) fn room(path: &Path) -> io::Result<Option<u64>> {
     let status = rustix::fs::statvfs(path)?;
     Ok(Some(status.f_bavail.saturating_mul(status.f_frsize)))

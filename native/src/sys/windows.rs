@@ -68,19 +68,6 @@ pub(crate) fn sync_dir(_path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Stands for an open directory; see [`sync_dir`].
-pub(crate) struct OpenDir;
-
-impl OpenDir {
-    pub(crate) fn open(_path: &Path) -> io::Result<Self> {
-        Ok(Self)
-    }
-
-    pub(crate) fn sync(&self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// Handles have no limit that a store could reach.
 pub(crate) fn descriptor_limit() -> u64 {
     u64::MAX
@@ -93,6 +80,7 @@ pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
 }
 
 /// std does not tell.
+#[cfg(feature = "server")]
 pub(crate) fn room(_path: &Path) -> io::Result<Option<u64>> {
     Ok(None)
 }

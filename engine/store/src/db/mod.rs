@@ -14,6 +14,7 @@ mod core;
 mod embedded;
 mod layer;
 mod open;
+mod owner;
 mod repair;
 mod reserve;
 mod resize;

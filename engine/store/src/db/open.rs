@@ -113,6 +113,9 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
         }
         core.spawn(Work::Compaction, Core::compact_forever);
         core.spawn(Work::Upkeep, Core::sync_forever);
+        if let Some(interval) = core.context.storage.owner_check_interval() {
+            core.spawn(Work::Upkeep, |core| core.watch_owner(interval));
+        }
         core.spawn(Work::Upkeep, |core| async move {
             core.tree.prepare_pages_forever().await
         });

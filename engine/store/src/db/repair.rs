@@ -47,6 +47,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 
     async fn repair_log(&self, cause: Error) -> Result<()> {
+        self.check_owner().await?;
         self.drop_retained_if_full(&cause).await;
         let waits_for_space =
             |error: &Error| L::POLICY.on_full == OnFull::Wait && error.kind() == ErrorKind::Full;

@@ -12,6 +12,7 @@ mod maybe_send;
 mod memory;
 
 use std::fmt;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -171,6 +172,22 @@ pub trait Storage: Clone + MaybeSend + MaybeSync + 'static {
     /// [reserve](Self::keeps_reserve) allows for it. The default is 0.
     fn allocation_bytes(&self) -> u64 {
         0
+    }
+
+    /// Returns how often the store should call [`check_owner`](Self::check_owner). The default is `None`, for never.
+    fn owner_check_interval(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Checks that the storage still belongs to this store. The default always succeeds.
+    ///
+    /// The storage itself must keep a former owner from changing its successor's data. This check lets an idle store
+    /// notice the loss.
+    ///
+    /// # Errors
+    /// `Lost` if the data was removed or has another owner. The store then rejects all writes.
+    fn check_owner(&self) -> impl Future<Output = Result<()>> + MaybeSend {
+        std::future::ready(Ok(()))
     }
 
     /// Returns the free space in bytes, or `None` if it is unknown.

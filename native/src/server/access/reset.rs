@@ -98,7 +98,11 @@ pub(super) async fn follow(member: &Member, shared: &Shared) {
     let path = shared.extension.config.data.join(NAME);
     let mut mistake = None;
     loop {
-        match read(&path) {
+        let Ok(request) = member.dir.run(|_| Ok(read(&path))) else {
+            // A file at that path is meant for another node.
+            return;
+        };
+        match request {
             Some(Ok(rules)) => {
                 if let Err(error) = carry_out(member, shared, &path, &rules).await {
                     tracing::error!(
@@ -139,7 +143,7 @@ async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -
     shared.hub.access.set_reset(None);
     take_users(member, shared, UsersStatus::Remembered);
     tracing::warn!("the default user's password was reset on all nodes");
-    match fs::remove_file(path) {
+    match member.dir.run(|dir| dir.remove_file(NAME.as_ref())) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

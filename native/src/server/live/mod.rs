@@ -12,7 +12,7 @@ use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live::{Live, OutputLimits, Setting};
 
 pub use options::{EncodingSettings, LimitSettings, WatchSettings};
-pub use rewrite::{Rewrites, rewrite};
+pub(crate) use rewrite::{Rewrites, rewrite};
 
 use super::archive::Switch;
 use super::config::Config;

@@ -12,6 +12,7 @@ use trilith::sorted::SortedSet;
 use trilith::sorted::{sort_cold, sort_cold_by_key};
 
 use super::{initial, option_of};
+use crate::files::DataDir;
 use crate::server::PasswordDigest;
 use crate::server::access::Password;
 use crate::server::config_file::{Text, read, rewritten_in};
@@ -30,7 +31,12 @@ pub struct Rewrites {
 }
 
 /// Writes settings that differ from how the node was started. `is_alone` if the node is the whole cluster.
-pub fn rewrite(shared: &Shared, path: &Path, is_alone: bool) -> Result<Reply, Reply> {
+pub(crate) fn rewrite(
+    shared: &Shared,
+    dir: &DataDir,
+    path: &Path,
+    is_alone: bool,
+) -> Result<Reply, Reply> {
     let started = initial(&shared.extension.config);
     let mut rewritten = shared.extension.rewrites.rewritten.lock();
     let mut changed: Vec<_> = (shared.live.shown())
@@ -42,7 +48,8 @@ pub fn rewrite(shared: &Shared, path: &Path, is_alone: bool) -> Result<Reply, Re
     let written = current_password(shared, path, is_alone).and_then(|password| {
         let password = password_entry(path, password)?;
         let all = [&changed[..], password.as_slice()].concat();
-        write(path, &rewritten_in(&shared.extension.config.data), &all)
+        // Either file may be in the data directory.
+        dir.run(|_| write(path, &rewritten_in(dir.path()), &all))
     });
     written.map_err(|error| {
         tracing::warn!(path = %path.display(), %error, "cannot rewrite the configuration file");

@@ -132,7 +132,7 @@ impl Host for Member {
     fn rewrite_config(&self, shared: &Shared) -> Option<Reply> {
         let path = shared.extension.config.config.as_deref()?;
         let is_alone = (self.view().map.as_ref()).is_none_or(|map| map.members.len() == 1);
-        Some(live::rewrite(shared, path, is_alone).unwrap_or_else(|error| error))
+        Some(live::rewrite(shared, &self.dir, path, is_alone).unwrap_or_else(|error| error))
     }
 
     fn read_acl_file(shared: &Shared) -> Option<Result<Users, String>> {
@@ -147,7 +147,10 @@ impl Host for Member {
 
     fn write_acl_file(shared: &Shared, users: &Users) -> Option<io::Result<()>> {
         let path = shared.extension.config.access.aclfile.as_deref()?;
-        Some(access::write_users(path, users).inspect_err(|error| {
+        // The file may be in the data directory.
+        let dir = &shared.extension.member.get()?.dir;
+        let written = dir.run(|_| access::write_users(path, users));
+        Some(written.inspect_err(|error| {
             tracing::warn!(path = %path.display(), %error, "cannot write the ACL file");
         }))
     }

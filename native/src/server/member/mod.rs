@@ -6,7 +6,6 @@ mod stats;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::Deref;
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use tokio::runtime::Handle;
@@ -27,6 +26,7 @@ use super::store::store_options;
 use super::{joining, mode};
 use crate::archive::alone::Node;
 use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
+use crate::files::DataDir;
 use crate::last_map::LastMap;
 use crate::task::boxed;
 use crate::{FileStorage, NativeRuntime};
@@ -37,7 +37,7 @@ pub struct Member {
     driver: Node,
     pub(super) bus: Bus,
     address: Arc<str>,
-    data: Arc<Path>,
+    pub(super) dir: Arc<DataDir>,
     recovered: Option<Arc<str>>,
     pub(super) backups: Backups,
     last_map: Arc<LastMap>,
@@ -124,7 +124,7 @@ impl Member {
         let unwritten = db.clone();
         let unwritten = move || unwritten.unflushed_bytes() as u64;
         tokio::spawn(boxed(
-            Arc::clone(&this.room).follow(Arc::clone(&this.data), unwritten),
+            Arc::clone(&this.room).follow(Arc::clone(&this.dir), unwritten),
         ));
         let known = this.driver.clone();
         tokio::spawn(boxed(
@@ -141,9 +141,13 @@ impl Member {
         founding: &DriverOptions,
         ready: Ready,
     ) -> Result<Self, Failure> {
-        let Ready { store, recovered } = ready;
+        let Ready {
+            store,
+            dir,
+            recovered,
+        } = ready;
         let address = founding.address.clone();
-        let (last_map, remembered) = LastMap::open(&config.data, store.id());
+        let (last_map, remembered) = LastMap::open(Arc::clone(&dir), store.id());
         let last_map = Arc::new(last_map);
         let of_store = store.mode().or(remembered.as_ref().map(|map| map.mode));
         let choose =
@@ -197,7 +201,7 @@ impl Member {
             driver,
             bus,
             address: address.into(),
-            data: config.data.as_path().into(),
+            dir,
             recovered: recovered.map(Into::into),
             backups: Backups::default(),
             last_map,

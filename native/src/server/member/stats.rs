@@ -19,10 +19,10 @@ impl Member {
         stats.warning = self.warning();
         stats.disk_full |= stats.warning.is_some();
         // With the log and the archive, where the file system tells.
-        if let Some(bytes) = surroundings::taken_bytes(&self.data).await {
+        if let Some(bytes) = surroundings::taken_bytes(self.dir.path()).await {
             stats.disk_bytes = bytes;
         }
-        stats.space.archived = surroundings::taken_bytes(&self.data.join("archive"))
+        stats.space.archived = surroundings::taken_bytes(&self.dir.path().join("archive"))
             .await
             .unwrap_or(0);
         stats.more.extend(self.metrics(&self.driver.stats()));

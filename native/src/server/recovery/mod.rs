@@ -4,6 +4,7 @@ mod alone;
 mod report;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use trilith::archive::aof::names;
@@ -18,7 +19,7 @@ use super::failure::{CHECK_DISK, Failure, diagnose};
 use crate::archive::alone::{self as node, to_be_loaded};
 use crate::archive::folder::Folder;
 use crate::archive::time;
-use crate::files::{Exchange, go_on};
+use crate::files::{DataDir, Exchange, go_on};
 use crate::last_map;
 use crate::{FileStorage, NativeRuntime};
 
@@ -32,6 +33,7 @@ const TELL_EVERY: Duration = Duration::from_secs(5);
 /// A store that is open.
 pub(super) struct Ready {
     pub store: Opened<FileStorage, NativeRuntime>,
+    pub dir: Arc<DataDir>,
     /// What is to be said if it was recovered.
     pub recovered: Option<String>,
 }
@@ -47,10 +49,7 @@ pub(super) async fn open(config: &Config, founding: &DriverOptions) -> Result<Re
         tracing::warn!("completed an interrupted recovery from the archive");
     }
     match try_to_open(config, &founding.store).await {
-        Ok(store) => Ok(Ready {
-            store,
-            recovered: None,
-        }),
+        Ok(ready) => Ok(ready),
         Err(error) => instead(config, founding, error).await,
     }
 }
@@ -82,12 +81,12 @@ pub(super) async fn instead(
     for line in report.lines() {
         tracing::warn!("{}", line.trim());
     }
-    let store = try_to_open(config, &founding.store)
+    let ready = try_to_open(config, &founding.store)
         .await
         .map_err(of_open)?;
     Ok(Ready {
-        store,
         recovered: Some(report),
+        ..ready
     })
 }
 
@@ -109,16 +108,11 @@ fn is_lost(error: &Error) -> bool {
 }
 
 /// Opens the store, and reads all of it before if that is wanted.
-async fn try_to_open(
-    config: &Config,
-    options: &Options,
-) -> trilith::Result<Opened<FileStorage, NativeRuntime>> {
-    let open = |options: Options| {
-        Opened::open(
-            FileStorage::new(&config.data),
-            NativeRuntime::new(),
-            options,
-        )
+async fn try_to_open(config: &Config, options: &Options) -> trilith::Result<Ready> {
+    let open = |options: Options| async {
+        let storage = FileStorage::new(&config.data);
+        let store = Opened::open(storage.clone(), NativeRuntime::new(), options).await?;
+        trilith::Result::Ok((store, storage.data_dir()?))
     };
     if config.recover_from_archive == Some(RecoverWhen::Verify) {
         tracing::info!("verifying the store");
@@ -129,7 +123,7 @@ async fn try_to_open(
             warm_restart_every: None,
             ..options.clone()
         });
-        let store = store.await?;
+        let (store, _) = store.await?;
         let verified = store.verify().await;
         let closed = store.close().await;
         if let Some(problem) = verified?.problems.into_iter().next() {
@@ -137,9 +131,13 @@ async fn try_to_open(
         }
         closed?;
     }
-    let store = open(options.clone()).await?;
+    let (store, dir) = open(options.clone()).await?;
     store.await_archive().await;
-    Ok(store)
+    Ok(Ready {
+        store,
+        dir,
+        recovered: None,
+    })
 }
 
 /// Whether there is anything that a store could be recovered from.

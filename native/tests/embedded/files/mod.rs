@@ -1,6 +1,8 @@
 //! What the engine is promised of its storage, held against the storage in files.
 
 mod checkpoint;
+#[cfg(unix)]
+mod removed;
 mod tables;
 
 use std::collections::BTreeSet;

@@ -200,6 +200,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Tells the shards whether the store takes writes at present.
     pub(super) fn look_at_store(self: &Arc<Self>) {
         let trouble = self.store.trouble();
+        if let Some(error) = &trouble
+            && error.kind() == ErrorKind::Lost
+            && self.store.ranges().has_stopped()
+        {
+            return self.fail(error.clone());
+        }
         let is_read_only = trouble.is_some();
         if self.is_read_only.swap(is_read_only, SeqCst) == is_read_only {
             return;

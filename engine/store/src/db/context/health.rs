@@ -159,8 +159,10 @@ impl Health {
 
     fn refusal(&self) -> Error {
         match self.trouble() {
-            Some(error) if matches!(error.kind(), ErrorKind::Full | ErrorKind::Closed) => error,
-            Some(error) => error.into_kind(ErrorKind::ReadOnly),
+            Some(error) => match error.kind() {
+                ErrorKind::Full | ErrorKind::Closed | ErrorKind::Lost => error,
+                _ => error.into_kind(ErrorKind::ReadOnly),
+            },
             // It recovered between the two checks.
             None => Error::new(
                 ErrorKind::ReadOnly,

@@ -1,0 +1,115 @@
+//! Operations relative to an open directory, on Unix.
+
+use std::fs::{File, TryLockError};
+use std::io;
+use std::path::Path;
+
+use rustix::fs::{self, AtFlags, CWD, Mode, OFlags, Stat};
+use rustix::io::Errno;
+
+use super::OpenMode;
+
+/// An open directory. Relative names are resolved in it, whatever has become of its path.
+#[derive(Debug)]
+pub(crate) struct OpenDir(File);
+
+impl OpenDir {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        File::open(path).map(Self)
+    }
+
+    /// Opens a file; a symbolic link is rejected.
+    pub(crate) fn open_file(&self, name: &Path, mode: OpenMode) -> io::Result<File> {
+        let create = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC;
+        let (flags, permissions) = match mode {
+            OpenMode::Read => (OFlags::RDONLY, 0),
+            OpenMode::ReadWrite => (OFlags::RDWR, 0),
+            OpenMode::CreateNew => (OFlags::RDWR | OFlags::CREATE | OFlags::EXCL, 0o666),
+            OpenMode::Create => (create, 0o666),
+            #[cfg(feature = "server")]
+            OpenMode::CreatePrivate => (create, 0o600),
+        };
+        self.open_at(
+            name,
+            flags | OFlags::NOFOLLOW,
+            Mode::from_raw_mode(permissions),
+        )
+    }
+
+    fn open_at(&self, name: &Path, flags: OFlags, mode: Mode) -> io::Result<File> {
+        let open = || fs::openat(&self.0, name, flags | OFlags::CLOEXEC, mode);
+        Ok(rustix::io::retry_on_intr(open)?.into())
+    }
+
+    pub(crate) fn exists(&self, name: &Path) -> bool {
+        fs::statat(&self.0, name, AtFlags::empty()).is_ok()
+    }
+
+    pub(crate) fn create_dir(&self, name: &Path) -> io::Result<()> {
+        Ok(fs::mkdirat(&self.0, name, Mode::from_raw_mode(0o777))?)
+    }
+
+    pub(crate) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        Ok(fs::renameat(&self.0, from, &self.0, to)?)
+    }
+
+    pub(crate) fn remove_file(&self, name: &Path) -> io::Result<()> {
+        Ok(fs::unlinkat(&self.0, name, AtFlags::empty())?)
+    }
+
+    /// Creates a hard link at `to`, which is an ordinary path.
+    pub(crate) fn link_out(&self, name: &Path, to: &Path) -> io::Result<()> {
+        Ok(fs::linkat(&self.0, name, CWD, to, AtFlags::empty())?)
+    }
+
+    /// Makes the names in `folder` durable. For `.`, this needs no further descriptor.
+    pub(crate) fn sync(&self, folder: &Path) -> io::Result<()> {
+        if folder == Path::new(".") {
+            return self.0.sync_all();
+        }
+        self.open_at(folder, OFlags::RDONLY, Mode::empty())?
+            .sync_all()
+    }
+
+    /// Bytes that are free for this process on the file system.
+    pub(crate) fn free_bytes(&self) -> io::Result<Option<u64>> {
+        let status = fs::fstatvfs(&self.0)?;
+        Ok(Some(status.f_bavail.saturating_mul(status.f_frsize)))
+    }
+
+    /// Whether `path` is known to lead to another directory, or to none.
+    pub(crate) fn has_left(&self, path: &Path) -> bool {
+        differs(&self.0, fs::stat(path))
+    }
+
+    /// Whether `name` is known to refer to another file than `file`, or to none.
+    pub(crate) fn has_lost(&self, name: &Path, file: &File) -> bool {
+        differs(file, fs::statat(&self.0, name, AtFlags::empty()))
+    }
+
+    /// Takes an advisory lock on the directory. False if another holder has it; true where there are no such locks.
+    pub(crate) fn try_lock(&self) -> bool {
+        !matches!(self.0.try_lock(), Err(TryLockError::WouldBlock))
+    }
+
+    pub(crate) fn unlock(&self) {
+        // Closing the directory releases the lock too.
+        let _ = self.0.unlock();
+    }
+}
+
+/// An open file's inode number cannot be reused. Other errors, such as a revoked permission, prove nothing.
+fn differs(open: &File, named: rustix::io::Result<Stat>) -> bool {
+    match (fs::fstat(open), named) {
+        (Ok(open), Ok(named)) => (open.st_dev, open.st_ino) != (named.st_dev, named.st_ino),
+        (Err(Errno::STALE), _) | (_, Err(Errno::NOENT | Errno::NOTDIR | Errno::STALE)) => true,
+        _ => false,
+    }
+}
+
+/// Opens the lock file of a directory, or creates it.
+pub(crate) fn open_lock_file(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(false);
+    options.open(path)
+}

@@ -1,0 +1,109 @@
+//! A store whose directory is taken away, and its successor at the same path.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use trilith::Durability::Written;
+use trilith::{ErrorKind, Object, Result, Storage, Writer};
+use trilith_server::{block_on, open};
+
+use super::loaded;
+
+/// `rm -rf data`, `mv data moved` and `rm -rf data/*`.
+const REMOVALS: [fn(&Path); 3] = [
+    |data| fs::remove_dir_all(data).unwrap(),
+    |data| fs::rename(data, data.with_file_name("moved")).unwrap(),
+    |data| {
+        for entry in fs::read_dir(data).unwrap() {
+            let path = entry.unwrap().path();
+            (fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path))).unwrap();
+        }
+    },
+];
+
+fn files_in(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        match path.is_dir() {
+            true => files.extend(files_in(&path)),
+            false => drop(files.insert(path.clone(), fs::read(path).unwrap())),
+        }
+    }
+    files
+}
+
+#[track_caller]
+fn assert_lost<T>(result: Result<T>) {
+    let error = result.err().expect("the operation must fail");
+    assert_eq!(error.kind(), ErrorKind::Lost, "{error}");
+    assert!(error.detail().contains("removed, moved or emptied"));
+}
+
+#[test]
+fn no_operation_of_a_former_owner_reaches_its_successor() {
+    let (table, archived) = (Object::Table(1), Object::Archive("folder/file".into()));
+    let fill = |storage: &trilith_server::FileStorage, text: &'static [u8]| {
+        block_on(storage.commit(Bytes::from_static(text))).unwrap();
+        for object in [&table, &archived] {
+            let mut writer = block_on(storage.create(object.clone())).unwrap();
+            let end = writer.append(text).unwrap();
+            block_on(writer.settle(end, Written)).unwrap();
+        }
+    };
+    for remove in REMOVALS {
+        let root = tempfile::tempdir().unwrap();
+        let data = root.path().join("data");
+        let (old, _) = loaded(&data);
+        fill(&old, b"old");
+        let mut log = block_on(old.create(Object::Segment(2))).unwrap();
+        remove(&data);
+        let (new, _) = loaded(&data);
+        fill(&new, b"new");
+        let before = files_in(&data);
+
+        assert_lost(block_on(old.commit(Bytes::new())));
+        for object in [&table, &archived] {
+            assert_lost(block_on(old.open(object.clone())));
+            assert_lost(block_on(old.create(object.clone())));
+            assert_lost(block_on(old.resume(object.clone(), 0)));
+            assert_lost(block_on(old.replace(object.clone(), Object::Table(9))));
+            assert_lost(block_on(old.remove(vec![object.clone()])));
+        }
+        let copy = data.join("copy");
+        assert_lost(block_on(old.checkpoint(copy, Vec::new(), Bytes::new())));
+        let end = log.append(b"late").unwrap();
+        assert_lost(block_on(log.settle(end, Written)));
+        drop((old, log));
+        assert_eq!(files_in(&data), before);
+    }
+}
+
+#[test]
+fn an_idle_store_notices_the_loss_and_rejects_writes() {
+    for remove in REMOVALS {
+        let root = tempfile::tempdir().unwrap();
+        let data = root.path().join("data");
+        let old = open(&data).unwrap();
+        old.put(b"old", b"1").unwrap();
+        remove(&data);
+        let new = open(&data).unwrap();
+        new.put(b"new", b"1").unwrap();
+
+        let began = Instant::now();
+        while old.stats().trouble.is_none() {
+            assert!(began.elapsed() < Duration::from_secs(30));
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        assert_lost(old.put(b"late", b"1"));
+        assert_lost(old.close());
+        new.close().unwrap();
+        drop((old, new));
+        let pairs = open(&data).unwrap().scan(trilith::Range::all()).unwrap();
+        let keys: Vec<_> = pairs.map(|pair| pair.unwrap().0).collect();
+        assert_eq!(keys, ["new"]);
+    }
+}
