@@ -66,6 +66,14 @@ groups:
           summary: "Flushes or compactions are failing."
           description: "The node's log shows the error."
 
+      - alert: TrilithCorruptData
+        expr: trilith_corrupt_files > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The node has read corrupt data."
+          description: "INFO persistence shows the error and the remedy."
+
       - alert: TrilithAofIncomplete
         expr: trilith_aof_broken == 1 or trilith_aof_gap == 1
         for: 10m

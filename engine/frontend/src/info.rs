@@ -306,6 +306,7 @@ fn persistence(settings: Lines, stats: &Stats) -> Lines {
             "read_only_reason",
             stats.read_only.clone().unwrap_or_default(),
         ),
+        ("corruption", stats.corruption.clone().unwrap_or_default()),
     ]);
     lines
 }

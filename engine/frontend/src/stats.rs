@@ -9,7 +9,7 @@ use trilith_redis::archive::ArchiveStats;
 pub(crate) use keys::{answer_count_keys, databases};
 pub use store::collect;
 pub(crate) use store::stats_of;
-pub use trouble::{Trouble, brief};
+pub use trouble::{Trouble, brief, describe_corruption};
 
 /// Node statistics, as reported by `INFO` and `/metrics`.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +44,8 @@ pub struct Stats {
     pub disk_full: bool,
     /// A condition that will cause writes to be rejected unless an operator acts.
     pub warning: Option<String>,
+    /// The corruption that reads have found, with advice, if the store still uses the affected files.
+    pub corruption: Option<String>,
     /// AOF and RDB snapshot statistics.
     pub archive: ArchiveStats,
     /// Further metrics, reported in the `Store` section of `INFO` and by `/metrics`.

@@ -84,6 +84,9 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
     }
     Err(Problem::failed(
         format!("{shown} is corrupt: {}", problems.join("; ")),
-        "in a multi-node cluster, replace this node; on a single node, run trilith serve --recover-from-archive",
+        format!(
+            "in a multi-node cluster, replace this node; on a single node, run trilith serve --data {shown} \
+             --recover-from-archive"
+        ),
     ))
 }

@@ -240,14 +240,10 @@ fn remarks(survey: &Survey) -> Vec<String> {
         }
     }
     for (id, heard) in &survey.heard {
-        if let Ok(Status {
-            warning: Some(warning),
-            trouble: None,
-            ..
-        }) = heard
-        {
-            remarks.push(format!("node {}: {warning}", id.prefix(digits)));
-        }
+        let Ok(told) = heard else { continue };
+        let warning = told.warning.iter().filter(|_| told.trouble.is_none());
+        let notes = warning.chain(&told.corruption);
+        remarks.extend(notes.map(|note| format!("node {}: {note}", id.prefix(digits))));
     }
     if !status.members.iter().any(|member| member.id == status.me) {
         remarks.push(format!(
@@ -345,6 +341,7 @@ pub fn status_json(survey: &Survey) -> Value {
             value["answers"] = json!(told.is_some());
             value["error"] = json!(heard.and_then(|heard| heard.as_ref().err()));
             value["trouble"] = json!(survey.trouble(member.id));
+            value["corruption"] = json!(told.and_then(|status| status.corruption.as_ref()));
             value["clock_ahead_ms"] = json!(off.get(&member.id).copied().unwrap_or(0));
             value["version"] = json!(told.map(|status| status.version));
             value["progress"] = json!(told.map(|status| status.progress));

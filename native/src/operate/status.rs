@@ -31,6 +31,9 @@ pub struct Status {
     /// What soon will, unless an operator acts.
     #[serde(default)]
     pub warning: Option<String>,
+    /// The corruption that reads have found in its files.
+    #[serde(default)]
+    pub corruption: Option<String>,
     /// Its clock, in milliseconds since the Unix epoch.
     #[serde(default)]
     pub clock_ms: Option<u64>,

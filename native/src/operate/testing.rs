@@ -70,6 +70,7 @@ pub fn survey() -> Survey {
             },
             trouble: None,
             warning: None,
+            corruption: None,
             clock_ms: None,
             ahead_ms: None,
         }
@@ -318,6 +319,7 @@ impl State {
             },
             trouble: None,
             warning: None,
+            corruption: None,
             clock_ms: None,
             ahead_ms: None,
         }

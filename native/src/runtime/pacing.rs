@@ -158,7 +158,7 @@ mod tests {
         }
 
         let (runtime, client) = (crate::NativeRuntime::new(), scheduling());
-        if client.0 != libc::SCHED_OTHER.into() {
+        if client.0 != libc::c_long::from(libc::SCHED_OTHER) {
             // The tests were started under another policy, which threads keep.
             return;
         }

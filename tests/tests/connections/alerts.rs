@@ -10,7 +10,7 @@ use super::private::Authority;
 use super::trial::{Trial, await_that, say, scrape};
 
 /// A metric, its values per minute during a fault, and the only alert that may fire then.
-const FAULTS: [(&str, &str, &str); 22] = [
+const FAULTS: [(&str, &str, &str); 23] = [
     ("up", "0+0x20", "NodeDown"),
     ("ranges_without_master", "1+0x20", "RangesWithoutLeader"),
     ("members_silent", "1+0x20", "MemberUnreachable"),
@@ -18,6 +18,7 @@ const FAULTS: [(&str, &str, &str); 22] = [
     ("disk_free_bytes", "1+0x20", "DiskLow"),
     ("read_only", "1+0x20", "ReadOnly"),
     ("background_errors", "1+0x20", "BackgroundErrors"),
+    ("corrupt_files", "1+0x20", "CorruptData"),
     ("aof_broken", "1+0x20", "AofIncomplete"),
     ("aof_gap", "1+0x20", "AofIncomplete"),
     ("snapshot_failures", "1+0x20", "SnapshotsFailing"),

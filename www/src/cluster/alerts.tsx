@@ -13,7 +13,9 @@ const alertsOf = (model: Console): string[] => {
     const node = `Node ${number} (${member.address})`;
     if (isDown) return `${node} is down.`;
     if (!heard) return `${node} does not reply to the console: ${why}.`;
-    return heard.status.trouble ? `${node} rejects writes: ${heard.status.trouble.what}.` : [];
+    const { trouble, corruption } = heard.status;
+    if (trouble) return `${node} rejects writes: ${trouble.what}.`;
+    return corruption ? `${node}: ${corruption}.` : [];
   });
   const leaderless = survey.masters.filter((leader) => leader === 0).length;
   const unavailable = leaderless === survey.masters.length ? 'All keys' : `The keys of ${counted(leaderless, 'range')}`;

@@ -3,7 +3,7 @@
 use trilith_cluster::ring::driver::StoreStats;
 use trilith_redis::archive::ArchiveStats;
 
-use super::{Figure, Space, Stats, Trouble, figures};
+use super::{Figure, Space, Stats, Trouble, describe_corruption, figures};
 use crate::Host;
 use crate::archive;
 
@@ -20,6 +20,14 @@ pub async fn collect<H: Host>(host: &H) -> Stats {
         stats.disk_full = trouble.full;
         stats.read_only = Some(trouble.to_string());
     }
+    let corruption = host.store().db().corruption();
+    stats.corruption = describe_corruption(&corruption);
+    stats.more.extend(figures! {
+        /// Reads that found corrupt or missing data, including those of compactions.
+        counter corrupt_reads = corruption.reads,
+        /// SSTables and values files in use that are known to be corrupt. INFO persistence shows the error.
+        gauge corrupt_files = corruption.files.len() as u64,
+    });
     let ranges = host.store().ranges();
     stats.space = Space::of(ranges.stored_bytes(), ranges.dead_bytes());
     host.complete_stats(&mut stats).await;
@@ -48,6 +56,7 @@ pub(crate) fn stats_of(stats: &StoreStats) -> Stats {
         read_only: trouble.map(|trouble| trouble.to_string()),
         // The code that looks at the disk fills it in.
         warning: None,
+        corruption: None,
         // Likewise the code that keeps an archive.
         archive: ArchiveStats::default(),
         more: store_figures(db),

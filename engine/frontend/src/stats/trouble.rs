@@ -1,6 +1,7 @@
-//! Describes why a node rejects writes.
+//! Describes the failures of a node's storage.
 
 use serde::Serialize;
+use trilith_store::db::Corruption;
 use trilith_store::{Error, ErrorKind};
 
 use crate::Host;
@@ -54,4 +55,13 @@ pub fn brief(error: &Error) -> String {
         ErrorKind::Full => error.detail().replace("; free disk space or inodes", ""),
         _ => error.to_string(),
     }
+}
+
+/// The first corruption in the files that a node uses, and what to do about it.
+pub fn describe_corruption(corruption: &Corruption) -> Option<String> {
+    let first = corruption.files.first()?;
+    Some(format!(
+        "stored data is corrupt ({first}); in a multi-node cluster, replace this node; on a single node, restart it \
+         with --recover-from-archive"
+    ))
 }

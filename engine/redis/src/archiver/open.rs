@@ -55,8 +55,22 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let Some(at) = found.at else {
             return true;
         };
+        let lost_entries = missing_from_log(&at, reaches);
+        if lost_entries > 0 {
+            tracing::warn!(
+                lost_entries,
+                archived_until = found.time_s,
+                "the WAL is truncated and lacks writes that the AOF has; a cluster member fetches them from other \
+                 replicas, and on a single node `trilith restore --to` that time recovers them"
+            );
+        }
         let (at, is_incomplete) = go_on_from(&at, reaches);
         self.feed.begin(at, found.time_s * 1000);
+        if lost_entries > 0 {
+            // A restore to the AOF's last second must use the old files, which have the lost writes, and not the new base.
+            self.feed
+                .advance_time(found.time_s.saturating_add(1).saturating_mul(1000));
+        }
         self.libraries.lock().may_be_stale = true;
         if is_incomplete {
             tracing::warn!("AOF does not match the store; writing a new base file");
@@ -102,6 +116,14 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             self.context.runtime().monotonic(),
         );
     }
+}
+
+/// How many entries the AOF has beyond the end of the log. The log itself cannot tell that it has lost its end.
+fn missing_from_log(at: &SortedMap<u32, u64>, reaches: &SortedMap<u32, Progress>) -> u64 {
+    let missing = |(range, reach): (&u32, &Progress)| {
+        (at.get(range)).map_or(0, |index| index.saturating_sub(reach.logged))
+    };
+    reaches.iter().map(missing).fold(0, u64::saturating_add)
 }
 
 /// The entry of each range up to which nothing is added again, and whether the AOF has too little or too much.

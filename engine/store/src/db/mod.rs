@@ -31,6 +31,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+pub use crate::lsm::corruption::Corruption;
 pub use crate::lsm::trace::{BlockKind, BlockSource};
 #[doc(hidden)]
 pub use crate::memory::AccessOrder;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::Db;
 use super::context::Counters;
 use super::layer::Layer;
 use super::warm::WarmStats;
+use super::{Corruption, Db};
 use crate::lsm::cache::BlockCacheStats;
 use crate::lsm::levels::LEVELS;
 use crate::memory::MemoryStats;
@@ -109,6 +109,11 @@ impl Counters {
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
+    /// Returns the corruption that reads and compactions have found so far. [`Db::verify`] checks all data.
+    pub fn corruption(&self) -> Corruption {
+        self.core().tree.corruption()
+    }
+
     /// Returns the store's current statistics.
     pub fn stats(&self) -> Stats {
         let core = self.core();

@@ -23,6 +23,8 @@ pub struct Cut {
     pub segment: u64,
     /// Where they began.
     pub offset: u64,
+    /// How many there were, without the zeroes at the end of the segment.
+    pub bytes: u64,
     /// What was wrong there.
     pub why: String,
 }
@@ -255,16 +257,21 @@ impl<R: Reader> SegmentReader<R> {
             return Err(self.corrupt(self.offset, format!("{why} in synced data")));
         }
         let at_end = self.offset >= self.reader.len();
+        let cut = match blank || at_end {
+            true => None,
+            false => Some(Cut {
+                segment: self.expected.segment,
+                offset: self.offset,
+                bytes: self.written_end().await? - self.offset,
+                why: why.into(),
+            }),
+        };
         self.end = Some(SegmentEnd {
             bytes: self.offset,
             position,
             base_time_ms: self.header.base_time_ms,
             synced_upto: self.synced_upto,
-            cut: (!blank && !at_end).then(|| Cut {
-                segment: self.expected.segment,
-                offset: self.offset,
-                why: why.into(),
-            }),
+            cut,
         });
         Ok(())
     }
@@ -276,6 +283,20 @@ impl<R: Reader> SegmentReader<R> {
         let rest = self.reader.read_at(self.offset, len).await?;
         let frame = self.frame();
         Ok(Behind::new(&rest, frame).any_promises(frame.position))
+    }
+
+    /// The offset after the last byte from `self.offset` on that is not zero. Preallocated space follows it.
+    async fn written_end(&self) -> Result<u64> {
+        let mut end = self.reader.len();
+        while end > self.offset {
+            let start = end.saturating_sub(READ_BYTES).max(self.offset);
+            let bytes = self.reader.read_at(start, (end - start) as u32).await?;
+            if let Some(last) = bytes.iter().rposition(|&byte| byte != 0) {
+                return Ok(start + last as u64 + 1);
+            }
+            end = start;
+        }
+        Ok(self.offset)
     }
 
     async fn is_blank_from(&self, from: u64) -> Result<bool> {

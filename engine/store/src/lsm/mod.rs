@@ -2,6 +2,7 @@
 
 pub mod cache;
 pub mod compaction;
+pub(crate) mod corruption;
 pub mod cursor;
 pub(crate) mod directory;
 pub(crate) mod level_cursor;

@@ -42,7 +42,13 @@ pub async fn answer(
         "help" => row.help(),
         "status" => {
             let (trouble, warning) = (member.trouble(), member.warning());
-            Reply::text(status::status(&view, &topology, trouble, warning))
+            Reply::text(status::status(
+                &view,
+                &topology,
+                trouble,
+                warning,
+                member.corruption(),
+            ))
         }
         "ranges" => Reply::text(status::ranges(&member.ranges())),
         "backup" => backup::answer(words, cluster_session, member).await,

@@ -23,6 +23,8 @@ struct Status {
     trouble: Option<Trouble>,
     /// What soon will, unless an operator acts.
     warning: Option<String>,
+    /// The corruption that reads have found in this node's files.
+    corruption: Option<String>,
     /// This node's clock, in milliseconds since the Unix epoch.
     clock_ms: u64,
 }
@@ -84,6 +86,7 @@ pub fn status(
     topology: &Topology<'_>,
     trouble: Option<Trouble>,
     warning: Option<String>,
+    corruption: Option<String>,
 ) -> String {
     let map = view.map.as_ref();
     json(&Status {
@@ -101,6 +104,7 @@ pub fn status(
         },
         trouble,
         warning,
+        corruption,
         clock_ms: u64::try_from(unix_time_us() / 1000).unwrap_or(0),
     })
 }

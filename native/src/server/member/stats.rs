@@ -1,7 +1,7 @@
 //! Collects the statistics of a node.
 
 use trilith::ring::driver::DriverStats;
-use trilith_frontend::stats::figures;
+use trilith_frontend::stats::{describe_corruption, figures};
 
 use super::Member;
 use crate::server::cluster::{Figures, Trouble};
@@ -71,6 +71,11 @@ impl Member {
     /// The storage error that makes this node reject writes, if any.
     pub fn trouble(&self) -> Option<Trouble> {
         Trouble::of_node(self)
+    }
+
+    /// The corruption that reads have found in this node's files, with advice.
+    pub fn corruption(&self) -> Option<String> {
+        describe_corruption(&self.driver.store().db().corruption())
     }
 
     /// A warning that this node will soon reject writes unless disk space is freed.

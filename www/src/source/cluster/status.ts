@@ -33,6 +33,8 @@ export interface Status {
   progress: Progress;
   /** What keeps it from taking writes. */
   trouble: { stopped: boolean; full: boolean; what: string } | null;
+  /** The corruption that reads have found in its files. Absent from older nodes. */
+  corruption?: string | null;
 }
 
 /** A copy of a range, as the node that has it sees it. */

@@ -143,8 +143,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         };
         for meta in tables {
             let reader = self.context.storage.open(Object::Table(meta.id)).await?;
-            let cache = Arc::clone(&self.cache);
-            let table = Table::open_shifted(reader, meta.id, cache, meta.largest_seq);
+            let (cache, corrupt) = (Arc::clone(&self.cache), Arc::clone(&self.corrupt_reads));
+            let table = Table::open_shifted(reader, meta.id, cache, corrupt, meta.largest_seq);
             opened.tables.push(table.await?);
         }
         for id in values {

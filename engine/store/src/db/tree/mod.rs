@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 
 use super::context::{Context, Options};
 use crate::lsm::cache::BlockCache;
+use crate::lsm::corruption::{CorruptReads, Corruption};
 use crate::lsm::manifest::Manifest;
 use crate::lsm::memtable::Memtable;
 use crate::memory::Memory;
@@ -53,6 +54,7 @@ pub(crate) struct Tree<S: Storage, R> {
     context: Arc<Context<S, R>>,
     memory: Arc<Memory>,
     cache: Arc<BlockCache>,
+    corrupt_reads: Arc<CorruptReads>,
     view: view::Present<S>,
     /// The sequence number up to which everything is visible.
     visible: AtomicU64,
@@ -104,6 +106,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let tree = Self {
             memory,
             cache: Arc::new(BlockCache::new(context.options.budget().cache_bytes as u64)),
+            corrupt_reads: Arc::default(),
             view: view::Present::new(view),
             visible: AtomicU64::new(writer.seq()),
             complete_upto: AtomicU64::new(complete_upto),
@@ -145,6 +148,12 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     pub(crate) fn cache(&self) -> &BlockCache {
         &self.cache
+    }
+
+    pub(crate) fn corruption(&self) -> Corruption {
+        let view = self.view();
+        let is_in_use = |file| view.tables.contains(file) || view.values.contains_key(&file);
+        self.corrupt_reads.summary(is_in_use)
     }
 
     /// The sequence number up to which everything is visible.

@@ -339,7 +339,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             return Ok(large_in_memtable(view, reference));
         }
         match view.values.get(&reference.file) {
-            Some(values) => values.get(reference).await.map(Some),
+            Some(values) => (values.get(reference).await.map(Some))
+                .map_err(|error| self.corrupt_reads.record(reference.file, error)),
             None => Ok(None),
         }
     }

@@ -84,8 +84,14 @@ impl<'a, S: Storage, R: Runtime, T> WalReader<'a, S, R, T> {
         };
         let end = reader.finish();
         if let Some(cut) = &end.cut {
-            let (offset, why) = (cut.offset, &cut.why);
-            tracing::warn!(segment, offset, why, "truncated a torn WAL tail");
+            let (offset, discarded_bytes, why) = (cut.offset, cut.bytes, &cut.why);
+            tracing::warn!(
+                segment,
+                offset,
+                discarded_bytes,
+                why,
+                "truncated a torn WAL tail; any writes after this offset are lost"
+            );
             self.wal.cuts.lock().push(cut.clone());
         }
         self.before = Some((segment, end));

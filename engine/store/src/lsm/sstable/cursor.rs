@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::block_cursor::BlockCursor;
 use super::index::Handle;
 use super::read_ahead::ReadAhead;
-use super::reader::{Inner, READING, Table, named};
+use super::reader::{Inner, Table};
 use super::{Damage, block::Block};
 use crate::Result;
 use crate::lsm::cache::CachedBlock;
@@ -205,7 +205,7 @@ impl<R: Reader> TableCursor<R> {
     }
 
     fn at<T>(&self, result: Result<T, Damage>, offset: u64) -> Result<T> {
-        result.map_err(|damage| damage.error(READING, self.table.id(), offset))
+        result.map_err(|damage| self.table.inner().corrupt(damage, offset))
     }
 
     /// The block, if it was read ahead, is cached, or the storage has it in memory.
@@ -229,7 +229,7 @@ impl<R: Reader> TableCursor<R> {
         }
         let plan = self.plan(kind, handle);
         let bytes = table.reader.read_now(plan.offset, plan.len)?;
-        let bytes = bytes.map_err(|error| named(error, table.id, plan.offset));
+        let bytes = bytes.map_err(|error| table.failed(error, plan.offset));
         Some(bytes.and_then(|bytes| self.take_read(kind, handle, plan, bytes)))
     }
 
@@ -261,7 +261,7 @@ impl<R: Reader> TableCursor<R> {
         let stored = self
             .ahead
             .get(handle)
-            .ok_or_else(|| Damage("short read").error(READING, table.id, handle.offset))?;
+            .ok_or_else(|| table.corrupt(Damage("short read"), handle.offset))?;
         take_in(table, kind, handle, &stored, self.fill_cache)
     }
 }
@@ -295,7 +295,7 @@ fn entries<R>(table: &Inner<R>, handle: Handle, block: CachedBlock) -> Result<Bl
         CachedBlock::Entries(block) => Ok(block),
         CachedBlock::Filter(_) => {
             let damage = Damage("unexpected filter block");
-            Err(damage.error(READING, table.id, handle.offset))
+            Err(table.corrupt(damage, handle.offset))
         }
     }
 }
@@ -323,7 +323,7 @@ impl<R: Reader> Cursor for TableCursor<R> {
             }
             Err(damage) => {
                 self.state = State::End;
-                Err(damage.error(READING, self.table.id(), self.data_offset))
+                Err(self.table.inner().corrupt(damage, self.data_offset))
             }
         }
     }
@@ -341,7 +341,7 @@ impl<R: Reader> Cursor for TableCursor<R> {
                     let plan = self.plan(kind, handle);
                     let reader = &self.table.inner().reader;
                     let bytes = reader.read_at(plan.offset, plan.len).await;
-                    let bytes = bytes.map_err(|e| named(e, self.table.id(), plan.offset))?;
+                    let bytes = bytes.map_err(|e| self.table.inner().failed(e, plan.offset))?;
                     self.take_read(kind, handle, plan, bytes)?
                 }
             };

@@ -18,6 +18,7 @@ use super::parts::Parts;
 use super::pins::Pins;
 use super::properties::Properties;
 use crate::lsm::cache::{BlockCache, CachedBlock};
+use crate::lsm::corruption::CorruptReads;
 use crate::lsm::cursor::Direction;
 use crate::lsm::trace::{BlockKind, BlockRead, BlockSource, Trace};
 use crate::record::{Kind, RangeDelete};
@@ -61,6 +62,7 @@ pub(crate) struct Inner<R> {
     pub(crate) id: u64,
     pub(crate) reader: R,
     pub(crate) cache: Arc<BlockCache>,
+    corrupt_reads: Arc<CorruptReads>,
     pub(crate) footer: Footer,
     pub(crate) top: Block,
     pub(crate) properties: Properties,
@@ -94,7 +96,7 @@ enum Next {
 impl<R: Reader> Table<R> {
     /// Opens table `id`: reads and checks its footer, properties, range deletes and top index.
     pub async fn open(reader: R, id: u64, cache: Arc<BlockCache>) -> Result<Self> {
-        Self::open_shifted(reader, id, cache, 0).await
+        Self::open_shifted(reader, id, cache, Arc::default(), 0).await
     }
 
     /// The same, with sequence numbers raised so that the largest is `largest_seq`. An ingested table is written before
@@ -103,6 +105,7 @@ impl<R: Reader> Table<R> {
         reader: R,
         id: u64,
         cache: Arc<BlockCache>,
+        corrupt_reads: Arc<CorruptReads>,
         largest_seq: u64,
     ) -> Result<Self> {
         let mut parts = Parts::read(&reader, id).await?;
@@ -117,6 +120,7 @@ impl<R: Reader> Table<R> {
             reader,
             pins: Pins::new(Arc::clone(&cache), &parts.footer, offsets, resident),
             cache,
+            corrupt_reads,
             footer: parts.footer,
             top: parts.top,
             properties: parts.properties,
@@ -225,6 +229,20 @@ impl<R: Reader> Table<R> {
     }
 }
 
+impl<R> Inner<R> {
+    /// Records that the block at `offset` is corrupt, and returns the error.
+    #[cold]
+    pub(super) fn corrupt(&self, damage: Damage, offset: u64) -> Error {
+        self.failed(damage.error(READING, self.id, offset), offset)
+    }
+
+    /// Records the error of a read at `offset`, and returns it with its place.
+    #[cold]
+    pub(super) fn failed(&self, error: Error, offset: u64) -> Error {
+        (self.corrupt_reads).record(self.id, named(error, self.id, offset))
+    }
+}
+
 impl<R: Reader> Inner<R> {
     /// A table with an offset has no record at 0, so a lookup from before the offset finds nothing.
     #[inline]
@@ -271,8 +289,8 @@ impl<R: Reader> Inner<R> {
             (BlockKind::Data, CachedBlock::Entries(block)) => self
                 .find(lookup, block)
                 .map(Next::Done)
-                .map_err(|damage| damage.error(READING, self.id, at)),
-            _ => Err(Damage("unexpected block type").error(READING, self.id, at)),
+                .map_err(|damage| self.corrupt(damage, at)),
+            _ => Err(self.corrupt(Damage("unexpected block type"), at)),
         }
     }
 
@@ -285,7 +303,7 @@ impl<R: Reader> Inner<R> {
         trace: &mut T,
     ) -> Result<Next> {
         let may = may_hold(block, want.line, lookup.hash)
-            .map_err(|damage| damage.error(READING, self.id, want.handle.offset))?;
+            .map_err(|damage| self.corrupt(damage, want.handle.offset))?;
         trace.filter_asked(self.id, may);
         if may {
             self.look_in_index(lookup, trace)
@@ -310,7 +328,7 @@ impl<R: Reader> Inner<R> {
         block.prefetch();
         let hit = block
             .search(lookup.key, lookup.seq_max)
-            .map_err(|damage| damage.error(READING, self.id, at))?;
+            .map_err(|damage| self.corrupt(damage, at))?;
         let Some(hit) = hit else {
             return Ok(Next::Done(None));
         };
@@ -339,7 +357,7 @@ impl<R: Reader> Inner<R> {
             BlockKind::Data => self.footer.data(),
             BlockKind::Index | BlockKind::Filter => self.footer.index(),
         };
-        Handle::decode(value, &within).map_err(|damage| damage.error(READING, self.id, at))
+        Handle::decode(value, &within).map_err(|damage| self.corrupt(damage, at))
     }
 
     /// A block from the cache or from the storage's memory; `None` if that would have to wait.
@@ -360,7 +378,7 @@ impl<R: Reader> Inner<R> {
         }
         let stored = self.reader.read_now(handle.offset, handle.len)?;
         tell(BlockSource::Storage);
-        let stored = stored.map_err(|error| named(error, self.id, handle.offset));
+        let stored = stored.map_err(|error| self.failed(error, handle.offset));
         Some(stored.and_then(|stored| {
             match kind {
                 BlockKind::Data => self
@@ -378,7 +396,7 @@ impl<R: Reader> Inner<R> {
         trace: &mut T,
     ) -> Result<CachedBlock> {
         let stored = self.reader.read_at(handle.offset, handle.len).await;
-        let stored = stored.map_err(|error| named(error, self.id, handle.offset))?;
+        let stored = stored.map_err(|error| self.failed(error, handle.offset))?;
         trace.block_read(self.block_read(kind, handle, BlockSource::Storage));
         self.take_in(kind, handle, &stored)
     }
@@ -419,7 +437,7 @@ impl<R: Reader> Inner<R> {
             BlockKind::Filter => Ok(CachedBlock::Filter(bytes)),
             BlockKind::Data | BlockKind::Index => Block::new(bytes).map(CachedBlock::Entries),
         });
-        block.map_err(|damage| damage.error(READING, self.id, handle.offset))
+        block.map_err(|damage| self.corrupt(damage, handle.offset))
     }
 }
 

@@ -4,7 +4,7 @@ use super::block::Block;
 use super::block_cursor::BlockCursor;
 use super::frame::unseal;
 use super::index::Handle;
-use super::reader::{READING, Table, read};
+use super::reader::{Table, read};
 use crate::Result;
 use crate::lsm::cursor::Direction;
 use crate::lsm::trace::BlockKind;
@@ -88,9 +88,10 @@ impl<R: Reader> Table<R> {
     }
 
     async fn read_uncached(&self, handle: Handle) -> Result<Block> {
-        let stored = read(&self.inner().reader, self.id(), handle.offset, handle.len).await?;
+        let stored = read(&self.inner().reader, self.id(), handle.offset, handle.len).await;
+        let stored = stored.map_err(|error| self.inner().failed(error, handle.offset))?;
         let block = unseal(&stored, self.id(), handle.offset).and_then(Block::new);
-        block.map_err(|damage| damage.error(READING, self.id(), handle.offset))
+        block.map_err(|damage| self.inner().corrupt(damage, handle.offset))
     }
 
     fn handles_in(&self, index: Block, at: Handle, kind: BlockKind) -> Result<Vec<Handle>> {
@@ -112,7 +113,7 @@ impl<R: Reader> Table<R> {
         let mut cursor = BlockCursor::new(Direction::Forward);
         cursor.reset(block);
         let mut found = cursor.first();
-        while found.map_err(|damage| damage.error(READING, self.id(), at.offset))?
+        while found.map_err(|damage| self.inner().corrupt(damage, at.offset))?
             && let Some(record) = cursor.record()
         {
             visit(record)?;

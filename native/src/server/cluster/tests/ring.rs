@@ -28,7 +28,13 @@ fn ring_status_is_one_object() {
         ..in_blocks()
     };
     let reached = Reached::default();
-    let status = status::status(&view, &Topology::new(&view, ADDRESS, &reached), None, None);
+    let status = status::status(
+        &view,
+        &Topology::new(&view, ADDRESS, &reached),
+        None,
+        None,
+        None,
+    );
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(status["me"], "00000000000000a1");
     assert_eq!(status["version"], 3);
