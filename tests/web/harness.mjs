@@ -36,6 +36,8 @@ const DISABLED_FEATURES = [
   'AvoidUnnecessaryBeforeUnloadCheckSync', 'DestroyProfileOnBrowserClose', 'HttpsFirstBalancedModeAutoEnable', 'HttpsUpgrades',
   'PaintHolding', 'ThirdPartyStoragePartitioning',
 ];
+/** Not localhost, so its pages are not a secure context and have no Web Locks. */
+const INSECURE_HOST = 'insecure.test';
 const ARGUMENTS = [
   '--headless',
   '--no-sandbox',
@@ -45,6 +47,8 @@ const ARGUMENTS = [
   '--disable-background-networking',
   '--disable-component-update',
   '--disable-sync',
+  '--no-proxy-server',
+  `--host-resolver-rules=MAP ${INSECURE_HOST} 127.0.0.1`,
   `--disable-features=${DISABLED_FEATURES}`,
 ];
 
@@ -55,6 +59,10 @@ const serve = async (folders) => {
     try {
       if (pathname === '/') {
         response.writeHead(200, { 'content-type': 'text/html' }).end('<!doctype html><title>tests</title>');
+        return;
+      }
+      if (pathname === '/logout') {
+        response.writeHead(200, { 'clear-site-data': '"storage"' }).end();
         return;
       }
       const file = path.join(folders[folder] ?? '', ...rest);
@@ -146,6 +154,11 @@ export class Browser {
   constructor(context, origin) {
     this.context = context;
     this.origin = origin;
+  }
+
+  /** The same browser and server, at a plain http:// origin. */
+  insecure() {
+    return new Browser(this.context, this.origin.replace('localhost', INSECURE_HOST));
   }
 
   /** A tab at the origin. */

@@ -11,6 +11,7 @@ import * as diskTests from './full-disk.mjs';
 import * as fullTests from './full.mjs';
 import * as lockTests from './locks.mjs';
 import * as nodeTests from './node.mjs';
+import * as ownershipTests from './ownership.mjs';
 import * as portTests from './ports.mjs';
 import * as readmeTests from './readme.mjs';
 import * as redisTests from './redis/browser.mjs';
@@ -20,6 +21,7 @@ import * as redisOptionTests from './redis/options.mjs';
 import * as packedRedisTests from './redis/packed.mjs';
 import * as redisTabsTests from './redis/tabs.mjs';
 import * as releasedTests from './released.mjs';
+import * as removedTests from './removed.mjs';
 import { Skipped } from './skip.mjs';
 import * as tabsTests from './tabs.mjs';
 import * as traceTests from './traces.mjs';
@@ -59,7 +61,7 @@ const run = async (name, test) => {
   }
 };
 
-for (const [name, test] of Object.entries({ ...nodeTests, ...diskTests, ...lockTests })) await run(`node: ${name}`, test);
+for (const [name, test] of Object.entries({ ...nodeTests, ...diskTests, ...lockTests, ...removedTests })) await run(`node: ${name}`, test);
 for (const [name, test] of Object.entries(releasedTests)) await run(`released: ${name}`, test);
 for (const [name, test] of Object.entries({ ...readmeTests, ...appTests })) await run(`apps: ${name}`, test);
 for (const [name, test] of Object.entries(packedRedisTests)) await run(`redis: ${name}`, test);
@@ -82,6 +84,7 @@ for (const [name, test] of Object.entries(portTests)) await run(`browser: ${name
 for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...tabsTests, ...traceTests })) {
   await run(`browser: ${name}`, () => withBrowser((browser) => test(browser)));
 }
+for (const [name, test] of Object.entries(ownershipTests)) await run(`ownership: ${name}`, () => withBrowser(test));
 for (const [name, test] of Object.entries(frozenTests)) await run(`frozen: ${name}`, () => withFreezableBrowser(test));
 for (const [name, test] of Object.entries({ ...redisTests, ...fullRedisTests, ...redisOptionTests, ...redisTabsTests })) {
   await run(`redis in a browser: ${name}`, () => withBrowser(test));

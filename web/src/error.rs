@@ -23,6 +23,7 @@ fn reason_of(error: &Error) -> Option<&'static str> {
         doing::REFUSED => "refused",
         doing::DELETED => "deleted",
         doing::VERSION_CHANGE => "versionchange",
+        doing::TAKEOVER => "takeover",
         doing::QUOTA => "quota",
         _ => return None,
     })

@@ -13,7 +13,7 @@ const TYPES: &str = r#"
 /** Options for `Store.open`. */
 export interface StoreOptions {
   /** The storage backend. Defaults to "memory". */
-  storage?: "memory" | { indexedDB: string } | { files: FileHost };
+  storage?: "memory" | { indexedDB: string; observer?: DatabaseObserver } | { files: FileHost };
   /** When to fsync: before each acknowledgement, once per second, or never explicitly. Defaults to "everysec". */
   sync?: "always" | "everysec" | "no";
   /** Memory budget in bytes. Defaults to 32 MiB. Values below 1 MiB are raised to 1 MiB. */
@@ -107,6 +107,7 @@ pub(crate) fn storage_of(given: &JsValue) -> Result<WebStorage> {
             cache_bytes,
             timeout,
             releases,
+            property(&storage, "observer"),
         )));
     }
     let files = property(&storage, "files");

@@ -8,6 +8,7 @@
 import type { Backend } from './engine/calls.js';
 import { Engine } from './engine/engine.js';
 import { moduleOf } from './engine/instance.js';
+import { Ownership } from './engine/ownership.js';
 import { ownSession } from './engine/session.js';
 import { settingsOf, storeOptionsOf } from './engine/settings.js';
 import type { Platform } from './platform/platform.js';
@@ -29,7 +30,12 @@ import { TabsBackend } from './tabs/tabs.js';
 const CLOSE_TIMEOUT_MS = 30_000;
 /** The browser takes its time to let go of what a dead worker held. Who owns a shared store knows that nobody else is left;
  *  others are told soon that it is taken. */
-const PATIENCE_MS = { shared: 5_000, opfs: 500, other: 0 };
+const PATIENCE_MS = { shared: 5_000, opfs: 500, insecure: 1_000, other: 0 };
+
+const patienceOf = ({ shared, storage }: EngineSettings): number => {
+  if (storage === 'indexeddb' && !canShare()) return PATIENCE_MS.insecure;
+  return PATIENCE_MS[shared ? 'shared' : storage === 'opfs' ? 'opfs' : 'other'];
+};
 
 /** The type of returned keys for a given `keys` option. */
 export type KeyOf<F extends KeyForm> = F extends 'bytes' ? Uint8Array : string;
@@ -72,18 +78,19 @@ export interface Destroy {
 
 /** The engine of a store, in this realm. */
 export const openEngine = async (platform: Platform, settings: EngineSettings): Promise<Engine> => {
-  const { storage } = settings;
+  const ownership = new Ownership(settings.identity);
   return Engine.open({
     module: await moduleOf(settings.wasm ?? platform.wasm(), (address) => platform.read(address)),
-    storeOptions: () => storeOptionsOf(platform, settings),
-    isKept: storage !== 'memory',
-    patienceMs: PATIENCE_MS[settings.shared ? 'shared' : storage === 'opfs' ? 'opfs' : 'other'],
+    storeOptions: (releases) => storeOptionsOf(platform, settings, ownership, releases),
+    ownership,
+    isKept: settings.storage !== 'memory',
+    patienceMs: patienceOf(settings),
   });
 };
 
 /** The store in this realm, or in the tab that owns it. What the worker runs as well. */
 export const openHere = async (platform: Platform, settings: EngineSettings, watches: Listening, signal?: AbortSignal): Promise<Backend> => {
-  const engine = (): Promise<Engine> => openEngine(platform, settings);
+  const engine = (identity?: string): Promise<Engine> => openEngine(platform, { ...settings, identity });
   if (settings.shared && canShare()) return TabsBackend.open(settings, engine, watches, signal);
   return ownSession(await engine(), watches);
 };

@@ -191,11 +191,12 @@ export const destroy_spares_a_server_that_another_tab_is_taking_over = async (br
   assert.equal(await call(guest, 'DBSIZE'), 0);
 };
 
-export const a_server_whose_storage_is_cleared_fails_and_hands_over = async (browser) => {
+export const a_server_whose_storage_is_cleared_fails_in_every_tab = async (browser) => {
   const [owner, guest] = [await openTab(browser), await openTab(browser)];
   await (await browser.context.newCDPSession(owner)).send('Storage.clearDataForOrigin', { origin: browser.origin, storageTypes: 'indexeddb' });
   await until(async () => (await call(owner, 'SET', 'k', 'v')) !== 'OK');
   assert.equal(await owner.evaluate(() => outcome(server.closed)), 'lost');
-  await takesOver(guest);
+  assert.equal(await guest.evaluate(() => outcome(server.closed)), 'lost');
+  await start(guest);
   assert.equal(await call(guest, 'INCR', 'n'), 1);
 };

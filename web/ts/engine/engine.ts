@@ -1,16 +1,20 @@
 // The store in this realm: an instance of the module with a store that is open in it. When the instance panics it is
 // rebuilt from the module and from what was written; what was under way then is rejected, as it is never answered.
+// When its storage is lost, it stops for good.
 import type { WasmMemory, WasmModule } from '../platform/globals.js';
+import { sleep } from '../platform/timers.js';
 import type { Store, StoreOptions } from '../wasm/types.js';
 import { makeInstance, type Instance } from '../wasm/instance.js';
 import { TrilithError } from '../store/errors.js';
 import type { Listener, MaybePromise } from './calls.js';
 import { instantiate, type Loaded } from './instance.js';
+import type { Ownership } from './ownership.js';
 
 export interface EngineOptions {
   module: WasmModule;
   /** What the store is opened with: made anew each time, as a host is good for one instance. */
-  storeOptions: () => StoreOptions;
+  storeOptions: (releases: (() => void)[]) => Promise<StoreOptions>;
+  ownership: Ownership;
   /** Whether what was written is there again when the store is opened again. */
   isKept: boolean;
   /** How long to wait, at first, for another who is about to let go of the store. */
@@ -41,9 +45,21 @@ interface Waiting {
 const RETRY_MS = 50;
 /** What a dead instance held may take so long to be free. */
 const REBUILD_PATIENCE_MS = 5_000;
-const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Releases the storage without writing to it. */
+const abandon = ({ store, releases }: Running): void => {
+  try {
+    store.abandon();
+    // Stops its background tasks, which can no longer reach the storage.
+    Promise.resolve(store.close()).catch(() => {});
+  } catch {
+    // It has panicked, or has failed to close at once.
+  }
+  for (const release of releases.splice(0)) release();
+};
 
 export class Engine {
+  readonly ownership: Ownership;
   readonly #options: EngineOptions;
   #state: State = { is: 'closed' };
   #generation = 0;
@@ -55,6 +71,8 @@ export class Engine {
 
   private constructor(options: EngineOptions) {
     this.#options = options;
+    this.ownership = options.ownership;
+    void this.ownership.lost.then((error) => { this.#onLost(error); });
   }
 
   /**
@@ -98,7 +116,7 @@ export class Engine {
         if (this.#listeners.size > 0) this.#listen(running.store);
         return;
       } catch (error) {
-        const failure = TrilithError.from(error);
+        const failure = this.ownership.error ?? TrilithError.from(error);
         const isPassing = failure.code === 'locked' && failure.reason === undefined;
         if (!isPassing || performance.now() > until) {
           if (this.#state.is === 'opening') this.#state = { is: 'broken', error: failure };
@@ -124,8 +142,11 @@ export class Engine {
         // Not from within the panic.
         queueMicrotask(() => this.#onEnd(generation, message));
       });
-      const opening = loaded.instance.Store.open({ ...this.#options.storeOptions(), releases });
-      return { loaded, store: await Promise.race([opening, panic]), releases, generation };
+      const store = await Promise.race([loaded.instance.Store.open(await this.#options.storeOptions(releases)), panic]);
+      const running = { loaded, store, releases, generation };
+      if (!this.ownership.error) return running;
+      abandon(running);
+      throw this.ownership.error;
     } catch (error) {
       letGo();
       throw error;
@@ -153,6 +174,28 @@ export class Engine {
     for (const listener of this.#listeners) listener.missed();
   }
 
+  #onLost(error: TrilithError): void {
+    const running = this.#running;
+    if (!running) return;
+    if (this.#state.is === 'open') this.#state = { is: 'broken', error };
+    abandon(running);
+    this.#rejectWaiting((isWrite) => this.#failureOf(error, isWrite));
+    this.tellMissed();
+  }
+
+  /** The instance that holds the storage, also while it closes. */
+  get #running(): Running | undefined {
+    return this.#state.is === 'open' ? this.#state.running : this.#closed;
+  }
+
+  /** The error for a call that had begun. The loss of the storage explains any other failure. */
+  #failureOf(error: unknown, isWrite: boolean): TrilithError {
+    const loss = this.ownership.error;
+    if (!loss) return TrilithError.from(error);
+    // The next owner may have the write.
+    return isWrite && loss.reason !== 'deleted' ? new TrilithError('unknown', loss.message, { reason: loss.reason, cause: loss }) : loss;
+  }
+
   #rejectWaiting(errorOf: (isWrite: boolean) => TrilithError): void {
     for (const waiting of [...this.#waiting]) {
       waiting.reject(errorOf(waiting.isWrite));
@@ -162,6 +205,20 @@ export class Engine {
 
   /** Calls into the store, or behind its opening if that is under way. */
   run<T>(isWrite: boolean, call: (store: Store, running: Running) => MaybePromise<T>): MaybePromise<T> {
+    if (this.#state.is !== 'open' || !this.ownership.mustWait()) return this.#dispatch(isWrite, call);
+    return this.#tracked(isWrite, new Promise<T>((resolve, reject) => {
+      this.ownership.inOrder(() => {
+        try {
+          resolve(this.#dispatch(isWrite, call));
+        } catch (error) {
+          reject(TrilithError.from(error));
+        }
+      });
+    }));
+  }
+
+  #dispatch<T>(isWrite: boolean, call: (store: Store, running: Running) => MaybePromise<T>): MaybePromise<T> {
+    if (this.ownership.error) throw this.ownership.error;
     if (this.#state.is === 'open') return this.#now(isWrite, call, this.#state.running);
     if (this.#state.is === 'opening') return this.#state.done.then(() => this.run(isWrite, call));
     if (this.#state.is === 'broken') throw this.#state.error;
@@ -173,7 +230,7 @@ export class Engine {
     try {
       result = call(running.store, running);
     } catch (error) {
-      const failure = TrilithError.from(error);
+      const failure = this.#failureOf(error, isWrite);
       // It panicked within this very call: nobody can tell how far a write had come.
       throw failure.code === 'poisoned' && isWrite ? failure.as('unknown') : failure;
     }
@@ -191,7 +248,7 @@ export class Engine {
         },
         (error: unknown) => {
           this.#end(waiting);
-          reject(TrilithError.from(error));
+          reject(this.#failureOf(error, isWrite));
         },
       );
     });
@@ -228,13 +285,19 @@ export class Engine {
     for (const listener of this.#listeners) listener.missed();
   }
 
-  /** Ends the store in good order: writes that are under way are done first. */
+  /** Ends the store in good order: writes that are under way are done first. Rejects if the storage was lost. */
   close(): Promise<void> {
-    this.#closing ??= this.#close();
+    this.#closing ??= this.#close().finally(async () => {
+      if (!this.ownership.error) return;
+      // The storage may still be releasing its files.
+      await this.ownership.confirm();
+      throw this.ownership.error;
+    });
     return this.#closing;
   }
 
   async #close(): Promise<void> {
+    if (this.ownership.mustWait()) await this.ownership.confirm();
     // Some may wait for room in memory; the store takes no more of them once it is being closed.
     const writes = [...this.#waiting].filter(({ isWrite }) => isWrite);
     if (writes.length > 0) {
@@ -259,16 +322,9 @@ export class Engine {
 
   /** Releases the storage as if the process had ended. */
   terminate(error: TrilithError): void {
-    const running = this.#state.is === 'open' ? this.#state.running : this.#closed;
+    const running = this.#running;
     this.#state = { is: 'closed' };
-    try {
-      running?.store.abandon();
-      // Stops its background tasks, which can no longer reach the storage.
-      Promise.resolve(running?.store.close()).catch(() => {});
-    } catch {
-      // It has panicked, or has failed to close at once.
-    }
-    for (const release of running?.releases.splice(0) ?? []) release();
+    if (running) abandon(running);
     this.#rejectWaiting(() => error);
   }
 }

@@ -71,6 +71,17 @@ export class Session implements Backend {
     this.#held.clear();
   }
 
+  #free(handle: Handle): void {
+    this.#forgetWhatIsGone();
+    const held = this.#held.get(handle);
+    this.#held.delete(handle);
+    try {
+      held?.object.free();
+    } catch {
+      // The instance has panicked, and everything in it is gone.
+    }
+  }
+
   #read<T>(call: (store: Store) => MaybePromise<T>): MaybePromise<T> {
     return this.#engine.run(false, call);
   }
@@ -123,12 +134,7 @@ export class Session implements Backend {
         this.#engine.tellMissed();
         return taken;
       }),
-    release: (handle) => {
-      this.#forgetWhatIsGone();
-      const held = this.#held.get(handle);
-      this.#held.delete(handle);
-      held?.object.free();
-    },
+    release: (handle) => { this.#engine.ownership.inOrder(() => { this.#free(handle); }); },
     explain: (key) => this.#read((store) => store.explain(key)),
     stats: () => this.#read((store) => statsOf(store, this.#engine.generation - 1)),
     sync: () => this.#read<void>((store) => store.sync()),
@@ -141,13 +147,7 @@ export class Session implements Backend {
   /** Lets go of what it holds; the engine goes on. */
   leave(): void {
     this.#engine.unlisten(this.#options.listener);
-    for (const handle of [...this.#held.keys()]) {
-      try {
-        void this.#calls.release(handle);
-      } catch {
-        // The instance has panicked, and everything in it is gone.
-      }
-    }
+    this.#engine.ownership.inOrder(() => { for (const handle of [...this.#held.keys()]) this.#free(handle); });
   }
 
   async close(): Promise<void> {

@@ -1,10 +1,12 @@
 // Checks the options of a store, and converts them for its module.
+import { DatabaseOwner, isOpenWithoutLock } from '../host/database-owner.js';
 import type { Platform } from '../platform/platform.js';
 import { checkChoice, checkProperties } from '../store/arguments.js';
 import { TrilithError } from '../store/errors.js';
 import { OPEN_OPTIONS, type EngineSettings, type OpenOptions } from '../store/options.js';
 import type { KeyForm } from '../store/reader.js';
 import type { StoreOptions } from '../wasm/types.js';
+import type { Ownership } from './ownership.js';
 
 const OPEN_TIMEOUT_MS = 10_000;
 
@@ -29,12 +31,24 @@ export const settingsOf = (platform: Platform, name: string, options: OpenOption
 const defined = <T extends object>(options: T): { [P in keyof T]?: Exclude<T[P], undefined> } =>
   Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
 
-/** The options for one instance of a module. A host of files cannot be reused. */
-export const storeOptionsOf = (platform: Platform, settings: EngineSettings): StoreOptions => {
-  const { name, storage, durability, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs } = settings;
-  const storageOf = () => {
-    if (storage === 'memory') return 'memory' as const;
-    return storage === 'indexeddb' ? { indexedDB: name } : { files: platform.files(settings) };
-  };
-  return { storage: storageOf(), sync: durability, openTimeoutMs, ...defined({ memoryBytes, memtableBytes, largeValueBytes }) };
+type Releases = (() => void)[];
+
+const storageOf = async (platform: Platform, settings: EngineSettings, ownership: Ownership, releases: Releases) => {
+  const { name, storage } = settings;
+  if (storage === 'memory') return 'memory' as const;
+  if (storage !== 'indexeddb') return { files: platform.files(settings, ownership) };
+  if (await isOpenWithoutLock(name)) {
+    const why = 'sharing it needs Web Locks, which browsers provide only on https:// and localhost';
+    throw new TrilithError('locked', `the store "${name}" is already open in another tab, or elsewhere in this one, and ${why}`);
+  }
+  const observer = new DatabaseOwner(name, ownership);
+  releases.push(() => { observer.release(); });
+  return { indexedDB: name, observer };
+};
+
+/** The options for one instance of a module, which cannot be reused. What releases its storage is added to `releases`. */
+export const storeOptionsOf = async (platform: Platform, settings: EngineSettings, ownership: Ownership, releases: Releases): Promise<StoreOptions> => {
+  const { durability, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs } = settings;
+  const storage = await storageOf(platform, settings, ownership, releases);
+  return { storage, sync: durability, openTimeoutMs, releases, ...defined({ memoryBytes, memtableBytes, largeValueBytes }) };
 };

@@ -104,14 +104,25 @@ export class Lock {
     }
   }
 
+  /** The file LOCK, which is open until `release`. */
+  get file() {
+    return { path: this.#path(LOCK), handle: this.#handle };
+  }
+
   release() {
     // The note first: once the lock is free, the next holder writes its own.
     clearInterval(this.#signs);
     const note = this.#note;
     this.#note = undefined;
     const file = this.#path(NOTE);
-    if (note !== undefined && orMissing(() => fs.readFileSync(file, 'latin1')) === note) fs.rmSync(file, { force: true });
-    fs.closeSync(this.#handle);
+    try {
+      if (note !== undefined && orMissing(() => fs.readFileSync(file, 'latin1')) === note) fs.rmSync(file, { force: true });
+    } catch (error) {
+      // A file has taken the directory's place.
+      if (codeOf(error) !== 'ENOTDIR') throw error;
+    } finally {
+      fs.closeSync(this.#handle);
+    }
   }
 
   #path(name: string) {

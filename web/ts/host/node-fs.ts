@@ -2,8 +2,10 @@
 // store, so that each opens what the other has written. Only the hosts for Node import anything of Node's.
 import * as fs from 'node:fs';
 import * as path from 'node:path';
+import { Ownership } from '../engine/ownership.js';
 import type { FileHost, FileHostContents } from '../wasm/types.js';
 import { Lock, orMissing } from './lock.js';
+import { DirectoryGuard } from './node-guard.js';
 
 const META = 'META';
 const META_NEW = 'META.new';
@@ -37,11 +39,14 @@ const writeAll = (handle: number, bytes: Uint8Array, offset: number): void => {
 /** The files in a directory of Node's. */
 export class NodeFiles implements FileHost {
   readonly #directory: string;
+  readonly #ownership: Ownership;
   #lock: Lock | undefined;
+  #guard: DirectoryGuard | undefined;
   readonly #handles = new Set<number>();
 
   /** The files in `directory`, which is made when they are loaded. */
-  constructor(directory: string) {
+  constructor(directory: string, ownership = new Ownership(undefined)) {
+    this.#ownership = ownership;
     this.#directory = path.resolve(directory);
   }
 
@@ -49,12 +54,22 @@ export class NodeFiles implements FileHost {
     return path.join(this.#directory, ...name.split('/'));
   }
 
+  /** The path of a file that is about to be opened, renamed or removed. Throws if it leads into another store. */
+  #checkedPath(name: string): string {
+    if (!this.#lock) throw new Error('the storage has been released');
+    this.#guard?.check();
+    this.#lock.check();
+    return this.#path(name);
+  }
+
   load(): FileHostContents {
     makeDirectory(this.#directory);
     this.#lock = new Lock(this.#directory);
     try {
+      // Windows neither deletes nor moves a directory with an open file.
+      if (process.platform !== 'win32') this.#guard = new DirectoryGuard(this.#directory, this.#lock.file, this.#ownership);
       for (const name of fs.readdirSync(this.#directory)) {
-        if (name === META_NEW || /^\d{6,}\.(table|segment)\.new$/.test(name)) fs.rmSync(this.#path(name));
+        if (name === META_NEW || /^\d{6,}\.(table|segment)\.new$/.test(name)) fs.rmSync(this.#checkedPath(name));
       }
       const files: FileHostContents['files'] = [];
       this.#list('', 0, files);
@@ -81,32 +96,31 @@ export class NodeFiles implements FileHost {
   }
 
   commit(meta: Uint8Array): void {
-    this.#lock?.check();
-    const draft = this.#path(META_NEW);
+    const draft = this.#checkedPath(META_NEW);
     const handle = fs.openSync(draft, 'w');
     try {
       writeAll(handle, meta, 0);
       fs.fdatasyncSync(handle);
     } catch (error) {
       fs.closeSync(handle);
-      fs.rmSync(draft, { force: true });
+      fs.rmSync(this.#checkedPath(META_NEW), { force: true });
       throw error;
     }
     fs.closeSync(handle);
-    fs.renameSync(draft, this.#path(META));
+    fs.renameSync(draft, this.#checkedPath(META));
     syncDirectory(this.#directory);
   }
 
   create(name: string): number {
-    const file = this.#path(name);
-    makeDirectory(path.dirname(file));
+    makeDirectory(path.dirname(this.#checkedPath(name)));
+    const file = this.#checkedPath(name);
     // Not truncated but removed: those who read the old file keep it.
     fs.rmSync(file, { force: true });
     return this.#keep(fs.openSync(file, 'wx+'));
   }
 
   open(name: string): number {
-    return this.#keep(fs.openSync(this.#path(name), 'r+'));
+    return this.#keep(fs.openSync(this.#checkedPath(name), 'r+'));
   }
 
   #keep(handle: number): number {
@@ -126,6 +140,7 @@ export class NodeFiles implements FileHost {
   }
 
   write(handle: number, offset: number, bytes: Uint8Array): void {
+    this.#guard?.checkIfDue();
     this.#lock?.check();
     writeAll(handle, bytes, offset);
   }
@@ -141,7 +156,7 @@ export class NodeFiles implements FileHost {
   }
 
   syncName(name: string): void {
-    syncDirectory(path.dirname(this.#path(name)));
+    syncDirectory(path.dirname(this.#checkedPath(name)));
   }
 
   close(handle: number): void {
@@ -149,18 +164,18 @@ export class NodeFiles implements FileHost {
   }
 
   rename(from: string, to: string): void {
-    makeDirectory(path.dirname(this.#path(to)));
-    fs.renameSync(this.#path(from), this.#path(to));
+    makeDirectory(path.dirname(this.#checkedPath(to)));
+    fs.renameSync(this.#checkedPath(from), this.#path(to));
     syncDirectory(path.dirname(this.#path(to)));
     if (path.dirname(from) !== path.dirname(to)) syncDirectory(path.dirname(this.#path(from)));
   }
 
   remove(name: string): void {
-    fs.rmSync(this.#path(name));
+    fs.rmSync(this.#checkedPath(name));
   }
 
   room(): number {
-    const { bavail, bsize } = fs.statfsSync(this.#directory);
+    const { bavail, bsize } = fs.statfsSync(this.#checkedPath('.'));
     return bavail * bsize;
   }
 
@@ -177,7 +192,9 @@ export class NodeFiles implements FileHost {
       }
     }
     this.#handles.clear();
-    this.#lock?.release();
-    this.#lock = undefined;
+    const [guard, lock] = [this.#guard, this.#lock];
+    this.#guard = this.#lock = undefined;
+    guard?.release();
+    lock?.release();
   }
 }

@@ -4,35 +4,28 @@
 // An access handle is the only one to its file, and a file that has one cannot be renamed or removed. So a name stands
 // for a file NAME~N: what replaces a file gets the next N, and the old one is removed when it is closed. The blob lies in
 // two slots that are written in turn, each with a count and a checksum; the greatest count that is sound is the blob.
+//
+// A handle is closed only after a check that its directory still exists; opfs-handles.ts says why.
+import { Ownership } from '../engine/ownership.js';
 import type { FileHost, FileHostContents } from '../wasm/types.js';
-
-/** Only workers have these, so the types for pages do not. */
-interface AccessHandle {
-  getSize(): number;
-  read(into: Uint8Array, from: { at: number }): number;
-  write(bytes: Uint8Array, to: { at: number }): number;
-  truncate(length: number): void;
-  flush(): void;
-  close(): void;
-}
-interface WorkerFileHandle extends FileSystemFileHandle {
-  createSyncAccessHandle(): Promise<AccessHandle>;
-}
+import { identityOf, isNotFound, OpfsGuard, reportDeleted } from './opfs-guard.js';
+import { closeDeleted, openHandle, untilDeleted, type AccessHandle, type OpenFile } from './opfs-handles.js';
+import { decodeSlot, encodeSlot } from './opfs-slot.js';
 
 /** Where the file of an open handle lies. */
 interface Place {
   directory: FileSystemDirectoryHandle;
   file: string;
+  /** From the store's directory. */
+  path: string;
   /** It goes once the handle is closed. */
   removed: boolean;
 }
 
 const SLOTS = ['META~0', 'META~1'];
 const LOCK = 'LOCK~0';
-const HEADER_BYTES = 16;
-/** A slot is padded to a multiple of this, so that it rarely has to grow. */
-const SLOT_STEP_BYTES = 16 << 10;
-const MAGIC = 0x31_4d_52_54;
+/** In a private window, Chromium returns its error code -4 as the byte count for a file that was deleted. */
+const COUNT_IF_DELETED = 2 ** 32 - 4;
 
 const CODES: Partial<Record<string, string>> = {
   QuotaExceededError: 'ENOSPC',
@@ -57,21 +50,13 @@ const guarded = <T>(what: string, call: () => T): T => {
   }
 };
 
-/** CRC-32 of IEEE 802.3, bit by bit: for a few kilobytes now and then. */
-const checksum = (bytes: Uint8Array): number => {
-  let crc = ~0;
-  for (const byte of bytes) {
-    crc ^= byte;
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (0xed_b8_83_20 & -(crc & 1));
-  }
-  return ~crc >>> 0;
-};
-
 /** The files in a directory of the origin's own file system. For dedicated workers. */
 export class OpfsFiles implements FileHost {
   /** Chromium charges a file that has grown at least this much of the quota, until its handle is closed. */
   readonly allocationBytes = 1 << 20;
   readonly #name: string;
+  readonly #ownership: Ownership;
+  #guard: OpfsGuard | undefined;
   /** Set by `load`. */
   #root!: FileSystemDirectoryHandle;
   #lock: AccessHandle | undefined;
@@ -81,35 +66,34 @@ export class OpfsFiles implements FileHost {
   /** Name -> the number of its file. */
   readonly #current = new Map<string, number>();
   readonly #open = new Map<AccessHandle, Place>();
+  /** Handles that are still to be closed after the directory was deleted. */
+  readonly #deleted: OpenFile[] = [];
   #last = 0;
   #turn: Promise<unknown> = Promise.resolve();
   #isReleased = false;
 
   /** The files in the directory `name` of the origin. */
-  constructor(name: string) {
+  constructor(name: string, ownership = new Ownership(undefined)) {
     this.#name = name;
+    this.#ownership = ownership;
   }
 
   async load(): Promise<FileHostContents> {
     this.#isReleased = false;
-    try {
-      let directory = await navigator.storage.getDirectory();
-      for (const part of this.#name.split('/')) {
-        directory = await directory.getDirectoryHandle(part, { create: true });
-      }
-      this.#root = directory;
-    } catch (error) {
-      throw translated(error, `opening ${this.#name}`);
-    }
+    this.#root = await this.#openRoot();
     try {
       this.#lock = await this.#access(this.#root, LOCK, true);
     } catch (error) {
-      if ((error as { code?: unknown }).code === 'ELOCKED') {
+      // ENOENT: the owner of a deleted directory is still cleaning up.
+      if (['ELOCKED', 'ENOENT'].includes((error as { code?: string }).code ?? '')) {
         throw coded('ELOCKED', `${this.#name} is open in another tab or worker`);
       }
       throw error;
     }
     try {
+      const identity = (this.#ownership.identity ??= await identityOf(this.#root));
+      this.#checkNotReleased();
+      this.#guard = new OpfsGuard(this.#name, () => this.#root.getFileHandle(identity ?? LOCK), this.#ownership);
       const meta = await this.#loadMeta();
       const files: FileHostContents['files'] = [];
       await this.#list(this.#root, '', files);
@@ -120,17 +104,57 @@ export class OpfsFiles implements FileHost {
     }
   }
 
-  async #access(directory: FileSystemDirectoryHandle, name: string, create: boolean): Promise<AccessHandle> {
+  async #openRoot(): Promise<FileSystemDirectoryHandle> {
+    if (!('storage' in navigator)) throw coded('EBLOCKED', 'browsers provide OPFS only on https:// and localhost');
+    const { identity } = this.#ownership;
+    try {
+      let directory = await navigator.storage.getDirectory();
+      for (const part of this.#name.split('/')) {
+        directory = await directory.getDirectoryHandle(part, { create: identity === undefined });
+      }
+      if (identity !== undefined) await directory.getFileHandle(identity);
+      return directory;
+    } catch (error) {
+      throw identity !== undefined && isNotFound(error) ? reportDeleted(this.#name, this.#ownership) : translated(error, `opening ${this.#name}`);
+    }
+  }
+
+  /** Runs an operation on a directory handle, unless that may lead into another store. */
+  async #inOwnDirectory<T>(operation: () => Promise<T>): Promise<T> {
+    await this.#guard?.check();
+    this.#checkNotReleased();
+    try {
+      return await operation();
+    } catch (error) {
+      // If the whole directory has just been deleted, that is the error to report.
+      await this.#guard?.check();
+      throw error;
+    }
+  }
+
+  #checkNotReleased(): void {
+    if (this.#isReleased) throw coded('ECLOSED', `accessing ${this.#name}: the store was closed`);
+  }
+
+  /** Checks the result of a read or write. */
+  #counted(count: number): number {
+    if (count === COUNT_IF_DELETED) throw reportDeleted(this.#name, this.#ownership);
+    this.#guard?.noteActivity();
+    return count;
+  }
+
+  async #access(directory: FileSystemDirectoryHandle, path: string, create: boolean): Promise<AccessHandle> {
+    const name = path.slice(path.lastIndexOf('/') + 1);
     let handle: AccessHandle;
     try {
-      const file = (await directory.getFileHandle(name, { create })) as WorkerFileHandle;
-      handle = await file.createSyncAccessHandle();
+      handle = await this.#inOwnDirectory(() => openHandle(directory, name, create));
     } catch (error) {
       throw translated(error, `opening ${name}`);
     }
     if (this.#isReleased) {
       // It would stand in the way of who opens the store next.
-      handle.close();
+      if (this.#ownership.error) this.#deleted.push([handle, `${this.#name}/${path}`]);
+      else handle.close();
       throw coded('ECLOSED', `opening ${name}: the store was closed`);
     }
     return handle;
@@ -143,17 +167,10 @@ export class OpfsFiles implements FileHost {
       this.#slots.push(slot);
       const bytes = new Uint8Array(slot.getSize());
       slot.read(bytes, { at: 0 });
-      if (bytes.length < HEADER_BYTES) continue;
-      const view = new DataView(bytes.buffer);
-      const body = bytes.subarray(HEADER_BYTES, HEADER_BYTES + view.getUint32(8, true));
-      const count = view.getUint32(4, true);
-      const isSound =
-        view.getUint32(0, true) === MAGIC &&
-        body.length === view.getUint32(8, true) &&
-        view.getUint32(12, true) === (checksum(body) ^ count) >>> 0;
-      if (isSound && count > this.#count) {
-        this.#count = count;
-        meta = body.slice();
+      const found = decodeSlot(bytes);
+      if (found && found.count > this.#count) {
+        this.#count = found.count;
+        meta = found.meta;
       }
     }
     return meta;
@@ -173,7 +190,7 @@ export class OpfsFiles implements FileHost {
       const before = found.get(plain);
       found.set(plain, Math.max(before ?? 0, number));
       // What was replaced when the tab ended.
-      if (before !== undefined) await directory.removeEntry(`${plain}~${Math.min(before, number)}`);
+      if (before !== undefined) await this.#removeEntry(directory, `${plain}~${Math.min(before, number)}`);
     }
     for (const [plain, number] of found) {
       const file = await (await directory.getFileHandle(`${plain}~${number}`)).getFile();
@@ -186,7 +203,7 @@ export class OpfsFiles implements FileHost {
     const parts = name.split('/');
     const plain = parts.pop()!;
     let directory = this.#root;
-    for (const part of parts) directory = await directory.getDirectoryHandle(part, { create });
+    for (const part of parts) directory = await this.#inOwnDirectory(() => directory.getDirectoryHandle(part, { create }));
     return { directory, plain };
   }
 
@@ -194,25 +211,20 @@ export class OpfsFiles implements FileHost {
     const count = this.#count + 1;
     const index = count % 2;
     const slot = (this.#slots[index] ??= await this.#access(this.#root, SLOTS[index]!, true));
-    const bytes = new Uint8Array(Math.ceil((HEADER_BYTES + meta.length) / SLOT_STEP_BYTES) * SLOT_STEP_BYTES);
-    const view = new DataView(bytes.buffer);
-    view.setUint32(0, MAGIC, true);
-    view.setUint32(4, count, true);
-    view.setUint32(8, meta.length, true);
-    view.setUint32(12, (checksum(meta) ^ count) >>> 0, true);
-    bytes.set(meta, HEADER_BYTES);
+    const bytes = encodeSlot(meta, count);
     const size = slot.getSize();
     const grows = !this.#hasCommitted || bytes.length > size;
     guarded('writing META', () => {
       // The store learns from its first commit whether there is any space, and an overwrite needs none.
       if (!this.#hasCommitted) for (const length of [size + 1, size]) slot.truncate(length);
-      if (slot.write(bytes, { at: 0 }) !== bytes.length) throw coded('ENOSPC', 'no space left (short write)');
+      if (this.#counted(slot.write(bytes, { at: 0 })) !== bytes.length) throw coded('ENOSPC', 'no space left (short write)');
       slot.flush();
     });
     this.#count = count;
     this.#hasCommitted = true;
     if (grows) {
       // This returns what was allocated beyond its length.
+      await this.#guard?.check();
       slot.close();
       this.#slots[index] = undefined;
     }
@@ -245,9 +257,9 @@ export class OpfsFiles implements FileHost {
     const { directory, plain } = await this.#place(name, true);
     const before = this.#current.get(name);
     const number = ++this.#last;
-    const handle = await this.#access(directory, `${plain}~${number}`, true);
+    const handle = await this.#access(directory, `${name}~${number}`, true);
     this.#current.set(name, number);
-    this.#open.set(handle, { directory, file: `${plain}~${number}`, removed: false });
+    this.#open.set(handle, { directory, file: `${plain}~${number}`, path: `${name}~${number}`, removed: false });
     if (before !== undefined) await this.#removeFile(directory, `${plain}~${before}`);
     return handle;
   }
@@ -257,19 +269,19 @@ export class OpfsFiles implements FileHost {
     if (number === undefined) throw coded('ENOENT', `no such file: ${name}`);
     const { directory, plain } = await this.#place(name, false);
     const file = `${plain}~${number}`;
-    const handle = await this.#access(directory, file, false);
-    this.#open.set(handle, { directory, file, removed: false });
+    const handle = await this.#access(directory, `${name}~${number}`, false);
+    this.#open.set(handle, { directory, file, path: `${name}~${number}`, removed: false });
     return handle;
   }
 
   read(handle: AccessHandle, offset: number, length: number): Uint8Array {
     const bytes = new Uint8Array(length);
-    const read = guarded('reading', () => handle.read(bytes, { at: offset }));
+    const read = this.#counted(guarded('reading', () => handle.read(bytes, { at: offset })));
     return read === length ? bytes : bytes.subarray(0, read);
   }
 
   write(handle: AccessHandle, offset: number, bytes: Uint8Array): void {
-    const written = guarded('writing', () => handle.write(bytes, { at: offset }));
+    const written = this.#counted(guarded('writing', () => handle.write(bytes, { at: offset })));
     if (written !== bytes.length) throw coded('ENOSPC', 'no space left (short write)');
   }
 
@@ -279,6 +291,7 @@ export class OpfsFiles implements FileHost {
 
   sync(handle: AccessHandle): void {
     guarded('flushing', () => handle.flush());
+    this.#guard?.noteActivity();
   }
 
   syncName(): void {
@@ -286,12 +299,17 @@ export class OpfsFiles implements FileHost {
   }
 
   close(handle: AccessHandle): void {
+    // If a removed file stays, the next to load finds it.
+    this.#alone(() => this.#close(handle)).catch(() => {});
+  }
+
+  async #close(handle: AccessHandle): Promise<void> {
+    await this.#guard?.check();
     const place = this.#open.get(handle);
     if (!place) return;
     this.#open.delete(handle);
     handle.close();
-    // If it fails, the next to load finds it.
-    if (place.removed) place.directory.removeEntry(place.file).catch(() => {});
+    if (place.removed) await place.directory.removeEntry(place.file);
   }
 
   async #rename(from: string, to: string): Promise<void> {
@@ -300,12 +318,12 @@ export class OpfsFiles implements FileHost {
     if (number === undefined) throw coded('ENOENT', `no such file: ${from}`);
     const isOpen = [...this.#open].find(([, place]) => place.directory === directory && place.file === `${plain}~${number}`);
     if (isOpen) guarded('flushing', () => isOpen[0].flush());
-    const source = await (await directory.getFileHandle(`${plain}~${number}`)).getFile();
+    const source = await this.#inOwnDirectory(async () => (await directory.getFileHandle(`${plain}~${number}`)).getFile());
     const bytes = new Uint8Array(await source.arrayBuffer());
     const handle = await this.#create(to);
     this.write(handle, 0, bytes);
     this.sync(handle);
-    this.close(handle);
+    await this.#close(handle);
     await this.#remove(from);
   }
 
@@ -325,13 +343,19 @@ export class OpfsFiles implements FileHost {
       }
     }
     try {
-      await directory.removeEntry(file);
+      await this.#removeEntry(directory, file);
     } catch (error) {
       throw translated(error, `removing ${file}`);
     }
   }
 
+  #removeEntry(directory: FileSystemDirectoryHandle, file: string): Promise<void> {
+    return this.#inOwnDirectory(() => directory.removeEntry(file));
+  }
+
   async room(): Promise<number | undefined> {
+    // Closing a file frees space.
+    await this.#turn;
     const { quota, usage } = await navigator.storage.estimate();
     return quota === undefined || usage === undefined ? undefined : quota - usage;
   }
@@ -342,9 +366,30 @@ export class OpfsFiles implements FileHost {
 
   release(): void {
     this.#isReleased = true;
-    for (const handle of [...this.#open.keys(), ...this.#slots, this.#lock]) handle?.close();
+    this.#guard?.release();
+    if (this.#ownership.error) this.#releaseDeleted();
+    else this.#closeAll();
     this.#open.clear();
     this.#slots = [];
     this.#lock = undefined;
+  }
+
+  #closeAll(): void {
+    for (const handle of [...this.#open.keys(), ...this.#slots, this.#lock]) handle?.close();
+    for (const { directory, file, removed } of this.#open.values()) {
+      if (removed) this.#guard?.check().then(() => directory.removeEntry(file)).catch(() => {});
+    }
+  }
+
+  #releaseDeleted(): void {
+    if (!this.#lock) return;
+    const fileOf = (handle: AccessHandle, path: string): OpenFile => [handle, `${this.#name}/${path}`];
+    const slots = this.#slots.flatMap((slot, index) => (slot ? [fileOf(slot, SLOTS[index]!)] : []));
+    const files = [...this.#open].map(([handle, { path }]) => fileOf(handle, path));
+    this.#deleted.push(...slots, ...files);
+    const lock = fileOf(this.#lock, LOCK);
+    // Closing the store waits for this, as it terminates the worker.
+    const resume = this.#ownership.hold();
+    untilDeleted(this.#root).then(() => closeDeleted(lock, this.#deleted)).then(resume, resume);
   }
 }

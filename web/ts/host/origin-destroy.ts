@@ -2,6 +2,8 @@
 import { TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
 import { namesOf, serverNamesOf } from '../tabs/protocol.js';
+import { isOpenWithoutLock } from './database-owner.js';
+import { IDENTITY_FILE } from './opfs-guard.js';
 
 /** How long the browser may take to release the locks of a worker or a page that has ended. */
 const RELEASE_MS = 1000;
@@ -41,6 +43,7 @@ const resultOf = (request: IDBOpenDBRequest, timeoutMs: number): Promise<IDBData
   });
 
 const destroyDatabase = async ({ name, openTimeoutMs }: EngineSettings): Promise<void> => {
+  if (await isOpenWithoutLock(name)) throw inUse(name);
   const opening = indexedDB.open(name);
   // There is none, and none is to be created.
   opening.onupgradeneeded = () => { opening.transaction?.abort(); };
@@ -88,7 +91,7 @@ const destroyFiles = async ({ name }: EngineSettings): Promise<void> => {
   if (manifests.length + numbered.length === 0) return;
   await removeLock(directory, name);
   // The manifest first: after a crash what is left fails to open, instead of opening with some of its keys.
-  for (const entry of [...manifests, ...found.filter((one) => one === 'archive'), ...numbered]) {
+  for (const entry of [...manifests, ...found.filter((one) => one === 'archive' || IDENTITY_FILE.test(one)), ...numbered]) {
     await directory.removeEntry(entry, { recursive: true }).catch((error: unknown) => {
       // The store that was closed last may still have been removing it.
       if (!isNamed(error, 'NotFoundError')) throw error;

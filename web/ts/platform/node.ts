@@ -9,7 +9,7 @@ import type { Platform } from './platform.js';
 export const node: Platform = {
   defaultStorage: () => 'files',
   storages: ['files', 'memory'],
-  files: ({ name }) => new NodeFiles(name),
+  files: ({ name }, ownership) => new NodeFiles(name, ownership),
   resolve: (name) => resolve(name),
   destroy: ({ name }) => destroyDirectory(name),
   wasm: wasmUrl,

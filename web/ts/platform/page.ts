@@ -13,7 +13,7 @@ export const page: Omit<Platform, 'wasm' | 'worker'> = {
     }
   },
   storages: ['indexeddb', 'opfs', 'memory'],
-  files: ({ name }) => new OpfsFiles(name),
+  files: ({ name }, ownership) => new OpfsFiles(name, ownership),
   resolve: (name) => name,
   destroy: destroyInOrigin,
   read: (address) => fetch(address),

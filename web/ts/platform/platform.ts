@@ -2,6 +2,7 @@
 import type { FileHost } from '../wasm/types.js';
 import type { EngineSettings, StorageName } from '../store/options.js';
 import type { WasmSource } from '../engine/instance.js';
+import type { Ownership } from '../engine/ownership.js';
 import type { WebWorker } from './globals.js';
 
 export interface Platform {
@@ -10,7 +11,7 @@ export interface Platform {
   /** Whether this storage is kept, and can be reached from here. */
   readonly storages: readonly StorageName[];
   /** Keeps the files of a store, for the storages that are files. */
-  files(settings: EngineSettings): FileHost;
+  files(settings: EngineSettings, ownership: Ownership): FileHost;
   /** A name for the same store that does not depend on the working directory. */
   resolve(name: string): string;
   /** Deletes a store from a storage other than memory, unless it is open. */

@@ -26,7 +26,7 @@ export interface LinkEvents {
    * new connection, which then takes the place of this one.
    */
   interrupt?(why: string, unsent: number): boolean;
-  /** The remaining writes will never be sent. `close` follows. */
+  /** The remaining writes will never be sent, or their data was deleted. `close` follows. */
   discard?(error: TrilithError): void;
   /** Whether a reply is outstanding. */
   isWaiting?(): boolean;

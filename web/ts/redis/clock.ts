@@ -2,9 +2,9 @@
 //
 // Timers are captured on import, so that a test's fake timers cannot stall the server. `Date.now` is not: keys expire by
 // the same clock that the application reads.
+import { clearInterval, clearTimeout, elapsedMs, keepsAlive, queueMicrotask, setInterval, setTimeout, type TimerHandle } from '../platform/timers.js';
 
-const { setTimeout, clearTimeout, setInterval, clearInterval, setImmediate, queueMicrotask } = globalThis;
-const elapsedMs = performance.now.bind(performance);
+const { setImmediate } = globalThis;
 
 /** Calls `callback` after the event loop has polled for I/O. */
 const nextTurn = (callback: () => void): void => {
@@ -21,15 +21,7 @@ const nextTurn = (callback: () => void): void => {
   port2.postMessage(undefined);
 };
 
-export { clearInterval, clearTimeout, elapsedMs, nextTurn, queueMicrotask, setInterval, setTimeout };
-
-/** Node's timers have these methods; those of browsers are numbers. */
-export type TimerHandle = ReturnType<typeof setTimeout>;
-
-/** Sets whether a timer keeps Node's process alive. */
-export const keepsAlive = (handle: TimerHandle, keeps: boolean): void => {
-  if (typeof handle === 'object') handle[keeps ? 'ref' : 'unref']();
-};
+export { clearInterval, clearTimeout, elapsedMs, keepsAlive, nextTurn, queueMicrotask, setInterval, setTimeout };
 
 interface Timer {
   dueMs: number;

@@ -1,6 +1,6 @@
 // An in-process client. The commands of one turn are sent together, as a pipeline.
 import { checkProperties } from '../store/arguments.js';
-import { TrilithError } from '../store/errors.js';
+import { isStorageLoss, TrilithError } from '../store/errors.js';
 import type { Backend, Link } from './backend.js';
 import { clearInterval, elapsedMs, keepsAlive, nextTurn, queueMicrotask, setInterval } from './clock.js';
 import { checkSupported, fullNameOf, isLogin, isStateful, nameOf } from './commands.js';
@@ -58,6 +58,8 @@ export class Connection {
   readonly #timer;
   #yieldedAtMs = elapsedMs();
   #isOpen = true;
+  /** Set if it has ended because the server lost its storage. */
+  #loss: TrilithError | undefined;
   readonly #closed: Promise<void>;
 
   /** @internal */
@@ -74,6 +76,7 @@ export class Connection {
       discard: (error) => { while (this.#first) this.#settle(error); },
       isWaiting: () => this.#first !== undefined,
       close: (cause) => {
+        if (isStorageLoss(cause)) this.#loss = cause;
         this.#fail(cause?.message ?? 'the connection was closed');
         queueMicrotask(() => options.onClose?.(cause));
         onClosed();
@@ -116,7 +119,7 @@ export class Connection {
   /** @internal */
   send<T>(command: string, args: Argument[], wantsBytes: boolean): Promise<T> {
     return new Promise((resolve, reject) => {
-      if (!this.#isOpen) throw new TrilithError('closed', 'the connection is closed');
+      if (!this.#isOpen) throw this.#loss ?? new TrilithError('closed', 'the connection is closed');
       const name = nameOf(command);
       const fullName = fullNameOf(name, args[0]);
       checkSupported(fullName);

@@ -1,9 +1,11 @@
 // A server in this realm: an instance of the module, with its clock and its connections.
 import { instantiate, moduleOf } from '../engine/instance.js';
+import { Ownership } from '../engine/ownership.js';
 import { storeOptionsOf } from '../engine/settings.js';
 import type { Platform } from '../platform/platform.js';
 import { isTrilithError, TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
+import { canShare } from '../tabs/election.js';
 import { makeInstance } from '../wasm-redis/instance.js';
 import type { Pipe, Server } from '../wasm-redis/types.js';
 import type { Backend, Link, LinkEvents, Peer } from './backend.js';
@@ -11,6 +13,8 @@ import { Clock, elapsedMs, nextTurn, queueMicrotask, setTimeout } from './clock.
 
 /** The browser takes a moment to release the locks of a page or worker that has ended. */
 const LOCK_TIMEOUT_MS = 5_000;
+/** Without Web Locks, it only has to stop answering. */
+const PRESENCE_TIMEOUT_MS = 1_000;
 const RETRY_MS = 50;
 
 /** Ends the wait for a pause in traffic that never pauses. */
@@ -18,6 +22,7 @@ const MAX_BUSY_TURNS = 1000;
 
 export class Engine implements Backend {
   readonly closed: Promise<void>;
+  readonly ownership: Ownership;
   /** Unset once it has closed, so that the instance can be collected. */
   #server: Server | undefined;
   readonly #clock: Clock;
@@ -25,13 +30,16 @@ export class Engine implements Backend {
   /** Turns of the event loop without requests or replies, counted while the clock waits to advance. */
   #idleTurns = 0;
 
-  private constructor(server: Server, clock: Clock, ended: Promise<void>) {
+  private constructor(server: Server, clock: Clock, ownership: Ownership, ended: Promise<void>) {
+    this.ownership = ownership;
     this.#server = server;
     this.#clock = clock;
     this.closed = ended.then(
       () => { this.#disconnectAll(); },
-      (error: unknown) => {
-        const cause = TrilithError.from(error);
+      async (error: unknown) => {
+        // A storage that is lost may still be releasing its files.
+        if (ownership.error) await ownership.confirm();
+        const cause = ownership.error ?? TrilithError.from(error);
         // `unknown` is the outcome of the write that met the failure. The server itself is lost.
         const failure = cause.code === 'unknown' ? new TrilithError('lost', `the server has stopped (${cause.message})`, { cause }) : cause;
         this.#disconnectAll(failure);
@@ -49,7 +57,7 @@ export class Engine implements Backend {
       try {
         return await Engine.#openOnce(platform, settings, signal);
       } catch (error) {
-        deadlineMs ??= elapsedMs() + LOCK_TIMEOUT_MS;
+        deadlineMs ??= elapsedMs() + (canShare() ? LOCK_TIMEOUT_MS : PRESENCE_TIMEOUT_MS);
         const isTransient = settings.storage !== 'files' && isTrilithError(error, 'locked') && error.reason === undefined;
         if (!isTransient || elapsedMs() > deadlineMs) throw error;
       }
@@ -60,6 +68,7 @@ export class Engine implements Backend {
   static async #openOnce(platform: Platform, settings: EngineSettings, signal?: AbortSignal): Promise<Engine> {
     const module = await moduleOf(settings.wasm ?? platform.wasm(), (address) => platform.read(address));
     const clock = new Clock();
+    const ownership = new Ownership(settings.identity);
     const releases: (() => void)[] = [];
     const release = (): void => {
       clock.stop();
@@ -72,19 +81,22 @@ export class Engine implements Backend {
       const { instance, end } = await instantiate((guarded) => makeInstance(guarded, clock.globals), module, onPanic);
       signal?.throwIfAborted();
       const name = settings.storage === 'memory' ? '' : platform.resolve(settings.name);
-      const server = await Promise.race([instance.Server.open(name, { ...storeOptionsOf(platform, settings), releases }), panic]);
+      const options = await storeOptionsOf(platform, settings, ownership, releases);
+      const server = await Promise.race([instance.Server.open(name, options), panic]);
       // Not while it opens: without its upgrade callback, a new IndexedDB database would be left without object stores.
-      const terminate = (): void => {
-        fail(TrilithError.from(signal?.reason));
+      const terminate = (reason: unknown): void => {
+        fail(TrilithError.from(reason));
         end('terminated');
       };
-      if (signal?.aborted) terminate();
+      if (signal?.aborted || ownership.error) terminate(signal?.reason);
       signal?.throwIfAborted();
-      signal?.addEventListener('abort', terminate);
-      return new Engine(server, clock, Promise.race([server.run(), panic]).finally(release));
+      if (ownership.error) throw ownership.error;
+      signal?.addEventListener('abort', () => { terminate(signal.reason); });
+      void ownership.lost.then(terminate);
+      return new Engine(server, clock, ownership, Promise.race([server.run(), panic]).finally(release));
     } catch (error) {
       release();
-      throw TrilithError.from(error);
+      throw ownership.error ?? TrilithError.from(error);
     }
   }
 
@@ -94,7 +106,7 @@ export class Engine implements Backend {
       this.#idleTurns = 0;
       const pipe = this.#pipes.get(events);
       try {
-        if (pipe) use(pipe);
+        if (pipe && !this.ownership.error) use(pipe);
       } catch (error) {
         if (!(error instanceof TrilithError)) throw error;
       }
@@ -106,24 +118,27 @@ export class Engine implements Backend {
       });
     };
     const close = (): void => {
+      // Otherwise it is about to be closed with the cause.
+      if (this.ownership.error) return;
       destroy();
       if (this.#pipes.delete(events)) events.close();
     };
     const data = (bytes: Uint8Array): boolean => {
       this.#idleTurns = 0;
-      return events.data(bytes);
+      return !this.ownership.error && events.data(bytes);
     };
     this.#pipes.set(events, this.#server?.connect({ data, drain: () => events.drain?.(), close }, peer?.from, peer?.to));
-    if (!this.#server) queueMicrotask(close);
+    if (!this.#server) queueMicrotask(() => { this.#disconnectAll(this.ownership.error); });
     return {
-      write: (bytes) => { withPipe((pipe) => { pipe.write(bytes); }); },
-      end: () => { withPipe((pipe) => { pipe.end(); }); },
+      write: (bytes) => { this.ownership.afterCheck(() => { withPipe((pipe) => { pipe.write(bytes); }); }); },
+      end: () => { this.ownership.inOrder(() => { withPipe((pipe) => { pipe.end(); }); }); },
       resume: () => { withPipe((pipe) => { pipe.resume(); }); },
-      destroy,
+      destroy: () => { this.ownership.inOrder(destroy); },
     };
   }
 
   async advanceClock(ms: number): Promise<void> {
+    await this.ownership.confirm();
     // Commands that were sent before have to start their timeouts first. The current turn may have polled its sockets already.
     this.#idleTurns = 0;
     for (let turn = 0; this.#idleTurns++ < 3 && turn < MAX_BUSY_TURNS; turn++) await new Promise<void>(nextTurn);
@@ -141,13 +156,16 @@ export class Engine implements Backend {
   }
 
   stop(): void {
-    this.#server?.stop();
+    this.ownership.afterCheck(() => { if (!this.ownership.error) this.#server?.stop(); });
   }
 
   #disconnectAll(cause?: TrilithError): void {
     const all = [...this.#pipes.keys()];
     this.#server = undefined;
     this.#pipes.clear();
-    for (const events of all) events.close(cause);
+    for (const events of all) {
+      if (cause?.reason === 'deleted') events.discard?.(cause);
+      events.close(cause);
+    }
   }
 }

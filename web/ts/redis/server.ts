@@ -1,5 +1,5 @@
 // The server as applications use it.
-import { TrilithError } from '../store/errors.js';
+import { isStorageLoss, TrilithError } from '../store/errors.js';
 import type { Backend } from './backend.js';
 import { clearTimeout, setTimeout } from './clock.js';
 import { fullNameOf, isLogin, isStateful, nameOf } from './commands.js';
@@ -90,7 +90,10 @@ export class Server {
 
   /** Waits for earlier calls, disconnects all clients, and closes the store. Other tabs that share it continue. */
   close(): Promise<void> {
-    if (this.#ended) return this.closed;
+    // After a loss nothing is left to save, and the caller needs to get on to restarting the server.
+    const closed = this.closed.catch((error: unknown) => { if (!isStorageLoss(error)) throw error; });
+    closed.catch(() => {});
+    if (this.#ended) return closed;
     this.#end();
     const stop = (): void => {
       clearTimeout(timer);
@@ -98,7 +101,7 @@ export class Server {
     };
     const timer = setTimeout(stop, this.#closeTimeoutMs);
     void Promise.all([...this.#connections].map((connection) => connection.close())).then(stop);
-    return this.closed;
+    return closed;
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -37,7 +37,8 @@ export type ErrorCode =
  * - `blocked`: the call timed out waiting for another tab.
  * - `refused`: the browser denied access to storage, or the database is not one that this version can open.
  * - `versionchange`: another tab is deleting or upgrading the database.
- * - `deleted`: the database was deleted while the store was open.
+ * - `deleted`: the database or directory was deleted while the store was open.
+ * - `takeover`: another tab or worker opened the store, and the browser's locks did not prevent it.
  * - `memory`: there is not enough memory for another WebAssembly instance.
  * - `owner`: the tab that owned the store exited, a tab was frozen, or the engine restarted after a panic.
  */
@@ -47,6 +48,7 @@ export type ErrorReason =
   | 'refused'
   | 'versionchange'
   | 'deleted'
+  | 'takeover'
   | 'memory'
   | 'owner';
 
@@ -70,7 +72,8 @@ const REASON_CURES: Record<ErrorReason, string> = {
   blocked: "close this site's other tabs, then retry",
   refused: 'allow this site to store data, choose another store name, or use trilith/memory, which needs no storage',
   versionchange: 'another tab is deleting or upgrading the database; reopen the store when it has finished',
-  deleted: 'reopening the store creates an empty one',
+  deleted: 'its data is gone; close the store and open it again',
+  takeover: 'close the store in this tab, or reload the page to use it here',
   memory: 'there is not enough memory for another store; close some stores, then retry',
   owner: 'the owning tab exited, a tab was frozen or the engine restarted; start the scan, snapshot, export or import again',
 };
@@ -139,6 +142,10 @@ export class TrilithError extends Error {
     return { code, message, reason, object, offset };
   }
 }
+
+/** Returns whether `error` says that a store's storage was deleted or has another owner, which ends the store. */
+export const isStorageLoss = (error: unknown): error is TrilithError =>
+  isTrilithError(error, 'lost') && (error.reason === 'deleted' || error.reason === 'versionchange' || error.reason === 'takeover');
 
 /**
  * Returns whether `error` is a `TrilithError`, with the given code if there is one. Unlike `instanceof`, it also

@@ -72,4 +72,6 @@ export interface EngineSettings {
   memtableBytes: number | undefined;
   largeValueBytes: number | undefined;
   openTimeoutMs: number;
+  /** For a tab that takes over a shared store: the identity of the storage that the previous owner had. */
+  identity?: string | undefined;
 }

@@ -5,7 +5,7 @@ import { unlessAborted, type Abortable } from './abort.js';
 import { checkOptions, checkProperties, listOf } from './arguments.js';
 import { closeOrTerminate } from './closing.js';
 import { decodePart, type Key, type StoreCodec, type Text } from './codec.js';
-import { TrilithError } from './errors.js';
+import { isStorageLoss, TrilithError } from './errors.js';
 import { decodeValues, encodeChanges, encodeKeys, type Put } from './flat.js';
 import type { Gathered } from './gather.js';
 import { InTurn, type Coming } from './in-turn.js';
@@ -73,6 +73,8 @@ export class Store<V, K = string> implements AsyncDisposable {
   #isClosed = false;
   #closing: Promise<void> | undefined;
   #destroying: Promise<void> | undefined;
+  /** Set by closing, if the storage had been lost. */
+  #loss: TrilithError | undefined;
 
   /** @internal */
   constructor({ backend, codec, text, keyOf, watches, place, closeTimeoutMs, persist, destroy }: StoreParts<V, K>) {
@@ -316,17 +318,27 @@ export class Store<V, K = string> implements AsyncDisposable {
     // What could not be saved is about to be deleted anyway.
     const closed = this.close().catch(() => {});
     // Only once, unless it fails: a newer store may have the name by now.
-    this.#destroying ??= closed.then(this.#destroy).catch((error: unknown) => {
+    this.#destroying ??= closed.then(() => this.#destroyUnlessLost()).catch((error: unknown) => {
       this.#destroying = undefined;
       throw error;
     });
     return unlessAborted(options?.signal, this.#destroying);
   }
 
+  /** After a loss, whatever has the store's name belongs to its successor. */
+  async #destroyUnlessLost(): Promise<void> {
+    if (!this.#loss) return this.#destroy();
+    if (this.#loss.reason === 'takeover') throw this.#loss;
+  }
+
   async #end(): Promise<void> {
     const { backend } = this.#context;
     try {
       await closeOrTerminate(this.#inTurn.idle().then(() => backend.close()), backend, this.#closeTimeoutMs);
+    } catch (error) {
+      // Nothing is left to save, and the caller needs to get on to reopening the store.
+      if (!isStorageLoss(error)) throw error;
+      this.#loss = error;
     } finally {
       this.#watches.finish();
     }

@@ -3,6 +3,10 @@
 // The owner is the member that holds the Web Lock `owner`; all others queue for it. On the common channel, the owner
 // announces itself when it is ready and whenever it is asked, and the others then join it as guests. Every member also holds
 // a lock of its own, whose release tells the owner that it has gone.
+//
+// The owner also announces the identity of its storage. If that storage is deleted, the next owner does not find it, and
+// leaves too. So every member learns of the deletion, and none continues with an empty store.
+import { TrilithError } from '../store/errors.js';
 
 export type Member = string;
 
@@ -14,17 +18,19 @@ export interface Names {
 }
 
 /** On the common channel. `Terms` is what a guest tells the owner about itself. */
-type Word<Terms> = { who: true } | { owner: Member } | ({ join: Member; owner: Member } & Terms);
+type Word<Terms> = { who: true } | { owner: Member; identity: string | undefined } | ({ join: Member; owner: Member } & Terms);
 
 export interface Candidate<Terms> {
-  /** This member is elected. Resolves to whether it is ready for guests; if not, the next member is elected. */
-  lead(): Promise<boolean>;
+  /** This member is elected. Resolves once it is ready for guests, or to `undefined` to let the next member be elected. */
+  lead(identity: string | undefined): Promise<{ identity: string | undefined } | undefined>;
   /** Another member has become the owner. Returns the terms on which to join it. */
   follow(owner: Member): Terms;
   /** A guest joins this member, the owner. */
   admit(guest: Member, terms: Terms): void;
-  /** For an owner that serves its guests from another thread, which can hang alone. Resolves when that thread responds. */
-  probe?(): Promise<void> | undefined;
+  /** Resolves once this member, the owner, has shown that it can serve guests. It may hang, or have lost its storage. */
+  probe(): Promise<boolean> | undefined;
+  /** The new owner has other storage than the previous one. This member has to leave. */
+  lose(error: TrilithError): void;
 }
 
 /** How long the last messages of an owner that has gone may take to arrive. */
@@ -43,6 +49,12 @@ export const watchMember = (names: Names, member: Member, signal: AbortSignal, o
   navigator.locks.request(names.guest(member), { signal }, onGone).catch(() => {});
 };
 
+/** After a site's data is cleared, Chromium gives new tabs a separate set of locks, and they elect an owner of their own. */
+const sharesLocksWith = async (names: Names, member: Member): Promise<boolean> => {
+  const { held } = await navigator.locks.query().catch((): LockManagerSnapshot => ({}));
+  return held?.some(({ name }) => name === names.guest(member)) ?? true;
+};
+
 export class Election<Terms extends object> {
   readonly me: Member = crypto.randomUUID?.() ?? `${Math.random()}${Math.random()}`;
   readonly #names: Names;
@@ -53,6 +65,8 @@ export class Election<Terms extends object> {
   #state: 'out' | 'queued' | 'elected' | 'owner' = 'out';
   /** The last owner that announced itself. */
   #owner: Member | undefined;
+  /** The identity of the owner's storage. Owners of version 0.2 announce none. */
+  #identity: string | undefined;
   #term: Promise<unknown> | undefined;
   #request: Promise<unknown> | undefined;
   #prober: ReturnType<typeof setInterval> | undefined;
@@ -88,9 +102,11 @@ export class Election<Terms extends object> {
     const { signal } = this.#leaving;
     this.#state = 'elected';
     if (this.#owner) await settle();
-    if (signal.aborted || !(await this.#candidate.lead())) return;
+    const storage = signal.aborted ? undefined : await this.#candidate.lead(this.#identity);
+    if (!storage) return;
+    this.#identity = storage.identity;
     this.#state = 'owner';
-    this.#say({ owner: this.me });
+    this.#say({ owner: this.me, identity: this.#identity });
     await this.#left;
   }
 
@@ -101,24 +117,28 @@ export class Election<Terms extends object> {
   #hear(word: Word<Terms>): void {
     if ('join' in word) {
       if (word.owner === this.me) this.#candidate.admit(word.join, word);
-    } else if ('owner' in word) void this.#follow(word.owner);
+    } else if ('owner' in word) void this.#follow(word.owner, word.identity);
     else if (this.#state === 'owner') void this.#answerProbe();
   }
 
   /** Chromium delivers broadcasts even to a frozen page. Its lock manager answers only a running one, and is not throttled. */
   async #answerProbe(): Promise<void> {
-    await this.#candidate.probe?.();
+    if (!(await this.#candidate.probe())) return;
     await navigator.locks.query().catch(() => {});
-    this.#say({ owner: this.me });
+    this.#say({ owner: this.me, identity: this.#identity });
   }
 
-  async #follow(owner: Member): Promise<void> {
+  async #follow(owner: Member, identity: string | undefined): Promise<void> {
+    if (owner !== this.#owner && !(await sharesLocksWith(this.#names, owner))) return;
     this.#ignoredProbes = 0;
     const previous = this.#owner;
     if (owner === previous) return;
     this.#owner = owner;
     if (previous) await settle();
-    if (this.#state === 'queued' && this.#owner === owner) this.#say({ ...this.#candidate.follow(owner), join: this.me, owner });
+    if (this.#state !== 'queued' || this.#owner !== owner) return;
+    this.#identity ??= identity;
+    if (identity === undefined || identity === this.#identity) this.#say({ ...this.#candidate.follow(owner), join: this.me, owner });
+    else this.#candidate.lose(new TrilithError('lost', 'the store was deleted while it was open', { reason: 'deleted' }));
   }
 
   /** Probes the owner as long as `isWaiting()`, and calls `onSilence` if none responds for `timeoutMs`. */

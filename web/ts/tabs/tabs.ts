@@ -2,9 +2,10 @@
 // change at any time, as the owner ends.
 import type { Answer, Args, Backend, Listener, MaybePromise, Method } from '../engine/calls.js';
 import type { Engine } from '../engine/engine.js';
+import type { Ownership } from '../engine/ownership.js';
 import { Session } from '../engine/session.js';
 import { RemoteBackend } from '../remote/remote-backend.js';
-import { TrilithError } from '../store/errors.js';
+import { isStorageLoss, TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
 import { Desk } from './desk.js';
 import { Election, type Member, type Names } from './election.js';
@@ -17,13 +18,17 @@ type Role =
   | { is: 'owner'; engine: Engine; session: Session; desk: Desk }
   /** The store could not be opened here when its owner had ended. The next call tries again. */
   | { is: 'failed'; error: TrilithError }
+  /** The storage was deleted or taken over. */
+  | { is: 'lost'; error: TrilithError; left: Promise<void> }
   | { is: 'closed' };
+
+type OpenEngine = (identity: string | undefined) => Promise<Engine>;
 
 const blocked = (): TrilithError => new TrilithError('locked', 'timed out waiting for the tab that owns the store', { reason: 'blocked' });
 
 export class TabsBackend implements Backend {
   readonly #settings: EngineSettings;
-  readonly #openEngine: () => Promise<Engine>;
+  readonly #openEngine: OpenEngine;
   readonly #listener: Listener;
   readonly #names: Names;
   readonly #election: Election<Terms>;
@@ -36,13 +41,13 @@ export class TabsBackend implements Backend {
   /** Set from when it owns the store, and while it closes it. */
   #owned: { engine: Engine; desk: Desk } | undefined;
 
-  private constructor(settings: EngineSettings, openEngine: () => Promise<Engine>, listener: Listener) {
+  private constructor(settings: EngineSettings, openEngine: OpenEngine, listener: Listener) {
     this.#settings = settings;
     this.#openEngine = openEngine;
     this.#listener = listener;
     this.#names = namesOf(settings);
     this.#election = new Election<Terms>(this.#names, {
-      lead: () => this.#own(),
+      lead: (identity) => this.#own(identity),
       follow: (owner) => {
         this.#role = { is: 'guest', owner, isWelcome: false };
         return { syncs: settings.durability === 'always' };
@@ -50,6 +55,8 @@ export class TabsBackend implements Backend {
       admit: (guest, terms) => {
         if (this.#role.is === 'owner') this.#role.desk.welcome(guest, terms);
       },
+      probe: () => this.#owned?.engine.ownership.confirm(),
+      lose: (error) => { this.#lose(error); },
     });
     this.#channel = new BroadcastChannel(this.#names.guest(this.#election.me));
     this.#channel.onmessage = ({ data }: MessageEvent<ToGuest>) => { this.#hearOwner(data); };
@@ -67,7 +74,7 @@ export class TabsBackend implements Backend {
    *
    * @throws {TrilithError} what opening fails with; `locked` if its owner does not answer
    */
-  static async open(settings: EngineSettings, engine: () => Promise<Engine>, listener: Listener, signal?: AbortSignal): Promise<TabsBackend> {
+  static async open(settings: EngineSettings, engine: OpenEngine, listener: Listener, signal?: AbortSignal): Promise<TabsBackend> {
     signal?.throwIfAborted();
     const backend = new TabsBackend(settings, engine, listener);
     signal?.addEventListener('abort', () => { backend.terminate(TrilithError.from(signal.reason)); });
@@ -91,19 +98,20 @@ export class TabsBackend implements Backend {
     return backend;
   }
 
-  /** Opens the store as its owner. Returns whether it is open. */
-  async #own(): Promise<boolean> {
+  /** Opens the store as its owner. Returns its storage if it is open. */
+  async #own(identity: string | undefined): Promise<Ownership | undefined> {
     const wasGuest = this.#role.is === 'guest';
     let engine: Engine;
     try {
-      engine = await this.#openEngine();
+      engine = await this.#openEngine(identity);
     } catch (error) {
-      this.#fail(TrilithError.from(error));
-      return false;
+      if (isStorageLoss(error)) this.#lose(error);
+      else this.#fail(TrilithError.from(error));
+      return undefined;
     }
     if (this.#role.is === 'closed') {
       await engine.close();
-      return false;
+      return undefined;
     }
     const session = new Session(engine, { syncs: false, listener: this.#listener });
     const desk = new Desk(engine, this.#names, this.#election.me, this.#settings.durability === 'always');
@@ -118,8 +126,20 @@ export class TabsBackend implements Backend {
         reject(error);
       }
     }
+    void engine.ownership.lost.then((error) => { this.#lose(error); });
     this.#settle();
-    return true;
+    return engine.ownership;
+  }
+
+  /** Ends the store for good. An owner first sends its guests the errors of their calls. */
+  #lose(error: TrilithError): void {
+    const role = this.#role;
+    if (role.is === 'closed' || role.is === 'lost') return;
+    const drained = role.is === 'owner' ? role.desk.close().then(() => role.engine.close()).catch(() => {}) : Promise.resolve();
+    this.#role = { is: 'lost', error, left: drained.then(() => this.#leave()) };
+    this.#remote.fail(error);
+    if (role.is !== 'owner') this.#listener.missed();
+    this.#settle(error);
   }
 
   #fail(error: TrilithError): void {
@@ -155,6 +175,7 @@ export class TabsBackend implements Backend {
     const role = this.#role;
     if (role.is === 'owner') return role.session.call(method, ...args);
     if (role.is === 'closed') throw new TrilithError('closed', 'the store is closed');
+    if (role.is === 'lost') throw role.error;
     if (role.is === 'failed') {
       this.#role = { is: 'seeking' };
       this.#election.stand();
@@ -183,9 +204,12 @@ export class TabsBackend implements Backend {
       return;
     }
     while (!this.#remote.isIdle) await this.#remote.idle();
-    // It may have become the owner meanwhile.
-    if ((this.#role as Role).is === 'owner') await this.close();
-    else await this.#end();
+    // Its role may have changed meanwhile.
+    const now = this.#role;
+    if (now.is === 'owner') return this.close();
+    if (now.is !== 'lost') return this.#end();
+    await now.left;
+    throw now.error;
   }
 
   terminate(error: TrilithError): void {
@@ -199,6 +223,10 @@ export class TabsBackend implements Backend {
   async #end(): Promise<void> {
     this.#role = { is: 'closed' };
     this.#remote.fail(new TrilithError('closed', 'the store is closed'));
+    await this.#leave();
+  }
+
+  async #leave(): Promise<void> {
     this.#channel.close();
     await this.#election.leave();
   }

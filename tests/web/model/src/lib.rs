@@ -38,6 +38,7 @@ impl Homes {
                 64 << 10,
                 Duration::from_secs(10),
                 Array::new(),
+                JsValue::UNDEFINED,
             )),
         }
     }

@@ -13,8 +13,8 @@ const TYPES: &str = r#"
  * File system access for a store. File names are relative paths separated by "/".
  *
  * Errors are classified by their `code`: "ENOSPC", "EDQUOT" and "EFBIG" (storage is full), "ENOENT" (no such file),
- * "ELOCKED" (the store is open elsewhere) and "EBLOCKED" (the browser denies storage access). Any other error is
- * reported as `failed`.
+ * "ELOCKED" (the store is open elsewhere), "EBLOCKED" (the browser denies storage access) and "lost" (the directory was
+ * deleted or replaced). Any other error is reported as `failed`.
  */
 export interface FileHost {
   /** The free space that writing a new file needs, however small the file is. */
@@ -131,6 +131,7 @@ pub(super) fn failure(doing: &'static str, thrown: &JsValue) -> Error {
         "ENOSPC" | "EDQUOT" | "EFBIG" => ErrorKind::Full,
         "ENOENT" => ErrorKind::Missing,
         "ELOCKED" => ErrorKind::Locked,
+        "lost" => ErrorKind::Lost,
         _ => ErrorKind::Failed,
     };
     Error::new(kind, doing, message)

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use js_sys::Uint8Array;
 use trilith::{Error, ErrorKind, Object, Reader as _, Result};
+use wasm_bindgen::JsValue;
 
 use super::queue::Request;
 use super::read::RowReader;
@@ -21,7 +22,8 @@ impl IndexedDb {
         objects: Vec<(Object, u64)>,
         meta: Bytes,
     ) -> Result<()> {
-        let copy = Self::new(to, 0, self.0.open_timeout, self.0.releases.clone());
+        let releases = self.0.releases.clone();
+        let copy = Self::new(to, 0, self.0.open_timeout, releases, JsValue::UNDEFINED);
         let there = copy.load().await?;
         if there.meta.is_some() {
             return Err(Error::new(

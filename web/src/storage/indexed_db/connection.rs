@@ -10,14 +10,14 @@ use wasm_bindgen::prelude::*;
 use web_sys::{IdbDatabase, IdbFactory, IdbOpenDbRequest, IdbVersionChangeEvent};
 
 use super::failure::{Failure, doing};
+use super::observer::Observer;
 use super::transaction::{Mode, OBJECTS, ROWS, STORE, Transaction, result_of};
-use crate::host::{WebRuntime, global, runtime::Sleep, slot};
+use crate::host::{Slot, SlotWaker, WebRuntime, global, runtime::Sleep, slot};
 
 /// The only version of the database's layout. It is never raised: another open tab could not follow.
 const VERSION: u32 = 1;
 /// The key of the database's identity, which tells it from a later database of the same name.
 pub(super) const IDENTITY: &str = "identity";
-const IDENTITY_BYTES: usize = 16;
 /// The pause after a refusal to open the database again; doubled after each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
@@ -29,13 +29,15 @@ pub(super) struct Connection {
     releases: Array,
     database: RefCell<Option<Live>>,
     /// Why it is never opened again.
-    gone: Rc<RefCell<Option<Error>>>,
-    identity: RefCell<Option<Vec<u8>>>,
+    gone: RefCell<Option<Error>>,
+    identity: Cell<Option<u128>>,
+    /// The tasks that wait for the reopening that is in progress.
+    reopening: RefCell<Vec<SlotWaker<Result<(), Failure>>>>,
+    pub(super) observer: Observer,
 }
 
 struct Live {
     database: IdbDatabase,
-    broken: Rc<Cell<bool>>,
     _callbacks: [Closure<dyn FnMut()>; 2],
 }
 
@@ -48,26 +50,46 @@ impl Drop for Live {
 }
 
 impl Connection {
-    pub(super) fn new(name: String, open_timeout: Duration, releases: Array) -> Self {
+    pub(super) fn new(
+        name: String,
+        open_timeout: Duration,
+        releases: Array,
+        observer: Observer,
+    ) -> Self {
         Self {
             name,
             open_timeout,
             releases,
             database: RefCell::default(),
-            gone: Rc::default(),
-            identity: RefCell::default(),
+            gone: RefCell::default(),
+            identity: Cell::new(observer.identity()),
+            reopening: RefCell::default(),
+            observer,
         }
     }
 
+    /// The identity of the database that was opened, or that the observer expects.
+    pub(super) fn identity(&self) -> Option<u128> {
+        self.identity.get()
+    }
+
     /// Opens the database, which is created if necessary, and reads its identity.
-    pub(super) async fn open(&self) -> Result<()> {
+    pub(super) async fn open(self: &Rc<Self>) -> Result<()> {
         self.connect(true).await?;
         let identity = match self.read_identity().await? {
             Some(identity) => identity,
             None => self.make_identity().await?,
         };
-        *self.identity.borrow_mut() = Some(identity);
+        self.identity.set(Some(identity));
         Ok(())
+    }
+
+    /// Gives up a database that was deleted or has another owner.
+    pub(super) fn lose(&self, error: &Error) {
+        if self.gone.borrow().is_none() {
+            self.observer.lost(error);
+        }
+        self.give_up(error.clone());
     }
 
     /// Closes it for good; later requests get `error`.
@@ -82,14 +104,32 @@ impl Connection {
             return Err(Failure::Gone(error.clone()));
         }
         match &*self.database.borrow() {
-            Some(live) if !live.broken.get() => Transaction::begin(&live.database, mode),
-            _ => Err(Failure::Broken("the connection is closed".into())),
+            Some(live) => Transaction::begin(&live.database, mode),
+            None => Err(Failure::Broken("the connection is closed".into())),
         }
     }
 
-    /// Opens the same database again. This may take as long as the first opening: a browser that is still cleaning up
-    /// refuses at first.
-    pub(super) async fn reopen(&self) -> Result<(), Failure> {
+    /// Opens the same database again. Concurrent callers share one attempt, which goes on if none of them waits.
+    pub(super) fn reopen(self: &Rc<Self>) -> Slot<Result<(), Failure>> {
+        let (done, waker) = slot();
+        let mut waiting = self.reopening.borrow_mut();
+        waiting.push(waker);
+        if waiting.len() == 1 {
+            self.observer.reconnecting();
+            let this = self.clone();
+            wasm_bindgen_futures::spawn_local(async move {
+                let result = this.retry_opening().await;
+                this.observer.reconnected();
+                for waker in this.reopening.take() {
+                    waker.set(result.clone());
+                }
+            });
+        }
+        done
+    }
+
+    /// This may take as long as the first opening: a browser that is still cleaning up refuses at first.
+    async fn retry_opening(self: &Rc<Self>) -> Result<(), Failure> {
         let runtime = WebRuntime;
         let until = runtime.monotonic() + self.open_timeout;
         let mut pause = FIRST_PAUSE;
@@ -104,7 +144,7 @@ impl Connection {
             let is_refused = error.doing() == doing::REFUSED && error.kind() == ErrorKind::Failed;
             if !is_refused || runtime.monotonic() + pause > until {
                 if error.doing() == doing::DELETED {
-                    self.give_up(error.clone());
+                    self.lose(&error);
                 }
                 return Err(Failure::Gone(error));
             }
@@ -113,16 +153,16 @@ impl Connection {
         }
     }
 
-    async fn find_again(&self) -> Result<()> {
+    async fn find_again(self: &Rc<Self>) -> Result<()> {
         self.connect(false).await?;
-        let known = self.identity.borrow().clone();
+        let known = self.identity.get();
         if known.is_some() && self.read_identity().await? == known {
             return Ok(());
         }
         Err(deleted())
     }
 
-    async fn connect(&self, may_make: bool) -> Result<()> {
+    async fn connect(self: &Rc<Self>, may_make: bool) -> Result<()> {
         let request = open_request(&self.name)?;
         let (opened, waker) = slot();
         let made = Rc::new(Cell::new(false));
@@ -173,23 +213,17 @@ impl Connection {
         self.adopt(database)
     }
 
-    fn adopt(&self, database: IdbDatabase) -> Result<()> {
-        let broken = Rc::new(Cell::new(false));
-        let on_close = {
-            let broken = broken.clone();
-            Closure::<dyn FnMut()>::new(move || broken.set(true))
+    fn adopt(self: &Rc<Self>, database: IdbDatabase) -> Result<()> {
+        let handler = |handle: fn(&Rc<Self>)| {
+            let this = Rc::downgrade(self);
+            Closure::<dyn FnMut()>::new(move || this.upgrade().iter().for_each(handle))
         };
-        let on_version_change = {
-            let (database, gone) = (database.clone(), self.gone.clone());
-            Closure::<dyn FnMut()>::new(move || {
-                database.close();
-                gone.borrow_mut().get_or_insert(Error::new(
-                    ErrorKind::Lost,
-                    doing::VERSION_CHANGE,
-                    "the connection was closed after a versionchange event",
-                ));
-            })
-        };
+        // Clearing the site's data closes the connection. An idle store has to find out too.
+        let on_close = handler(|this| drop(this.reopen()));
+        let on_version_change = handler(|this| {
+            let detail = "the connection was closed after a versionchange event";
+            this.lose(&Error::new(ErrorKind::Lost, doing::VERSION_CHANGE, detail));
+        });
         database.set_onclose(Some(on_close.as_ref().unchecked_ref()));
         database.set_onversionchange(Some(on_version_change.as_ref().unchecked_ref()));
         let names = database.object_store_names();
@@ -202,9 +236,11 @@ impl Connection {
         self.releases.push(&close.bind0(&database));
         let live = Live {
             database,
-            broken,
             _callbacks: [on_close, on_version_change],
         };
+        if let Some(error) = &*self.gone.borrow() {
+            return Err(error.clone());
+        }
         if !has_ours {
             return Err(Error::new(
                 ErrorKind::Invalid,
@@ -219,33 +255,24 @@ impl Connection {
         Ok(())
     }
 
-    async fn read_identity(&self) -> Result<Option<Vec<u8>>> {
+    async fn read_identity(&self) -> Result<Option<u128>> {
         let read = async {
             let transaction = self.begin(Mode::Read)?;
-            let request = transaction
-                .store(STORE)?
-                .get(&IDENTITY.into())
-                .map_err(|error| Failure::of(&error))?;
+            let request = transaction.get(IDENTITY)?;
             transaction.read(&request).await?;
             result_of(&request)
         };
         let found: Result<JsValue, Failure> = read.await;
         let found = found.map_err(|failure| failure.into_error(doing::REFUSED))?;
-        Ok(found
-            .dyn_ref::<Uint8Array>()
-            .map(Uint8Array::to_vec)
-            .filter(|identity| identity.len() == IDENTITY_BYTES))
+        let bytes = found.dyn_ref::<Uint8Array>().map(Uint8Array::to_vec);
+        Ok(bytes.and_then(|bytes| Some(u128::from_le_bytes(bytes.try_into().ok()?))))
     }
 
-    async fn make_identity(&self) -> Result<Vec<u8>> {
-        let runtime = WebRuntime;
-        let identity = [runtime.seed().to_le_bytes(), runtime.seed().to_le_bytes()].concat();
+    async fn make_identity(&self) -> Result<u128> {
+        let identity = u128::from(WebRuntime.seed()) << 64 | u128::from(WebRuntime.seed());
         let write = async {
             let transaction = self.begin(Mode::Strict)?;
-            transaction
-                .store(STORE)?
-                .put_with_key(&Uint8Array::from(&identity[..]), &IDENTITY.into())
-                .map_err(|error| Failure::of(&error))?;
+            transaction.put(IDENTITY, &Uint8Array::from(&identity.to_le_bytes()[..]))?;
             transaction.end().await
         };
         let written: Result<(), Failure> = write.await;
@@ -328,7 +355,7 @@ fn close_when_opened(request: &IdbOpenDbRequest) {
     request.set_onupgradeneeded(Some(abort.unchecked_ref()));
 }
 
-async fn or_timeout<T>(wait: crate::host::Slot<T>, timeout: Duration) -> Option<T> {
+async fn or_timeout<T>(wait: Slot<T>, timeout: Duration) -> Option<T> {
     let (mut wait, mut sleep) = (wait, Sleep::new(timeout));
     std::future::poll_fn(|context| {
         use std::pin::Pin;

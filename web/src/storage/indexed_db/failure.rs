@@ -15,6 +15,8 @@ pub(crate) mod doing {
     pub(crate) const DELETED: &str = "reconnecting to the database";
     /// Another tab wants to delete it or to change its version.
     pub(crate) const VERSION_CHANGE: &str = "accessing the database";
+    /// Another store has opened it.
+    pub(crate) const TAKEOVER: &str = "checking the owner of the database";
     /// There is no room.
     pub(crate) const QUOTA: &str = "committing a transaction";
 }

@@ -1,7 +1,7 @@
 //! A store in an IndexedDB database of the browser.
 //!
 //! ```text
-//! store     "meta" -> the blob · "identity" -> 16 random bytes
+//! store     "meta" -> the blob · "identity" -> 16 random bytes · "owner", "lease" -> see `owner`
 //! objects   name -> [file, length]
 //! rows      [file, offset] -> Uint8Array, 128 KiB at most
 //! ```
@@ -19,6 +19,8 @@ mod checkpoint;
 mod connection;
 mod failure;
 mod load;
+mod observer;
+mod owner;
 mod queue;
 mod read;
 mod rows;
@@ -32,6 +34,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use js_sys::{Array, Uint8Array};
 use trilith::{Contents, Error, ErrorKind, Object, Result};
+use wasm_bindgen::JsValue;
 
 pub(crate) use failure::doing;
 pub use read::RowReader;
@@ -41,6 +44,7 @@ use super::table::Table;
 use crate::host::{Hold, Slot, SlotWaker, slot};
 use connection::Connection;
 use failure::Failure;
+use observer::Observer;
 use queue::{Job, Queue, Request};
 use rows::{Cache, File};
 use transaction::Mode;
@@ -101,18 +105,21 @@ impl Job for Change {
 
 impl IndexedDb {
     /// The storage in the database `name`, which [`trilith::Storage::load`] creates if necessary. Rows that were read
-    /// are cached, up to `cache_bytes`. Functions that release the storage are added to `releases`.
+    /// are cached, up to `cache_bytes`. Functions that release the storage are added to `releases`. `observer` is a
+    /// `DatabaseObserver` or `undefined`.
     pub fn new(
         name: impl Into<String>,
         cache_bytes: usize,
         open_timeout: Duration,
         releases: Array,
+        observer: JsValue,
     ) -> Self {
         let name = name.into();
         let connection = Rc::new(Connection::new(
             name.clone(),
             open_timeout,
             releases.clone(),
+            Observer(observer),
         ));
         Self(Rc::new(Shared {
             name,
@@ -212,9 +219,19 @@ impl IndexedDb {
                 "it is already open",
             ));
         }
+        let connection = &self.0.connection;
+        let fail = |failure: Failure| failure.into_error(doing::REFUSED);
+        let must_exist = connection.identity().is_some();
+        if must_exist {
+            // Before the lock, which the owner of a newer database may hold.
+            connection.reopen().await.map_err(fail)?;
+        }
         let lock = format!("trilith:{}", self.0.name);
         let hold = Hold::take(&lock, &self.0.releases).await?;
-        self.0.connection.open().await?;
+        if !must_exist {
+            connection.open().await?;
+        }
+        self.0.queue.owner.claim().await.map_err(fail)?;
         let contents = self.read_contents().await?;
         *self.0.hold.borrow_mut() = Some(hold);
         self.0.loaded.set(true);

@@ -12,8 +12,9 @@ use wasm_bindgen::prelude::*;
 
 use super::connection::Connection;
 use super::failure::Failure;
+use super::owner::Owner;
 use super::rows::ROW_BYTES;
-use super::transaction::{Mode, OBJECTS, ROWS, STORE, row_key, row_range};
+use super::transaction::{Mode, OBJECTS, ROWS, STORE, Transaction, row_key, row_range};
 
 /// The key of the meta blob.
 pub(super) const META: &str = "meta";
@@ -57,6 +58,7 @@ pub(super) trait Job {
 /// The jobs in order.
 pub(super) struct Queue {
     connection: Rc<Connection>,
+    pub(super) owner: Owner,
     jobs: RefCell<Vec<Rc<dyn Job>>>,
     running: Cell<bool>,
     /// There was not enough space, and no large row has been written since.
@@ -68,6 +70,7 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn new(connection: Rc<Connection>) -> Self {
         Self {
+            owner: Owner::new(connection.clone()),
             connection,
             jobs: RefCell::default(),
             running: Cell::new(false),
@@ -140,50 +143,41 @@ impl Queue {
     }
 
     async fn try_to_write(&self, requests: &[Request], mode: Mode) -> Result<(), Failure> {
-        let transaction = self.connection.begin(mode)?;
-        let (mut rows, mut objects, mut store) = (None, None, None);
-        for request in requests {
-            let issued = match request {
-                Request::PutRow { .. } | Request::DeleteRows { .. } => {
-                    if rows.is_none() {
-                        rows = Some(transaction.store(ROWS)?);
-                    }
-                    request.issue(rows.as_ref())
-                }
-                Request::PutObject { .. } | Request::DeleteObject { .. } => {
-                    if objects.is_none() {
-                        objects = Some(transaction.store(OBJECTS)?);
-                    }
-                    request.issue(objects.as_ref())
-                }
-                Request::PutMeta(_) | Request::Sync => {
-                    if store.is_none() {
-                        store = Some(transaction.store(STORE)?);
-                    }
-                    request.issue(store.as_ref())
-                }
-            };
-            // The earlier requests must not be committed without this one.
-            if let Err(error) = issued {
-                transaction.abort();
-                return Err(Failure::of(&error));
-            }
-        }
-        transaction.end().await?;
+        let only_deletes = requests.iter().all(Request::is_delete);
+        let issue = |transaction: &Transaction| issue_all(requests, transaction);
+        self.owner.write(mode, only_deletes, &issue).await?;
         self.committed.set(self.committed.get() + 1);
         Ok(())
     }
 }
 
+fn issue_all(requests: &[Request], transaction: &Transaction) -> Result<(), Failure> {
+    let (mut rows, mut objects, mut small) = (None, None, None);
+    for request in requests {
+        let (store, name) = match request {
+            Request::PutRow { .. } | Request::DeleteRows { .. } => (&mut rows, ROWS),
+            Request::PutObject { .. } | Request::DeleteObject { .. } => (&mut objects, OBJECTS),
+            Request::PutMeta(_) | Request::Sync => (&mut small, STORE),
+        };
+        let store = match store {
+            Some(store) => store,
+            None => store.insert(transaction.store(name)?),
+        };
+        request.issue(store).map_err(|error| Failure::of(&error))?;
+    }
+    Ok(())
+}
+
 impl Request {
+    fn is_delete(&self) -> bool {
+        matches!(self, Self::DeleteRows { .. } | Self::DeleteObject { .. })
+    }
+
     fn is_large(&self) -> bool {
         matches!(self, Self::PutRow { bytes, .. } if bytes.length() as usize == ROW_BYTES)
     }
 
-    fn issue(&self, store: Option<&web_sys::IdbObjectStore>) -> Result<(), JsValue> {
-        let Some(store) = store else {
-            return Ok(());
-        };
+    fn issue(&self, store: &web_sys::IdbObjectStore) -> Result<(), JsValue> {
         match self {
             Self::PutRow { file, start, bytes } => {
                 store.put_with_key(bytes, &row_key(*file, *start))?;

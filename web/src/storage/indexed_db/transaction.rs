@@ -2,7 +2,7 @@
 //! reading one is awaited until its last request has its result. Results come in the order of the requests, but a
 //! committed transaction may be complete before them: large values are fetched from files.
 //!
-//! Nothing is awaited between the first request and `commit`: a transaction ends by itself as soon as the event loop
+//! Nothing but a request of its own is awaited before `commit`: a transaction ends by itself as soon as the event loop
 //! has no request of it left.
 
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use web_sys::{IdbDatabase, IdbKeyRange, IdbObjectStore, IdbRequest, IdbTransacti
 use super::failure::Failure;
 use crate::host::{Slot, slot};
 
-/// Small values: the meta blob, and the database's identity.
+/// Small values: the meta blob, the database's identity, and its owner.
 pub(super) const STORE: &str = "store";
 /// The objects: name -> [file, length].
 pub(super) const OBJECTS: &str = "objects";
@@ -89,9 +89,28 @@ impl Transaction {
             .map_err(|error| Failure::of(&error))
     }
 
-    /// Undoes everything in it.
-    pub(super) fn abort(self) {
-        let _ = self.inner.abort();
+    /// Requests a small value.
+    pub(super) fn get(&self, key: &str) -> Result<IdbRequest, Failure> {
+        let request = self.store(STORE)?.get(&key.into());
+        request.map_err(|error| Failure::of(&error))
+    }
+
+    /// Stores a small value.
+    pub(super) fn put(&self, key: &str, value: &JsValue) -> Result<(), Failure> {
+        let request = self.store(STORE)?.put_with_key(value, &key.into());
+        request.map(drop).map_err(|error| Failure::of(&error))
+    }
+
+    /// Commits all the requests that `issue` makes, or none if it fails.
+    pub(super) async fn commit_with(
+        self,
+        issue: &dyn Fn(&Self) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if let Err(failure) = issue(&self) {
+            let _ = self.inner.abort();
+            return Err(failure);
+        }
+        self.end().await
     }
 
     /// Commits. Ready when that is done or has failed.
@@ -113,7 +132,7 @@ impl Transaction {
     }
 
     /// Ready when the last of its requests has its result, and so have those before it.
-    pub(super) fn read(self, last: &IdbRequest) -> Ending {
+    pub(super) fn read(&self, last: &IdbRequest) -> Ending {
         let (done, waker) = slot();
         let on_success = {
             let waker = waker.clone();
@@ -130,7 +149,19 @@ impl Transaction {
         };
         last.set_onsuccess(Some(on_success.as_ref().unchecked_ref()));
         last.set_onerror(Some(on_failure.as_ref().unchecked_ref()));
-        Ending::new(self.inner, Some(last.clone()), done, on_success, on_failure)
+        Ending::new(
+            self.inner.clone(),
+            Some(last.clone()),
+            done,
+            on_success,
+            on_failure,
+        )
+    }
+}
+
+impl AsRef<IdbTransaction> for Transaction {
+    fn as_ref(&self) -> &IdbTransaction {
+        &self.inner
     }
 }
 

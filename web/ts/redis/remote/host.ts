@@ -1,10 +1,9 @@
 // Runs an engine for the page that owns it and for that page's guests, in a worker or in the page itself.
 import type { Platform } from '../../platform/platform.js';
 import { buffersOf } from '../../remote/wire.js';
-import { TrilithError } from '../../store/errors.js';
+import { isStorageLoss, TrilithError } from '../../store/errors.js';
 import type { EngineSettings } from '../../store/options.js';
-import { watchMember, type Member } from '../../tabs/election.js';
-import { serverNamesOf } from '../../tabs/protocol.js';
+import type { Member } from '../../tabs/election.js';
 import { clearTimeout, setTimeout } from '../clock.js';
 import { Engine } from '../engine.js';
 import { Dispatcher } from './dispatcher.js';
@@ -36,7 +35,8 @@ class Host {
 
   receive(message: ToHost): void {
     if ('frames' in message) this.#owner.receive(message.frames);
-    else if ('probe' in message) this.#port.postMessage({ alive: true } satisfies FromHost, []);
+    else if ('probe' in message) void this.#answerProbe();
+    else if ('dismiss' in message) this.#guests.get(message.dismiss)?.remove();
     else if ('stop' in message) void this.#stop();
     else if (!this.#isStopping) this.#admit(message.owner, message.admit);
   }
@@ -50,6 +50,10 @@ class Host {
         guest.dispatcher.flush();
         guest.post({ shutdown: true });
       }
+    } catch (error) {
+      // After any other failure, the next owner serves the guests.
+      if (isStorageLoss(error)) for (const guest of this.#guests.values()) guest.post({ shutdown: true, error: error.plain() });
+      throw error;
     } finally {
       this.#isStopping = true;
       this.#owner.destroy();
@@ -57,21 +61,22 @@ class Host {
     }
   }
 
+  async #answerProbe(): Promise<void> {
+    this.#port.postMessage({ alive: await this.#engine.ownership.confirm() } satisfies FromHost, []);
+  }
+
   #admit(owner: Member, member: Member): void {
     this.#guests.get(member)?.remove();
     const channel = channelOf(owner, member);
     const post = (message: ToGuest): void => { channel.postMessage(message); };
     const dispatcher = new Dispatcher(this.#engine, (frames) => { post({ frames }); });
-    const watch = new AbortController();
     const remove = (): void => {
       this.#guests.delete(member);
       dispatcher.destroy();
-      watch.abort();
       channel.close();
     };
     this.#guests.set(member, { dispatcher, post, remove });
     channel.onmessage = ({ data }: MessageEvent<ClientFrame[]>) => { dispatcher.receive(data); };
-    watchMember(serverNamesOf(this.#settings), member, watch.signal, remove);
     post({ welcome: true, durability: this.#settings.durability });
   }
 
@@ -88,9 +93,10 @@ class Host {
 export const runHost = async (port: Port, platform: Platform, settings: EngineSettings, signal?: AbortSignal): Promise<void> => {
   const post = (message: FromHost): void => { port.postMessage(message, []); };
   try {
-    const host = new Host(await Engine.open(platform, settings, signal), settings, port);
+    const engine = await Engine.open(platform, settings, signal);
+    const host = new Host(engine, settings, port);
     port.onmessage = ({ data }: MessageEvent<ToHost>) => { host.receive(data); };
-    post({ opened: true });
+    post({ opened: true, identity: engine.ownership.identity });
     await host.run();
     post({ closed: true });
   } catch (error) {

@@ -44,6 +44,7 @@ export class Multiplexer {
   #heardAtMs = -Infinity;
   #isScheduled = false;
   #lastId = 0;
+  #closed: { cause: TrilithError | undefined } | undefined;
 
   constructor(onRequest?: () => void) {
     this.#onRequest = onRequest;
@@ -62,6 +63,8 @@ export class Multiplexer {
     const stream: Stream = { events, id: undefined, unsent: [], isEnding: false, isPaused: false, received: 0, sent: 0 };
     this.#streams.add(stream);
     const destroy = (): void => { queueMicrotask(() => { this.#close(stream); }); };
+    // Not at once, so that the connection's first call gets the cause.
+    if (this.#closed) queueMicrotask(() => { this.#close(stream, this.#closed?.cause); });
     return {
       write: (bytes) => {
         stream.unsent.push(bytes);
@@ -106,7 +109,8 @@ export class Multiplexer {
   /** Closes the connections that wait for the host. Their unsent requests fail with `error`. */
   failWaiting(why: string, error: TrilithError): void {
     for (const stream of [...this.#streams].filter(isWaiting)) {
-      stream.events.interrupt?.(why, stream.unsent.length);
+      // Whether a command has run makes no difference once the data is gone.
+      if (error.reason !== 'deleted') stream.events.interrupt?.(why, stream.unsent.length);
       this.#close(stream, error);
     }
     this.#rejectAdvances(why, error);
@@ -114,6 +118,7 @@ export class Multiplexer {
 
   /** Closes all connections. */
   close(cause?: TrilithError): void {
+    this.#closed = { cause };
     this.#transport = undefined;
     this.failWaiting(cause?.message ?? 'the server has closed', cause ?? new TrilithError('closed', 'the server is closed'));
     for (const stream of this.#streams) this.#close(stream, cause);
@@ -215,7 +220,7 @@ export class Multiplexer {
     stream.sent = stream.received = 0;
   }
 
-  /** With an `error`, the calls that were sent must have been rejected already. */
+  /** With an `error`, it also rejects the calls that were sent and have not been rejected yet. */
   #close(stream: Stream, error?: TrilithError): void {
     if (!this.#streams.delete(stream)) return;
     this.#disconnect(stream);

@@ -37,11 +37,11 @@ export type HostFrame =
   | [type: 'leaving'];
 
 /** Between the owner's page and its host. */
-export type ToHost = { frames: ClientFrame[] } | { admit: Member; owner: Member } | { probe: true } | { stop: true };
-export type FromHost = { frames: HostFrame[] } | { opened: true } | { alive: true } | { closed: true; error?: PlainError };
+export type ToHost = { frames: ClientFrame[] } | { admit: Member; owner: Member } | { dismiss: Member } | { probe: true } | { stop: true };
+export type FromHost = { frames: HostFrame[] } | { opened: true; identity: string | undefined } | { alive: boolean } | { closed: true; error?: PlainError };
 
 /** From the host to a guest. */
-export type ToGuest = { frames: HostFrame[] } | { welcome: true; durability: Durability } | { shutdown: true };
+export type ToGuest = { frames: HostFrame[] } | { welcome: true; durability: Durability } | { shutdown: true; error?: PlainError };
 
 /** What a worker, its global scope and a `MessagePort` have in common. */
 export interface Port {

@@ -1,5 +1,5 @@
 // A server that the tabs and workers of an origin share: this member's part in the election, and the hand-over.
-import { TrilithError } from '../../store/errors.js';
+import { isStorageLoss, TrilithError } from '../../store/errors.js';
 import { Election, type Member } from '../../tabs/election.js';
 import { isPage, watchLifecycle } from '../../tabs/lifecycle.js';
 import { serverNamesOf } from '../../tabs/protocol.js';
@@ -41,6 +41,8 @@ export class SharedBackend implements Backend {
   private constructor(config: Config) {
     this.#config = config;
     this.closed = settlement((settle) => (this.#onClosed = settle));
+    // If opening fails, nobody else handles it.
+    this.closed.catch(() => {});
     const suspend = (): void => void this.#leave({ is: 'frozen' }, 'the page was frozen');
     const resume = (): void => { if (this.#role.is === 'frozen') this.#enter(); };
     if (isPage()) watchLifecycle(suspend, resume, this.#lifecycle.signal);
@@ -62,9 +64,7 @@ export class SharedBackend implements Backend {
   }
 
   connect(events: LinkEvents): Link {
-    const link = this.#multiplexer.connect(events);
-    if (this.#role.is === 'closed') link.destroy();
-    return link;
+    return this.#multiplexer.connect(events);
   }
 
   async advanceClock(ms: number): Promise<void> {
@@ -83,34 +83,38 @@ export class SharedBackend implements Backend {
   #enter(): void {
     this.#role = { is: 'seeking' };
     const election: Election<object> = new Election(serverNamesOf(this.#config.settings), {
-      lead: () => this.#lead(),
+      lead: (identity) => this.#lead(identity),
       follow: (owner) => {
         this.#follow(owner, election.me);
         return {};
       },
       admit: (guest) => { if (this.#role.is === 'owner') this.#role.host?.admit(election.me, guest); },
       probe: () => (this.#role.is === 'owner' ? this.#role.host?.probe() : undefined),
+      lose: (error) => { this.#close(error); },
     });
     this.#election = election;
     election.enter().catch((error: unknown) => { if (this.#election === election) this.#fail(TrilithError.from(error)); });
     this.#expectOwner();
   }
 
-  async #lead(): Promise<boolean> {
+  async #lead(identity: string | undefined): Promise<HostHandle | undefined> {
     const role: Role = { is: 'owner', term: new AbortController() };
     this.#become(role, OWNER_GONE);
     try {
-      role.host = await startHost(this.#config, this.#multiplexer, role.term.signal);
+      role.host = await startHost({ ...this.#config, settings: { ...this.#config.settings, identity } }, this.#multiplexer, role.term.signal);
     } catch (error) {
-      if (this.#role === role) this.#fail(TrilithError.from(error));
-      return false;
+      const failure = TrilithError.from(error);
+      if (this.#role !== role) return undefined;
+      if (isStorageLoss(failure)) this.#close(failure);
+      else this.#fail(failure);
+      return undefined;
     }
     role.host.closed.then(
       () => { this.#close(); },
       (error: unknown) => { if (this.#role === role) this.#close(TrilithError.from(error)); },
     );
     this.#settleOpen();
-    return true;
+    return role.host;
   }
 
   #follow(owner: Member, me: Member): void {
@@ -118,7 +122,7 @@ export class SharedBackend implements Backend {
     this.#become({ is: 'guest', channel }, OWNER_GONE);
     channel.onmessage = ({ data }: MessageEvent<ToGuest>) => {
       if ('frames' in data) this.#multiplexer.receive(data.frames);
-      else if ('shutdown' in data) this.#close();
+      else if ('shutdown' in data) this.#close(data.error && TrilithError.from(data.error));
       else if (data.durability !== this.#config.settings.durability) {
         this.#fail(new TrilithError('invalid', `another tab runs this server with durability "${data.durability}", and all tabs must agree`));
       } else {
@@ -174,6 +178,7 @@ export class SharedBackend implements Backend {
     if (this.#role.is === 'closed') return;
     this.#lifecycle.abort();
     this.#multiplexer.close(cause);
+    if (cause) this.#settleOpen(cause);
     void this.#leave({ is: 'closed' }, 'the server has closed').then(() => this.#onClosed?.(cause));
   }
 }

@@ -3,7 +3,8 @@ import { moduleOf } from '../../engine/instance.js';
 import { started } from '../../remote/start-worker.js';
 import { buffersOf } from '../../remote/wire.js';
 import { TrilithError } from '../../store/errors.js';
-import type { Member } from '../../tabs/election.js';
+import { watchMember, type Member } from '../../tabs/election.js';
+import { serverNamesOf } from '../../tabs/protocol.js';
 import { clearTimeout, setTimeout } from '../clock.js';
 import type { Config } from '../create.js';
 import { runHost } from './host.js';
@@ -11,9 +12,11 @@ import type { Multiplexer } from './multiplexer.js';
 import type { FromHost, Port, ToHost } from './protocol.js';
 
 export interface HostHandle {
+  /** The identity of its storage. */
+  identity: string | undefined;
   admit(owner: Member, guest: Member): void;
-  /** Resolves when the host responds. An earlier probe that still waits is dropped, as one answer serves all tabs. */
-  probe(): Promise<void>;
+  /** Resolves to whether the host still has its storage. An earlier probe that still waits is dropped, as one answer serves all tabs. */
+  probe(): Promise<boolean>;
   stop(): void;
   /** Rejects if it has failed or was terminated. */
   closed: Promise<void>;
@@ -51,13 +54,13 @@ export const startHost = async (config: Config, multiplexer: Multiplexer, signal
     throw error;
   });
   const post = (message: ToHost, transfer: ArrayBuffer[] = []): void => { port.postMessage(message, transfer); };
-  let onAlive: () => void;
-  const probe = (): Promise<void> => {
+  let onAlive: (isAlive: boolean) => void;
+  const probe = (): Promise<boolean> => {
     post({ probe: true });
     return new Promise((resolve) => (onAlive = resolve));
   };
-  let onOpened: () => void;
-  const opened = new Promise<void>((resolve) => (onOpened = resolve));
+  let onOpened: (identity: string | undefined) => void;
+  const opened = new Promise<string | undefined>((resolve) => (onOpened = resolve));
   const closed = new Promise<void>((resolve, reject) => {
     lifetime.signal.throwIfAborted();
     lifetime.signal.addEventListener('abort', () => {
@@ -66,18 +69,23 @@ export const startHost = async (config: Config, multiplexer: Multiplexer, signal
     });
     port.onmessage = ({ data }: MessageEvent<FromHost>) => {
       if ('frames' in data) multiplexer.receive(data.frames);
-      else if ('opened' in data) onOpened();
-      else if ('alive' in data) onAlive();
+      else if ('opened' in data) onOpened(data.identity);
+      else if ('alive' in data) onAlive(data.alive);
       else if (data.error) terminate(data.error);
       else resolve();
     };
   }).finally(terminate);
-  await Promise.race([opened, closed]);
+  const identity = await Promise.race([opened, closed.then(() => undefined)]);
   multiplexer.attach({ isOwn: true, send: (frames) => { post({ frames }, buffersOf(frames.flat())); } });
   const stop = (): void => {
     const timer = setTimeout(() => { terminate(new TrilithError('unknown', 'timed out closing the server')); }, config.closeTimeoutMs);
     lifetime.signal.addEventListener('abort', () => { clearTimeout(timer); });
     post({ stop: true });
   };
-  return { admit: (owner, admit) => { post({ admit, owner }); }, probe, stop, closed };
+  const admit = (owner: Member, guest: Member): void => {
+    post({ admit: guest, owner });
+    // Not in the worker: one that starts after the site's data was cleared does not see the locks of older pages.
+    watchMember(serverNamesOf(config.settings), guest, lifetime.signal, () => { post({ dismiss: guest }); });
+  };
+  return { identity, admit, probe, stop, closed };
 };

@@ -1,0 +1,150 @@
+//! Fencing: only the store that opened the database last can write to it, whatever the Web Locks say.
+//!
+//! A store puts a random token into the database before it reads anything, and a write transaction checks that token
+//! first. The check makes a small transaction a third slower, so in a burst of writes one check is a lease for the
+//! transactions that begin shortly after it. The lease is recorded in the database, and a successor waits it out.
+//! Transactions run in the order in which they began, so the successor then reads all that the lease covered.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use trilith::{Error, ErrorKind, Runtime as _};
+use wasm_bindgen::prelude::*;
+
+use super::connection::Connection;
+use super::failure::{Failure, doing};
+use super::transaction::{Mode, STORE, Transaction, result_of};
+use crate::host::WebRuntime;
+
+/// The key of the owner's token.
+const OWNER: &str = "owner";
+/// The key of the start of the last lease, in Unix milliseconds.
+const LEASE: &str = "lease";
+/// Transactions begin without a check for this long after the start of a lease.
+const LEASE_USE: Duration = Duration::from_millis(25);
+/// A successor reads nothing for this long after the start of a lease.
+const LEASE_EXPIRY: Duration = Duration::from_millis(100);
+
+/// A store's claim to its database.
+pub(super) struct Owner {
+    connection: Rc<Connection>,
+    token: String,
+    /// False while the quota leaves no space for the token. The database then has none.
+    is_stored: Cell<bool>,
+    lease_start: Cell<Option<Duration>>,
+    last_check: Cell<Option<Duration>>,
+}
+
+impl Owner {
+    pub(super) fn new(connection: Rc<Connection>) -> Self {
+        Self {
+            connection,
+            token: format!("{:016x}{:016x}", WebRuntime.seed(), WebRuntime.seed()),
+            is_stored: Cell::new(false),
+            lease_start: Cell::new(None),
+            last_check: Cell::new(None),
+        }
+    }
+
+    /// Takes the database over. Once this returns, the previous owner writes nothing more.
+    pub(super) async fn claim(&self) -> Result<(), Failure> {
+        let (previous, lease_start_ms) = match self.replace_token(true).await {
+            // A full store must still open, and a deletion needs no space.
+            Err(Failure::Quota) => self.replace_token(false).await?,
+            replaced => replaced?,
+        };
+        let identity = self.connection.identity().unwrap_or_default();
+        let observer = &self.connection.observer;
+        observer.claimed(identity, &self.token, previous);
+        let age = Duration::from_millis(WebRuntime.wall_ms().saturating_sub(lease_start_ms));
+        if let Some(rest) = LEASE_EXPIRY.checked_sub(age) {
+            WebRuntime.sleep(rest).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the previous token and the start of the last lease.
+    async fn replace_token(&self, has_space: bool) -> Result<(JsValue, u64), Failure> {
+        let transaction = self.connection.begin(Mode::Relaxed)?;
+        let (previous, lease) = (transaction.get(OWNER)?, transaction.get(LEASE)?);
+        if has_space {
+            transaction.put(OWNER, &self.token.as_str().into())?;
+        } else {
+            let deleted = transaction.store(STORE)?.delete(&OWNER.into());
+            deleted.map_err(|error| Failure::of(&error))?;
+        }
+        transaction.end().await?;
+        self.is_stored.set(has_space);
+        let lease_start_ms = result_of(&lease)?.as_f64().unwrap_or_default();
+        Ok((result_of(&previous)?, lease_start_ms as u64))
+    }
+
+    /// Commits the requests that `issue` makes, unless the database has another owner. Nothing is added to a
+    /// transaction that `only_deletes`, which has to succeed when the quota is exhausted.
+    pub(super) async fn write(
+        &self,
+        mode: Mode,
+        only_deletes: bool,
+        issue: &dyn Fn(&Transaction) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let transaction = self.connection.begin(mode)?;
+        // The clock is read only now that the transaction has its place in the order.
+        let Some(lease_start) = within(self.lease_start.get(), LEASE_USE) else {
+            return self.write_checked(transaction, only_deletes, issue).await;
+        };
+        transaction.commit_with(issue).await?;
+        if within(Some(lease_start), LEASE_EXPIRY).is_none() {
+            // It took so long that a successor may have missed it.
+            self.check(&self.connection.begin(Mode::Read)?).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_checked(
+        &self,
+        transaction: Transaction,
+        only_deletes: bool,
+        issue: &dyn Fn(&Transaction) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.connection.observer.checking(transaction.as_ref());
+        self.check(&transaction).await?;
+        if only_deletes {
+            return transaction.commit_with(issue).await;
+        }
+        let now = WebRuntime.monotonic();
+        let is_burst = within(self.last_check.replace(Some(now)), LEASE_EXPIRY).is_some();
+        let issue_all = |transaction: &Transaction| {
+            if !self.is_stored.get() {
+                transaction.put(OWNER, &self.token.as_str().into())?;
+            }
+            if is_burst {
+                transaction.put(LEASE, &(WebRuntime.wall_ms() as f64).into())?;
+            }
+            issue(transaction)
+        };
+        transaction.commit_with(&issue_all).await?;
+        self.is_stored.set(true);
+        self.lease_start.set(is_burst.then_some(now));
+        Ok(())
+    }
+
+    /// Gives up the connection unless the token is this store's. Returns while the transaction still takes requests.
+    async fn check(&self, transaction: &Transaction) -> Result<(), Failure> {
+        let request = transaction.get(OWNER)?;
+        transaction.read(&request).await?;
+        let found = result_of(&request)?.as_string();
+        if found.map_or(!self.is_stored.get(), |token| token == self.token) {
+            return Ok(());
+        }
+        let detail = "another tab or worker has taken over the store";
+        let error = Error::new(ErrorKind::Lost, doing::TAKEOVER, detail);
+        self.connection.lose(&error);
+        Err(Failure::Gone(error))
+    }
+}
+
+/// Returns `start` if less than `span` has passed since.
+fn within(start: Option<Duration>, span: Duration) -> Option<Duration> {
+    start.filter(|&start| WebRuntime.monotonic() < start + span)
+}
