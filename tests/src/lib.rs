@@ -6,6 +6,7 @@
 
 pub mod client;
 pub mod cluster;
+pub mod dead_data;
 pub mod namespaces;
 pub mod network;
 pub mod process;

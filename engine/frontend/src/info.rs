@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use trilith_cluster::ring::Mode;
-use trilith_redis::command::Databases;
 use trilith_redis::resp::REDIS_VERSION;
 use trilith_session::pubsub::Topic;
 
@@ -365,12 +364,15 @@ fn store(stats: &Stats) -> Lines {
         .collect()
 }
 
-fn keyspace(databases: &Databases) -> String {
-    let databases = databases.iter().enumerate();
+fn keyspace(keyspace: &stats::Keyspace) -> String {
+    let databases = keyspace.databases.iter().enumerate();
     let used = databases.filter(|(_, counts)| counts.keys > 0);
     used.map(|(number, counts)| {
         let (keys, expires) = (counts.keys, counts.with_deadline);
-        format!("db{number}:keys={keys},expires={expires},avg_ttl=0\r\n")
+        let hashes = keyspace.expiring_hashes;
+        let subexpiry =
+            hashes.map_or_else(String::new, |all| format!(",subexpiry={}", all[number]));
+        format!("db{number}:keys={keys},expires={expires},avg_ttl=0{subexpiry}\r\n")
     })
     .collect()
 }

@@ -6,7 +6,7 @@ mod trouble;
 
 use trilith_redis::archive::ArchiveStats;
 
-pub(crate) use keys::{answer_count_keys, databases};
+pub(crate) use keys::{Keyspace, answer_count_keys, databases};
 pub use store::collect;
 pub(crate) use store::stats_of;
 pub use trouble::{Trouble, brief, describe_corruption};

@@ -6,3 +6,9 @@ use crate::MaybeSend;
 pub trait Task<T = ()>: Future<Output = T> + MaybeSend {}
 
 impl<T, F: Future<Output = T> + MaybeSend> Task<T> for F {}
+
+/// Lets other tasks run between the steps of long work, on a thread that serves clients and in a browser alike.
+pub async fn yield_now(runtime: &impl crate::Runtime) {
+    runtime.breathe().await;
+    runtime.let_others_go().await;
+}

@@ -217,7 +217,7 @@ async fn info_counts_the_commands_before_it() {
         b"MSET a 1 b 2\r\nSET c 3 EX 100\r\nINFO keyspace\r\n",
     )
     .await;
-    let text = "# Keyspace\r\ndb0:keys=3,expires=1,avg_ttl=0\r\n";
+    let text = "# Keyspace\r\ndb0:keys=3,expires=1,avg_ttl=0,subexpiry=0\r\n";
     expect(
         &mut client,
         &format!("+OK\r\n+OK\r\n${}\r\n{text}\r\n", text.len()),

@@ -18,8 +18,7 @@ fn each_database_has_keys_of_its_own() {
         pipe(&mut client, &lines, 6),
         ["OK", "OK", "(nil)", "OK", "1", "2"]
     );
-    let keyspace =
-        "# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\ndb15:keys=2,expires=1,avg_ttl=0\r\n";
+    let keyspace = "# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0,subexpiry=0\r\ndb15:keys=2,expires=1,avg_ttl=0,subexpiry=0\r\n";
     converse(
         &mut client,
         &[

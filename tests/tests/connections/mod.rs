@@ -9,6 +9,7 @@ mod clients;
 mod collections;
 mod crowd;
 mod databases;
+mod dead_data;
 mod descriptors;
 mod eviction;
 mod foreign;

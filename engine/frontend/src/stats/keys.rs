@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use trilith_cluster::ring::{Mode, RangeId};
-use trilith_redis::command::{Databases, Reply};
+use trilith_redis::command::{Databases, HashCounts, Reply};
 
 use crate::Host;
 use crate::broadcast::Broadcast;
@@ -14,8 +14,16 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long it waits for the leader.
 const READ_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// The counts of each database.
+#[derive(Default)]
+pub struct Keyspace {
+    pub databases: Databases,
+    /// The hashes that have a field with a deadline. `None` until they are counted.
+    pub expiring_hashes: Option<HashCounts>,
+}
+
 /// Key counts per database, or `None` if they are not available yet, as can happen shortly after a crash.
-pub async fn databases<H: Host>(host: &H) -> Option<Databases> {
+pub async fn databases<H: Host>(host: &H) -> Option<Keyspace> {
     if host.mode() == Mode::Standalone {
         if !host.holds(0) {
             let replies = Broadcast::CountKeys.send(host).await;
@@ -27,7 +35,8 @@ pub async fn databases<H: Host>(host: &H) -> Option<Databases> {
     databases_here(host).await
 }
 
-/// Answers `Broadcast::CountKeys` with two numbers for each database, or with nil if they are not known here.
+/// Answers `Broadcast::CountKeys` with two numbers for each database, and then the expiring hashes of each if they are
+/// counted. The reply is nil if the keys are not known here.
 pub async fn answer_count_keys<H: Host>(host: &H) -> Reply {
     // A replica that is still being filled has only some of the keys.
     let is_current = timeout(host, READ_TIMEOUT, host.await_applied(0));
@@ -35,19 +44,28 @@ pub async fn answer_count_keys<H: Host>(host: &H) -> Reply {
         return Reply::Null;
     }
     databases_here(host).await.map_or(Reply::Null, |all| {
-        let numbers = all.iter().flat_map(|it| [it.keys, it.with_deadline]);
+        let numbers = all
+            .databases
+            .iter()
+            .flat_map(|it| [it.keys, it.with_deadline]);
+        let numbers = numbers.chain(all.expiring_hashes.into_iter().flatten());
         Reply::Array(numbers.map(Reply::Int).collect())
     })
 }
 
-async fn databases_here<H: Host>(host: &H) -> Option<Databases> {
+async fn databases_here<H: Host>(host: &H) -> Option<Keyspace> {
     let ranges: Vec<RangeId> = host.mode().ranges().collect();
     let counted = host.store().databases(&ranges);
-    timeout(host, COUNT_TIMEOUT, counted).await?.ok()
+    let databases = timeout(host, COUNT_TIMEOUT, counted).await?.ok()?;
+    let hashes = timeout(host, COUNT_TIMEOUT, host.store().expiring_hashes());
+    Some(Keyspace {
+        databases,
+        expiring_hashes: hashes.await.flatten(),
+    })
 }
 
 /// Reads a reply of [`answer_count_keys`].
-fn databases_in(reply: &Reply) -> Option<Databases> {
+fn databases_in(reply: &Reply) -> Option<Keyspace> {
     let Reply::Array(numbers) = reply else {
         return None;
     };
@@ -58,5 +76,13 @@ fn databases_in(reply: &Reply) -> Option<Databases> {
         };
         (counts.keys, counts.with_deadline) = (keys, with_deadline);
     }
-    Some(databases)
+    let hashes = numbers.iter().skip(2 * databases.len());
+    let hashes = hashes.filter_map(|number| match number {
+        Reply::Int(number) => Some(*number),
+        _ => None,
+    });
+    Some(Keyspace {
+        databases,
+        expiring_hashes: Vec::from_iter(hashes).try_into().ok(),
+    })
 }

@@ -8,7 +8,9 @@ use super::{
     Type, stream,
 };
 use crate::archive::rdb::stream::BackLength;
-use crate::archive::rdb::{REDIS_8_VERSION, Strings, VALKEY_9_VERSION, put_length, value_type};
+use crate::archive::rdb::{
+    Field, REDIS_8_VERSION, Strings, VALKEY_9_VERSION, put_length, value_type,
+};
 use trilith_store::halt::Halt;
 
 /// The number of elements that one halt loads.
@@ -129,14 +131,7 @@ impl Dump {
             Self::List(list, _) => put_length(out, list.len()),
             Self::Set(set, _) => put_length(out, set.len()),
             Self::SortedSet(set, _) => put_length(out, set.len()),
-            Self::Hash(hash, _) => {
-                out.extend(
-                    hash.first_deadline_ms()
-                        .into_iter()
-                        .flat_map(u64::to_le_bytes),
-                );
-                put_length(out, hash.len());
-            }
+            Self::Hash(hash, _) => put_hash_head(out, hash.len(), hash.first_deadline_ms()),
             Self::ValkeyHash(hash, _) => put_length(out, hash.len()),
             Self::String(_) | Self::Stream(..) => {}
         }
@@ -170,15 +165,7 @@ impl Dump {
             }
             Self::Hash(hash, pager) => {
                 for field in hash.page_of_fields(nodes, pager)? {
-                    if let Some(first_ms) = hash.first_deadline_ms() {
-                        // 0 is no deadline, and 1 the earliest.
-                        put_length(
-                            out,
-                            field.deadline_ms.saturating_sub(first_ms.saturating_sub(1)),
-                        );
-                    }
-                    strings.put(out, &field.name);
-                    strings.put(out, &field.value);
+                    put_field(out, strings, &field, hash.first_deadline_ms());
                 }
             }
             Self::ValkeyHash(hash, pager) => {
@@ -201,4 +188,34 @@ impl Dump {
         }
         Ok(out.len() > begin)
     }
+}
+
+/// The type and the value of a hash with these fields.
+pub(crate) fn dump_fields(fields: &[Field], strings: &mut Strings) -> Vec<u8> {
+    let deadlines = fields.iter().map(|field| field.deadline_ms);
+    let first_ms = deadlines.filter(|&deadline_ms| deadline_ms != 0).min();
+    let mut out = vec![first_ms.map_or(value_type::HASH, |_| value_type::EXPIRING_HASH)];
+    put_hash_head(&mut out, fields.len() as u64, first_ms);
+    for field in fields {
+        put_field(&mut out, strings, field, first_ms);
+    }
+    out
+}
+
+fn put_hash_head(out: &mut Vec<u8>, len: u64, first_ms: Option<u64>) {
+    out.extend(first_ms.into_iter().flat_map(u64::to_le_bytes));
+    put_length(out, len);
+}
+
+/// Appends a field of a hash whose earliest deadline is `first_ms`.
+fn put_field(out: &mut Vec<u8>, strings: &mut Strings, field: &Field, first_ms: Option<u64>) {
+    if let Some(first_ms) = first_ms {
+        // 0 is no deadline, and 1 the earliest.
+        put_length(
+            out,
+            field.deadline_ms.saturating_sub(first_ms.saturating_sub(1)),
+        );
+    }
+    strings.put(out, &field.name);
+    strings.put(out, &field.value);
 }

@@ -53,14 +53,14 @@ pub(crate) use buffer::detached_in;
 pub use copy::copy;
 pub use draft::Draft;
 pub(crate) use draft::Fill;
-pub(crate) use dump::Dump;
-pub use hash::{Hash, first_field_deadline};
+pub(crate) use dump::{Dump, dump_fields};
+pub use hash::{FieldSearch, Hash, LiveFields, PersistentFields, first_field_deadline};
 pub use list::List;
 pub use map_draft::{MapDraft, Merge};
 pub use pages::{Page, ReadPages, pages};
 pub use paging::Pager;
 pub(crate) use paging::{PageByPage, split_off};
-use paging::{page_len, take_page};
+use paging::{Transient, page_len, take_page};
 pub use picks::Picks;
 pub(crate) use records::prefetch_nodes;
 pub(crate) use score::Score;
@@ -179,6 +179,22 @@ pub trait Nodes {
     /// `Cold`, with all that are not in memory.
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt>;
 
+    /// As [`Self::find`], for a node that the caller only inspects. It is neither charged nor retained.
+    ///
+    /// # Errors
+    /// As [`Self::find`].
+    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+        self.find(key)
+    }
+
+    /// As [`Self::prefetch`], for [transient](Self::find_transient) nodes.
+    ///
+    /// # Errors
+    /// As [`Self::prefetch`].
+    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        self.prefetch(keys)
+    }
+
     /// Hints that two nodes are about to be read, so that their cache misses overlap. Nothing is loaded from disk.
     fn hint(&self, keys: [NodeKey; 2]) {
         let _ = keys;
@@ -289,10 +305,20 @@ pub struct Saved {
 /// How the elements of a collection depend on the time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Expiring {
-    /// Whether any are hidden because they have expired.
-    pub has_expired: bool,
+    /// The number of those that are hidden because they have expired.
+    pub expired: u64,
+    /// The earliest deadline, passed or not; 0 for none.
+    pub first_ms: u64,
     /// When the next one expires.
     pub next_ms: Option<u64>,
+}
+
+impl Expiring {
+    /// Whether any elements are hidden.
+    #[inline]
+    pub fn has_expired(self) -> bool {
+        self.expired > 0
+    }
 }
 
 /// A handle of a collection.

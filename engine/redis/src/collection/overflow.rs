@@ -237,6 +237,15 @@ impl Contents {
         self
     }
 
+    /// Copies the inline parts and charges for them, so that they do not keep their nodes in memory.
+    pub(super) fn copied(mut self, nodes: &dyn Nodes) -> Result<Self, Halt> {
+        for (key, value) in &mut self.pairs {
+            nodes.charge((key.len() + value.len()) as u64)?;
+            (*key, *value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        }
+        Ok(self)
+    }
+
     /// Leaves the values in overflow nodes empty.
     pub(super) fn without_long_values(mut self) -> Self {
         self.missing.retain(|part| part.is_key);

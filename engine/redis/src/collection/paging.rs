@@ -16,6 +16,7 @@ pub(super) const MAX_PAGE_BYTES: usize = 2 * PAGE_BYTES as usize;
 /// The position of a full read of a hash or set that does not change meanwhile. The default is the start.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pager {
+    /// The next bucket, or the next rank if the live fields of a hash are read by rank.
     pub(super) bucket: u64,
 }
 
@@ -72,5 +73,26 @@ impl Nodes for PageByPage<'_> {
 
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
         self.0.prefetch(keys)
+    }
+
+    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+        self.0.find_transient(key)
+    }
+
+    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        self.0.prefetch_transient(keys)
+    }
+}
+
+/// Nodes for a reader that bounds its own memory and copies what it keeps, so that nothing is charged.
+pub(super) struct Transient<'a>(pub &'a dyn Nodes);
+
+impl Nodes for Transient<'_> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+        self.0.find_transient(key)
+    }
+
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        self.0.prefetch_transient(keys)
     }
 }

@@ -199,7 +199,15 @@ impl Command {
         }
     }
 
-    /// A quick test that rules out both of the above for most commands, and for a transaction of them.
+    /// Whether it reads fields that it does not name if its key has a hash, and so may pass over expired ones.
+    pub fn may_walk_hash(&self) -> bool {
+        matches!(self.unwrapped().1, Self::Call(call) if matches!(
+            call.name(),
+            "hgetall" | "hkeys" | "hvals" | "hrandfield" | "hscan" | "dump" | "object"
+        ))
+    }
+
+    /// A quick test that rules out all of the above for most commands, and for a transaction of them.
     #[inline]
     pub fn may_be_large(&self) -> bool {
         match self.unwrapped().1 {

@@ -15,6 +15,7 @@ use crate::archive::rdb::{
 use crate::collection::{
     Context, Dump, Fill, Hash, List, Nodes, Page, PageByPage, Set, SortedSet, Stored, Stream,
 };
+use crate::collection::{LiveFields, Pager, dump_fields};
 use trilith_store::record::VALUE_BYTES_MAX;
 use trilith_store::{Error, Result};
 
@@ -154,15 +155,18 @@ pub fn restored_key(words: &[Bytes]) -> Option<Bytes> {
 }
 
 pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let Some(Value {
+    let Some(value) = state.get(&key)? else {
+        return Ok(Reply::Null);
+    };
+    if let Some(fields) = state.live_part_of(&key, &value)? {
+        return dump_live_fields(&fields, state);
+    }
+    let Value {
         bytes,
         of,
         is_large,
         ..
-    }) = state.get(&key)?
-    else {
-        return Ok(Reply::Null);
-    };
+    } = value;
     if of == Type::String && !is_large {
         return Ok(Reply::Bulk(dump_string(&bytes).into()));
     }
@@ -189,6 +193,21 @@ pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     ))
 }
 
+fn dump_live_fields(hash: &LiveFields, state: &State<'_>) -> Result<Reply, Stop> {
+    let (mut fields, mut pager) = (Vec::new(), Pager::default());
+    while let page = hash.page_of_fields(state, &mut pager, true)?
+        && !page.is_empty()
+    {
+        fields.extend(page);
+    }
+    let out = dump_fields(&fields, &mut Strings::new(true));
+    if out.len() > VALUE_BYTES_MAX {
+        return Ok(TOO_LARGE);
+    }
+    let version = dump_version(out[0]);
+    Ok(Reply::Bulk(sealed(out, version).into()))
+}
+
 pub(super) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply, Stop> {
     if !restore.replace && state.meta(&restore.key)?.is_some() {
         return Ok(KEY_EXISTS);
@@ -198,7 +217,7 @@ pub(super) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply,
         Expiry::Clear | Expiry::Keep => Some(0),
     };
     let Some(deadline_ms) = deadline_ms else {
-        state.delete(&restore.key)?;
+        state.put_expired(&restore.key)?;
         return Ok(Reply::OK);
     };
     match restore.of {

@@ -11,6 +11,7 @@
 //!           4 · due varint · events bytes                            in the batch's last entry, for all of them
 //!           5 · count varint                                         the number of messages among those events
 //!           6                                                        the commands include placeholders for built values
+//!           7 · keys varint · fields varint                          the numbers of expired ones, from semantics 5 on
 //! ```
 
 use std::ops::Range;
@@ -18,7 +19,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::payload::EFFECTS;
-use super::{Author, Commands, State, Tally, events};
+use super::{Author, Commands, SEMANTICS_0_3, State, Tally, events};
 use trilith_store::codec::{Decoder, put_bytes, put_signed, put_varint};
 use trilith_store::db::Meta;
 use trilith_store::ranges::{Action, Changes, Counts, Machine as _};
@@ -32,6 +33,7 @@ const PART: u8 = 3;
 const END: u8 = 4;
 const MESSAGES: u8 = 5;
 const PLACEHOLDERS: u8 = 6;
+const EXPIRED: u8 = 7;
 
 impl State<'_> {
     /// The offset of the next event among those that are recorded.
@@ -69,6 +71,11 @@ pub fn effect_payloads(
         put_varint(out, state.tally.messages as u64);
     }
     if let Some(out) = payloads.values_mut().next_back() {
+        let expired = [state.tally.expired, state.tally.expired_fields];
+        if expired != [0, 0] && state.scope.bounds.semantics >= SEMANTICS_0_3 {
+            out.push(EXPIRED);
+            expired.iter().for_each(|&count| put_varint(out, count));
+        }
         out.push(END);
         put_varint(out, state.tally.due_ms);
         put_bytes(out, &events::with_authors(&changes.events, authors));
@@ -163,6 +170,7 @@ pub(super) fn read(
                 tally.note_due(from.varint()?);
                 changes.events.extend_from_slice(from.bytes()?);
             }
+            EXPIRED => (tally.expired, tally.expired_fields) = (from.varint()?, from.varint()?),
             PLACEHOLDERS => changes.has_placeholders = true,
             MESSAGES => tally.messages = from.varint()?.try_into().ok()?,
             _ => return None,

@@ -148,10 +148,15 @@ impl Sample {
 
     /// The number of elements to pick from a collection.
     pub(super) fn count(self, from: &impl Collection) -> Result<usize, Reply> {
-        if matches!(self.picks, Picks::Distinct) || from.is_empty() {
-            return Ok(self.count.min(from.len()).try_into().unwrap_or(usize::MAX));
+        self.count_among(from.len(), from.bytes())
+    }
+
+    /// The same for `len` elements of this size together.
+    pub(super) fn count_among(self, len: u64, bytes: u64) -> Result<usize, Reply> {
+        if matches!(self.picks, Picks::Distinct) || len == 0 {
+            return Ok(self.count.min(len).try_into().unwrap_or(usize::MAX));
         }
-        let bytes = self.count.saturating_mul(from.bytes() / from.len());
+        let bytes = self.count.saturating_mul(bytes / len);
         if self.count > Self::REPEATING_MAX || bytes > Self::REPEATING_BYTES_MAX {
             return Err(Reply::error(
                 "ERR value is out of range, a negative count is limited to 1048576 elements and 512 MiB",

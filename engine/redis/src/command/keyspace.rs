@@ -133,6 +133,13 @@ pub(super) fn field_deadline_key(home: Home, key: &[u8], deadline_ms: u64) -> In
     index_key(field_deadlines_of(home), key, deadline_ms)
 }
 
+/// The database and the key of an entry in the index of field deadlines. `None` for any other internal key.
+#[inline]
+pub(super) fn split_field_deadline(place: &[u8]) -> Option<(u8, &[u8])> {
+    let database = place.get(2)?.checked_sub(FIELD_DEADLINES)?;
+    (database < DATABASES).then_some((database, place.get(DEADLINE_PREFIX_BYTES..)?))
+}
+
 fn index_key((prefix, _): Bounds, key: &[u8], deadline_ms: u64) -> InternalKey {
     let mut first = [0; DEADLINE_PREFIX_BYTES];
     first[..PREFIX_BYTES].copy_from_slice(&prefix);

@@ -10,6 +10,7 @@ use super::author;
 use super::data_size::{DataSize, SizeChange};
 use super::encoding::likely_key;
 use super::events::{self, Recorded, Watcher};
+use super::expiring_hashes::{CountChange, ExpiringHashes};
 use super::keyspace::{DATABASES, census_key, prefetch_hash, split_key};
 use super::payload::{Bounds, Payload, Quota, encoded_command, malformed};
 use super::{
@@ -32,10 +33,11 @@ pub struct Commands {
     expired_fields: AtomicU64,
     evicted: AtomicU64,
     data_size: DataSize,
+    expiring_hashes: ExpiringHashes,
     /// No key expires before this time, and there is no garbage unless it has passed.
     due_ms: AtomicU64,
-    /// The receivers of key changes: the driver's for blocked clients and for watches, and the host's.
-    watchers: [OnceLock<Arc<dyn Watcher>>; 3],
+    /// The receivers of key changes: the driver's for blocked clients, watches and scans, and the host's.
+    watchers: [OnceLock<Arc<dyn Watcher>>; 4],
     /// Whether the events that the watchers get next include messages. Written under the right to apply.
     has_messages: AtomicBool,
     /// While the log is replayed: ranges that are known to be [plain](Census::is_plain).
@@ -52,7 +54,7 @@ pub(crate) type VotesAlone = fn(node: u64, incarnation: u128, configuration: &[u
 pub struct Tally {
     /// Expired keys that it has removed.
     pub(super) expired: u64,
-    pub(super) expired_fields: u32,
+    pub(super) expired_fields: u64,
     pub(super) evicted: u32,
     /// When the first thing that it has left is due to be removed.
     pub(super) due_ms: u64,
@@ -60,6 +62,8 @@ pub struct Tally {
     pub(super) messages: usize,
     /// Present while the size of the data is kept.
     size_change: Option<Box<SizeChange>>,
+    /// Present if expiring hashes are counted, and their number may have changed.
+    count_change: Option<Box<CountChange>>,
 }
 
 impl Default for Tally {
@@ -71,6 +75,7 @@ impl Default for Tally {
             due_ms: u64::MAX,
             messages: 0,
             size_change: None,
+            count_change: None,
         }
     }
 }
@@ -90,7 +95,7 @@ impl Commands {
         }
     }
 
-    /// Adds a receiver of key changes. There is room for three; a fourth is ignored.
+    /// Adds a receiver of key changes. There is room for four; a fifth is ignored.
     pub fn watch(&self, watcher: Arc<dyn Watcher>) {
         for slot in &self.watchers {
             if slot.set(Arc::clone(&watcher)).is_ok() {
@@ -131,6 +136,11 @@ impl Commands {
     /// The logical size of the keys.
     pub fn data_size(&self) -> &DataSize {
         &self.data_size
+    }
+
+    /// The number of hashes that have a field with a deadline.
+    pub fn expiring_hashes(&self) -> &ExpiringHashes {
+        &self.expiring_hashes
     }
 
     /// Whether any key may have expired by `now_ms`, or there may be garbage.
@@ -219,6 +229,9 @@ impl Machine for Commands {
                     tally.size_change =
                         Some(SizeChange::of(range, below, changes, &mut changes.writes())?.into());
                 }
+                if self.expiring_hashes.is_on() {
+                    tally.count_change = CountChange::of(range, below, changes)?;
+                }
                 return Ok((Reply::OK, tally));
             }
         }
@@ -232,6 +245,9 @@ impl Machine for Commands {
         if self.data_size.is_on() {
             tally.size_change =
                 Some(SizeChange::of(range, below, changes, &mut changes.last_writes())?.into());
+        }
+        if self.expiring_hashes.is_on() {
+            tally.count_change = CountChange::of(range, below, changes)?;
         }
         if let (Some(author), _) = author::split(entry.payload()) {
             events::attribute(&mut changes.events, first_event, author);
@@ -265,12 +281,14 @@ impl Machine for Commands {
             self.expired.fetch_add(tally.expired, Relaxed);
         }
         if tally.expired_fields != 0 || tally.evicted != 0 {
-            self.expired_fields
-                .fetch_add(tally.expired_fields.into(), Relaxed);
+            self.expired_fields.fetch_add(tally.expired_fields, Relaxed);
             self.evicted.fetch_add(tally.evicted.into(), Relaxed);
         }
         if let Some(change) = &tally.size_change {
             self.data_size.apply(change);
+        }
+        if let Some(change) = &tally.count_change {
+            self.expiring_hashes.apply(change);
         }
         if tally.due_ms != u64::MAX {
             self.note_deadline(tally.due_ms);
@@ -307,6 +325,7 @@ impl Machine for Commands {
     fn replaced(&self, range: u32) {
         if let Ok(range) = range.try_into() {
             self.data_size.forget(range);
+            self.expiring_hashes.forget(range);
         }
         for watcher in self.watchers() {
             if watcher.is_on() {

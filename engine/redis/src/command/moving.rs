@@ -96,11 +96,15 @@ pub(super) fn copy(
     let Some(value) = state.get(from)? else {
         return Ok(Reply::Int(0));
     };
+    let live_part = state.live_part_of(from, &value)?;
     state.select(database);
     if !replace && state.meta(to)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    state.put_copy((home, from), value, to)?;
+    match live_part {
+        Some(fields) => state.put_live_copy((home, from), value, fields, to)?,
+        None => state.put_copy((home, from), value, to)?,
+    }
     Ok(Reply::Int(1))
 }
 

@@ -54,7 +54,7 @@ pub(super) fn msetex(set: SetMany<'_>, state: &mut State<'_>) -> Result<Reply, S
             Expiry::Keep => state.meta(key)?.map_or(0, |meta| meta.deadline_ms),
             Expiry::Set(deadline) => {
                 let Some(deadline_ms) = deadline.resolve(state.now_ms()) else {
-                    state.delete(key)?;
+                    state.put_expired(key)?;
                     continue;
                 };
                 // Unlike for SET, Redis emits this event before that of the value.

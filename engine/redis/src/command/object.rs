@@ -128,9 +128,10 @@ fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'stati
             }
         }
         Type::Hash => {
-            let hash = state.open::<Hash>(key)?;
-            let is_compact = may_be_compact(&*hash, LISTPACK_FIELDS_MAX)
-                && hash
+            let fields = state.open_live_part(key)?;
+            let hash = fields.hash();
+            let is_compact = may_be_compact(hash, LISTPACK_FIELDS_MAX)
+                && fields
                     .all(state)?
                     .iter()
                     .all(|(field, value)| is_short(field) && is_short(value));

@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use super::ReplyQuota;
 use super::args::Args;
-use super::keyspace::{PREFIX_BYTES, keys_of};
-use super::{Command, Reply};
+use super::keyspace::keys_of;
+use super::{Command, KeySnapshot, Reply};
 use crate::collection::Home;
-use trilith_store::db::{Range, Scan};
+use trilith_store::db::Range;
 use trilith_store::{Result, Runtime, Storage};
 
 /// The arguments of SCANRANGE.
@@ -47,6 +47,11 @@ pub(super) fn parse_scanrange(args: &mut Args<'_>) -> Result<Command, Reply> {
 }
 
 impl KeyRange {
+    /// Whether a key lies in this interval.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        *key >= *self.start && (self.end.is_empty() || *key < *self.end)
+    }
+
     /// The part of this interval in one range, in internal keys.
     fn within(&self, home: Home) -> Range {
         let (first, behind) = keys_of(home);
@@ -87,8 +92,7 @@ impl Heap {
     }
 }
 
-/// Merges the ranges: `open` begins a scan of internal keys. Keys that have expired by the time of their range are
-/// left out.
+/// Merges the ranges. Keys that have expired by the time of their range are left out.
 ///
 /// # Errors
 /// Those of storage.
@@ -96,7 +100,7 @@ pub async fn keys_in_order<S: Storage, R: Runtime>(
     range: &KeyRange,
     homes: impl IntoIterator<Item = (Home, u64)>,
     mut quota: ReplyQuota,
-    open: impl Fn(Range) -> Result<Scan<S, R>>,
+    snapshot: &KeySnapshot<'_, S, R>,
 ) -> Result<Reply> {
     let limit = range.limit.unwrap_or(u64::MAX);
     let mut walks = Vec::new();
@@ -107,10 +111,10 @@ pub async fn keys_in_order<S: Storage, R: Runtime>(
     };
     let is_empty = !range.end.is_empty() && range.start >= range.end;
     for (home, now_ms) in homes.into_iter().filter(|_| !is_empty) {
-        let mut walk = open(range.within(home))?;
-        if let Some(key) = next_alive(&mut walk, now_ms).await? {
+        let mut walk = snapshot.scan((home, now_ms), range.within(home))?;
+        if let Some(key) = walk.next_alive().await? {
             heap.push((key, walks.len() as u16));
-            walks.push((walk, now_ms));
+            walks.push(walk);
         }
     }
     let mut found = Vec::new();
@@ -122,22 +126,9 @@ pub async fn keys_in_order<S: Storage, R: Runtime>(
             return Ok(refusal);
         }
         found.push(key);
-        let (scan, now_ms) = &mut walks[usize::from(walk)];
-        if let Some(key) = next_alive(scan, *now_ms).await? {
+        if let Some(key) = walks[usize::from(walk)].next_alive().await? {
             heap.push((key, walk));
         }
     }
     Ok(Reply::Array(found))
-}
-
-pub(super) async fn next_alive<S: Storage, R: Runtime>(
-    walk: &mut Scan<S, R>,
-    now_ms: u64,
-) -> Result<Option<Bytes>> {
-    while let Some((place, _, deadline_ms)) = walk.next_until().await? {
-        if deadline_ms == 0 || deadline_ms > now_ms {
-            return Ok(Some(Bytes::copy_from_slice(&place[PREFIX_BYTES..])));
-        }
-    }
-    Ok(None)
 }

@@ -192,6 +192,7 @@ impl Scope {
 pub fn read_now(command: &Command, records: &dyn Records, scope: Scope) -> Option<(Reply, Reads)> {
     let mut changes = Changes::default();
     let mut state = State::new(records, &mut changes, scope);
+    state.is_trial = true;
     let reply = apply(command, &mut state).ok()?;
     let is_decided = !state.reads.has_expired && state.pagers.is_empty() && !reply.is_error();
     is_decided.then_some((reply, state.reads))

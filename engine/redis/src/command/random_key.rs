@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::keyspace::keys_of;
-use super::ordered::next_alive;
+use super::{KeyScan, KeySnapshot};
 use crate::collection::Home;
-use trilith_store::db::{Range, Scan};
+use trilith_store::db::Range;
 use trilith_store::random::Random;
 use trilith_store::{Result, Runtime, Storage};
 
@@ -16,21 +16,20 @@ const MAX_LEVELS: usize = 64;
 /// How often to draw a byte that no key continues with, before the next higher one that a key has is accepted.
 const MAX_DRAWS: usize = 16;
 
-/// The live key of this rank, counted in order through the ranges; the last one if there are fewer. `open` begins a
-/// scan of internal keys.
+/// The live key of this rank, counted in order through the ranges; the last one if there are fewer.
 ///
 /// # Errors
 /// Those of storage.
 pub async fn key_of_rank<S: Storage, R: Runtime>(
     homes: impl IntoIterator<Item = (Home, u64)>,
     mut rank: u64,
-    open: impl Fn(Range) -> Result<Scan<S, R>>,
+    snapshot: &KeySnapshot<'_, S, R>,
 ) -> Result<Option<Bytes>> {
     let mut last = None;
     for (home, now_ms) in homes {
         let (start, end) = keys_of(home);
-        let mut walk = open(Range::between(&start, &end))?;
-        while let Some(key) = next_alive(&mut walk, now_ms).await? {
+        let mut walk = snapshot.scan((home, now_ms), Range::between(&start, &end))?;
+        while let Some(key) = walk.next_alive().await? {
             if rank == 0 {
                 return Ok(Some(key));
             }
@@ -41,7 +40,7 @@ pub async fn key_of_rank<S: Storage, R: Runtime>(
     Ok(last)
 }
 
-/// A random live key, found with a bounded number of seeks. `open` begins a scan of internal keys.
+/// A random live key, found with a bounded number of seeks.
 ///
 /// It descends through the keys' prefixes, and draws one of the bytes that follow at each level. So keys that share a
 /// prefix with many others are less likely than those that do not.
@@ -51,13 +50,14 @@ pub async fn key_of_rank<S: Storage, R: Runtime>(
 pub async fn key_by_seeking<S: Storage, R: Runtime>(
     (home, now_ms): (Home, u64),
     mut random: Random,
-    open: impl Fn(Range) -> Result<Scan<S, R>>,
+    snapshot: &KeySnapshot<'_, S, R>,
 ) -> Result<Option<Bytes>> {
     let (database, _) = keys_of(home);
+    let open = |range| snapshot.scan((home, now_ms), range);
     let under = |prefix: &[u8]| Range::prefix(&[&database, prefix].concat());
     let (mut prefix, mut listed) = (Bytes::new(), Vec::new());
     for _ in 0..MAX_LEVELS {
-        listed = first_keys(open(under(&prefix))?, MAX_LISTED_KEYS, now_ms).await?;
+        listed = first_keys(open(under(&prefix))?, MAX_LISTED_KEYS).await?;
         if listed.len() < MAX_LISTED_KEYS {
             break;
         }
@@ -65,7 +65,7 @@ pub async fn key_by_seeking<S: Storage, R: Runtime>(
             reverse: true,
             ..under(&prefix)
         };
-        let last = next_alive(&mut open(backwards)?, now_ms).await?;
+        let last = open(backwards)?.next_alive().await?;
         let (first, last) = (&listed[0], last.unwrap_or_default());
         let shared = first.iter().zip(&last).take_while(|(a, b)| a == b).count();
         // The first key may be a prefix of all others, and is then not found by any next byte.
@@ -83,7 +83,7 @@ pub async fn key_by_seeking<S: Storage, R: Runtime>(
                 start: Some([&database, &first[..shared], &[byte]].concat().into()),
                 ..bounds.clone()
             };
-            let found = next_alive(&mut open(from)?, now_ms).await?;
+            let found = open(from)?.next_alive().await?;
             if let Some(key) = found {
                 prefix = key.slice(..=shared);
             }
@@ -96,13 +96,12 @@ pub async fn key_by_seeking<S: Storage, R: Runtime>(
 }
 
 async fn first_keys<S: Storage, R: Runtime>(
-    mut scan: Scan<S, R>,
+    mut scan: KeyScan<'_, S, R>,
     count: usize,
-    now_ms: u64,
 ) -> Result<Vec<Bytes>> {
     let mut keys = Vec::new();
     while keys.len() < count
-        && let Some(key) = next_alive(&mut scan, now_ms).await?
+        && let Some(key) = scan.next_alive().await?
     {
         keys.push(key);
     }

@@ -160,7 +160,8 @@ impl<'a, 'b> Calls<'a, 'b> {
         }
     }
 
-    /// Makes commands about all keys end the run as [slow](Interrupt::Slow), because no read set covers them.
+    /// Makes flushes and counts of keys end the run as [slow](Interrupt::Slow), because no read set covers them. Nor does it
+    /// cover scans: the host has to discard a speculative run that has used its scanner.
     pub fn set_speculative(&mut self, is_speculative: bool) {
         self.is_speculative = is_speculative;
     }
@@ -223,7 +224,7 @@ impl<'a, 'b> Calls<'a, 'b> {
         }
         if command.is_about_all() {
             // Scans wait for the disk, and the removal of all keys cannot be undone by itself.
-            let scan = self.scanner.filter(|_| !self.is_speculative);
+            let scan = (self.scanner).filter(|_| !self.is_speculative || command.scans());
             let scan = scan.ok_or(Interrupt::Slow)?;
             if command.scans() {
                 let reply = self

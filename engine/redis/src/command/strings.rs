@@ -212,7 +212,7 @@ pub(super) fn set(set: &Set, state: &mut State<'_>) -> Result<Reply, Stop> {
             }
         }
         // Set, and expired at once.
-        None => state.delete(&set.key)?,
+        None => state.put_expired(&set.key)?,
     }
     Ok(if set.get { old_value } else { Reply::OK })
 }

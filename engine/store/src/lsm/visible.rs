@@ -42,7 +42,7 @@ pub struct Visible<C> {
     passed: u32,
     /// Where the last key was among the range deletes.
     hint: usize,
-    /// Whether a forward walk also stops at keys that are not alive.
+    /// Whether the walk also stops at keys that are not alive.
     pub stops_at_dead: bool,
 }
 
@@ -155,9 +155,13 @@ impl<C: Cursor> Visible<C> {
         }
     }
 
-    /// Whether the record at which a forward walk has stopped is alive.
+    /// Whether the record at which the walk has stopped is alive.
     pub fn is_alive(&mut self) -> bool {
-        is_visible(&self.view, &mut self.hint, self.cursor.record())
+        let record = match self.direction {
+            Direction::Forward => self.cursor.record(),
+            Direction::Backward => self.kept.record(),
+        };
+        is_visible(&self.view, &mut self.hint, record)
     }
 
     /// Narrows the view to the keys at or after `key` (backward: strictly before it) and moves before the first record
@@ -268,7 +272,9 @@ impl<C: Cursor> Visible<C> {
                     }
                     if self.has_kept && record.key != self.kept.key {
                         self.has_kept = false;
-                        if is_visible(&self.view, &mut self.hint, self.kept.record()) {
+                        if self.stops_at_dead
+                            || is_visible(&self.view, &mut self.hint, self.kept.record())
+                        {
                             self.state = State::Unseen;
                             return Ok(Position::Record);
                         }
@@ -286,7 +292,7 @@ impl<C: Cursor> Visible<C> {
                 Position::End => {
                     self.state = State::End;
                     let shows = std::mem::take(&mut self.has_kept)
-                        && is_visible(&self.view, &mut self.hint, self.kept.record());
+                        && (self.stops_at_dead || self.is_alive());
                     return Ok(if shows {
                         Position::Record
                     } else {

@@ -3,6 +3,7 @@
 //! Set `TRILITH_BIN` to the server binary. Data is kept in the directory for temporary files (`TMPDIR`), which should
 //! be on a real disk.
 
+mod dead_data;
 mod failover;
 mod figures;
 mod growth;
@@ -49,6 +50,8 @@ enum What {
     Failover(failover::Options),
     /// Data moved and client latency while nodes join and leave
     Growth(growth::Options),
+    /// The longest delay of a writer while each read command runs over data that is 99 % expired or deleted
+    DeadData(dead_data::Options),
     /// Run every workload without measuring, to record the profile of an instrumented build
     Train,
 }
@@ -77,6 +80,7 @@ fn run(what: &What) -> io::Result<Outcome> {
         What::Quorum(options) => quorum::run(options),
         What::Failover(options) => failover::run(options),
         What::Growth(options) => growth::run(options),
+        What::DeadData(options) => dead_data::run(options),
         What::Train => train::run(),
     }
 }

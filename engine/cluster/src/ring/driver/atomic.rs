@@ -9,17 +9,20 @@ use std::sync::Arc;
 
 use crate::ring::store::{Overlay, Submission};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::execute::{NO_LEADER, RETRY_TIMEOUT_MS, UNKNOWN};
 use super::inner::Inner;
 use super::local::{Finished, Standing};
 use super::route::CROSSSLOT;
+use super::scan_cache::ScanCache;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
-    Builds, Built, Command, Paging, Reads, Reply, ReplyQuota, STORAGE_FULL, Scope, State,
-    effect_payloads, exec, step,
+    Builds, Built, Command, Paging, Reads, Reply, STORAGE_FULL, Scope, Search, SearchResults,
+    State, effect_payloads, exec, step,
 };
+use trilith_store::db::Pin;
 use trilith_store::halt::Halt;
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{MaybeSend, Result, Runtime, Storage};
@@ -57,6 +60,25 @@ pub(super) struct RanAlone {
     /// Its effects on each range.
     pub payloads: SortedMap<RangeId, Bytes>,
     pub builds: Option<Box<Builds>>,
+    /// The search that it needs. It has then had no effect.
+    pub search: Option<Box<Search>>,
+}
+
+/// What a request has found out while other writes continued, for the run that holds them back.
+#[derive(Default)]
+pub(super) struct Prepared {
+    pub scans: Mutex<ScanCache>,
+    pub searches: Mutex<SearchResults>,
+}
+
+/// The result of one attempt at an atomic batch.
+enum Attempt<S: Storage, R: Runtime> {
+    /// It has taken effect at this time.
+    Done(RanAlone, u64),
+    /// It needs a search on this state.
+    Search(Pin<S, R>, Box<Search>),
+    /// The ranges were written to meanwhile, or are not all under exclusive ownership.
+    Overtaken,
 }
 
 /// Whether this many bytes are too many to be logged atomically.
@@ -81,6 +103,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             true => self.mode.ranges().collect(),
             false => keys.collect(),
         };
+        let prepared = Prepared::default();
+        if self.is_all()
+            && let Err(reply) = self.scans_of(command, &prepared.scans).await
+        {
+            return reply;
+        }
         let began_ms = self.now_ms();
         let mut tries = 0;
         loop {
@@ -92,19 +120,26 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             let tried = if tries < TRIES {
                 let _passes = self.pass_gate().await;
-                self.try_atomic(command, &ranges, how).await
+                self.try_atomic(command, &ranges, how, &prepared).await
             } else {
                 let _closed = self.close_gate().await;
-                self.try_atomic(command, &ranges, how).await
+                self.try_atomic(command, &ranges, how, &prepared).await
             };
             match tried {
-                Ok(Some((ran, time_ms))) => {
+                Ok(Attempt::Done(ran, time_ms)) => {
                     // Its effects are applied, so the reply stands even if this fails.
                     self.log_expiry(&ran.expired_in, time_ms).await;
                     return ran.reply;
                 }
                 Err(reply) => return reply,
-                Ok(None) => tries += 1,
+                Ok(Attempt::Search(pin, search)) => {
+                    match self.store.search(pin, search).await {
+                        Ok(result) => prepared.searches.lock().add(result),
+                        Err(error) => return error.into(),
+                    }
+                    continue;
+                }
+                Ok(Attempt::Overtaken) => tries += 1,
             }
             // However long it takes, it gets one attempt that no write can overtake.
             if (tries > TRIES && self.due_ms() >= began_ms + RETRY_TIMEOUT_MS)
@@ -121,13 +156,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    /// The result and its time. `None` if the ranges were written to meanwhile, or are not all under exclusive ownership.
     async fn try_atomic(
         self: &Arc<Self>,
         command: &Command,
         ranges: &SortedSet<RangeId>,
         how: Consistency,
-    ) -> Result<Option<(RanAlone, u64)>, Reply> {
+        prepared: &Prepared,
+    ) -> Result<Attempt<S, R>, Reply> {
         if command.is_write()
             && let Some(error) = self.store.trouble()
         {
@@ -139,20 +174,24 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             None if !command.is_write() && self.store.trouble().is_some() => {
                 (self.latest_time(), None)
             }
-            None => return Ok(None),
+            None => return Ok(Attempt::Overtaken),
         };
-        let mut ran = self
-            .run_on_overlay(command, self.scope_of_overlay(now_ms), how, None)
-            .await?
-            .0;
+        let scope = self.scope_of_overlay(now_ms);
+        let (mut ran, overlay) = self
+            .run_on_overlay(command, scope, how, None, prepared)
+            .await?;
+        if let Some(search) = ran.search.take() {
+            return Ok(Attempt::Search(overlay.pin(), search));
+        }
+        drop(overlay);
         let payloads = std::mem::take(&mut ran.payloads);
         if let Some(standing) = standing
             && let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await?
         {
-            return Ok(None);
+            return Ok(Attempt::Overtaken);
         }
         self.counters.note_reads(ran.reads.hits, ran.reads.misses);
-        Ok(Some((ran, now_ms)))
+        Ok(Attempt::Done(ran, now_ms))
     }
 
     /// Runs a command by itself on the present state. With `built` it may ask for large values to be built.
@@ -162,6 +201,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         scope: Scope,
         how: Consistency,
         built: Option<Vec<Built>>,
+        prepared: &Prepared,
     ) -> Result<(RanAlone, Overlay<'_, S, R>), Reply> {
         if scope.is_delete_only && command.adds_data() {
             return Err(STORAGE_FULL);
@@ -170,9 +210,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             paging: Paging::indirect(how.streams),
             ..scope
         };
-        let scans = self.scans_of(command).await?;
+        let scans = self.scans_of(command, &prepared.scans).await?;
         let run = |state: &mut State<'_>| {
             state.builds = built.clone().map(Builds::new);
+            state.searches = Some(prepared.searches.lock().for_run());
             let reply = match self.watches_hold(command) {
                 true => {
                     state.within_quota(command, |state| run_with_scans(command, &scans, state))?
@@ -186,6 +227,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 expired_in: std::mem::take(&mut state.expired_in),
                 payloads: effect_payloads(state, author.as_slice()),
                 builds: state.builds.take(),
+                search: state.take_search(),
             };
             Ok((ran, std::mem::take(&mut state.pagers)))
         };
@@ -279,37 +321,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Err(UNKNOWN)
             }
         }
-    }
-
-    /// Scans the keys as they are here. Whatever commits the overlay confirms that they were the newest.
-    pub(super) async fn scan_for_overlay(self: &Arc<Self>, command: &Command) -> Reply {
-        let how = Consistency {
-            weak: true,
-            ..Consistency::default()
-        };
-        let Command::SwapDatabases(pair) = command else {
-            return self.execute_whole(command, how).await;
-        };
-        let mut keys = Vec::new();
-        for &database in pair {
-            let all = Command::Keys(Bytes::from_static(b"*")).in_database(database);
-            match self.execute_whole(&all, how).await {
-                Reply::Array(more) => keys.extend(more),
-                error => return error,
-            }
-        }
-        Reply::Array(keys)
-    }
-
-    /// The replies to a command that scans keys, or to those in a transaction, as the keys are before it.
-    async fn scans_of(self: &Arc<Self>, command: &Command) -> Result<Vec<Reply>, Reply> {
-        let (mut replies, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
-        for command in command.parts().iter().filter(|command| command.scans()) {
-            let reply = self.scan_for_overlay(command).await;
-            quota.charge(&reply)?;
-            replies.push(reply);
-        }
-        Ok(replies)
     }
 }
 

@@ -25,6 +25,7 @@ use super::shard::{Outbox, Shard};
 use super::slack::Slack;
 use super::view::View;
 use super::watches::Watches;
+use super::written_keys::KeyRecorder;
 use crate::ring::effect::Now;
 use crate::ring::ids::{META, NodeId, RangeId};
 use crate::ring::node::{NodeInput, Pauses};
@@ -63,6 +64,7 @@ pub(super) struct Inner<S: Storage, R: Runtime> {
     pub(super) remote: Mutex<Waiting>,
     pub(super) scripts: Scripts,
     pub(super) watches: Arc<Watches>,
+    pub(super) key_recorder: Arc<KeyRecorder>,
     pub(super) service: OnceLock<Arc<dyn Service>>,
     pub(super) cursors: Mutex<Cursors>,
     /// Clients of blocking commands.
@@ -110,6 +112,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             // A random start keeps the request numbers of this process apart from those of earlier ones.
             remote: Mutex::new(Waiting::new(runtime.seed() >> 2)),
             watches: Arc::new(Watches::new(runtime.seed())),
+            key_recorder: Arc::default(),
             service: OnceLock::new(),
             eviction: Eviction::new(options.data_limit),
             runtime,

@@ -49,6 +49,7 @@ mod riders;
 mod rounds;
 mod route;
 mod scan;
+mod scan_cache;
 mod scatter;
 mod scripts;
 mod service;
@@ -61,6 +62,7 @@ mod tick;
 mod view;
 mod watches;
 mod whole;
+mod written_keys;
 
 #[cfg(test)]
 mod tests;

@@ -209,6 +209,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     let inner = Arc::new(Inner::new(
         runtime, store, transport, options, counters, shards,
     ));
+    inner.store.commands().watch(inner.key_recorder.clone());
     if ring.mutation != Some(Mutation::SkipWakeUp) {
         inner.store.commands().watch(inner.waiters.clone());
         inner.store.commands().watch(inner.watches.watcher());

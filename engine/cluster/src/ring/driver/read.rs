@@ -288,7 +288,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// Reads the state of a range on this node, at an index that was confirmed for it, or as it is.
     pub(super) async fn read_state(
-        &self,
+        self: &Arc<Self>,
         range: RangeId,
         command: &Command,
         strong_at: Option<Index>,
@@ -304,6 +304,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return Ok(Read::Again);
         };
         self.counters.note_reads(seen.hits, seen.misses);
+        if let Some(first_ms) = seen.expired_field_ms {
+            self.remove_fields_read_by(command, range, first_ms);
+        }
         let Seen {
             reply,
             later,

@@ -130,7 +130,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// Stores the replies of a round, and returns what has to be submitted again.
     async fn judge_round<'a>(
-        &self,
+        self: &Arc<Self>,
         round: impl Iterator<Item = (Op<'a>, Option<Outcome>)>,
         how: Consistency,
         began_ms: u64,
@@ -285,7 +285,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     async fn judge<'a>(
-        &self,
+        self: &Arc<Self>,
         mut op: Op<'a>,
         outcome: Outcome,
         how: Consistency,
@@ -349,7 +349,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     async fn answer_read<'a>(
-        &self,
+        self: &Arc<Self>,
         op: Op<'a>,
         command: &Command,
         strong_at: Option<u64>,

@@ -16,6 +16,9 @@ const MAX_SCATTERED_WORDS: usize = 10_000;
 /// A transaction with more commands that return values has a round to itself.
 const MAX_PIPELINED_VALUES: usize = 256;
 
+/// Fields that expire within this time may have expired when an entry that is routed now is applied.
+const EXPIRY_MARGIN_MS: u64 = 1_000;
+
 /// How a command is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
@@ -138,8 +141,17 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     || !self.is_here(range)
                     || !self.store.reads_little(command, self.time_of(range)))
         };
-        command.is_write()
-            && (command.may_build(self.store.limits()) || command.parts().iter().any(reads_much))
+        // An entry would pass over expired fields while all later entries wait.
+        let meets_expired = |command: &Command| {
+            let by_ms = || self.time_of(range) + EXPIRY_MARGIN_MS;
+            command.may_walk_hash()
+                && (is_outdated
+                    || !self.is_here(range)
+                    || self.store.may_meet_expired_fields(command, by_ms()))
+        };
+        let is_large_write = command.is_write()
+            && (command.may_build(self.store.limits()) || command.parts().iter().any(reads_much));
+        (is_large_write || command.needs_entry() && command.parts().iter().any(meets_expired))
             && self.is_upgraded()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
-use trilith_redis::command::Reply;
+use trilith_redis::command::{Command, Reply, expire_fields_payload};
 
 use super::Driver;
 use super::clients::Op;
@@ -92,6 +92,32 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if next_ms.is_none_or(|next_ms| next_ms > now_ms) {
                 return next_ms;
             }
+        }
+    }
+
+    /// Submits the removal of a hash's expired fields, of which a command has read one. Clients often set such a field at
+    /// once, and its expiry would then never be reported. The read does not wait for the result.
+    pub(super) fn remove_fields_read_by(
+        self: &Arc<Self>,
+        command: &Command,
+        range: RangeId,
+        first_ms: u64,
+    ) {
+        let (database, Command::Call(_)) = command.unwrapped() else {
+            return;
+        };
+        let is_free = |key: &&Bytes| self.store.holds_on_keys().owner_of(key).is_none();
+        if let Some(key) = command.keys().next().filter(is_free)
+            && self.leader_of(range).is_some()
+            && self.store.trouble().is_none()
+        {
+            let due = [(first_ms, key.clone())];
+            let payload = expire_fields_payload(self.store.limits(), database, &due);
+            let this = Arc::clone(self);
+            self.run(async move {
+                // If it fails, the sweep removes them.
+                this.log_upkeep(range, vec![payload]).await;
+            });
         }
     }
 

@@ -16,6 +16,7 @@ use crate::ring::replica::Replica;
 use crate::ring::store::KeyBudget;
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply, ReplyQuota, Type, pattern};
+use trilith_store::task::yield_now;
 use trilith_store::{Result, Runtime, Storage};
 
 /// Keys that are read at a time, so that other tasks get their turn.
@@ -261,6 +262,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if after.is_none() || visited.is_err() {
                 return Ok(visited);
             }
+            yield_now(&self.runtime).await;
         }
     }
 }

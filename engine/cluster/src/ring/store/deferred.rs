@@ -54,7 +54,7 @@ impl<S: Storage, R: Runtime> DeferredPages<S, R> {
                 std::mem::take(&mut state.pagers),
             ))
         };
-        let (mut reply, bytes, pagers) = overlay.run(&scope, read).await?;
+        let (mut reply, bytes, pagers) = overlay.run_with_searches(&scope, read).await?;
         overlay.attach(&mut reply, pagers);
         Ok(match reply {
             reply if reply.is_over_quota() => (OVER_QUOTA, bytes),

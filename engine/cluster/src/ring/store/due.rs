@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let (mut index, mut found, mut next_ms) =
             (self.scan(Range::between(start, &end))?, Vec::new(), None);
         while found.len() < HASHES_AT_ONCE
-            && let Some((place, _)) = index.next().await?
+            && let Some(place) = index.next_live_key().await?
             && let Some((deadline_ms, key)) = split_deadline(place)
         {
             if deadline_ms > now_ms {
@@ -144,7 +144,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let start = cursor.deadlines.entry(home.database).or_insert_with(first);
         let mut found = Vec::new();
         let mut deadlines = self.scan(Range::between(start, &end))?;
-        while let Some((place, _)) = deadlines.next().await? {
+        while let Some(place) = deadlines.next_live_key().await? {
             let Some((deadline_ms, key)) = split_deadline(place) else {
                 continue;
             };
@@ -165,7 +165,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let mut notes = self.scan(Range::between(start, &end))?;
         let (mut sweeps, mut left) = (Vec::new(), AT_ONCE);
         while left > 0
-            && let Some((place, value)) = notes.next().await?
+            && notes.next_live_key().await?.is_some()
+            && let (place, value) = notes.current()
             && let Some(first) = split_garbage(place, value)
         {
             place.clone_into(start);
@@ -206,7 +207,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let (first, end) = pruning_of(range);
         let (mut notes, mut payloads) = (self.scan(Range::between(&first, &end))?, Vec::new());
         while payloads.len() < PRUNED_AT_ONCE
-            && let Some((note, _)) = notes.next().await?
+            && let Some(note) = notes.next_live_key().await?
         {
             if let [database, key @ ..] = &note[first.len()..]
                 && self.holds_on_keys().owner_of(key).is_none()

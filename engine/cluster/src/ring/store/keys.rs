@@ -6,13 +6,16 @@ use super::{RangeStore, invalid};
 use crate::ring::ids::RangeId;
 use trilith_redis::collection::{Home, Type};
 use trilith_redis::command::{
-    Census, Databases, KEYS_PREFIX_BYTES, KeyRange, Reply, ReplyQuota, census_key, internal_key,
-    is_alive, key_by_seeking, key_of_rank, keys_in_order,
+    Census, Databases, KeyRange, KeySnapshot, Reply, ReplyQuota, census_key, internal_key,
+    key_by_seeking, key_of_rank, keys_in_order,
 };
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Range, Scan};
 use trilith_store::random::Random;
 use trilith_store::{Result, Runtime, Storage};
+
+/// A listing passes no more dead keys than this. Other writes may be waiting for its script or transaction.
+const MAX_DEAD_KEYS: usize = 50_000;
 
 /// How many more records a listing of keys may examine.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +33,7 @@ impl KeyBudget {
     pub fn of(live: usize) -> Self {
         Self {
             live,
-            dead: 1_000 + 10 * live,
+            dead: (1_000 + 10 * live).min(MAX_DEAD_KEYS),
             bytes: 8 << 20,
         }
     }
@@ -98,11 +101,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             }
             bounds.start = Some([&internal_key(home, key)[..], &[0]].concat().into());
         }
-        let mut records = self.scan(bounds)?;
-        while let Some((_, exists)) = records.next_key().await? {
-            let key = &records.current().0[KEYS_PREFIX_BYTES..];
-            if exists && is_alive(records.deadline_ms(), now_ms) {
-                visit(key, Type::of(records.value_type())?.0);
+        let snapshot = KeySnapshot::new(self.ranges());
+        let mut keys = snapshot.scan((home, now_ms), bounds)?;
+        while let Some((key, of)) = keys.next().await? {
+            if let Some(of) = of {
+                visit(key, of);
                 budget.live = budget.live.saturating_sub(1);
             } else {
                 budget.dead = budget.dead.saturating_sub(1);
@@ -126,10 +129,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         database: u8,
     ) -> Result<Reply> {
         let quota = ReplyQuota::new(self.command_bytes());
-        keys_in_order(keys, homes(ranges, database), quota, |range| {
-            self.scan(range)
-        })
-        .await
+        let snapshot = KeySnapshot::new(self.ranges());
+        keys_in_order(keys, homes(ranges, database), quota, &snapshot).await
     }
 
     /// The live key of this rank, counted through the ranges one after the other, each at its own time; the last one if
@@ -143,7 +144,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         database: u8,
         rank: u64,
     ) -> Result<Option<Bytes>> {
-        key_of_rank(homes(ranges, database), rank, |range| self.scan(range)).await
+        let snapshot = KeySnapshot::new(self.ranges());
+        key_of_rank(homes(ranges, database), rank, &snapshot).await
     }
 
     /// A random live key of the first of these ranges that has any, each at its own time.
@@ -155,10 +157,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         ranges: &[(RangeId, u64)],
         database: u8,
     ) -> Result<Option<Bytes>> {
-        let pin = self.ranges().pin();
+        let snapshot = KeySnapshot::new(self.ranges());
         for home in homes(ranges, database) {
             let random = Random::new(self.db().runtime().seed());
-            if let Some(key) = key_by_seeking(home, random, |range| pin.scan(range)).await? {
+            if let Some(key) = key_by_seeking(home, random, &snapshot).await? {
                 return Ok(Some(key));
             }
         }

@@ -15,6 +15,7 @@ mod backup;
 mod deferred;
 mod due;
 mod encode;
+mod expiring_hashes;
 mod history;
 mod holds;
 pub(super) mod incoming;
@@ -29,6 +30,7 @@ mod recreate;
 mod retention;
 mod riders;
 mod room;
+mod searches;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -109,6 +111,9 @@ struct Inner<S: Storage, R: Runtime> {
     wal_retention: AtomicU64,
     history: history::History,
     holds: holds::Holds,
+    searches: searches::RecentSearches,
+    /// Held while the expiring hashes of a range are counted.
+    counting: Turns,
 }
 
 /// The internal keys that a range spans.
@@ -160,6 +165,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             waits: Mutex::default(),
             limits: Mutex::default(),
             read_ahead: prepare::ReadAhead::default(),
+            searches: searches::RecentSearches::default(),
+            counting: Turns::default(),
             steps_back: AtomicU64::new(0),
             wal_retention: AtomicU64::new(0),
         });

@@ -6,7 +6,9 @@ use parking_lot::Mutex;
 
 use super::RangeStore;
 use super::deferred::DeferredPages;
-use trilith_redis::command::{Commands, Pager, Pages, ReadPage, Reply, Scope, State, Task};
+use trilith_redis::command::{
+    Commands, Pager, Pages, ReadPage, Reply, Scope, SearchResults, State, Task,
+};
 use trilith_store::db::{Pin, ScopedPin};
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Lookups, RangeDb, Records};
@@ -56,7 +58,27 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         .await
     }
 
-    /// The same for work that makes its own state.
+    /// The same for reads that no write waits for. Runs the searches that they ask for.
+    pub(super) async fn run_with_searches<T>(
+        &mut self,
+        scope: &Scope,
+        mut work: impl FnMut(&mut State<'_>) -> Result<T, Halt>,
+    ) -> Result<T> {
+        let mut results = SearchResults::default();
+        loop {
+            let run = self.run(scope, |state| {
+                state.searches = Some(results.for_run());
+                Ok((work(state)?, state.take_search()))
+            });
+            let search = match run.await? {
+                (done, None) => return Ok(done),
+                (_, Some(search)) => search,
+            };
+            results.add(Box::pin(self.store.search(self.pin(), search)).await?);
+        }
+    }
+
+    /// As [`Self::run`], for work that makes its own state.
     pub(crate) async fn run_on_records<T>(
         &mut self,
         mut work: impl FnMut(&dyn Records) -> Result<T, Halt>,

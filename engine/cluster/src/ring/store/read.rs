@@ -6,7 +6,7 @@ use super::{Overlay, RangeStore, invalid};
 use crate::ring::ids::{Index, RangeId};
 use bytes::Bytes;
 use trilith_redis::collection::Stored;
-use trilith_redis::collection::{Home, Type};
+use trilith_redis::collection::{Home, Type, first_field_deadline};
 use trilith_redis::command::{
     Bounds, Command, Paging, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive,
     read_now,
@@ -27,6 +27,8 @@ pub struct Seen {
     pub hits: u64,
     /// Keys that were not found.
     pub misses: u64,
+    /// See [`Reads::expired_field_ms`]. It is by the log's time.
+    pub expired_field_ms: Option<u64>,
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
@@ -84,6 +86,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             elapses,
             hits: reads.hits,
             misses: reads.misses,
+            expired_field_ms: reads.expired_field_ms,
         }))
     }
 
@@ -172,6 +175,21 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             || !is_digest && read_now(command, overlay.records(), scope).is_some()
     }
 
+    /// Whether a command's key may have a large hash of which fields have expired by a time.
+    pub(crate) fn may_meet_expired_fields(&self, command: &Command, by_ms: u64) -> bool {
+        let (overlay, database) = (self.overlay(), command.unwrapped().0);
+        command.keys().any(|key| {
+            let place = internal_key(self.mode().home_of(database, key), key);
+            match overlay.records().meta(&place) {
+                Ok(Some(meta)) if meta.of == Type::expiring_hash(true) => {}
+                found => return found.is_err(),
+            }
+            let is_early =
+                |(header, _): (Bytes, Meta)| first_field_deadline(&header, true) <= by_ms;
+            (overlay.records().get(&place)).map_or(true, |record| record.is_some_and(is_early))
+        })
+    }
+
     /// Runs a read on a pinned state. With `streams` the reply may be a [`Reply::Long`].
     ///
     /// # Errors
@@ -223,7 +241,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
                 std::mem::take(&mut state.pagers),
             ))
         };
-        let (mut reply, reads, pagers) = self.run(scope, read).await?;
+        let (mut reply, reads, pagers) = self.run_with_searches(scope, read).await?;
         self.attach(&mut reply, pagers);
         Ok((reply, reads))
     }

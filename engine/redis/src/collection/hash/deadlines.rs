@@ -110,6 +110,14 @@ impl Deadlines {
         }
     }
 
+    /// The number of fields that have a deadline.
+    pub(super) fn len(&self) -> u64 {
+        match &self.by_field {
+            Layout::Packed(run) => run.len() as u64,
+            Layout::Large(table) => table.len(),
+        }
+    }
+
     /// An upper bound of what they add to a packed record.
     pub(super) fn packed_bytes(&self) -> usize {
         match &self.by_field {

@@ -9,12 +9,35 @@ use trilith_store::halt::Halt;
 use super::{Deadlines, Hash};
 use crate::archive::rdb::{Field, field_deadline_commands};
 use crate::collection::map::Layout;
-use crate::collection::{Nodes, Pager};
+use crate::collection::{Nodes, Pager, Transient};
 
 impl Hash {
     /// The earliest deadline of a field, hidden or not.
     pub fn first_deadline_ms(&self) -> Option<u64> {
         self.deadlines.as_ref().map(|deadlines| deadlines.first_ms)
+    }
+
+    /// When the last field expires, hidden or not. `None` if a field has no deadline.
+    pub fn last_deadline_ms(&self, nodes: &dyn Nodes) -> Result<Option<u64>, Halt> {
+        let (Some(deadlines), 0) = (&self.deadlines, self.persistent_len()) else {
+            return Ok(None);
+        };
+        let ranks = deadlines.len().saturating_sub(1)..deadlines.len();
+        let last = deadlines
+            .in_order(&Transient(nodes), &self.map.buffer, ranks)?
+            .pop();
+        Ok(last.map(|(deadline_ms, _)| deadline_ms))
+    }
+
+    /// The number of hidden fields.
+    pub fn expired_len(&self) -> u64 {
+        self.expired
+    }
+
+    /// The number of fields without a deadline.
+    pub(super) fn persistent_len(&self) -> u64 {
+        let expiring = self.deadlines.as_deref().map_or(0, Deadlines::len);
+        self.map.len().saturating_sub(expiring)
     }
 
     /// When `field` expires: 0 for never, `None` if it does not exist.
@@ -81,6 +104,23 @@ impl Hash {
             self.map.remove(nodes, "HDEL", field)?;
         }
         Ok(fields)
+    }
+
+    /// Removes those of `fields` that are hidden. Returns their number.
+    pub fn remove_hidden<'a>(
+        &mut self,
+        nodes: &dyn Nodes,
+        fields: impl Iterator<Item = &'a Bytes> + Clone,
+    ) -> Result<u64, Halt> {
+        self.prefetch_writes(nodes, fields.clone())?;
+        let mut removed = 0;
+        for field in fields {
+            if self.is_hidden(nodes, field)? {
+                self.clear_deadline(nodes, field)?;
+                removed += u64::from(self.map.remove(nodes, "HDEL", field)?);
+            }
+        }
+        Ok(removed)
     }
 
     /// As [`Self::page`], with deadlines, and with hidden fields.

@@ -2,11 +2,15 @@
 
 mod deadlines;
 mod expiry;
+mod live;
+mod search;
 
 use bytes::Bytes;
 
 pub use self::deadlines::first_field_deadline;
 pub(super) use self::deadlines::{DEADLINE_BYTES, Deadlines, deadline_in};
+pub use self::live::LiveFields;
+pub use self::search::{FieldSearch, PersistentFields};
 
 use super::map::{Layout, Map, find};
 use super::overflow::ELEMENT_BYTES;
@@ -21,6 +25,8 @@ use trilith_store::random::Random;
 const MAX_DRAWS_PER_PICK: usize = 256;
 
 /// Fields with their values. A packed hash keeps them in the order of insertion, as a small one does in Redis.
+///
+/// Its reads of many fields also load the hidden ones, and charge for them. Commands use [`LiveFields`] to avoid that.
 #[derive(Clone, Debug)]
 pub struct Hash {
     map: Map,
@@ -63,7 +69,8 @@ impl Collection for Hash {
         };
         (self.now_ms, self.expired) = (now_ms, expired);
         Ok(Expiring {
-            has_expired: expired > 0,
+            expired,
+            first_ms: self.first_deadline_ms().unwrap_or(0),
             next_ms,
         })
     }

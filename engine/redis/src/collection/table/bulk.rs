@@ -45,6 +45,7 @@ impl TableFiller {
             bucket_bytes: 0,
             longest: 0,
             overflows: false,
+            skips_long_values: false,
         };
         Self {
             table,

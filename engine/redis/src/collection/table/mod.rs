@@ -41,6 +41,8 @@ pub(super) struct Table {
     longest: u64,
     /// Whether a key or value has ever overflowed.
     overflows: bool,
+    /// Whether walks leave the values in overflow nodes empty. Not stored.
+    skips_long_values: bool,
 }
 
 impl Table {
@@ -57,6 +59,14 @@ impl Table {
     pub(super) fn into_second(self) -> Self {
         Self {
             first_node: SECOND_TABLE,
+            ..self
+        }
+    }
+
+    /// The same table for walks that only need its keys.
+    pub(super) fn without_long_values(self) -> Self {
+        Self {
+            skips_long_values: true,
             ..self
         }
     }
@@ -79,6 +89,7 @@ impl Table {
             bucket_bytes: 0,
             longest: 0,
             overflows: false,
+            skips_long_values: false,
         };
         table.write(buffer, 0, 0, Run::of(&[]));
         table
@@ -93,6 +104,7 @@ impl Table {
             bucket_bytes: read_count(decoder)?,
             longest: read_count(decoder)?,
             overflows: decoder.u8().ok_or(Damaged)? != 0,
+            skips_long_values: false,
         };
         (1..=BUCKETS_MAX)
             .contains(&table.buckets)

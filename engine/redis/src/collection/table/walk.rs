@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::Table;
+use super::{Table, find};
 use crate::collection::buffer::Buffer;
 use crate::collection::overflow::Contents;
 use crate::collection::{Damaged, Nodes, Pager, Picks};
@@ -47,7 +47,7 @@ impl Table {
         }
         let mut contents = Contents::for_len(nodes, 0)?;
         self.collect(nodes, buffer, buckets.iter().copied(), &mut contents)?;
-        Ok((cursor, contents.finish(nodes, buffer)?))
+        Ok((cursor, self.finish(nodes, buffer, contents)?))
     }
 
     /// The next `len` entries or a few more, in the order in which the buckets are stored.
@@ -67,7 +67,7 @@ impl Table {
             self.collect(nodes, buffer, next..end, &mut contents)?;
             next = end;
         }
-        let page = contents.finish(nodes, buffer)?;
+        let page = self.finish(nodes, buffer, contents)?;
         pager.bucket = next;
         Ok(page)
     }
@@ -111,7 +111,35 @@ impl Table {
                 return Err(Damaged.into());
             }
         }
-        contents.finish(nodes, buffer)
+        self.finish(nodes, buffer, contents)
+    }
+
+    /// The entries of keys that are known to exist, before their overflow nodes are read.
+    pub(in crate::collection) fn entries_of(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        keys: &[Bytes],
+    ) -> Result<Contents, Halt> {
+        self.prefetch_keys(nodes, buffer, keys)?;
+        let mut contents = Contents::for_len(nodes, keys.len() as u64)?;
+        for key in keys {
+            let (hash, run) = self.look_up(nodes, buffer, key)?;
+            contents.push(&run, find(nodes, buffer, &run, key, hash)?.ok_or(Damaged)?)?;
+        }
+        Ok(contents)
+    }
+
+    fn finish(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        contents: Contents,
+    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+        match self.skips_long_values {
+            true => contents.without_long_values().finish(nodes, buffer),
+            false => contents.finish(nodes, buffer),
+        }
     }
 
     fn collect(

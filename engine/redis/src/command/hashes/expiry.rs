@@ -26,7 +26,7 @@ fn expire(
     hash: &mut Hash,
     args: &FieldArgs<'_>,
     deadline_ms: u64,
-    state: &State<'_>,
+    state: &mut State<'_>,
 ) -> Result<(EventKind, Vec<Reply>), Halt> {
     let (has_passed, mut results) = (deadline_ms <= state.now_ms(), Vec::new());
     let mut accepts = |before: Option<u64>| {
@@ -46,6 +46,7 @@ fn expire(
     for field in args.fields() {
         if accepts(hash.deadline(state, field)?) {
             hash.remove(state, field)?;
+            state.count_expired_fields(1);
         }
     }
     Ok((HDEL, results))
@@ -123,7 +124,8 @@ pub(in crate::command) fn hgetdel(
     (key, fields): Late<'_, &[Bytes]>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let (mut hash, fields) = (state.open::<Hash>(key)?, fields?);
+    let named = fields.as_deref().unwrap_or_default().iter();
+    let (mut hash, fields) = (state.open_expiring(key, named)?, fields?);
     let values = values_of(&mut hash, fields, true, state)?;
     state.save_as(hash, &[HDEL])?;
     Ok(values)
@@ -133,10 +135,13 @@ pub(in crate::command) fn hgetex(
     (key, args): Late<'_, FieldArgs<'_>>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let (mut hash, args) = (state.open::<Hash>(key)?, args?);
+    let named = args.iter().flat_map(FieldArgs::fields);
+    let (mut hash, args) = (state.open_expiring(key, named)?, args?);
     let deadline = args.deadline(state.now_ms())?;
     let has_passed = deadline.is_some_and(|deadline_ms| deadline_ms <= state.now_ms());
+    let len = hash.len();
     let values = values_of(&mut hash, args.words, has_passed, state)?;
+    state.count_expired_fields(len - hash.len());
     if let Some(deadline_ms) = deadline {
         let (event, _) = expire(&mut hash, &args, deadline_ms, state)?;
         state.save_as(hash, &[event])?;
@@ -168,12 +173,14 @@ pub(in crate::command) fn hsetex(
     (key, args): (&Bytes, FieldArgs<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let (deadline, mut hash) = (args.deadline(state.now_ms())?, state.open::<Hash>(key)?);
+    let is_conditional = args.if_fields != Condition::Always;
+    let deadline = args.deadline(state.now_ms())?;
+    let mut hash = match is_conditional {
+        true => state.open_expiring(key, args.fields())?,
+        false => state.open_overwriting(key, args.fields())?,
+    };
     hash.prefetch_writes(state, args.fields())?;
-    for field in args
-        .fields()
-        .filter(|_| args.if_fields != Condition::Always)
-    {
+    for field in args.fields().filter(|_| is_conditional) {
         if hash.contains(state, field)? != (args.if_fields == Condition::Present) {
             return Ok(NOT_MET);
         }

@@ -1,10 +1,13 @@
 //! Commands on hashes.
 
 pub(super) mod expiry;
+#[cfg(test)]
+mod expiry_tests;
 pub(super) mod field_args;
 #[cfg(test)]
 mod tests;
 
+use std::iter::once;
 use std::ops::Range;
 use std::slice::from_ref;
 
@@ -29,8 +32,9 @@ pub(super) fn read_hset<'a>(args: &mut Args<'a>) -> Result<Assignments<'a>, Repl
 }
 
 pub(super) fn hset((key, pairs): Assignments<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let mut hash = state.open::<Hash>(key)?;
-    hash.prefetch_writes(state, pairs.iter().map(|[field, _]| field))?;
+    let fields = pairs.iter().map(|[field, _]| field);
+    let mut hash = state.open_overwriting(key, fields.clone())?;
+    hash.prefetch_writes(state, fields)?;
     let mut added = 0;
     for [field, value] in pairs {
         added += i64::from(hash.insert(state, field, value)?);
@@ -47,7 +51,7 @@ pub(super) fn hsetnx(
     [key, field, value]: [&Bytes; 3],
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let mut hash = state.open::<Hash>(key)?;
+    let mut hash = state.open_expiring(key, once(field))?;
     if hash.contains(state, field)? {
         return Ok(Reply::Int(0));
     }
@@ -78,7 +82,7 @@ pub(super) fn hincrby(
     (key, field, by): (&Bytes, &Bytes, i64),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let mut hash = state.open::<Hash>(key)?;
+    let mut hash = state.open_expiring(key, once(field))?;
     let sum = hash
         .get(state, field)?
         .map_or(Some(0), |old| parse_integer(&old))
@@ -104,7 +108,7 @@ pub(super) fn hincrbyfloat(
     (key, field, by): (&Bytes, &Bytes, Extended),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let mut hash = state.open::<Hash>(key)?;
+    let mut hash = state.open_expiring(key, once(field))?;
     let sum = hash
         .get(state, field)?
         .map_or(Some(Extended::ZERO), |old| Extended::parse(&old))
@@ -175,7 +179,8 @@ fn whole(
     parts: Range<usize>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let hash = state.open::<Hash>(key)?.into_inner();
+    let fields = state.open_live(key)?;
+    let hash = fields.hash();
     let encoded = long::encoded(state, shape, hash.len(), |put| {
         hash.visit_packed(|field, value| {
             [field, value][parts.clone()]
@@ -194,7 +199,7 @@ fn whole(
                 .take(parts.end)
                 .skip(parts.start)
         };
-        let page = hash.page(nodes, &mut pager)?;
+        let page = fields.page(nodes, &mut pager)?;
         Ok(page.into_iter().flat_map(chosen).map(Reply::Bulk).collect())
     })
 }
@@ -209,14 +214,19 @@ pub(super) fn hrandfield(
     (key, sample): (&Bytes, Option<Sample>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let hash = state.open::<Hash>(key)?;
+    let hash = state.open_live(key)?;
     let mut random = state.random().fork();
     let Some(sample) = sample else {
         let picked = hash.random(state, &mut random, 1, Picks::Distinct)?.pop();
         return Ok(picked.map_or(Reply::Null, |(field, _)| Reply::Bulk(field)));
     };
     let pairs = hash
-        .random(state, &mut random, sample.count(&*hash)?, sample.picks)?
+        .random(
+            state,
+            &mut random,
+            sample.count_among(hash.hash().len(), hash.known_bytes())?,
+            sample.picks,
+        )?
         .into_iter()
         .map(|(field, value)| (Reply::Bulk(field), Reply::Bulk(value)));
     Ok(if sample.with_values {
@@ -227,8 +237,8 @@ pub(super) fn hrandfield(
 }
 
 pub(super) fn hscan(scan: Scan<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let hash = state.open::<Hash>(scan.key)?;
-    let (cursor, found) = hash.scan(state, scan.cursor, scan.count(&*hash)?)?;
+    let fields = state.open_live_part(scan.key)?;
+    let (cursor, found) = fields.scan(state, scan.cursor, scan.count(fields.hash())?)?;
     let found = found.into_iter().map(|(field, value)| (field, Some(value)));
     Ok(scan.reply(cursor, found))
 }

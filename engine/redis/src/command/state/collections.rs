@@ -12,7 +12,7 @@ use crate::collection::{self, Collection, Context, Expiring, Home, NodeKey, Save
 use crate::command::build::Content;
 use crate::command::events::{DELETED, EventKind, UNNAMED};
 use crate::command::keyspace::internal_key;
-use crate::command::{METERED_SINCE, Quota, Reply};
+use crate::command::{METERED_SINCE, Quota, Reply, SEMANTICS_0_3};
 use trilith_store::ranges::Action;
 
 const NOT_UPGRADED: Reply =
@@ -82,7 +82,7 @@ impl State<'_> {
     /// WRONGTYPE, and those of [`State::get`].
     pub fn open<'k, C: Collection>(&mut self, key: &'k Bytes) -> Result<Open<'k, C>, Stop> {
         let (open, expiring) = self.open_timeless(key)?;
-        self.depend_on(key, expiring.has_expired, expiring.next_ms);
+        self.depend_on(key, expiring.has_expired(), expiring.next_ms);
         Ok(open)
     }
 
@@ -94,7 +94,12 @@ impl State<'_> {
     ) -> Result<(Open<'k, C>, Expiring), Stop> {
         let mut target = self.target(key, Origin::Absent);
         let context = self.context(target.home, key);
-        let mut collection = match self.get_at(target.home, key)? {
+        // The handle of a hash finds out by itself whether all of its fields have expired.
+        let found = match C::TYPE {
+            Type::Hash => self.get_stored(target.home, key)?,
+            _ => self.get_at(target.home, key)?,
+        };
+        let mut collection = match found {
             None => C::new(context),
             Some(value) if value.of != C::TYPE => return Err(Reply::WRONG_TYPE.into()),
             Some(value) => {
@@ -104,6 +109,14 @@ impl State<'_> {
             }
         };
         let expiring = collection.hide_expired(self, self.scope.now_ms)?;
+        if expiring.has_expired()
+            && collection.is_empty()
+            && self.scope.bounds.semantics >= SEMANTICS_0_3
+        {
+            self.depend_on(key, true, None);
+            target = self.target(key, Origin::Absent);
+            collection = C::new(self.context(target.home, key));
+        }
         Ok((Open { collection, target }, expiring))
     }
 

@@ -1,17 +1,135 @@
-//! The index in which the leader finds hashes with expired fields. It lists each hash once, at its earliest deadline.
+//! The expiry of hash fields, and the index in which the leader finds them. It lists each hash once, at its earliest deadline.
+//!
+//! From semantics 5 on, a hash expires with its last field. It is then hidden and replaced like any expired key.
 
 use bytes::Bytes;
+use trilith_store::db;
 use trilith_store::halt::Halt;
 use trilith_store::ranges::Action;
 
-use super::{State, Stop, Value, is_alive};
-use crate::collection::{Hash, Home};
+use super::{Open, State, Stop, Value, is_alive};
+use crate::collection::{Collection, Context, Expiring, Hash, Home, Nodes, Type};
+use crate::command::SEMANTICS_0_3;
+use crate::command::events::{DELETED, EventKind};
 use crate::command::keyspace::{field_deadline_key, internal_key};
 
 /// What the removal of a field counts as besides its name. It rewrites two buckets and a part of a leaf.
 const FIELD_COST_BYTES: u64 = 2048;
 
+/// A read causes the removal of at most this many fields. More would delay writes, so they are left to the sweep.
+const MAX_FIELDS_REMOVED_BY_READ: u64 = 32;
+
+const HEXPIRED: EventKind = ('h', "hexpired");
+
+impl Value {
+    /// If it is a hash whose fields all have deadlines, the last of them and the number of fields.
+    pub(in crate::command) fn last_field_deadline(
+        &self,
+        home: Home,
+        nodes: &dyn Nodes,
+    ) -> Result<Option<(u64, u64)>, Halt> {
+        if self.field_deadline_ms() == 0 {
+            return Ok(None);
+        }
+        let context = Context {
+            home,
+            ..Context::default()
+        };
+        let hash = Hash::open(context, self.clone().into_collection())?;
+        let last_ms = hash.last_deadline_ms(nodes)?;
+        Ok(last_ms.map(|last_ms| (last_ms, hash.len())))
+    }
+}
+
 impl State<'_> {
+    /// When a key with this record ceases to exist: at its deadline, or with its last field. 0 is never.
+    #[inline]
+    pub(super) fn deadline_of(
+        &mut self,
+        home: Home,
+        key: &[u8],
+        meta: Option<db::Meta>,
+    ) -> Result<Option<u64>, Halt> {
+        match meta {
+            Some(meta) if Type::has_field_deadlines(meta.of) => {
+                self.deadline_of_hash(home, key, meta.deadline_ms).map(Some)
+            }
+            _ => Ok(meta.map(|meta| meta.deadline_ms)),
+        }
+    }
+
+    #[cold]
+    fn deadline_of_hash(&mut self, home: Home, key: &[u8], deadline_ms: u64) -> Result<u64, Halt> {
+        if self.scope.bounds.semantics < SEMANTICS_0_3 {
+            return Ok(deadline_ms);
+        }
+        let Some((bytes, meta)) = self.transient_record(&internal_key(home, key))? else {
+            return Ok(deadline_ms);
+        };
+        let value = Value::stored(bytes, meta)?;
+        if is_alive(value.field_deadline_ms(), self.scope.now_ms) {
+            // The last deadline is no earlier than the first, which costs no look-up.
+            self.depend_on(key, false, Some(value.field_deadline_ms()));
+            return Ok(deadline_ms);
+        }
+        Ok(match value.last_field_deadline(home, self)? {
+            Some((last_ms, _)) if deadline_ms == 0 || last_ms < deadline_ms => last_ms,
+            _ => deadline_ms,
+        })
+    }
+
+    /// The number of fields of a value that is a hash and has expired with them; otherwise 0.
+    pub(super) fn fields_expired_with(&self, home: Home, value: &Value) -> Result<u64, Halt> {
+        let now_ms = self.scope.now_ms;
+        if is_alive(value.field_deadline_ms(), now_ms)
+            || !is_alive(value.deadline_ms, now_ms)
+            || self.scope.bounds.semantics < SEMANTICS_0_3
+        {
+            return Ok(0);
+        }
+        let last = value.last_field_deadline(home, self)?;
+        Ok(last.map_or(0, |(last_ms, len)| if last_ms <= now_ms { len } else { 0 }))
+    }
+
+    /// Reports the removal of a hash that has expired with its fields, as the sweep would have.
+    #[cold]
+    pub(super) fn report_expired_hash(&mut self, home: Home, key: &[u8], fields: u64) {
+        self.notify_at(home, key, HEXPIRED, None);
+        self.notify_at(home, key, DELETED, None);
+        self.tally.expired_fields += fields;
+    }
+
+    /// Opens a hash for a write that reads these fields. Those that have expired are removed and reported first.
+    #[inline]
+    pub(in crate::command) fn open_expiring<'k, 'f>(
+        &mut self,
+        key: &'k Bytes,
+        fields: impl Iterator<Item = &'f Bytes> + Clone,
+    ) -> Result<Open<'k, Hash>, Stop> {
+        let (mut hash, expiring) = self.open_timeless::<Hash>(key)?;
+        self.depend_on(key, expiring.has_expired(), expiring.next_ms);
+        if !expiring.has_expired() || self.scope.bounds.semantics < SEMANTICS_0_3 {
+            return Ok(hash);
+        }
+        if !hash.exists() {
+            self.remove(self.home(key), key)?;
+            return Ok(hash);
+        }
+        match hash.remove_hidden(self, fields)? {
+            0 => Ok(hash),
+            removed => {
+                self.tally.expired_fields += removed;
+                self.save_as(hash, &[HEXPIRED])?;
+                self.open(key)
+            }
+        }
+    }
+
+    /// Counts fields that a command has removed by giving them a deadline in the past.
+    pub(in crate::command) fn count_expired_fields(&mut self, fields: u64) {
+        self.tally.expired_fields += fields;
+    }
+
     /// Opens a hash to read only these fields. The expiry of others then does not make the read wait for the log.
     #[inline]
     pub(in crate::command) fn open_fields(
@@ -19,14 +137,41 @@ impl State<'_> {
         key: &Bytes,
         fields: &[Bytes],
     ) -> Result<Hash, Stop> {
-        let hash = self.open_timeless::<Hash>(key)?.0.into_inner();
+        let (hash, expiring) = self.open_timeless::<Hash>(key)?;
+        let (exists, hash) = (hash.exists(), hash.into_inner());
         hash.prefetch(self, fields)?;
         for field in fields {
             let deadline_ms = hash.stored_deadline(self, field)?;
             let is_alive = is_alive(deadline_ms, self.scope.now_ms);
             self.depend_on(key, !is_alive, is_alive.then_some(deadline_ms));
+            if !is_alive {
+                self.note_expired_field(expiring);
+            }
+        }
+        if !exists && expiring.has_expired() {
+            self.note_expired_field(expiring);
         }
         Ok(hash)
+    }
+
+    #[cold]
+    fn note_expired_field(&mut self, expiring: Expiring) {
+        if expiring.expired <= MAX_FIELDS_REMOVED_BY_READ {
+            self.reads.expired_field_ms = Some(expiring.first_ms);
+        }
+    }
+
+    /// Opens a hash to overwrite these fields. As in Redis, an expired one is reported only if it may have been read first.
+    #[inline]
+    pub(in crate::command) fn open_overwriting<'k, 'f>(
+        &mut self,
+        key: &'k Bytes,
+        fields: impl Iterator<Item = &'f Bytes> + Clone,
+    ) -> Result<Open<'k, Hash>, Stop> {
+        match self.reads.expired_field_ms {
+            Some(_) => self.open_expiring(key, fields),
+            None => self.open(key),
+        }
     }
 
     /// Moves a hash in the index; 0 is not in it.
@@ -78,7 +223,7 @@ impl State<'_> {
                         budget = budget.saturating_sub(FIELD_COST_BYTES + field.len() as u64);
                         self.tally.expired_fields += 1;
                     }
-                    self.save_as(hash, &[('h', "hexpired")])?;
+                    self.save_as(hash, &[HEXPIRED])?;
                 }
             }
         }

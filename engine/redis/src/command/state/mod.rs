@@ -10,6 +10,7 @@ mod databases;
 mod deadlines;
 mod eviction;
 mod field_deadlines;
+mod live_fields;
 mod meter;
 mod removals;
 mod steps;
@@ -39,7 +40,7 @@ use super::events::{self, EventKind};
 use super::keyspace::{InternalKey, internal_key};
 use super::long::{Pager, Paging};
 use super::payload::{Bounds, Quota};
-use super::{Builds, Published, Spec, Tally};
+use super::{Builds, Published, Search, Searches, Spec, Tally};
 use crate::Mode;
 use crate::collection::{Collection, Home, NodeKey, Nodes, Type};
 use trilith_store::db::{self, MIN_COMMAND_BYTES};
@@ -102,6 +103,8 @@ pub struct Reads {
     pub first_deadline_ms: Option<u64>,
     /// Whether a key or field was not found only because it has expired.
     pub has_expired: bool,
+    /// The earliest field deadline of a hash of which a field was asked for and has expired, along with few others.
+    pub expired_field_ms: Option<u64>,
 }
 
 /// See the module. Reads see the writes made through the same state. Every error is to be handed on: `?` does.
@@ -128,6 +131,10 @@ pub struct State<'a> {
     pub pagers: Vec<Pager>,
     /// Present if the host can build large results in steps.
     pub builds: Option<Box<Builds>>,
+    /// Present if the host can search hashes in steps.
+    pub searches: Option<Searches>,
+    /// Whether the host discards a reply that depends on expired data, so that the read may end early.
+    pub(super) is_trial: bool,
 }
 
 /// Whether a key with this deadline exists at a time.
@@ -157,6 +164,8 @@ impl<'a> State<'a> {
             expired_in: SortedSet::new(),
             pagers: Vec::new(),
             builds: None,
+            searches: None,
+            is_trial: false,
         }
     }
 
@@ -178,6 +187,11 @@ impl<'a> State<'a> {
     /// Makes keys mean those of another database.
     pub fn select(&mut self, database: u8) {
         self.database = database;
+    }
+
+    /// The search at which the commands have stopped, if they have.
+    pub fn take_search(&mut self) -> Option<Box<Search>> {
+        self.searches.as_mut()?.wanted.take()
     }
 
     /// What the commands have done.
@@ -205,7 +219,27 @@ impl<'a> State<'a> {
     fn get_at(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Halt> {
         let mut place = InternalKey::EMPTY;
         let found = self.record(place.set(home, key))?;
-        let is_alive = self.note_read(key, found.as_ref().map(|(_, meta)| meta.deadline_ms));
+        let deadline_ms = self.deadline_of(home, key, found.as_ref().map(|&(_, meta)| meta))?;
+        self.value_if_alive(key, found, deadline_ms)
+    }
+
+    /// As [`Self::get_at`], but a hash is returned even if all of its fields have expired.
+    #[inline]
+    fn get_stored(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Halt> {
+        let mut place = InternalKey::EMPTY;
+        let found = self.record(place.set(home, key))?;
+        let deadline_ms = found.as_ref().map(|(_, meta)| meta.deadline_ms);
+        self.value_if_alive(key, found, deadline_ms)
+    }
+
+    #[inline]
+    fn value_if_alive(
+        &mut self,
+        key: &[u8],
+        found: Option<(Bytes, db::Meta)>,
+        deadline_ms: Option<u64>,
+    ) -> Result<Option<Value>, Halt> {
+        let is_alive = self.note_read(key, deadline_ms);
         let alive = found.filter(|_| is_alive);
         alive
             .map(|(bytes, meta)| Value::stored(bytes, meta))
@@ -217,8 +251,10 @@ impl<'a> State<'a> {
     /// # Errors
     /// As [`State::get`].
     pub fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        let found = self.record_meta(&internal_key(self.home(key), key))?;
-        let is_alive = self.note_read(key, found.map(|meta| meta.deadline_ms));
+        let home = self.home(key);
+        let found = self.record_meta(&internal_key(home, key))?;
+        let deadline_ms = self.deadline_of(home, key, found)?;
+        let is_alive = self.note_read(key, deadline_ms);
         found.filter(|_| is_alive).map(Meta::stored).transpose()
     }
 
@@ -241,7 +277,8 @@ impl<'a> State<'a> {
                 meta,
             ));
         }
-        let is_alive = self.note_read(key, found.map(|(_, meta)| meta.deadline_ms));
+        let deadline_ms = self.deadline_of(home, key, found.map(|(_, meta)| meta))?;
+        let is_alive = self.note_read(key, deadline_ms);
         let typed = |(len, meta)| Ok((Meta::stored(meta)?.of, len));
         found.filter(|_| is_alive).map(typed).transpose()
     }
@@ -306,6 +343,14 @@ impl<'a> State<'a> {
         }
     }
 
+    /// As [`Self::record`], for a record that is only inspected, and so is not charged.
+    fn transient_record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Halt> {
+        match self.changes.written(place) {
+            Some(written) => Ok(written.map(|(value, meta)| (value.clone(), meta))),
+            None => self.below.get(place),
+        }
+    }
+
     #[inline]
     fn record_meta(&self, place: &[u8]) -> Result<Option<db::Meta>, Halt> {
         match self.changes.written(place) {
@@ -338,6 +383,15 @@ impl Nodes for State<'_> {
 
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
         crate::collection::prefetch_nodes(self.below, keys, self.meter.limit())
+    }
+
+    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+        let record = self.transient_record(&key.internal_key())?;
+        Ok(record.map(|(bytes, _)| bytes))
+    }
+
+    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        crate::collection::prefetch_nodes(self.below, keys, u64::MAX)
     }
 
     fn hint(&self, keys: [NodeKey; 2]) {

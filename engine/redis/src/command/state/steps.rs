@@ -14,6 +14,7 @@ pub(in crate::command) struct Mark {
     journal_bytes: u64,
     replies: u64,
     expired: u64,
+    expired_fields: u64,
     messages: usize,
 }
 
@@ -55,6 +56,7 @@ impl State<'_> {
             journal_bytes: self.journal_bytes,
             replies: self.meter.replies,
             expired: self.tally.expired,
+            expired_fields: self.tally.expired_fields,
             messages: self.tally.messages,
         }
     }
@@ -72,6 +74,7 @@ impl State<'_> {
         self.saved_bytes = to.saved_bytes;
         self.journal_bytes = to.journal_bytes;
         self.tally.expired = to.expired;
+        self.tally.expired_fields = to.expired_fields;
         self.tally.messages = to.messages;
         self.meter.replies = to.replies;
         self.release();

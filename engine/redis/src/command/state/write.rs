@@ -22,6 +22,8 @@ pub(super) struct Replaced {
     /// The id of its nodes, if it was a header.
     pub collection: Option<u64>,
     pub field_deadline_ms: u64,
+    /// The number of its fields, if it was a hash that has expired with them.
+    pub expired_fields: u64,
 }
 
 impl Replaced {
@@ -31,6 +33,7 @@ impl Replaced {
             deadline_ms: value.deadline_ms,
             collection: value.id(),
             field_deadline_ms: value.field_deadline_ms(),
+            expired_fields: 0,
         }
     }
 }
@@ -85,7 +88,18 @@ impl State<'_> {
             self.journal(home, key.len(), |out| encode::del(out, key));
         }
         self.discard(home, replaced)?;
-        Ok(replaced.is_some_and(|old| is_alive(old.deadline_ms, self.scope.now_ms)))
+        let now_ms = self.scope.now_ms;
+        Ok(
+            replaced
+                .is_some_and(|old| is_alive(old.deadline_ms, now_ms) && old.expired_fields == 0),
+        )
+    }
+
+    /// Removes `key` in place of setting it with a deadline that has passed. Redis counts that as an expired key.
+    pub(in crate::command) fn put_expired(&mut self, key: &[u8]) -> Result<(), Halt> {
+        self.delete(key)?;
+        self.tally.expired += 1;
+        Ok(())
     }
 
     /// Gives a key another deadline, 0 for never, if it exists.
@@ -158,12 +172,14 @@ impl State<'_> {
         let old = match read {
             Some(read) if self.changes.written(&place).is_none() => Some(read),
             _ if is_blind => None,
-            _ => self.replaced(&place)?,
+            _ => self.replaced(home, &place)?,
         };
         let old_ms = old.map(|old| old.deadline_ms);
         if old_ms.is_some_and(|old_ms| !is_alive(old_ms, self.scope.now_ms)) {
             self.notify_at(home, key, ('x', "expired"), None);
             self.tally.expired += 1;
+        } else if let Some(fields @ 1..) = old.map(|old| old.expired_fields) {
+            self.report_expired_hash(home, key, fields);
         }
         let new_ms = new.as_ref().map(|new| new.deadline_ms);
         if old_ms != new_ms {
@@ -193,7 +209,7 @@ impl State<'_> {
     }
 
     #[inline]
-    fn replaced(&self, place: &[u8]) -> Result<Option<Replaced>, Halt> {
+    fn replaced(&self, home: Home, place: &[u8]) -> Result<Option<Replaced>, Halt> {
         let Some(meta) = self.record_meta(place)? else {
             return Ok(None);
         };
@@ -201,12 +217,17 @@ impl State<'_> {
         if (is_large || Type::has_field_deadlines(meta.of))
             && let Some((bytes, meta)) = self.record(place)?
         {
-            return Ok(Some(Replaced::of(&Value::stored(bytes, meta)?)));
+            let value = Value::stored(bytes, meta)?;
+            return Ok(Some(Replaced {
+                expired_fields: self.fields_expired_with(home, &value)?,
+                ..Replaced::of(&value)
+            }));
         }
         Ok(Some(Replaced {
             deadline_ms: meta.deadline_ms,
             collection: None,
             field_deadline_ms: 0,
+            expired_fields: 0,
         }))
     }
 

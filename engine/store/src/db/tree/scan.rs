@@ -14,6 +14,7 @@ use crate::lsm::merge::MergeCursor;
 use crate::lsm::values::ValueRef;
 use crate::lsm::visible::{self, Visible};
 use crate::record::{Record, ValueType};
+use crate::task::yield_now;
 use crate::{Result, Runtime, Storage};
 
 /// After so many records a scan checks whether its view of the store is out of date: holding on to one would keep
@@ -158,13 +159,33 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
         Ok(Some((key, value, deadline_ms)))
     }
 
-    /// The next key of a forward scan and whether it is alive, without fetching its value. Unlike [`Scan::next`], one call
-    /// never passes an unbounded number of deleted keys.
+    /// The next key and whether it is alive, without fetching its value. Unlike [`Scan::next`], one call never passes an
+    /// unbounded number of deleted keys, and a long series of calls lets other tasks run.
     #[doc(hidden)]
     pub async fn next_key(&mut self) -> Result<Option<(&[u8], bool)>> {
-        debug_assert!(!self.range.reverse);
+        if self.until_look == 0 {
+            yield_now(self.pin.tree().context.runtime()).await;
+        }
         let is_alive = self.advance(true).await?.then(|| self.visible.is_alive());
         Ok(is_alive.map(|is_alive| (self.visible.record().key, is_alive)))
+    }
+
+    /// As [`Scan::next_key`], for the next key that is alive.
+    #[doc(hidden)]
+    pub async fn next_live_key(&mut self) -> Result<Option<&[u8]>> {
+        while let Some((_, is_alive)) = self.next_key().await? {
+            if is_alive {
+                return Ok(Some(self.visible.record().key));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The value of the key that was returned last, unless it would have to be fetched.
+    #[doc(hidden)]
+    pub fn inline_value(&self) -> Option<&[u8]> {
+        let record = self.visible.record();
+        (!record.kind.is_separated()).then_some(record.value)
     }
 
     /// False at the end.

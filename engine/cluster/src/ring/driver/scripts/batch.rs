@@ -14,7 +14,7 @@ use super::scans::Scans;
 use super::{Job, Progress, Reach};
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
-    Builds, Calls, Command, Interrupt, ReadSet, Reply, ReplyQuota, Scanner, Scope, State,
+    Builds, Calls, Command, Interrupt, ReadSet, Reply, ReplyQuota, Scanner, Scope, Search, State,
     effect_payloads,
 };
 use trilith_store::halt::Halt;
@@ -52,6 +52,7 @@ pub(super) struct Ran {
     /// What a speculative batch has read.
     pub(super) read_set: Vec<u8>,
     builds: Option<Box<Builds>>,
+    search: Option<Box<Search>>,
     /// The owner of a hold that a command has met.
     held_by: Option<u64>,
 }
@@ -111,6 +112,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let marks_lengths = self.is_upgraded();
         let mut halts = 0;
         let scans = Mutex::new(Scans::new(ReplyQuota::new(self.store.command_bytes())));
+        let scan_cache = &batch.jobs[0].prepared.scans;
+        scan_cache.lock().rewind();
         let mut run = |records: &dyn Records| {
             scans.lock().rewind();
             let may_halt = batch.is_slow || halts < MAX_HALTS;
@@ -129,11 +132,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let Some(scan) = scans.lock().pending.take() else {
                 break ran;
             };
-            let reply = Box::pin(self.scan_for_overlay(&scan)).await;
+            let reply = Box::pin(self.scan_for_overlay(&scan, scan_cache)).await;
             scans.lock().record(scan, reply)?;
         };
         if batch.is_slow {
             self.record_builds(&batch.jobs[0], ran.builds.take(), &overlay);
+            self.record_search(&batch.jobs[0], ran.search.take(), &overlay);
             if let Some(owner) = ran.held_by {
                 batch.jobs[0].slow.lock().wait_for(owner);
             }
@@ -153,9 +157,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 self.scope_of_job(job, now_ms),
                 job.how,
                 self.builds_of(job),
+                &job.prepared,
             )
             .await?;
         self.record_builds(job, alone.builds, &overlay);
+        self.record_search(job, alone.search, &overlay);
         if job.is_forwarded {
             self.export_pages(&mut alone.reply);
         }
@@ -183,14 +189,17 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         may_halt: bool,
     ) -> Result<Ran, Halt> {
         let host = batch.commands().next().and_then(Command::first_script);
+        let (prepared, has_scanned) = (&batch.jobs[0].prepared, Cell::new(false));
         let scan = |command: &Command| {
-            let wait = || host?.block_on(pin!(self.scan_for_overlay(command)));
+            has_scanned.set(true);
+            let wait = || host?.block_on(pin!(self.scan_for_overlay(command, &prepared.scans)));
             scans.lock().answer(command, wait)
         };
         let scanner = batch.is_slow.then_some::<Scanner<'_>>(&scan);
         let mut changes = Changes::default();
         let mut state = State::new(records, &mut changes, scope.clone());
         state.builds = self.builds_of(&batch.jobs[0]).map(Builds::new);
+        state.searches = Some(prepared.searches.lock().for_run());
         let (holds, held_by) = (self.store.holds_on_keys(), Cell::new(None));
         let is_held = |key: &[u8]| {
             holds
@@ -220,6 +229,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     continue;
                 }
                 let result = calls.run(command);
+                // No read set covers a scan, so such a run has only filled the cache of scans.
+                let result = match result {
+                    Ok(_) if batch.is_speculative && has_scanned.get() => Err(Interrupt::Slow),
+                    result => result,
+                };
                 ran.has_completed |= result.is_ok();
                 match result {
                     Ok(reply) | Err(Interrupt::Abort(reply)) => progress.replies.push(reply),
@@ -237,6 +251,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             .note_reads(state.reads.hits, state.reads.misses);
         ran.expired_in = std::mem::take(&mut state.expired_in);
         ran.payloads = effect_payloads(&state, &authors);
+        ran.search = state.take_search();
         (ran.builds, ran.held_by) = (state.builds, held_by.get());
         Ok(ran)
     }

@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
+use super::atomic::Prepared;
 use super::backlog::Backlog;
 use super::execute::NOT_UPGRADED;
 use super::inner::Inner;
@@ -72,6 +73,7 @@ struct Job {
     /// Whether its client is connected to another node.
     is_forwarded: bool,
     slow: Mutex<slow::SlowJob>,
+    prepared: Prepared,
     ended: Mutex<Option<Result<Progress, Outcome>>>,
 }
 
@@ -135,6 +137,7 @@ impl Job {
             origin: None,
             is_forwarded: false,
             slow: Mutex::default(),
+            prepared: Prepared::default(),
             ended: Mutex::default(),
         }
     }

@@ -1,4 +1,4 @@
-//! Runs a slow job by itself: again and again, until it has the large values that it asks for.
+//! Runs a slow job by itself: again and again, until it has the large values and the searches that it asks for.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::ring::store::Overlay;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use trilith_redis::command::{Builds, Built, Command, Scope, Script, Task};
+use trilith_redis::command::{Builds, Built, Command, Scope, Script, Search, SearchResult, Task};
 use trilith_store::signal::Signal;
 use trilith_store::{Runtime, Storage, Work};
 
@@ -40,6 +40,8 @@ pub(super) struct SlowJob {
 enum Need {
     /// The release of this owner's hold.
     Release(u64),
+    /// The result of this search.
+    Search(Pin<Box<dyn Task<trilith_store::Result<SearchResult>>>>),
     /// A value, which the task builds from these keys.
     Build {
         owner: u64,
@@ -73,6 +75,11 @@ impl Drop for Ends {
 impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn run_slow(self: &Arc<Self>, reach: Reach, job: &Arc<Job>) {
         job.slow.lock().seed = Some(self.runtime.seed());
+        // A script's scans are not known in advance. It makes them in its speculative run.
+        if job.commands[0].first_script().is_none() {
+            // The run reports any error again.
+            let _scans = self.scans_of(&job.commands[0], &job.prepared.scans).await;
+        }
         let mut hold: Option<Hold<'_, S, R>> = None;
         loop {
             self.run_alone(reach, job).await;
@@ -87,6 +94,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     self.store.holds_on_keys().await_release(owner).await;
                     job.slow.lock().has_waited = true;
                 }
+                Need::Search(task) => match task.await {
+                    Ok(result) => job.prepared.searches.lock().add(result),
+                    Err(error) => job.fail(&error.into()),
+                },
                 Need::Build {
                     owner,
                     mut sources,
@@ -184,7 +195,21 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             .then(|| slow.built.clone())
     }
 
-    /// Records what a run of a slow job on this overlay has asked for.
+    /// Records the search, if any, that a run of a slow job on this overlay has asked for.
+    pub(super) fn record_search(
+        &self,
+        job: &Job,
+        search: Option<Box<Search>>,
+        overlay: &Overlay<'_, S, R>,
+    ) {
+        if let Some(search) = search {
+            let (store, pin) = (self.store.clone(), overlay.pin());
+            let task = async move { store.search(pin, search).await };
+            job.slow.lock().need = Some(Need::Search(Box::pin(task)));
+        }
+    }
+
+    /// Records the value that a run of a slow job on this overlay has asked for.
     pub(super) fn record_builds(
         self: &Arc<Self>,
         job: &Job,

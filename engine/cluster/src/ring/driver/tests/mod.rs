@@ -9,6 +9,7 @@ mod builds_model;
 mod catch_up;
 mod clock;
 mod cluster;
+mod dead_data;
 mod eviction;
 mod explain;
 mod failures;

@@ -1,0 +1,76 @@
+//! Counts the [hashes that have a field with a deadline](trilith_redis::command::ExpiringHashes).
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use trilith_redis::collection::Home;
+use trilith_redis::command::{DATABASES, HashCounts, field_deadlines_of};
+use trilith_store::db::Range;
+use trilith_store::signal::Signal;
+use trilith_store::{Result, Runtime, Storage, Work};
+
+use super::RangeStore;
+
+impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// The number of such hashes in each database, over all ranges here. `None` if a range cannot be counted at present.
+    ///
+    /// The first call for a range starts a scan of its index, which continues if the call is cancelled.
+    pub async fn expiring_hashes(&self) -> Option<HashCounts> {
+        let mut sum = HashCounts::default();
+        for range in 0..self.mode().range_count() {
+            let census = self.census(range).await.ok()?;
+            if !(0..DATABASES).any(|database| census.has_field_deadlines(database)) {
+                continue;
+            }
+            let known = || self.commands().expiring_hashes().of_range(range);
+            // While the disk is full, the task that applies may wait for a long time.
+            if known().is_none() && self.trouble().is_none() {
+                self.count_in_background(range).await;
+            }
+            for (sum, count) in sum.iter_mut().zip(known()?) {
+                *sum += count;
+            }
+        }
+        Some(sum)
+    }
+
+    async fn count_in_background(&self, range: u16) {
+        let end = Arc::new((Signal::default(), Mutex::new(None)));
+        let (store, shared) = (self.clone(), Arc::clone(&end));
+        self.db().runtime().spawn(Work::Upkeep, async move {
+            if let Err(error) = store.count_expiring_hashes(range).await {
+                tracing::warn!(%error, range, "cannot count the hashes that have fields with a TTL");
+            }
+            *shared.1.lock() = Some(());
+            shared.0.notify();
+        });
+        end.0.wait(|| *end.1.lock()).await;
+    }
+
+    async fn count_expiring_hashes(&self, range: u16) -> Result<()> {
+        let hashes = self.commands().expiring_hashes();
+        let _turn = self.inner.counting.wait().await;
+        let pin = {
+            let _applying = self.ranges().begin_apply().await?;
+            let status = self.ranges().status(range.into());
+            if hashes.of_range(range).is_some() || status.is_ok_and(|status| status.is_replacing) {
+                return Ok(());
+            }
+            hashes.begin(range);
+            self.ranges().pin()
+        };
+        let mut counts = HashCounts::default();
+        for (database, count) in (0..).zip(&mut counts) {
+            let (start, end) = field_deadlines_of(Home { range, database });
+            let mut index = pin.scan(Range::between(&start, &end))?;
+            while index.next_live_key().await?.is_some() {
+                if self.ranges().has_stopped() {
+                    return Ok(());
+                }
+                *count += 1;
+            }
+        }
+        hashes.finish(range, counts);
+        Ok(())
+    }
+}

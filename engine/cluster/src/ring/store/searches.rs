@@ -1,0 +1,60 @@
+//! Runs the [searches](Search) that commands ask for, on a pinned state and in steps between which other tasks run.
+
+use std::collections::VecDeque;
+
+use parking_lot::Mutex;
+use trilith_redis::command::{Search, SearchResult};
+use trilith_store::db::Pin;
+use trilith_store::task::yield_now;
+use trilith_store::turns::Turns;
+use trilith_store::{Result, Runtime, Storage};
+
+use super::RangeStore;
+
+/// The number of hashes whose last result is kept.
+const MAX_RECENT: usize = 4;
+
+/// The latest results. Searches run one at a time, so that many readers of one hash share a single walk.
+#[derive(Default)]
+pub(super) struct RecentSearches {
+    turns: Turns,
+    results: Mutex<VecDeque<SearchResult>>,
+}
+
+impl RecentSearches {
+    fn prepare(&self, search: &mut Search) {
+        let results = self.results.lock();
+        if let Some(earlier) = results.iter().find(|result| result.hash == search.hash) {
+            search.start_from(earlier);
+        }
+    }
+
+    fn record(&self, result: &SearchResult) {
+        let mut results = self.results.lock();
+        results.retain(|earlier| earlier.hash != result.hash);
+        results.push_front(result.clone());
+        results.truncate(MAX_RECENT);
+    }
+}
+
+impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// Runs a search on the state that its command has read.
+    pub(crate) async fn search(
+        &self,
+        pin: Pin<S, R>,
+        mut search: Box<Search>,
+    ) -> Result<SearchResult> {
+        let recent = &self.inner.searches;
+        let _turn = recent.turns.wait().await;
+        recent.prepare(&mut search);
+        loop {
+            // Each step has look-ups of its own, which drop what it has loaded.
+            let mut lookups = self.ranges().lookups(pin.seq());
+            if let Some(result) = lookups.run(|nodes| search.step(nodes)).await? {
+                recent.record(&result);
+                return Ok(result);
+            }
+            yield_now(self.db().runtime()).await;
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Commands that meet expired fields before the sweep has removed them.
+
+use crate::collection::Limits;
+use crate::command::testing::{Store, parse, show};
+use crate::command::{Command, Quota, Reply};
+
+const TINY: Limits = Limits {
+    packed_bytes: 0,
+    node_bytes: 16,
+};
+
+/// Runs each line, in both layouts, after `setup` and one millisecond. Compares the reply and the events.
+fn assert_after_expiry(setup: &str, lines: &[(&str, &str, &str)]) {
+    for limits in [Limits::default(), TINY] {
+        for &(line, reply, events) in lines {
+            let mut store = Store::at(1_000_000).with_limits(limits);
+            store.run(setup);
+            store.now_ms += 1;
+            assert_eq!(store.run(line), reply, "{line}");
+            let seen = store.events();
+            let names = seen.split(", ").filter_map(|event| event.split(' ').nth(1));
+            assert_eq!(Vec::from_iter(names).join(" "), events, "{line}");
+        }
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_write_that_reads_an_expired_field_reports_it() {
+    assert_after_expiry("HSET h keep 1; HSETEX h PX 1 FIELDS 1 f 5", &[
+        ("HINCRBY h f 1", ":1", "hexpired hincrby"),
+        ("HINCRBYFLOAT h f 1", "$1", "hexpired hincrbyfloat"),
+        ("HSETNX h f 1", ":1", "hexpired hset"),
+        ("HSETEX h FNX FIELDS 1 f 1", ":1", "hexpired hset"),
+        ("HSETEX h FXX FIELDS 1 f 1", ":0", "hexpired"),
+        ("HGETEX h EX 9 FIELDS 2 f keep", "[$-1 $1]", "hexpired hexpire"),
+        ("HGETDEL h FIELDS 2 f keep", "[$-1 $1]", "hexpired hdel del"),
+        ("HGET h f; HSET h f 1", "[$-1 :1]", "hexpired hset"),
+        ("HSET h f 1", ":1", "hset"),
+        ("HINCRBY h keep 1", ":2", "hincrby"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_hash_expires_with_its_last_field() {
+    assert_after_expiry("HSETEX h PX 1 FIELDS 2 f 5 g 6; EXPIRE h 100; SET s v", &[
+        ("EXISTS h", ":0", ""),
+        ("TYPE h", "+none", ""),
+        ("TTL h", ":-2", ""),
+        ("GET h", "$-1", ""),
+        ("STRLEN h", ":0", ""),
+        ("DUMP h", "$-1", ""),
+        ("OBJECT ENCODING h", "$-1", ""),
+        ("DEL h", ":0", ""),
+        ("EXPIRE h 9", ":0", ""),
+        ("COPY h other", ":0", ""),
+        ("RENAME h other", "-ERR no such key", ""),
+        ("SET h 1 XX", "$-1", ""),
+        ("SET h 1 NX", "+OK", "hexpired del set"),
+        ("INCR h", ":1", "hexpired del incrby"),
+        ("RPUSH h a", ":1", "hexpired del rpush"),
+        ("HINCRBY h f 1", ":1", "hexpired del hincrby"),
+        ("HSET h new 1; TTL h; HGETALL h", "[:1 :-1 {$new=$1}]", "hexpired del hset"),
+    ]);
+    assert_after_expiry("HSETEX h PX 1 FIELDS 1 f 5; HSETEX h PX 2 FIELDS 1 g 6", &[
+        ("EXISTS h", ":1", ""),
+        ("SET h 1 NX", "$-1", ""),
+    ]);
+}
+
+#[test]
+fn the_aof_removes_an_expired_hash_before_its_key_is_used_again() {
+    for (line, journal) in [
+        ("HSET h g 1", "DEL h; HSET h g 1"),
+        ("RPUSH h a", "DEL h; RPUSH h a"),
+    ] {
+        let mut store = Store::at(1_000_000);
+        store.run("HSETEX h PX 1 FIELDS 1 f 5");
+        store.now_ms += 1;
+        store.run(line);
+        assert_eq!(store.journal(), journal);
+    }
+}
+
+#[test]
+fn an_entry_of_older_semantics_still_finds_a_hash_without_live_fields() {
+    let mut store = Store::at(1_000_000);
+    store.run("HSETEX h PX 1 FIELDS 1 f 5");
+    (store.now_ms, store.quota) = (store.now_ms + 1, Quota::Saved(1 << 20));
+    assert_eq!(store.run("SET h 1 NX"), "$-1");
+    assert_eq!(store.run("HINCRBY h f 1"), ":1");
+    assert_eq!(store.events(), "h hincrby h");
+}
+
+#[test]
+fn reads_are_not_charged_for_expired_fields() {
+    // With a live field that has no deadline the table is walked; otherwise the tree of deadlines is read.
+    for (live, ttl) in [
+        ("HSET h live 1", "[:-1]"),
+        ("HSETEX h EX 9 FIELDS 1 live 1", "[:9]"),
+    ] {
+        let mut store = Store::at(1_000_000).with_limits(TINY);
+        store.run(live);
+        for field in 0..300 {
+            store.run(&format!(
+                "HSETEX h PX 1 FIELDS 1 {field} {}",
+                "v".repeat(500)
+            ));
+        }
+        (store.now_ms, store.quota) = (store.now_ms + 1, Quota::Memory(20_000));
+        for (line, reply) in [
+            ("HGETALL h", "{$live=$1}"),
+            ("HVALS h", "[$1]"),
+            ("HRANDFIELD h", "$live"),
+            ("HRANDFIELD h -2", "[$live $live]"),
+            ("HSCAN h 0 COUNT 1000", "[$0 [$live $1]]"),
+            ("COPY h copy; HGETALL copy", "[:1 {$live=$1}]"),
+            ("HTTL copy FIELDS 1 live", ttl),
+        ] {
+            assert_eq!(store.run(line), reply, "{line}");
+        }
+        let Reply::Bulk(dumped) = store.apply(&parse("DUMP h").unwrap()) else {
+            panic!("DUMP has failed");
+        };
+        assert_eq!(show(&store.apply(&restore("restored", dumped))), "+OK");
+        assert_eq!(store.run("HTTL restored FIELDS 1 live"), ttl);
+    }
+}
+
+fn restore(key: &'static str, dumped: bytes::Bytes) -> Command {
+    match crate::command::parse(&mut ["RESTORE".into(), key.into(), "0".into(), dumped]) {
+        Ok(crate::command::Parsed::Store(command)) => command,
+        _ => panic!("the payload is invalid"),
+    }
+}
