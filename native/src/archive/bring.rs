@@ -94,7 +94,7 @@ impl Bringing<'_> {
         self.conclude(text, report.lost, &installed)
     }
 
-    /// Returns the report, or prints it and fails if keys or libraries were left out without `--skip-unsupported`.
+    /// Returns the report, or prints it and fails if data or libraries were left out without `--skip-unsupported`.
     fn conclude(
         &self,
         report: String,
@@ -107,10 +107,10 @@ impl Bringing<'_> {
         put_out(report)?;
         Err(Problem::incomplete(
             format!(
-                "{} was loaded, but keys over the maximum key length were skipped",
+                "{} was loaded, but some data was skipped",
                 self.from.display()
             ),
-            "shorten those keys in the source, or accept their loss with --skip-unsupported",
+            "see what the report lists as skipped, and accept its loss with --skip-unsupported",
         ))
     }
 

@@ -103,6 +103,10 @@ impl Sink for Destination {
         matches!(self, Self::Directory { .. })
     }
 
+    fn needs_stand_ins(&self) -> bool {
+        matches!(self, Self::Server(live) if live.needs_stand_ins())
+    }
+
     fn mode(&self) -> Mode {
         match self {
             Self::Directory { node, .. } => node.mode(),

@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use trilith::archive::rdb::{Dumped, NotRestored, Piece, read_dump};
+use trilith::archive::StringCommands;
+use trilith::archive::rdb::{Dumped, DumpedPieces, DumpedString, NotRestored, Piece, read_dump};
 use trilith::command::{
     Command, DATABASES, Deadline, Expire, ExpireCondition, Expiry, KEY_BYTES_MAX, Parsed, Reply,
     parse,
@@ -20,8 +21,9 @@ use crate::operate::count;
 
 /// Keys in one pipeline, for which the source's other clients wait.
 const KEYS_AT_ONCE: usize = 100;
-/// Commands that are sent to the target at a time.
+/// The most commands that are sent to the target at a time, and the most bytes.
 const BATCH_COMMANDS: usize = 512;
+const BATCH_BYTES: usize = 1 << 20;
 /// How much of a key an error shows.
 const SHOWN_KEY_BYTES: usize = 256;
 
@@ -46,6 +48,7 @@ pub struct Copier<'a> {
     pub source: Source,
     pub target: Live,
     batch: Vec<Command>,
+    batch_bytes: usize,
 }
 
 pub fn now_ms() -> u64 {
@@ -100,6 +103,7 @@ impl<'a> Copier<'a> {
             source,
             target,
             batch: Vec::new(),
+            batch_bytes: 0,
         })
     }
 
@@ -198,22 +202,34 @@ impl<'a> Copier<'a> {
         let mut copied = Vec::with_capacity(keys.len());
         let databases = keys.chunk_by(|one, other| one.database == other.database);
         for some in databases.flat_map(|keys| keys.chunks(KEYS_AT_ONCE)) {
-            let dumps = self.source.dump(some)?;
-            if let Some(offsets) = &dumps.offsets {
-                self.run.folder.announce(*offsets.end())?;
-            }
-            for (key, value) in some.iter().zip(dumps.values) {
-                let is_stream = self.admits(key, &value)? && self.write(key, value)?;
-                copied.push(Copied {
-                    key: key.clone(),
-                    offsets: dumps.offsets.clone(),
-                    is_stream,
-                });
+            for key in self.copy_some(some, &mut copied)? {
+                self.copy_some(&[key], &mut copied)?;
             }
         }
         self.flush()?;
         self.run.output.copied += copied.len() as u64;
         Ok(copied)
+    }
+
+    /// Copies keys of one database with one pipeline. Returns those that have to be copied alone, because they are large.
+    fn copy_some(&mut self, keys: &[Key], copied: &mut Vec<Copied>) -> Outcome<Vec<Key>> {
+        let (dumps, mut large) = (self.source.dump(keys)?, Vec::new());
+        if let Some(offsets) = &dumps.offsets {
+            self.run.folder.announce(*offsets.end())?;
+        }
+        for (key, value) in keys.iter().zip(dumps.values) {
+            let Some(value) = value else {
+                large.push(key.clone());
+                continue;
+            };
+            let is_stream = self.admits(key, &value)? && self.write(key, value)?;
+            copied.push(Copied {
+                key: key.clone(),
+                offsets: dumps.offsets.clone(),
+                is_stream,
+            });
+        }
+        Ok(large)
     }
 
     /// Whether the target can hold a key. One that it cannot hold is only missed if it exists.
@@ -251,33 +267,23 @@ impl<'a> Copier<'a> {
             return self.send(key, delete).map(|()| false);
         };
         let deadline = (deadline_ms != 0).then_some(Deadline::At(deadline_ms.cast_signed()));
-        let mut pieces = match read_dump(&payload) {
+        let is_stream = match read_dump(&payload) {
             Ok(Dumped::String(value)) => {
-                let set = Command::set(
-                    key.name.clone(),
-                    value,
-                    deadline.map_or(Expiry::Clear, Expiry::Set),
-                );
-                return self.send(key, set).map(|()| false);
+                let expiry = deadline.map_or(Expiry::Clear, Expiry::Set);
+                return self
+                    .send(key, Command::set(key.name.clone(), value, expiry))
+                    .map(|()| false);
             }
-            Ok(Dumped::Collection(pieces)) => pieces,
+            Ok(Dumped::LongString(parts)) => {
+                self.send(key, delete)?;
+                self.write_parts(key, parts).map(|()| false)?
+            }
+            Ok(Dumped::Collection(pieces)) => {
+                self.send(key, delete)?;
+                self.write_pieces(key, pieces)?
+            }
             Err(why) => return self.refuse(key, why).map(|()| false),
         };
-        self.send(key, delete)?;
-        let mut is_stream = false;
-        while let Some(mut piece) = pieces
-            .next_piece()
-            .or_else(|why| self.refuse(key, why).map(|()| None))?
-        {
-            piece.remove_expired(pieces.deadlines(), now_ms());
-            is_stream = matches!(piece, Piece::Stream(_));
-            for mut words in piece.commands(&key.name) {
-                let Ok(Parsed::Store(command)) = parse(&mut words) else {
-                    return self.refuse(key, NotRestored::Nonsense).map(|()| false);
-                };
-                self.send(key, command)?;
-            }
-        }
         if let Some(deadline) = deadline {
             let condition = ExpireCondition::default();
             self.send(
@@ -292,6 +298,46 @@ impl<'a> Copier<'a> {
         Ok(is_stream)
     }
 
+    fn write_parts(&mut self, key: &Key, mut parts: DumpedString) -> Outcome<()> {
+        let mut string = StringCommands::default();
+        loop {
+            let part = match parts.next_part() {
+                Ok(part) => part,
+                Err(why) => return self.refuse(key, why),
+            };
+            if !self.send_all(key, string.commands(&key.name, part.as_ref()))? || part.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns whether the pieces are those of a stream.
+    fn write_pieces(&mut self, key: &Key, mut pieces: DumpedPieces) -> Outcome<bool> {
+        let mut is_stream = false;
+        while let Some(mut piece) = pieces
+            .next_piece()
+            .or_else(|why| self.refuse(key, why).map(|()| None))?
+        {
+            piece.remove_expired(pieces.deadlines(), now_ms());
+            is_stream = matches!(piece, Piece::Stream(_));
+            if !self.send_all(key, piece.commands(&key.name))? {
+                return Ok(false);
+            }
+        }
+        Ok(is_stream)
+    }
+
+    /// Sends commands that add to a key. Returns false if one is invalid, and the key has been left out.
+    fn send_all(&mut self, key: &Key, commands: Vec<Vec<Bytes>>) -> Outcome<bool> {
+        for mut words in commands {
+            let Ok(Parsed::Store(command)) = parse(&mut words) else {
+                return self.refuse(key, NotRestored::Nonsense).map(|()| false);
+            };
+            self.send(key, command)?;
+        }
+        Ok(true)
+    }
+
     /// Names a value that cannot be copied. The key is left out, unless it only lacks the deadlines of its elements.
     fn refuse(&mut self, key: &Key, why: NotRestored) -> Outcome<()> {
         let what = match why {
@@ -299,6 +345,7 @@ impl<'a> Copier<'a> {
                 return self.unsupported("deadlines of a key's elements".into(), Some(key));
             }
             NotRestored::Other(kind) => format!("type {kind}"),
+            NotRestored::LargeElement => "a stream entry that is too large".into(),
             NotRestored::Damaged | NotRestored::Nonsense => "a value in an unknown encoding".into(),
         };
         self.unsupported(what, Some(key))?;
@@ -306,8 +353,9 @@ impl<'a> Copier<'a> {
     }
 
     fn send(&mut self, key: &Key, command: Command) -> Outcome<()> {
+        self.batch_bytes += command.argument_bytes();
         self.batch.push(command.in_database(key.database as u8));
-        if self.batch.len() >= BATCH_COMMANDS {
+        if self.batch.len() >= BATCH_COMMANDS || self.batch_bytes >= BATCH_BYTES {
             self.flush()?;
         }
         Ok(())
@@ -315,6 +363,7 @@ impl<'a> Copier<'a> {
 
     fn flush(&mut self) -> Outcome<()> {
         let batch = std::mem::take(&mut self.batch);
+        self.batch_bytes = 0;
         check_accepted(&self.ask(&batch)?)
     }
 }

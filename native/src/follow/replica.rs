@@ -353,6 +353,7 @@ impl Feed for Replica {
             let command = aof::Command {
                 offset: self.position.offset,
                 args,
+                long_value: None,
             };
             self.position.offset = self.position.offset.saturating_add(bytes);
             self.take(command, copier)?;

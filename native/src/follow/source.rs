@@ -16,6 +16,9 @@ use crate::operate::{Link, Peer};
 /// Asks Trilith for its replication ID and offset. Those in its INFO may lag behind what clients have read.
 const POSITION: [&str; 2] = ["REPLCONF", "POSITION"];
 
+/// Once the payloads of one pipeline have this size, further large ones are dropped.
+const MAX_DUMPS_BYTES: usize = 16 << 20;
+
 /// A new connection to the source.
 pub fn connect(address: &str) -> Outcome<Connection> {
     let link = Link::connect_to(Peer::Source, address, CONNECT_LIMIT, ANSWER_LIMIT);
@@ -72,7 +75,8 @@ pub enum Found {
 
 /// The values of some keys.
 pub struct Dumps {
-    pub values: Vec<Found>,
+    /// `None` for a large value that did not fit in memory beside the others. The first always fits.
+    pub values: Vec<Option<Found>>,
     /// The offsets of the replication stream before and after they were read, if the source has one.
     pub offsets: Option<RangeInclusive<u64>>,
 }
@@ -257,10 +261,17 @@ impl Source {
             .map_err(Trouble::of_source)?;
         accepted(self.reply()?)?;
         let before = offset_in(&accepted(self.reply()?)?);
-        let values = keys
-            .iter()
-            .map(|_| self.dumped_value())
-            .collect::<Outcome<_>>()?;
+        let (mut values, mut bytes) = (Vec::new(), 0);
+        for _ in keys {
+            let value = self.dumped_value()?;
+            let len = match &value {
+                Found::Value(payload, _) => payload.len(),
+                Found::Nothing | Found::Refused(_) => 0,
+            };
+            let fits = bytes < MAX_DUMPS_BYTES || len < MAX_DUMPS_BYTES / keys.len();
+            values.push(fits.then_some(value));
+            bytes += len;
+        }
         let after = offset_in(&accepted(self.reply()?)?);
         Ok(Dumps {
             values,

@@ -130,6 +130,7 @@ pub fn follow(data: &[u8]) -> bool {
         let mut command = aof::Command {
             offset: 0,
             args: words.collect(),
+            long_value: None,
         };
         if !command.args.is_empty() {
             as_clients_send_it(&mut command);

@@ -11,6 +11,7 @@ mod functions;
 mod keys;
 pub mod live;
 mod map;
+mod memory;
 mod newest;
 mod read_only;
 mod recovery;

@@ -142,7 +142,8 @@ async fn read_bytes(bytes: &[u8]) -> trilith::Result<Content> {
     let mut writer = storage.create(object()).await?;
     let len = writer.append(bytes)?;
     writer.settle(len, Durability::Written).await?;
-    let mut file = Reader::open(storage.open(object()).await?, object()).await?;
+    let file = Reader::open(storage.open(object()).await?, object()).await?;
+    let mut file = file.with_whole_strings();
     let mut content = Content::default();
     while let Some(item) = file.next().await? {
         content.add(item);
@@ -194,6 +195,7 @@ impl Content {
                 self.aux.insert(name, value.into());
             }
             Item::Library { .. } | Item::Functions { .. } => self.functions += 1,
+            Item::LongString { .. } => panic!("strings are read whole"),
             Item::Select(_) | Item::Sizes(_) | Item::Module { .. } | Item::Other { .. } => {}
         }
     }

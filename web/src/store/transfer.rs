@@ -153,7 +153,8 @@ impl Importer {
 
 /// Reads the file, and writes its keys if there is a `db`.
 async fn load(storage: &WebStorage, db: Option<&WebDb>) -> Result<(u64, u64)> {
-    let mut reader = Reader::open(storage.open(object()).await?, object()).await?;
+    let reader = Reader::open(storage.open(object()).await?, object()).await?;
+    let mut reader = reader.with_whole_strings();
     let (mut keys, mut skipped) = (0, 0);
     let mut batch = Batch::new();
     while let Some(item) = reader.next().await? {

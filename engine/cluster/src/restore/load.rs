@@ -8,7 +8,7 @@ use super::report::{FileReport, Loaded, Progress, Report, Torn};
 use super::sink::Sink;
 use super::survey::{ELEMENT_DEADLINES, look_at_rdb};
 use trilith_redis::archive::aof::{Command, Item, Line, Positions, Reader, Scan, Scanner};
-use trilith_redis::archive::{POSITIONS_FIELD, rdb};
+use trilith_redis::archive::{POSITIONS_FIELD, StringCommands, rdb};
 use trilith_store::storage::{self, Object};
 use trilith_store::{MaybeSend, Result};
 
@@ -205,6 +205,16 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                             .await?;
                     }
                 }
+                rdb::Item::LongString {
+                    offset,
+                    key,
+                    deadline_ms,
+                    ..
+                } => {
+                    if let Some(key) = self.admit(offset, key)? {
+                        Box::pin(self.long_string(&key, deadline_ms, rdb)).await?;
+                    }
+                }
                 rdb::Item::Collection {
                     offset,
                     key,
@@ -222,6 +232,25 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         Ok(seconds)
     }
 
+    /// Loads the long string that `rdb` has just returned.
+    async fn long_string<R: storage::Reader>(
+        &mut self,
+        key: &Key,
+        deadline_ms: u64,
+        rdb: &mut rdb::Reader<R>,
+    ) -> Result<()> {
+        let interpreter = &mut self.interpreter;
+        let Some(in_sink_ms) = interpreter.begin_value(key, deadline_ms).await? else {
+            return Ok(());
+        };
+        let mut string = StringCommands::default();
+        while let part @ Some(_) = rdb.next_part().await? {
+            interpreter.load_string_part(key, &mut string, part).await?;
+        }
+        interpreter.load_string_part(key, &mut string, None).await?;
+        interpreter.end_value(key, deadline_ms, in_sink_ms).await
+    }
+
     /// Loads the collection that `rdb` has just returned.
     async fn collection<R: storage::Reader>(
         &mut self,
@@ -230,10 +259,13 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         rdb: &mut rdb::Reader<R>,
     ) -> Result<()> {
         let interpreter = &mut self.interpreter;
-        let Some(in_sink_ms) = interpreter.begin_collection(key, deadline_ms).await? else {
+        let Some(in_sink_ms) = interpreter.begin_value(key, deadline_ms).await? else {
             return Ok(());
         };
         let mut pieces = rdb.pieces();
+        if interpreter.needs_stand_ins() {
+            Box::pin(pieces.add_stand_ins()).await?;
+        }
         while let Some(piece) = pieces.next().await? {
             interpreter
                 .load_piece(key, piece, pieces.deadlines())
@@ -242,9 +274,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         if pieces.has_deadlines() {
             interpreter.unsupported(ELEMENT_DEADLINES, &key.to_string())?;
         }
-        interpreter
-            .end_collection(key, deadline_ms, in_sink_ms)
-            .await
+        interpreter.end_value(key, deadline_ms, in_sink_ms).await
     }
 
     /// Counts an item that is not loaded, or refuses it.
@@ -294,7 +324,10 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                     if !self.wants(&command) {
                         continue;
                     }
-                    self.interpreter.command(command).await?;
+                    match command.long_value {
+                        None => self.interpreter.command(command).await?,
+                        Some(_) => Box::pin(self.interpreter.long_set(command, &commands)).await?,
+                    }
                     self.count(offset);
                 }
                 Item::Annotation {

@@ -280,7 +280,12 @@ impl<S: Storage> Log<S> {
                 let mut base = rdb::Reader::open(reader, object).await?;
                 // Libraries come before the first key.
                 while let Some(item) = base.next().await?
-                    && !matches!(item, rdb::Item::Entry { .. } | rdb::Item::Collection { .. })
+                    && !matches!(
+                        item,
+                        rdb::Item::Entry { .. }
+                            | rdb::Item::LongString { .. }
+                            | rdb::Item::Collection { .. }
+                    )
                 {
                     libraries.follow_item(&item);
                 }

@@ -131,6 +131,12 @@ impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
             .map_err(Halt::into_error)
     }
 
+    fn add_string_part(&mut self, (database, name): (u8, &Bytes), part: Bytes) -> Result<()> {
+        self.encoder
+            .add_string_part((database, name), part, &mut emit_to(&mut self.records))
+            .map_err(Halt::into_error)
+    }
+
     fn add_piece(&mut self, (database, name): (u8, &Bytes), piece: Piece) -> Result<()> {
         if self.overflows {
             return piece
@@ -143,11 +149,7 @@ impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
         Ok(())
     }
 
-    fn end_collection(
-        &mut self,
-        (database, name): (u8, &Bytes),
-        mut deadline_ms: u64,
-    ) -> Result<()> {
+    fn end_value(&mut self, (database, name): (u8, &Bytes), mut deadline_ms: u64) -> Result<()> {
         self.overflowed.remove(&(database, name.clone()));
         if std::mem::take(&mut self.overflows) {
             self.overflowed

@@ -27,6 +27,12 @@ pub trait Sink: MaybeSend {
         false
     }
 
+    /// Whether it makes an entry of a stream pending only while that exists, as Redis does. Streams then come with
+    /// [stand-ins](trilith_redis::archive::rdb::stream::StandIns).
+    fn needs_stand_ins(&self) -> bool {
+        false
+    }
+
     /// Decides which keys one command may name. The default suits any sink.
     fn mode(&self) -> Mode {
         Mode::Cluster
@@ -38,11 +44,14 @@ pub trait Bulk: MaybeSend {
     /// Sets a key to a string.
     fn put_string(&mut self, key: (u8, &[u8]), value: &[u8], deadline_ms: u64) -> Result<()>;
 
+    /// Adds the next part of a long string.
+    fn add_string_part(&mut self, key: (u8, &Bytes), part: Bytes) -> Result<()>;
+
     /// Adds the next piece of a collection.
     fn add_piece(&mut self, key: (u8, &Bytes), piece: Piece) -> Result<()>;
 
-    /// Ends that collection.
-    fn end_collection(&mut self, key: (u8, &Bytes), deadline_ms: u64) -> Result<()>;
+    /// Ends that string or collection.
+    fn end_value(&mut self, key: (u8, &Bytes), deadline_ms: u64) -> Result<()>;
 
     /// Whether its buffers are full. An empty batch for [`Sink::run`] writes them out.
     fn is_full(&self) -> bool;

@@ -47,6 +47,11 @@ impl SnapshotCounts {
                 deadline_ms,
                 ..
             }
+            | rdb::Item::LongString {
+                database,
+                deadline_ms,
+                ..
+            }
             | rdb::Item::Collection {
                 database,
                 deadline_ms,

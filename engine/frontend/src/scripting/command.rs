@@ -126,6 +126,9 @@ async fn change_of<'a, H: Host>(
             let removes = restore_policy(policy.first())?;
             let codes = read_libraries(payload).map_err(|error| match error {
                 NotRestored::Damaged => failed("DUMP payload version or checksum are wrong"),
+                NotRestored::LargeElement => {
+                    failed("the function libraries in the payload are too large")
+                }
                 _ => failed("given type is not a function"),
             })?;
             (removes, libraries::load::<H>(codes).await?)

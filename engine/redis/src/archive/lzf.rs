@@ -197,28 +197,62 @@ pub(crate) fn put_uncompressed(input: &[u8], out: &mut Vec<u8>) {
 /// Decompresses `compressed` to the end of `out`. The result has to be `len` bytes; `None` if it is not, and then some
 /// of it may be left in `out`. Takes memory for no more than so many bytes can hold.
 pub(crate) fn decompress(compressed: &[u8], len: usize, out: &mut Vec<u8>) -> Option<()> {
-    if len > compressed.len().saturating_mul(COPY_MAX / COPY_MIN) {
+    if len > max_output_bytes(compressed.len()) {
         return None;
     }
     out.reserve(len);
-    let begin = out.len();
-    let end = begin + len;
-    let mut rest = compressed;
-    while let Some((&control, behind)) = rest.split_first() {
-        rest = behind;
+    let (begin, mut rest) = (out.len(), compressed);
+    decompress_until(&mut rest, out, begin, begin + len)?;
+    (rest.is_empty() && out.len() == begin + len).then_some(())
+}
+
+/// Decompresses parts from the front of `input` until `out` has at least `end` bytes. Its string starts at `begin`.
+fn decompress_until(input: &mut &[u8], out: &mut Vec<u8>, begin: usize, end: usize) -> Option<()> {
+    while out.len() < end {
+        let control = *input.split_off_first()?;
         if control < LITERALS_MAX as u8 {
-            let (run, behind) = rest.split_at_checked(usize::from(control) + 1)?;
-            out.extend_from_slice(run);
-            rest = behind;
+            out.extend_from_slice(input.split_off(..usize::from(control) + 1)?);
         } else {
-            let copy = Copy::read(control, &mut rest)?;
-            copy.append(out, begin)?;
-        }
-        if out.len() > end {
-            return None;
+            Copy::read(control, input)?.append(out, begin)?;
         }
     }
-    (out.len() == end).then_some(())
+    Some(())
+}
+
+/// The most output that `len` bytes of input can make.
+pub(crate) fn max_output_bytes(len: usize) -> usize {
+    len.saturating_mul(COPY_MAX / COPY_MIN)
+}
+
+/// The most input that `len` bytes of output can take: a literal for each, and then the longest part.
+pub(crate) fn max_input_bytes(len: usize) -> usize {
+    2 * len + LITERALS_MAX
+}
+
+/// Decompresses one string piece by piece.
+#[derive(Debug, Default)]
+pub(crate) struct Decompressor {
+    /// The output that later copies can refer to, and then output that has not been read yet.
+    window: Vec<u8>,
+    read: usize,
+}
+
+impl Decompressor {
+    /// Appends the next `len` bytes to `out`, and returns how much of `input` it has used. `input` is the rest of the
+    /// compressed string, or at least [`max_input_bytes`] of it. `None` if it is invalid or too short.
+    pub(crate) fn read(&mut self, input: &[u8], len: usize, out: &mut Vec<u8>) -> Option<usize> {
+        let (end, mut rest) = (self.read + len, input);
+        decompress_until(&mut rest, &mut self.window, 0, end)?;
+        out.extend_from_slice(&self.window[self.read..end]);
+        self.read = end.min(DISTANCE_MAX);
+        self.window.drain(..end - self.read);
+        Some(input.len() - rest.len())
+    }
+
+    /// Whether the input so far has made more bytes than were read.
+    pub(crate) fn has_output(&self) -> bool {
+        self.window.len() > self.read
+    }
 }
 
 struct Copy {

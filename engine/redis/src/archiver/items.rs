@@ -138,7 +138,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             Halt::Failed(error) => error,
             _ => Error::corrupt("writing a snapshot", "cannot decode a collection record"),
         })?;
-        let dump = dump.in_version(self.version);
+        let dump = dump.with_bounded_pages().in_version(self.version);
         strings.put_key(out, dump.value_type(), record.key, record.deadline_ms);
         dump.put_head(out);
         self.collection = Some(dump);

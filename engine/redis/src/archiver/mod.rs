@@ -24,6 +24,7 @@ mod save;
 mod stats;
 mod tap;
 mod task;
+mod value_commands;
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};

@@ -3,18 +3,14 @@
 //! They are written in parts with no annotation in between, so readers load all of them or none. Later entries wait in the
 //! feed meanwhile.
 
-use bytes::Bytes;
 use trilith_store::db::Pin;
-use trilith_store::halt::Halt;
-use trilith_store::ranges::RangeDb;
 use trilith_store::{Error, Result, Runtime, Storage};
 
 use super::Archiver;
 use super::task::WRITE_BYTES;
-use crate::archive::aof::encode;
+use super::value_commands::ValueCommands;
 use crate::archive::{Appender, Batch};
-use crate::collection::{Context, Page, ReadPages, pages};
-use crate::command::{Commands, Placeholder};
+use crate::command::Placeholder;
 
 /// The state that has the value of a placeholder.
 pub(super) struct Pinned<S: Storage, R: Runtime> {
@@ -90,71 +86,5 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             }
         }
         Ok(())
-    }
-}
-
-/// Generates the commands that create the value of a placeholder.
-pub(super) struct ValueCommands<S: Storage, R: Runtime> {
-    key: Bytes,
-    pin: Pin<S, R>,
-    next_page: Box<dyn ReadPages>,
-    offset: usize,
-}
-
-impl<S: Storage, R: Runtime> ValueCommands<S, R> {
-    pub fn new(placeholder: &Placeholder, pin: Pin<S, R>) -> Result<Self> {
-        let context = Context {
-            home: placeholder.home,
-            ..Context::default()
-        };
-        let next_page =
-            pages(placeholder.of, context, placeholder.record.clone()).map_err(Halt::into_error)?;
-        Ok(Self {
-            key: placeholder.key.clone(),
-            pin,
-            next_page,
-            offset: 0,
-        })
-    }
-
-    /// Appends the commands for the next page. False if none is left.
-    pub async fn put_next(
-        &mut self,
-        db: &RangeDb<S, R, Commands>,
-        out: &mut Vec<u8>,
-    ) -> Result<bool> {
-        let mut nodes = db.lookups(self.pin.seq());
-        let page = nodes.run(|nodes| (self.next_page)(nodes)).await?;
-        if let Some(page) = &page {
-            put_page(out, &self.key, page, &mut self.offset);
-        }
-        Ok(page.is_some())
-    }
-}
-
-/// Appends the commands that add a page to `key`. `offset` is the length of a string so far.
-fn put_page(out: &mut Vec<u8>, key: &Bytes, page: &Page, offset: &mut usize) {
-    match page {
-        Page::Elements(piece) => piece
-            .commands(key)
-            .iter()
-            .for_each(|words| encode::command(out, words)),
-        Page::Bytes(bytes) => {
-            // SETRANGE pads with zeros, so holes stay holes.
-            let zeros = bytes
-                .iter()
-                .position(|&byte| byte != 0)
-                .unwrap_or(bytes.len() - 1);
-            encode::command(
-                out,
-                &[
-                    b"SETRANGE",
-                    &key[..],
-                    (*offset + zeros).to_string().as_bytes(),
-                    &bytes[zeros..],
-                ],
-            );
-            *offset += bytes.len();
-        }
     }
 }

@@ -110,6 +110,10 @@ impl Buffer {
         self.context.is_legacy
     }
 
+    pub(super) fn has_stand_ins(&self) -> bool {
+        self.context.has_stand_ins
+    }
+
     pub(super) fn seed(&self) -> u64 {
         self.context.seed
     }

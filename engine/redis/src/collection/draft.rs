@@ -8,6 +8,7 @@ use super::{
     ByteString, Collection, Context, Damaged, End, Hash, List, NodeWrites, Nodes, Page, Set,
     SortedSet, Stored, Stream, Type,
 };
+use crate::archive::data_ranges;
 use crate::archive::rdb::Piece;
 
 /// A value that is being built under an id, and has no key yet.
@@ -67,10 +68,11 @@ impl Fill for ByteString {
         let Page::Bytes(bytes) = page else {
             return Ok(false);
         };
-        match bytes.iter().all(|&byte| byte == 0) {
-            true => self.grow(nodes, self.size() + bytes.len())?,
-            false => self.write(nodes, self.size(), bytes)?,
+        let offset = self.size();
+        for range in data_ranges(bytes) {
+            self.write(nodes, offset + range.start, &bytes[range])?;
         }
+        self.grow(nodes, offset + bytes.len())?;
         Ok(true)
     }
 }

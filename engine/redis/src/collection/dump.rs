@@ -49,6 +49,14 @@ impl Dump {
         })
     }
 
+    /// Limits the size of its pages. DUMP does not, because that would change what its entries are charged.
+    pub(crate) fn with_bounded_pages(mut self) -> Self {
+        if let Self::Set(_, pager) | Self::Hash(_, pager) = &mut self {
+            *pager = Pager::BOUNDED;
+        }
+        self
+    }
+
     /// Uses the encodings that the readers of an RDB version require.
     pub(crate) fn in_version(self, version: u16) -> Self {
         match self {

@@ -238,6 +238,8 @@ pub struct Context {
     pub seed: u64,
     /// Whether changes are also written as commands for the AOF.
     pub journals: bool,
+    /// Whether a stream is copied with [stand-ins](crate::archive::rdb::stream::StandIns), as it is from semantics 5 on.
+    pub has_stand_ins: bool,
     /// Whether writes keep to the shapes from before semantics 4.
     pub is_legacy: bool,
 }

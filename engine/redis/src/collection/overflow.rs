@@ -212,7 +212,7 @@ impl Contents {
     }
 
     /// Keeps only as many entries at one end as a page may load. Legacy entries are charged by the page, and keep theirs.
-    pub(super) fn page(mut self, buffer: &Buffer, from: End) -> Self {
+    pub(super) fn page(self, buffer: &Buffer, from: End) -> Self {
         let mut bytes = 0_usize;
         let fills = |part: &&Missing| {
             bytes = bytes.saturating_add(part.len);
@@ -227,13 +227,19 @@ impl Contents {
                 .rfind(fills)
                 .map(|first| first.pair..self.len()),
         };
-        if let Some(kept) = kept {
-            self.missing.retain(|part| kept.contains(&part.pair));
-            self.missing
-                .iter_mut()
-                .for_each(|part| part.pair -= kept.start);
-            self.pairs = self.pairs.drain(kept).collect();
+        match kept {
+            Some(kept) => self.only(kept),
+            None => self,
         }
+    }
+
+    /// Keeps only the entries at these places.
+    pub(super) fn only(mut self, kept: Range<usize>) -> Self {
+        self.missing.retain(|part| kept.contains(&part.pair));
+        self.missing
+            .iter_mut()
+            .for_each(|part| part.pair -= kept.start);
+        self.pairs = self.pairs.drain(kept).collect();
         self
     }
 

@@ -61,8 +61,16 @@ impl Page {
                     all.iter().flat_map(|entry| &entry.fields).map(size).sum()
                 }
                 // Each delivery may change another leaf of its group's tree.
-                stream::Piece::Consumer { pending, .. } => (1 + pending.len()) << 10,
-                stream::Piece::Counters { .. } | stream::Piece::Group { .. } => 0,
+                stream::Piece::Consumer {
+                    group,
+                    name,
+                    pending,
+                    ..
+                } => group.len() + (1 + pending.len()) * (1024 + name.len()),
+                stream::Piece::Group { name, .. } => name.len(),
+                stream::Piece::Counters { .. }
+                | stream::Piece::Delete { .. }
+                | stream::Piece::Trim { .. } => 0,
             },
         };
         (ITEM_BYTES + bytes) as u64
@@ -74,7 +82,7 @@ impl Page {
 /// # Errors
 /// `Failed`: the record is damaged.
 pub fn pages(of: Type, context: Context, stored: Stored) -> Result<Box<dyn ReadPages>, Halt> {
-    let (mut left, mut pager) = (0..u64::MAX, Pager::default());
+    let (mut left, mut pager) = (0..u64::MAX, Pager::BOUNDED);
     Ok(match of {
         Type::String => {
             let string = ByteString::open(context, stored)?;

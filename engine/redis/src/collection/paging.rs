@@ -18,6 +18,16 @@ pub(super) const MAX_PAGE_BYTES: usize = 2 * PAGE_BYTES as usize;
 pub struct Pager {
     /// The next bucket, or the next rank if the live fields of a hash are read by rank.
     pub(super) bucket: u64,
+    /// How many entries from that bucket on have been read; `None` if pages consist of whole buckets.
+    pub(super) taken: Option<usize>,
+}
+
+impl Pager {
+    /// The start of a read whose pages also end within a bucket, which may refer to many long elements.
+    pub(super) const BOUNDED: Self = Self {
+        bucket: 0,
+        taken: Some(0),
+    };
 }
 
 /// The number of elements in a page of a collection with `len` elements in `bytes` bytes.

@@ -25,9 +25,6 @@ use crate::double;
 /// The number of the node that has the stamp.
 pub const STAMP_NODE: u64 = 0;
 
-/// A compressed payload of RESTORE may expand about this much in memory.
-pub(super) const RESTORE_EXPANSION: u64 = 16;
-
 /// A pop of so few elements fits any quota, which allows for several copies of the largest.
 const MAX_UNTRIED_POP: i64 = 2;
 
@@ -166,10 +163,7 @@ impl Command {
     pub fn may_build(&self, limits: Limits) -> bool {
         match self.unwrapped().1 {
             Self::Copy { .. } => true,
-            Self::Restore(restore) => {
-                restore.of != Type::String
-                    && restore.value.len() as u64 * RESTORE_EXPANSION > limits.step_bytes()
-            }
+            Self::Restore(restore) => restore.is_large(limits),
             Self::Exec(transaction) => transaction
                 .commands()
                 .iter()

@@ -7,8 +7,8 @@ use super::{Census, Value, effects};
 use crate::Mode;
 use crate::archive::rdb::Piece;
 use crate::collection::{
-    ByteString, Collection, Context, Fill, Hash, Home, Limits, List, NoNodes, NodeKey, Page, Saved,
-    Set, SortedSet, Stored, Stream, Type,
+    ByteString, Collection, Context, Draft, Fill, Hash, Home, Limits, List, NoNodes, NodeKey,
+    NodeWrites, Nodes, Page, Saved, Set, SortedSet, Stored, Stream, Type,
 };
 use bytes::Bytes;
 use trilith_store::db::Meta;
@@ -26,6 +26,21 @@ pub struct BulkEncoder {
     ranges: Vec<Loaded>,
     /// The collection that is being read.
     open: Option<Box<dyn Growing>>,
+    /// The long string that is being read.
+    string: Option<Draft>,
+}
+
+/// The nodes beyond the end of a string, none of which exists.
+struct Unwritten;
+
+impl Nodes for Unwritten {
+    fn find(&self, _: NodeKey) -> Result<Option<Bytes>, Halt> {
+        Ok(None)
+    }
+
+    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Halt> {
+        Ok(())
+    }
 }
 
 /// What a range has to be told about its records.
@@ -65,6 +80,7 @@ impl BulkEncoder {
             random: Random::new(seed),
             ranges: vec![Loaded::default(); mode.range_count().into()],
             open: None,
+            string: None,
         }
     }
 
@@ -96,6 +112,30 @@ impl BulkEncoder {
         Ok(())
     }
 
+    /// Encodes the next part of a long string, or begins one. Every part but the last has to be one extent.
+    pub fn add_string_part(
+        &mut self,
+        (database, key): (u8, &[u8]),
+        part: Bytes,
+        emit: Emit<'_>,
+    ) -> Result<(), Halt> {
+        let home = self.mode.home_of(database, key);
+        let string = self.string.get_or_insert_with(|| {
+            let last_id = &mut self.ranges[usize::from(home.range)].census.last_id;
+            *last_id += 1;
+            Draft {
+                of: Type::String,
+                context: Context::default(),
+                id: *last_id,
+                record: None,
+                len: 0,
+            }
+        });
+        let nodes = string.append(&Unwritten, &[Page::Bytes(part)])?;
+        emit_nodes(home, string.id, &nodes, emit);
+        Ok(())
+    }
+
     /// Adds a piece to the open collection, or opens one. Returns its size.
     pub fn add_piece(&mut self, piece: Piece) -> Result<u64, Halt> {
         let open = self.open.get_or_insert_with(|| {
@@ -114,35 +154,27 @@ impl BulkEncoder {
         open.add(&Page::Elements(piece))
     }
 
-    /// Encodes the open collection, if there is one.
+    /// Ends the open collection or long string, if there is one.
     pub fn end_value(
         &mut self,
         (database, key): (u8, &[u8]),
         deadline_ms: u64,
         emit: Emit<'_>,
     ) -> Result<(), Halt> {
-        let (home, Some(open)) = (self.mode.home_of(database, key), self.open.take()) else {
-            return Ok(());
+        let home = self.mode.home_of(database, key);
+        let (of, record) = match self.open.take() {
+            Some(open) => {
+                let last_id = &mut self.ranges[usize::from(home.range)].census.last_id;
+                let (of, saved) = open.finish(last_id)?;
+                emit_nodes(home, *last_id, &saved.nodes, emit);
+                (of, saved.record)
+            }
+            None => (
+                Type::String,
+                self.string.take().and_then(|string| string.record),
+            ),
         };
-        let last_id = &mut self.ranges[usize::from(home.range)].census.last_id;
-        let (of, saved) = open.finish(last_id)?;
-        for (node, bytes) in saved
-            .nodes
-            .iter()
-            .filter_map(|(node, bytes)| Some((*node, bytes.as_ref()?)))
-        {
-            emit(
-                &NodeKey {
-                    home,
-                    collection: *last_id,
-                    node,
-                }
-                .internal_key(),
-                bytes,
-                Meta::default(),
-            );
-        }
-        if let Some(record) = saved.record {
+        if let Some(record) = record {
             let value = Value::of_record(of, record, deadline_ms);
             emit_key(home, key, &value.bytes, value.meta(), emit);
             if let first_ms @ 1.. = value.field_deadline_ms() {
@@ -218,6 +250,19 @@ impl BulkEncoder {
                 ),
             )
         })
+    }
+}
+
+fn emit_nodes(home: Home, collection: u64, nodes: &NodeWrites, emit: Emit<'_>) {
+    for &(node, ref bytes) in nodes {
+        if let Some(bytes) = bytes {
+            let key = NodeKey {
+                home,
+                collection,
+                node,
+            };
+            emit(&key.internal_key(), bytes, Meta::default());
+        }
     }
 }
 

@@ -115,12 +115,13 @@ impl Command {
 
     #[inline]
     fn may_use_chunks(&self) -> bool {
-        let is_long = |value: &Bytes| value.len() > 8 << 10;
+        const LONG_BYTES: usize = 8 << 10;
+        let is_long = |value: &Bytes| value.len() > LONG_BYTES;
         match self {
             Self::Set(set) => set.get || is_long(&set.value),
             Self::GetEx { .. } => true,
             Self::MSet(pairs) => pairs.iter().any(is_long),
-            Self::Restore(restore) => is_long(&restore.value),
+            Self::Restore(restore) => restore.value_len() > LONG_BYTES,
             _ => false,
         }
     }

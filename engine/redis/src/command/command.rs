@@ -309,7 +309,7 @@ impl Command {
             Self::Script(script) => return script.0.argument_bytes(),
             Self::Set(set) => set.value.len(),
             Self::SetIf(command) => command.set.value.len() + command.operand.len(),
-            Self::Restore(restore) => restore.value.len(),
+            Self::Restore(restore) => restore.payload.len(),
             Self::Publish { published, .. } => published.channel.len() + published.message.len(),
             _ => 0,
         };

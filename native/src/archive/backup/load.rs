@@ -119,6 +119,7 @@ pub async fn load<K: Sink>(folder: &Path, wanted: Wanted, sink: &mut K) -> Resul
         let report = loaded.await.map_err(|error| failed(&source, &error))?;
         all.files.extend(report.files);
         all.expired += report.expired;
+        all.lost += report.lost;
         all.last = all.last.max(report.last);
     }
     Ok(all)

@@ -26,6 +26,7 @@ pub struct Live {
     databases: u8,
     /// What it says in its reply to HELLO; cluster mode if it does not.
     mode: Mode,
+    is_trilith: bool,
     /// Its count of evicted keys at the start, if it has `max-data`.
     evicted: Option<String>,
     /// Whether a value may have been sent in several commands.
@@ -49,6 +50,7 @@ impl Live {
         // A cluster of which some node cannot be asked is not taken to be empty.
         let may_be_empty = live.own_keys()? == 0;
         live.mode = live.ask_mode()?;
+        live.is_trilith = live.ask_is_trilith()?;
         live.evicted = live.ask_evicted()?;
         live.may_flush = may_flush || may_be_empty && live.keys().is_ok_and(|keys| keys == 0);
         Ok(live)
@@ -61,6 +63,7 @@ impl Live {
             may_flush: false,
             databases: 1,
             mode: Mode::Cluster,
+            is_trilith: false,
             evicted: None,
             has_sent_pieces: false,
         })
@@ -75,6 +78,13 @@ impl Live {
             _ => None,
         });
         Ok(mode.unwrap_or_default())
+    }
+
+    fn ask_is_trilith(&mut self) -> io::Result<bool> {
+        let Reply::Bulk(info) = self.connection.ask(&["INFO", "server"])? else {
+            return Ok(false);
+        };
+        Ok(String::from_utf8_lossy(&info).contains("\ntrilith_version:"))
     }
 
     fn ask_evicted(&mut self) -> io::Result<Option<String>> {
@@ -248,6 +258,10 @@ impl Sink for Live {
             )),
             false => Ok(replies),
         }
+    }
+
+    fn needs_stand_ins(&self) -> bool {
+        !self.is_trilith
     }
 
     fn mode(&self) -> Mode {

@@ -105,11 +105,9 @@ fn hash(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
     Ok(lines)
 }
 
-/// Leaves out idle times, and pending entries that were deleted: no command of Redis makes those.
+/// Leaves out idle times.
 fn stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
     let mut lines = ask(client, &format!("XRANGE {key} - +"))?;
-    let first_word = |line: &String| line.split(' ').next().unwrap_or_default().to_owned();
-    let ids: Vec<String> = lines.iter().map(first_word).collect();
     let facts = sorted(&ask(client, &format!("XINFO STREAM {key}"))?, 2);
     lines.extend(
         facts
@@ -120,10 +118,8 @@ fn stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
         let words: Vec<&str> = group.split(' ').collect();
         lines.push([&words[..4], &words[6..]].concat().join(" "));
         for pending in ask(client, &format!("XPENDING {key} {} - + 9999", words[1]))? {
-            if ids.contains(&first_word(&pending)) {
-                let words: Vec<&str> = pending.split(' ').collect();
-                lines.push(format!("{} of {}, {} times", words[0], words[1], words[3]));
-            }
+            let words: Vec<&str> = pending.split(' ').collect();
+            lines.push(format!("{} of {}, {} times", words[0], words[1], words[3]));
         }
     }
     Ok(lines)

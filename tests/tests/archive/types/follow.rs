@@ -283,6 +283,33 @@ fn a_source_that_refuses_psync_is_scanned() -> io::Result<()> {
 }
 
 #[test]
+fn a_scan_copies_more_long_strings_than_it_holds_at_once() -> io::Result<()> {
+    if version().is_none() {
+        return Ok(());
+    }
+    let root = tempfile::tempdir()?;
+    let server = options().start(root.path())?;
+    let migration = Move::empty(server.address(), &["--rdbcompression", "no"])?;
+    for key in 0..4 {
+        send(
+            &mut migration.redis.connect()?,
+            &format!("SETBIT {key} 8000000{key} 1; EXPIRE {key} 9999"),
+        )?;
+    }
+    migration.take_over(&["--scan", "--writers-stopped"])?;
+    let mut target = server.connect()?;
+    for key in 0..4 {
+        let name = key.to_string();
+        assert_eq!(
+            target.call(&["BITPOS", &name, "1"])?,
+            Reply::Integer(80_000_000 + key)
+        );
+        assert!(matches!(target.call(&["TTL", &name])?, Reply::Integer(1..)));
+    }
+    Ok(())
+}
+
+#[test]
 fn nothing_is_removed_or_left_out_unless_that_is_allowed() -> io::Result<()> {
     if version().is_none() {
         return Ok(());

@@ -3,6 +3,7 @@
 pub mod contents;
 mod follow;
 mod newer;
+mod pending;
 pub mod replicas;
 pub mod workload;
 

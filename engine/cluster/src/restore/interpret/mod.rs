@@ -114,6 +114,10 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         self.skipped = SortedMap::new();
     }
 
+    pub(super) fn needs_stand_ins(&self) -> bool {
+        self.sink.needs_stand_ins()
+    }
+
     /// A key of the selected database.
     pub(super) fn key(&self, name: Bytes) -> Key {
         Key {

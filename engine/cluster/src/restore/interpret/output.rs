@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use super::{Interpreter, Sink};
+use trilith_redis::archive::rdb::stream::restored_ids;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::{ErrorKind, Result};
 
@@ -50,7 +51,16 @@ impl<K: Sink> Interpreter<'_, K> {
         if commands.is_empty() {
             return Ok(());
         }
-        for (reply, offset) in self.sink.run(commands).await?.into_iter().zip(offsets) {
+        let claimed = Vec::from_iter(commands.iter().map(restored_pending_len));
+        let replies = self.sink.run(commands).await?.into_iter();
+        for ((reply, offset), claimed) in replies.zip(offsets).zip(claimed) {
+            if let Reply::Array(ids) = &reply {
+                // Redis replies with the entries that it has made pending.
+                for _ in ids.len()..claimed {
+                    self.lost += 1;
+                    self.pass_over("pending entry of a deleted message");
+                }
+            }
             let Reply::Error(why) = reply else { continue };
             if !self.skip_unsupported || !CONSEQUENCES.iter().any(|text| why.starts_with(text)) {
                 self.offset = offset;
@@ -78,6 +88,14 @@ impl<K: Sink> Interpreter<'_, K> {
             reply => Ok(reply),
         });
         checked.collect()
+    }
+}
+
+/// The number of IDs in an XCLAIM of the form that Trilith writes to restore pending entries; 0 for other commands.
+fn restored_pending_len(command: &Command) -> usize {
+    match command.unwrapped().1 {
+        Command::Call(call) if call.name() == "xclaim" => restored_ids(call.arguments()).len(),
+        _ => 0,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Passes the values of a snapshot to the sink: [in bulk](Bulk) while it offers that, and otherwise as commands.
 
 use bytes::Bytes;
+use trilith_redis::archive::StringCommands;
 use trilith_redis::archive::rdb::{ElementDeadline, Piece};
 use trilith_store::Result;
 
@@ -37,8 +38,8 @@ impl<K: Sink> Interpreter<'_, K> {
         self.drain_bulk().await
     }
 
-    /// Makes room for a collection. Returns its deadline in the sink, or `None` if it has expired for good.
-    pub(in crate::restore) async fn begin_collection(
+    /// Makes room for a collection or a long string. Returns its deadline in the sink, or `None` if it has expired for good.
+    pub(in crate::restore) async fn begin_value(
         &mut self,
         key: &Key,
         deadline_ms: u64,
@@ -47,6 +48,23 @@ impl<K: Sink> Interpreter<'_, K> {
             Box::pin(self.delete(key)).await?;
         }
         Ok(self.deadline_for_sink(key, deadline_ms, Hold::Collections))
+    }
+
+    /// Loads the next part of a long string, or `None` after the last.
+    pub(in crate::restore) async fn load_string_part(
+        &mut self,
+        key: &Key,
+        string: &mut StringCommands,
+        part: Option<Bytes>,
+    ) -> Result<()> {
+        match (self.bulk(), part) {
+            (Some(bulk), Some(part)) => {
+                bulk.add_string_part((key.database as u8, &key.name), part)?
+            }
+            (Some(_), None) => {}
+            (None, part) => Box::pin(self.send_string_part(key, string, part)).await?,
+        }
+        self.drain_bulk().await
     }
 
     pub(in crate::restore) async fn load_piece(
@@ -63,15 +81,15 @@ impl<K: Sink> Interpreter<'_, K> {
         self.drain_bulk().await
     }
 
-    /// `in_sink_ms` is what [`Self::begin_collection`] has made of the deadline.
-    pub(in crate::restore) async fn end_collection(
+    /// `in_sink_ms` is what [`Self::begin_value`] has made of the deadline.
+    pub(in crate::restore) async fn end_value(
         &mut self,
         key: &Key,
         deadline_ms: u64,
         in_sink_ms: u64,
     ) -> Result<()> {
         match self.bulk() {
-            Some(bulk) => bulk.end_collection((key.database as u8, &key.name), in_sink_ms),
+            Some(bulk) => bulk.end_value((key.database as u8, &key.name), in_sink_ms),
             None => Box::pin(self.set_deadline(key, deadline_ms)).await,
         }
     }

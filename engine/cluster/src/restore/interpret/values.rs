@@ -1,20 +1,21 @@
 //! Writes whole values: those of a snapshot, of SET and RESTORE, and those that go from one key to another.
 //!
-//! A collection is written as a DEL, its pieces and its deadline. So no command is large, and loading it once more
+//! A collection or a long string is written as a DEL, its pieces and its deadline. So no command is large, and loading it once more
 //! gives the same.
 
 use bytes::Bytes;
 
 use super::deadlines::at;
 use super::{Hold, Interpreter, Key, Sink};
-use trilith_redis::archive::aof;
-use trilith_redis::archive::rdb::{Dumped, ElementDeadline, NotRestored, Piece, read_dump};
-use trilith_redis::collection::Type;
+use trilith_redis::archive::rdb::{
+    Dumped, DumpedPieces, ElementDeadline, NotRestored, Piece, read_dump,
+};
+use trilith_redis::archive::{StringCommands, aof};
 use trilith_redis::command::{
     Command, Condition, Expiry, Parsed, Reply, Restore, SHORT_STRING_BYTES, Set, parse,
     parse_integer,
 };
-use trilith_store::{Error, ErrorKind, Result};
+use trilith_store::{Error, ErrorKind, Result, storage};
 
 /// A RENAME, a MOVE or a COPY.
 pub(super) struct Transfer {
@@ -22,6 +23,14 @@ pub(super) struct Transfer {
     to: Key,
     removes_source: bool,
     replaces: bool,
+}
+
+/// Where a dumped value comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    File,
+    /// Its fields have their placeholders already.
+    Sink,
 }
 
 impl Hold {
@@ -80,6 +89,19 @@ impl<K: Sink> Interpreter<'_, K> {
         Ok(())
     }
 
+    /// Adds the next part to a long string, or ends it.
+    pub(super) async fn send_string_part(
+        &mut self,
+        key: &Key,
+        string: &mut StringCommands,
+        part: Option<Bytes>,
+    ) -> Result<()> {
+        for words in string.commands(&key.name, part.as_ref()) {
+            self.send_words(key, words).await?;
+        }
+        Ok(())
+    }
+
     /// Sends a command in the database of `key`.
     pub(super) async fn send_words(&mut self, key: &Key, words: Vec<Bytes>) -> Result<()> {
         self.send(key.database, self.parsed(words)?).await
@@ -109,6 +131,33 @@ impl<K: Sink> Interpreter<'_, K> {
         self.put(key, set.value, self.moment(deadline)).await
     }
 
+    /// Applies a SET whose [value](aof::Command::long_value) is still in `file`: as an empty string, its parts, and its deadline.
+    pub(in crate::restore) async fn long_set<R: storage::Reader>(
+        &mut self,
+        mut set: aof::Command,
+        file: &aof::Reader<R>,
+    ) -> Result<()> {
+        let (options, mut rest) = (
+            set.args.split_off(3),
+            set.long_value.take().unwrap_or_default(),
+        );
+        let key = self.key(set.args[1].clone());
+        self.command(set.clone()).await?;
+        if !self.is_known(&key) {
+            return Ok(());
+        }
+        let mut string = StringCommands::default();
+        while let part @ Some(_) = file.next_part(&mut rest).await? {
+            self.send_string_part(&key, &mut string, part).await?;
+        }
+        self.send_string_part(&key, &mut string, None).await?;
+        let [_, deadline] = &options[..] else {
+            return Ok(());
+        };
+        set.args = vec!["PEXPIREAT".into(), key.name, deadline.clone()];
+        self.command(set).await
+    }
+
     /// Applies an MSETNX in two steps, both of which a cluster takes for keys of several slots.
     pub(super) async fn set_all_if_absent(&mut self, pairs: Vec<Bytes>) -> Result<()> {
         let database = self.databases.selected();
@@ -126,30 +175,63 @@ impl<K: Sink> Interpreter<'_, K> {
             Expiry::Clear | Expiry::Keep => 0,
         };
         let key = self.key(restore.key);
-        match restore.of {
-            Type::String => self.put(key, restore.value, deadline_ms).await,
-            _ => self.put_dumped(key, &restore.value, deadline_ms).await,
-        }
+        self.put_dumped(key, &restore.payload, deadline_ms, Origin::File)
+            .await
     }
 
-    async fn put_dumped(&mut self, key: Key, dumped: &[u8], deadline_ms: u64) -> Result<()> {
-        let mut pieces = match read_dump(dumped).map_err(|why| self.unreadable(why))? {
+    async fn put_dumped(
+        &mut self,
+        key: Key,
+        dumped: &Bytes,
+        deadline_ms: u64,
+        origin: Origin,
+    ) -> Result<()> {
+        match read_dump(dumped).map_err(|why| self.unreadable(why))? {
             Dumped::String(value) => return self.put(key, value, deadline_ms).await,
-            Dumped::Collection(pieces) => pieces,
-        };
-        self.delete(&key).await?;
+            Dumped::LongString(mut parts) => self.put_parts(&key, || parts.next_part()).await?,
+            Dumped::Collection(pieces) => self.put_pieces(&key, pieces, origin).await?,
+        }
+        self.set_deadline(&key, deadline_ms).await
+    }
+
+    /// Replaces a key by a long string.
+    async fn put_parts(
+        &mut self,
+        key: &Key,
+        mut next_part: impl FnMut() -> Result<Option<Bytes>, NotRestored>,
+    ) -> Result<()> {
+        self.delete(key).await?;
+        let mut string = StringCommands::default();
+        while let part @ Some(_) = next_part().map_err(|why| self.unreadable(why))? {
+            self.send_string_part(key, &mut string, part).await?;
+        }
+        self.send_string_part(key, &mut string, None).await
+    }
+
+    /// Replaces a key by a collection.
+    async fn put_pieces(
+        &mut self,
+        key: &Key,
+        mut pieces: DumpedPieces,
+        origin: Origin,
+    ) -> Result<()> {
+        self.delete(key).await?;
+        if self.needs_stand_ins() {
+            pieces.add_stand_ins().map_err(|why| self.unreadable(why))?;
+        }
         loop {
             match pieces.next_piece() {
                 Ok(Some(mut piece)) => {
-                    self.expire_elements(&key, &mut piece, pieces.deadlines());
-                    self.send_piece(&key, piece).await?;
+                    if origin == Origin::File {
+                        self.expire_elements(key, &mut piece, pieces.deadlines());
+                    }
+                    self.send_piece(key, piece).await?;
                 }
                 // A RESTORE with deadlines of members has been counted as unsupported already.
-                Ok(None) | Err(NotRestored::Deadlines) => break,
+                Ok(None) | Err(NotRestored::Deadlines) => return Ok(()),
                 Err(why) => return Err(self.unreadable(why)),
             }
         }
-        self.set_deadline(&key, deadline_ms).await
     }
 
     fn unreadable(&self, why: NotRestored) -> Error {
@@ -247,7 +329,8 @@ impl<K: Sink> Interpreter<'_, K> {
             self.ask(from.database, dump).await?,
         ) {
             (Some(deadline_ms), Reply::Bulk(dumped)) => {
-                self.put_dumped(to, &dumped, deadline_ms).await
+                self.put_dumped(to, &dumped, deadline_ms, Origin::Sink)
+                    .await
             }
             _ => self.delete(&to).await,
         }

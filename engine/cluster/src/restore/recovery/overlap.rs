@@ -53,6 +53,7 @@ mod tests {
                 None => overlap.command(&Command {
                     offset,
                     args: vec![item.into()],
+                    long_value: None,
                 }),
             }
         }

@@ -94,3 +94,33 @@ fn the_last_deadline_of_a_field_in_a_log_decides() {
         assert_eq!(fields_after(snapshot(), lines), expected, "{lines}");
     }
 }
+
+#[test]
+fn the_deadlines_of_more_fields_than_are_held_survive_a_log() {
+    // The last deadline is a true one that looks like a shifted one.
+    const FAR_FIELD_MS: u64 = (1 << 46) - (1 << 43) + 50;
+    let mut lines = Vec::from_iter(
+        (0..3000).map(|n| format!("HSETEX g PXAT {} FIELDS 1 {n} 1", 50 + n % 2 * 150)),
+    );
+    lines.extend([
+        "HPEXPIREAT g 300 GT FIELDS 1 2000".to_owned(),
+        "HPEXPIREAT g 40 GT FIELDS 1 2001".to_owned(),
+        "HPERSIST g FIELDS 1 2002".to_owned(),
+        format!("HPEXPIREAT g {FAR_FIELD_MS} FIELDS 1 2004"),
+        "COPY g h".to_owned(),
+    ]);
+    let mut file = Vec::new();
+    for line in lines {
+        encode::command(&mut file, &line.split(' ').collect::<Vec<_>>());
+    }
+    let mut sink = MapSink::at(NOW_MS);
+    load_into(&mut sink, &file, false).unwrap();
+    for key in ["g", "h"] {
+        assert_eq!(
+            sink.store.run(&format!(
+                "HLEN {key}; HPEXPIRETIME {key} FIELDS 8 0 1 2000 2001 2002 2004 2998 2999"
+            )),
+            format!("[:1503 [:-2 :200 :300 :200 :-1 :{FAR_FIELD_MS} :-2 :200]]")
+        );
+    }
+}

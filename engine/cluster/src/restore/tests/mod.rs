@@ -2,6 +2,7 @@
 
 mod commands;
 mod elements;
+mod long_strings;
 mod others;
 mod recovery;
 mod seconds;

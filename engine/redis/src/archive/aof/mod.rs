@@ -21,6 +21,7 @@
 pub mod chain;
 pub mod checksum;
 pub mod encode;
+mod front;
 pub mod fuzz;
 mod line;
 pub mod manifest;

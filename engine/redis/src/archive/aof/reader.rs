@@ -8,8 +8,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::checksum;
+use super::front::{Front, front, value_of_set};
 use super::line::Line;
-use super::{checksum, number};
+use crate::archive::sparse::STRING_PART_BYTES;
 use trilith_store::storage::{self, Object};
 use trilith_store::{Error, Result};
 
@@ -17,10 +19,10 @@ use trilith_store::{Error, Result};
 const WINDOW_BYTES: u64 = 256 << 10;
 /// The longest command: as long as Redis takes one.
 const COMMAND_BYTES_MAX: u64 = 1 << 30;
-/// The longest line, its end included: Redis reads no longer one.
-const LINE_BYTES_MAX: usize = 1023;
-/// The most bytes of a number's line, its end included.
-const COUNT_BYTES_MAX: usize = 32;
+/// The value of a SET is left in the file if it is longer than this.
+const MAX_READ_VALUE_BYTES: u64 = 1 << 20;
+/// The most bytes after such a value: its line's end, PXAT and a time.
+const MAX_OPTION_BYTES: u64 = 64;
 
 const DOING: &str = "reading the append-only file";
 
@@ -31,6 +33,9 @@ pub struct Command {
     pub offset: u64,
     /// Its words: never none.
     pub args: Vec<Bytes>,
+    /// Where in the file the value of a `SET key value [PXAT ms]` is, if it is too long to be read whole. Its word is
+    /// then empty.
+    pub long_value: Option<Range<u64>>,
 }
 
 impl Command {
@@ -126,21 +131,6 @@ pub struct Reader<R> {
     tear: Option<Tear>,
 }
 
-/// What the front of a window holds.
-enum Front {
-    Command {
-        bytes: usize,
-    },
-    Line {
-        bytes: usize,
-        text: usize,
-    },
-    /// So many bytes are needed to decide.
-    Needs(u64),
-    /// They are invalid, from this one on.
-    Wrong(usize, &'static str),
-}
-
 impl<R: storage::Reader> Reader<R> {
     /// Reads what `reader` has of `object`.
     pub fn new(reader: R, object: Object) -> Self {
@@ -234,7 +224,11 @@ impl<R: storage::Reader> Reader<R> {
                     });
                     return Ok(None);
                 }
-                Front::Needs(bytes) => self.refill(bytes, left).await?,
+                Front::Needs(bytes) => match self.take_long_set(bytes).await? {
+                    Some(command) if wants_commands => return Ok(Some(Item::Command(command))),
+                    Some(_) => {}
+                    None => self.refill(bytes, left).await?,
+                },
                 Front::Wrong(behind, why) => {
                     let wrong = self.offset() + behind as u64;
                     if self.is_zero_from(wrong).await? {
@@ -260,6 +254,7 @@ impl<R: storage::Reader> Reader<R> {
         Command {
             offset: self.offset(),
             args: words.collect(),
+            long_value: None,
         }
     }
 
@@ -277,6 +272,52 @@ impl<R: storage::Reader> Reader<R> {
         }
         self.at += bytes;
         Ok(())
+    }
+
+    /// Moves past the next command, which needs so many bytes, if it has a [long value](Command::long_value).
+    async fn take_long_set(&mut self, needed: u64) -> Result<Option<Command>> {
+        let (offset, bytes) = (self.offset(), &self.window[self.at..]);
+        let is_long = (MAX_READ_VALUE_BYTES..=COMMAND_BYTES_MAX).contains(&needed);
+        let Some((head, value)) = value_of_set(bytes, &self.words).filter(|_| is_long) else {
+            return Ok(None);
+        };
+        let value = offset + value.start..offset + value.end;
+        let mut short = [&bytes[..head], b"$0\r\n"].concat();
+        let value_at = short.len();
+        let option_bytes = (self.len - value.end).min(MAX_OPTION_BYTES) as u32;
+        short.extend_from_slice(&read(&self.reader, value.end, option_bytes).await?);
+        let Front::Command { bytes } = front(&short, &mut self.words) else {
+            return Ok(None);
+        };
+        let short = Bytes::from(short);
+        let args = Vec::from_iter(self.words.iter().map(|word| short.slice(word.clone())));
+        match &args[3..] {
+            [] => {}
+            [option, _] if option.eq_ignore_ascii_case(b"pxat") => {}
+            _ => return Ok(None),
+        }
+        (self.window, self.at) = (Bytes::new(), 0);
+        self.start = value.end + (bytes - value_at) as u64;
+        Ok(Some(Command {
+            offset,
+            args,
+            long_value: Some(value),
+        }))
+    }
+
+    /// Takes the first part off the rest of a [long value](Command::long_value); `None` once that is empty.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn next_part(&self, rest: &mut Range<u64>) -> Result<Option<Bytes>> {
+        let len = (rest.end - rest.start).min(STRING_PART_BYTES as u64);
+        if len == 0 {
+            return Ok(None);
+        }
+        rest.start += len;
+        read(&self.reader, rest.start - len, len as u32)
+            .await
+            .map(Some)
     }
 
     fn take_line(&mut self, bytes: usize, text: usize) -> Result<Item> {
@@ -326,93 +367,5 @@ async fn read<R: storage::Reader>(reader: &R, offset: u64, bytes: u32) -> Result
     match reader.read_now(offset, bytes) {
         Some(read) => read,
         None => reader.read_at(offset, bytes).await,
-    }
-}
-
-/// Parses the front of `bytes`; of a command it stores where the words lie.
-fn front(bytes: &[u8], words: &mut Vec<Range<usize>>) -> Front {
-    match bytes.first() {
-        None => Front::Needs(1),
-        Some(b'*') => command(bytes, words),
-        Some(b'#') => line(bytes),
-        Some(_) => Front::Wrong(0, "expected a command ('*') or an annotation ('#')"),
-    }
-}
-
-fn line(bytes: &[u8]) -> Front {
-    let looked_at = &bytes[..bytes.len().min(LINE_BYTES_MAX)];
-    let end = looked_at
-        .iter()
-        .position(|&byte| byte == b'\n' || byte == 0);
-    match end {
-        Some(end) if bytes[end] == 0 => Front::Wrong(end, "NUL byte in an annotation"),
-        Some(end) => Front::Line {
-            bytes: end + 1,
-            text: end - usize::from(bytes[end - 1] == b'\r'),
-        },
-        None if bytes.len() >= LINE_BYTES_MAX => Front::Wrong(0, "annotation is too long"),
-        None => Front::Needs(bytes.len() as u64 + 1),
-    }
-}
-
-fn command(bytes: &[u8], words: &mut Vec<Range<usize>>) -> Front {
-    words.clear();
-    let (count, mut at) = match count(bytes, 0, b'*') {
-        Ok(found) => found,
-        Err(front) => return front,
-    };
-    if count == 0 {
-        return Front::Wrong(0, "empty command");
-    }
-    for done in 0..count {
-        let (length, start) = match self::count(bytes, at, b'$') {
-            Ok(found) => found,
-            // Each word that is to come takes six bytes at least.
-            Err(Front::Needs(needed)) => {
-                return Front::Needs(needed.saturating_add((count - done - 1).saturating_mul(6)));
-            }
-            Err(front) => return front,
-        };
-        let Some(end) = usize::try_from(length)
-            .ok()
-            .and_then(|length| start.checked_add(length))
-            .filter(|&end| end < bytes.len() - 1)
-        else {
-            let rest = (count - done - 1).saturating_mul(6);
-            let needed = (start as u64 + 2).saturating_add(length);
-            return Front::Needs(needed.saturating_add(rest));
-        };
-        if bytes[end..end + 2] != *b"\r\n" {
-            let wrong = end + usize::from(bytes[end] == b'\r');
-            return Front::Wrong(wrong, "expected CRLF after an argument");
-        }
-        words.push(start..end);
-        at = end + 2;
-    }
-    Front::Command { bytes: at }
-}
-
-/// The number behind `mark`, which stands at `at`, and where its line ends.
-fn count(bytes: &[u8], at: usize, mark: u8) -> Result<(u64, usize), Front> {
-    let Some(line) = bytes.get(at..).filter(|line| !line.is_empty()) else {
-        return Err(Front::Needs(at as u64 + 1));
-    };
-    if line[0] != mark {
-        return Err(Front::Wrong(at, "expected an argument length ('$')"));
-    }
-    let looked_at = &line[..line.len().min(COUNT_BYTES_MAX)];
-    let is_digit = |byte: &&u8| byte.is_ascii_digit();
-    let end = 1 + looked_at[1..].iter().take_while(is_digit).count();
-    match &looked_at[end..] {
-        [] | [b'\r'] if looked_at.len() < COUNT_BYTES_MAX => {
-            Err(Front::Needs((at + end) as u64 + 2))
-        }
-        [] | [b'\r'] => Err(Front::Wrong(at, "invalid length")),
-        [b'\r', b'\n', ..] => match number::parse(&line[1..end]) {
-            Some(number) => Ok((number, at + end + 2)),
-            None => Err(Front::Wrong(at, "invalid length")),
-        },
-        [b'\r', ..] => Err(Front::Wrong(at + end + 1, "expected CRLF after a length")),
-        _ => Err(Front::Wrong(at + end, "invalid length")),
     }
 }

@@ -4,16 +4,16 @@
 use bytes::Bytes;
 
 use super::kind::Layout;
-use super::listpack::{self, Element};
-use super::packed::{DAMAGED, Packing};
-use super::piece::{ElementDeadline, Field, MAX_FIELD_DEADLINE_MS, PIECE_ELEMENTS, Piece};
+use super::listpack::Element;
+use super::packed::{DAMAGED, Packed, Packing};
+use super::piece::{
+    ElementDeadline, Field, MAX_FIELD_DEADLINE_MS, PIECE_BYTES, PIECE_ELEMENTS, Piece, PieceSize,
+};
 use super::scan::{Scan, Stop};
 use super::{ValueKind, stream};
 use crate::double;
 use trilith_store::sorted::SortedMap;
 
-/// A piece ends once it has so many bytes.
-const PIECE_BYTES: usize = 256 << 10;
 /// The kinds of a list's nodes: one element as it is, or a listpack.
 const NODE_PLAIN: u64 = 1;
 const NODE_PACKED: u64 = 2;
@@ -28,18 +28,20 @@ pub(super) type Templates = SortedMap<u64, Vec<Bytes>>;
 
 /// Decodes one value.
 pub(super) enum Decoder {
-    Elements(Elements),
+    Elements(Box<Elements>),
     Stream(Box<stream::Decoder>),
 }
 
 impl Decoder {
-    pub(super) fn new(kind: ValueKind, layout: Layout) -> Self {
+    pub(super) fn new(kind: ValueKind, layout: Layout, size: PieceSize) -> Self {
         match layout {
-            Layout::Stream(version) => Self::Stream(Box::new(stream::Decoder::new(version))),
-            _ => Self::Elements(Elements {
+            Layout::Stream(version) => Self::Stream(Box::new(stream::Decoder::new(version, size))),
+            _ => Self::Elements(Box::new(Elements {
                 kind,
                 layout,
+                size,
                 units_left: None,
+                packed: None,
                 strings: Vec::new(),
                 scores: Vec::new(),
                 field_deadlines: Vec::new(),
@@ -47,7 +49,7 @@ impl Decoder {
                 has_deadlines: false,
                 earliest_ms: None,
                 deadlines: Vec::new(),
-            }),
+            })),
         }
     }
 
@@ -72,7 +74,7 @@ impl Decoder {
     }
 
     /// Reads the next unit, and returns a piece if that completes one. After [`Stop::Needs`] it is to be called with
-    /// the same bytes and more.
+    /// the bytes that it has not [committed](Scan::commit), and more.
     pub(super) fn step(
         &mut self,
         scan: &mut Scan<'_>,
@@ -89,8 +91,11 @@ impl Decoder {
 pub(super) struct Elements {
     kind: ValueKind,
     layout: Layout,
+    size: PieceSize,
     /// `None` before the head.
     units_left: Option<u64>,
+    /// The unit that is being read, if it is a packed string.
+    packed: Option<PackedUnit>,
     /// The strings of the next piece; fields and values alternate.
     strings: Vec<Bytes>,
     /// In a sorted set, the score of each string.
@@ -105,22 +110,47 @@ pub(super) struct Elements {
     deadlines: Vec<ElementDeadline>,
 }
 
+/// A packed string, and the position in it.
+struct PackedUnit {
+    elements: Packed,
+    /// The first strings of the next element, which may be followed by a value, a score or a deadline.
+    strings: Vec<Element>,
+    /// In a hash by template: the number of the template, and how many values have been read.
+    template: Option<(u64, usize)>,
+}
+
 impl Elements {
     fn step(&mut self, scan: &mut Scan<'_>, templates: &Templates) -> Result<Option<Piece>, Stop> {
-        let Some(left) = self.units_left else {
+        let Some(mut left) = self.units_left else {
             self.units_left = Some(self.head(scan)?);
             return Ok(None);
         };
-        let before = self.strings.len();
-        if before == 0 {
+        if self.strings.is_empty() {
             self.deadlines.clear();
         }
-        self.unit(scan, templates)?;
-        self.units_left = Some(left.saturating_sub(1));
-        self.bytes += self.strings[before..].iter().map(Bytes::len).sum::<usize>();
-        let is_complete =
-            left <= 1 || self.strings.len() >= PIECE_ELEMENTS || self.bytes >= PIECE_BYTES;
+        if self.packed.is_none() {
+            self.unit(scan, templates)?;
+        }
+        if let Some(mut unit) = self.packed.take() {
+            let has_ended = self.read_packed(&mut unit, scan, templates);
+            self.packed = (has_ended != Ok(true)).then_some(unit);
+            has_ended?;
+        }
+        left = left.saturating_sub(self.packed.is_none().into());
+        self.units_left = Some(left);
+        let is_complete = left == 0 || self.is_full();
         Ok((is_complete && !self.strings.is_empty()).then(|| self.take_piece()))
+    }
+
+    fn is_full(&self) -> bool {
+        self.strings.len() >= PIECE_ELEMENTS || self.bytes >= PIECE_BYTES
+    }
+
+    fn add(&mut self, strings: impl IntoIterator<Item = Bytes>) {
+        for string in strings {
+            self.bytes += string.len();
+            self.strings.push(string);
+        }
     }
 
     /// Reads what stands before the units, and returns their number.
@@ -140,15 +170,15 @@ impl Elements {
     /// Each arm reads all of its bytes before it adds anything, as it is repeated if some are missing.
     fn unit(&mut self, scan: &mut Scan<'_>, templates: &Templates) -> Result<(), Stop> {
         match self.layout {
-            Layout::Strings(1) => self.strings.push(scan.string()?),
-            Layout::Strings(2) => self.strings.extend([scan.string()?, scan.string()?]),
+            Layout::Strings(1) => self.add([scan.string()?]),
+            Layout::Strings(2) => self.add([scan.string()?, scan.string()?]),
             Layout::Scores => self.add_scored(scan.string()?, f64::from_le_bytes(scan.array()?))?,
             Layout::ScoresAsText => self.add_scored(scan.string()?, score_as_text(scan)?)?,
-            Layout::Packed(packing) => self.add_packed(packing.read(&scan.string()?)?)?,
-            Layout::Ziplists => self.add_packed(Packing::Ziplist.read(&scan.string()?)?)?,
+            Layout::Packed(packing) => self.open_packed(packing, scan)?,
+            Layout::Ziplists => self.open_packed(Packing::Ziplist, scan)?,
             Layout::Nodes => match scan.number()? {
-                NODE_PLAIN => self.strings.push(scan.string()?),
-                NODE_PACKED => self.add_packed(listpack::read(&scan.string()?)?)?,
+                NODE_PLAIN => self.add([scan.string()?]),
+                NODE_PACKED => self.open_packed(Packing::Listpack, scan)?,
                 _ => return Err(Stop::Damage("unknown list node type")),
             },
             Layout::FieldsWithDeadlines { .. } => {
@@ -165,19 +195,15 @@ impl Elements {
                 let deadline_ms = (stored != NO_DEADLINE).then(|| stored.max(1).unsigned_abs());
                 self.add_expiring(field, Some(value), deadline_ms);
             }
-            Layout::PackedWithDeadlines { .. } => {
-                self.add_packed_expiring(&listpack::read(&scan.string()?)?)?
-            }
-            Layout::PackedByTemplate => {
-                self.add_templated(listpack::read(&scan.string()?)?, templates)?
+            Layout::PackedWithDeadlines { .. } | Layout::PackedByTemplate => {
+                self.open_packed(Packing::Listpack, scan)?
             }
             Layout::ByTemplate { template, fields } => {
                 let place = (fields - self.units_left.unwrap_or(0)) as usize;
                 let field = templates
                     .get(&template)
                     .and_then(|fields| fields.get(place));
-                self.strings
-                    .extend([field.ok_or(NO_TEMPLATE)?.clone(), scan.string()?]);
+                self.add([field.ok_or(NO_TEMPLATE)?.clone(), scan.string()?]);
             }
             _ => return Err(Stop::Damage("value is not a collection")),
         }
@@ -188,23 +214,9 @@ impl Elements {
         if score.is_nan() {
             return Err(NO_SCORE);
         }
-        self.strings.push(member);
+        self.add([member]);
         self.scores.push(score);
         Ok(())
-    }
-
-    fn add_packed(&mut self, elements: Vec<Element>) -> Result<(), Stop> {
-        if !elements.len().is_multiple_of(self.width()) {
-            return Err(DAMAGED);
-        }
-        let strings = elements.into_iter().map(Element::into_bytes);
-        if self.kind != ValueKind::SortedSet {
-            self.strings.extend(strings);
-            return Ok(());
-        }
-        pairs(strings).try_for_each(|(member, score)| {
-            self.add_scored(member, double::parse_lenient(&score).ok_or(NO_SCORE)?)
-        })
     }
 
     /// Decodes a deadline in a hash table: 0 is none. If the head states the earliest deadline, the others are stored as
@@ -227,39 +239,86 @@ impl Elements {
                 deadline_ms,
             });
         }
-        self.strings.push(name);
-        self.strings.extend(value);
+        self.add([name].into_iter().chain(value));
     }
 
-    /// Adds packed elements of which each is followed by its absolute deadline, or 0.
-    fn add_packed_expiring(&mut self, elements: &[Element]) -> Result<(), Stop> {
-        let width = self.width();
-        for element in elements.chunks(width + 1) {
-            let stored = element.get(width).and_then(Element::integer);
-            let stored = stored.ok_or(DAMAGED)?;
-            self.add_expiring(
-                element[0].clone().into_bytes(),
-                element[..width].get(1).cloned().map(Element::into_bytes),
-                (stored != 0).then(|| stored.max(1).unsigned_abs()),
-            );
+    fn open_packed(&mut self, packing: Packing, scan: &mut Scan<'_>) -> Result<(), Stop> {
+        self.packed = Some(PackedUnit {
+            elements: Packed::open(packing, scan)?,
+            strings: Vec::new(),
+            template: None,
+        });
+        Ok(())
+    }
+
+    /// Adds elements until the piece is full. Returns whether the packed string has ended.
+    fn read_packed(
+        &mut self,
+        unit: &mut PackedUnit,
+        scan: &mut Scan<'_>,
+        templates: &Templates,
+    ) -> Result<bool, Stop> {
+        let is_templated = self.layout == Layout::PackedByTemplate;
+        while !self.is_full() || self.size == PieceSize::WholePacks {
+            match unit.elements.next(scan)? {
+                element if is_templated => {
+                    if !self.add_templated(&mut unit.template, element, templates)? {
+                        return Ok(true);
+                    }
+                }
+                Some(element) => self.add_packed(&mut unit.strings, element)?,
+                None => return unit.strings.is_empty().then_some(true).ok_or(DAMAGED),
+            }
+        }
+        Ok(false)
+    }
+
+    /// Adds an element if `last` completes it, and otherwise keeps that string with those `before` it.
+    fn add_packed(&mut self, before: &mut Vec<Element>, last: Element) -> Result<(), Stop> {
+        let has_deadline = matches!(self.layout, Layout::PackedWithDeadlines { .. });
+        if before.len() + 1 < self.width() + usize::from(has_deadline) {
+            before.push(last);
+            return Ok(());
+        }
+        let mut before = before.drain(..).map(Element::into_bytes);
+        match before.next() {
+            // The deadline is absolute, or 0.
+            Some(name) if has_deadline => {
+                let stored = last.integer().ok_or(DAMAGED)?;
+                let deadline_ms = (stored != 0).then(|| stored.max(1).unsigned_abs());
+                self.add_expiring(name, before.next(), deadline_ms);
+            }
+            Some(member) if self.kind == ValueKind::SortedSet => {
+                let score = double::parse_lenient(&last.into_bytes());
+                self.add_scored(member, score.ok_or(NO_SCORE)?)?;
+            }
+            field => self.add(field.into_iter().chain([last.into_bytes()])),
         }
         Ok(())
     }
 
-    /// Adds packed values, before which stands the number of the template that has their fields.
-    fn add_templated(&mut self, elements: Vec<Element>, templates: &Templates) -> Result<(), Stop> {
-        let mut values = elements.into_iter();
-        let template = values
-            .next()
-            .and_then(|first| u64::try_from(first.integer()?).ok());
-        let fields = template.and_then(|template| templates.get(&template));
-        let fields = fields
-            .filter(|fields| fields.len() == values.len())
-            .ok_or(NO_TEMPLATE)?;
-        for (field, value) in fields.iter().zip(values) {
-            self.strings.extend([field.clone(), value.into_bytes()]);
+    /// Takes the number of a template, and then a value for each of its fields. Returns false at the end.
+    fn add_templated(
+        &mut self,
+        template: &mut Option<(u64, usize)>,
+        element: Option<Element>,
+        templates: &Templates,
+    ) -> Result<bool, Stop> {
+        let Some((number, place)) = template else {
+            let number = element.and_then(|first| u64::try_from(first.integer()?).ok());
+            *template = Some((number.ok_or(NO_TEMPLATE)?, 0));
+            return Ok(true);
+        };
+        match (
+            templates.get(number).ok_or(NO_TEMPLATE)?.get(*place),
+            element,
+        ) {
+            (Some(field), Some(value)) => self.add([field.clone(), value.into_bytes()]),
+            (None, None) => return Ok(false),
+            _ => return Err(NO_TEMPLATE),
         }
-        Ok(())
+        *place += 1;
+        Ok(true)
     }
 
     /// How many packed strings make an element.

@@ -2,14 +2,15 @@
 
 use std::fmt;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::decode::{Decoder, Templates};
 use super::encode::{Strings, value_type};
 use super::kind::{Layout, layout_of, module_name};
-use super::scan::Scan;
+use super::long_string::LongString;
+use super::scan::{MAX_ELEMENT_BYTES, Scan, Stop};
 use super::version::{Dialect, dialect_of};
-use super::{CHECKSUM_BYTES, ElementDeadline, Piece, ValueKind};
+use super::{CHECKSUM_BYTES, ElementDeadline, Piece, PieceSize, ValueKind, stream};
 use crate::archive::crc64;
 
 /// The version that Redis 7.0 writes behind a value; those since read it.
@@ -50,6 +51,16 @@ pub fn sealed(mut value: Vec<u8>, version: u16) -> Vec<u8> {
     value
 }
 
+/// The payload of a string with the version that every release reads. All versions encode strings alike.
+pub(crate) fn with_oldest_version(dumped: Bytes) -> Bytes {
+    match split(&dumped) {
+        Some((value, version)) if version > DUMP_VERSION => {
+            sealed(value.to_vec(), DUMP_VERSION).into()
+        }
+        _ => dumped,
+    }
+}
+
 /// Why a dumped value cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotRestored {
@@ -61,6 +72,8 @@ pub enum NotRestored {
     Other(ValueKind),
     /// It is a set whose members have deadlines of their own.
     Deadlines,
+    /// One of its elements would take more memory than is allowed.
+    LargeElement,
 }
 
 impl fmt::Display for NotRestored {
@@ -72,104 +85,193 @@ impl fmt::Display for NotRestored {
             Self::Deadlines => {
                 f.write_str("Bad data format: TTLs on set members are not supported")
             }
+            Self::LargeElement => f.write_str("an element of the value is too large"),
         }
     }
 }
 
 /// A value that was dumped.
-pub enum Dumped<'a> {
+pub enum Dumped {
     /// A string.
     String(Bytes),
+    /// A long string, which is checked as its parts are read.
+    LongString(DumpedString),
     /// A collection, which is checked as its pieces are read.
-    Collection(DumpedPieces<'a>),
+    Collection(DumpedPieces),
+}
+
+/// The content and the version of a payload.
+fn split(dumped: &[u8]) -> Option<(&[u8], u16)> {
+    let (rest, _checksum) = dumped.split_last_chunk::<CHECKSUM_BYTES>()?;
+    let (value, version) = rest.split_last_chunk::<VERSION_BYTES>()?;
+    Some((value, u16::from_le_bytes(*version)))
 }
 
 /// The content of a payload whose version and checksum are right.
 pub(super) fn unsealed(dumped: &[u8]) -> Result<(&[u8], Dialect), NotRestored> {
-    let parts = dumped.split_last_chunk::<CHECKSUM_BYTES>();
-    let parts = parts.and_then(|(rest, checksum)| {
-        let (value, version) = rest.split_last_chunk::<VERSION_BYTES>()?;
-        let dialect = dialect_of(u16::from_le_bytes(*version))?;
-        let is_sound = crc64::update(0, rest) == u64::from_le_bytes(*checksum);
-        is_sound.then_some((value, dialect))
-    });
-    parts.ok_or(NotRestored::Damaged)
+    let (rest, checksum) = dumped.split_last_chunk().ok_or(NotRestored::Damaged)?;
+    match crc64::update(0, rest) == u64::from_le_bytes(*checksum) {
+        true => content(dumped),
+        false => Err(NotRestored::Damaged),
+    }
+}
+
+fn content(dumped: &[u8]) -> Result<(&[u8], Dialect), NotRestored> {
+    let content = split(dumped).and_then(|(value, version)| Some((value, dialect_of(version)?)));
+    content.ok_or(NotRestored::Damaged)
 }
 
 /// Begins to read the payload of a DUMP.
 ///
 /// # Errors
 /// Why it cannot be restored, as far as its beginning tells.
-pub fn read_dump(dumped: &[u8]) -> Result<Dumped<'_>, NotRestored> {
-    let (value, dialect) = unsealed(dumped)?;
+pub fn read_dump(dumped: &Bytes) -> Result<Dumped, NotRestored> {
+    unsealed(dumped)?;
+    read_checked_dump(dumped, PieceSize::Bounded)
+}
+
+/// As [`read_dump`], for a payload whose checksum has been verified.
+pub(crate) fn read_checked_dump(dumped: &Bytes, size: PieceSize) -> Result<Dumped, NotRestored> {
+    let (value, dialect) = content(dumped)?;
     let (&number, value) = value.split_first().ok_or(NotRestored::Nonsense)?;
-    let mut scan = Scan::new(value, value.len() as u64);
+    let mut input = Input {
+        rest: dumped.slice_ref(value),
+        max_element_bytes: MAX_ELEMENT_BYTES,
+    };
     if number == value_type::STRING {
-        let string = scan.string().ok().filter(|_| scan.is_at_end());
-        return string.map(Dumped::String).ok_or(NotRestored::Nonsense);
+        return match input.read(|scan| scan.long_string(LongString::is_long_value))? {
+            Some(string) => Ok(Dumped::LongString(DumpedString { input, string })),
+            None => {
+                let string = input.read(|scan| scan.string())?;
+                input.check_end().map(|()| Dumped::String(string))
+            }
+        };
     }
     match layout_of(number, dialect).ok_or(NotRestored::Nonsense)? {
-        (kind, layout) if kind.is_held() => {
-            let decoder = Decoder::new(kind, layout);
-            Ok(Dumped::Collection(DumpedPieces { scan, decoder }))
-        }
+        (kind, layout) if kind.is_held() => Ok(Dumped::Collection(DumpedPieces {
+            input,
+            kind,
+            decoder: Decoder::new(kind, layout, size),
+        })),
         (_, Layout::Module) => {
-            let module = scan.number().map_err(|_| NotRestored::Nonsense)?;
+            let module = input.read(|scan| scan.number())?;
             Err(NotRestored::Other(ValueKind::Module(module_name(module))))
         }
         (kind, _) => Err(NotRestored::Other(kind)),
     }
 }
 
+/// The unread rest of a payload's content.
+#[derive(Clone)]
+struct Input {
+    rest: Bytes,
+    max_element_bytes: usize,
+}
+
+impl Input {
+    fn read<T>(
+        &mut self,
+        read: impl FnOnce(&mut Scan<'_>) -> Result<T, Stop>,
+    ) -> Result<T, NotRestored> {
+        let mut scan = Scan::new(&self.rest, self.rest.len() as u64)
+            .with_max_element_bytes(self.max_element_bytes);
+        let found = read(&mut scan).map_err(|stop| match stop {
+            Stop::LargeElement => NotRestored::LargeElement,
+            _ => NotRestored::Nonsense,
+        })?;
+        self.rest.advance(scan.at());
+        Ok(found)
+    }
+
+    fn check_end(&self) -> Result<(), NotRestored> {
+        self.rest
+            .is_empty()
+            .then_some(())
+            .ok_or(NotRestored::Nonsense)
+    }
+}
+
+/// The parts of a dumped string.
+pub struct DumpedString {
+    input: Input,
+    string: LongString,
+}
+
+impl DumpedString {
+    /// The length of the parts that are left.
+    pub(crate) fn left(&self) -> usize {
+        self.string.left()
+    }
+
+    /// The next part; `None` after the last.
+    ///
+    /// # Errors
+    /// `Nonsense`.
+    pub fn next_part(&mut self) -> Result<Option<Bytes>, NotRestored> {
+        match self.input.read(|scan| self.string.next_part(scan))? {
+            None => self.input.check_end().map(|()| None),
+            part => Ok(part),
+        }
+    }
+}
+
 /// The pieces of a dumped collection.
-pub struct DumpedPieces<'a> {
-    scan: Scan<'a>,
+pub struct DumpedPieces {
+    input: Input,
+    kind: ValueKind,
     decoder: Decoder,
 }
 
-impl DumpedPieces<'_> {
+impl DumpedPieces {
+    pub(crate) fn kind(&self) -> ValueKind {
+        self.kind
+    }
+
+    /// Makes it fail with `LargeElement` before it allocates more than `bytes` for one element.
+    pub(crate) fn with_max_element_bytes(mut self, bytes: usize) -> Self {
+        self.input.max_element_bytes = bytes;
+        self
+    }
+
     /// The members of the last piece that have deadlines of their own.
     pub fn deadlines(&self) -> &[ElementDeadline] {
         self.decoder.deadlines()
     }
 
+    /// Adds [stand-ins](stream::StandIns) to the pieces of a stream, which it reads ahead for. Call it before the first piece.
+    ///
+    /// # Errors
+    /// As [`Self::next_piece`].
+    pub fn add_stand_ins(&mut self) -> Result<(), NotRestored> {
+        let Decoder::Stream(decoder) = &mut self.decoder else {
+            return Ok(());
+        };
+        let (mut input, mut ahead, mut ids) = (self.input.clone(), decoder.restarted(), Vec::new());
+        while !ahead.is_done() {
+            let piece = input.read(|scan| ahead.step(scan))?;
+            ids.extend(piece.iter().flat_map(stream::Piece::pending_ids));
+        }
+        decoder.add_stand_ins(ids);
+        Ok(())
+    }
+
     /// The next piece; `None` after the last.
     ///
     /// # Errors
-    /// `Nonsense`; and after the last piece `Deadlines`, if the pieces lack any.
+    /// `Nonsense` or `LargeElement`; and after the last piece `Deadlines`, if the pieces lack any.
     pub fn next_piece(&mut self) -> Result<Option<Piece>, NotRestored> {
-        next_piece(&mut self.decoder, &mut self.scan)
-    }
-}
-
-/// Reads the pieces of a dumped collection like [`DumpedPieces`], but owns the payload. The first call checks it.
-pub(crate) fn owned_pieces(dumped: Bytes) -> impl FnMut() -> Result<Option<Piece>, NotRestored> {
-    let (mut decoder, mut at) = (None, 1);
-    move || {
-        let decoder = match &mut decoder {
-            Some(decoder) => decoder,
-            none => match read_dump(&dumped)? {
-                Dumped::Collection(pieces) => none.insert(pieces.decoder),
-                Dumped::String(_) => return Err(NotRestored::Nonsense),
-            },
-        };
-        let rest = &dumped[at..dumped.len() - VERSION_BYTES - CHECKSUM_BYTES];
-        let mut scan = Scan::new(rest, rest.len() as u64);
-        next_piece(decoder, &mut scan).inspect(|_| at += scan.at())
-    }
-}
-
-fn next_piece(decoder: &mut Decoder, scan: &mut Scan<'_>) -> Result<Option<Piece>, NotRestored> {
-    while !decoder.is_done() {
-        let step = decoder.step(scan, &Templates::new());
-        if let Some(piece) = step.map_err(|_| NotRestored::Nonsense)? {
-            return Ok(Some(piece));
+        let templates = Templates::new();
+        while !self.decoder.is_done() {
+            if let Some(piece) = self
+                .input
+                .read(|scan| self.decoder.step(scan, &templates))?
+            {
+                return Ok(Some(piece));
+            }
         }
+        if self.decoder.has_deadlines() {
+            return Err(NotRestored::Deadlines);
+        }
+        self.input.check_end().map(|()| None)
     }
-    if decoder.has_deadlines() {
-        return Err(NotRestored::Deadlines);
-    }
-    scan.is_at_end()
-        .then_some(None)
-        .ok_or(NotRestored::Nonsense)
 }

@@ -24,6 +24,7 @@ async fn read_in<R: storage::Reader>(reader: R, read_bytes: usize) -> Result<u64
     let mut last = 0;
     while let Some(item) = file.next().await? {
         if let Item::Entry { offset, .. }
+        | Item::LongString { offset, .. }
         | Item::Collection { offset, .. }
         | Item::Unsupported { offset, .. } = item
         {

@@ -29,6 +29,18 @@ pub enum Item<'a> {
         /// When it expires, in milliseconds since 1970; 0 is never. It may have passed.
         deadline_ms: u64,
     },
+    /// A string that is too long to be returned whole. [`Reader::next_part`](super::Reader::next_part) reads its
+    /// bytes; otherwise the next call checks and skips them.
+    LongString {
+        /// Where it begins in the file.
+        offset: u64,
+        /// The database that it is in.
+        database: u64,
+        /// Its key.
+        key: &'a [u8],
+        /// When it expires, in milliseconds since 1970; 0 is never. It may have passed.
+        deadline_ms: u64,
+    },
     /// A list, a set, a sorted set, a hash or a stream. [`Reader::pieces`](super::Reader::pieces) reads its elements;
     /// otherwise the next call skips them.
     Collection {

@@ -51,22 +51,15 @@ impl Element {
     }
 }
 
-/// All elements of a listpack.
-pub(super) fn read(bytes: &Bytes) -> Result<Vec<Element>, Stop> {
-    let mut cursor = Cursor::new(bytes);
-    cursor.total_length()?;
-    let count = u16::from_le_bytes(cursor.array()?);
-    let mut elements = Vec::new();
-    while !cursor.is_at_end_mark() {
-        let begin = cursor.at();
-        elements.push(element(&mut cursor)?);
-        let len = cursor.at() - begin;
-        skip_back_length(&mut cursor, len)?;
-    }
-    super::packed::counted(elements, count)
+/// Reads an element and its back-length.
+pub(super) fn element(cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
+    let begin = cursor.at();
+    let element = content(cursor)?;
+    skip_back_length(cursor, cursor.at() - begin)?;
+    Ok(element)
 }
 
-fn element(cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
+fn content(cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
     let first = cursor.byte()?;
     let len = match first {
         0x00..=0x7f => return Ok(Element::Integer(first.into())),
@@ -195,7 +188,18 @@ impl Builder {
 
 #[cfg(test)]
 mod tests {
+    use super::super::packed::{Packed, Packing};
+    use super::super::put_string;
+    use super::super::scan::Scan;
     use super::*;
+
+    fn read(listpack: &Bytes) -> Result<Vec<Element>, Stop> {
+        let mut string = Vec::new();
+        put_string(&mut string, listpack);
+        let mut scan = Scan::new(&string, string.len() as u64);
+        let mut packed = Packed::open(Packing::Listpack, &mut scan)?;
+        std::iter::from_fn(|| packed.next(&mut scan).transpose()).collect()
+    }
 
     #[test]
     fn elements_of_every_width_are_read_as_they_were_written() {

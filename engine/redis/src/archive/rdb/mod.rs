@@ -1,7 +1,7 @@
 //! RDB, Redis's snapshot file: written as version 9 to 12, read from version 1 to 17, and both in Valkey 9's dialect.
 //!
-//! A file to be read may hold anything that Redis wrote: strings are returned whole, collections in [pieces](Piece),
-//! and values of other types are named and skipped ([`Item::Unsupported`]). docs/internals/archive.md shows how a file
+//! A file to be read may hold anything that Redis wrote: long strings are returned in parts, collections in
+//! [pieces](Piece), and values of other types are named and skipped ([`Item::Unsupported`]). docs/internals/archive.md shows how a file
 //! is written.
 //!
 //! ```
@@ -35,6 +35,7 @@ mod item;
 mod kind;
 mod libraries;
 pub(crate) mod listpack;
+mod long_string;
 mod packed;
 mod piece;
 mod read;
@@ -47,14 +48,16 @@ mod version;
 mod window;
 mod write;
 
-pub(crate) use dump::owned_pieces;
-pub use dump::{Dumped, DumpedPieces, NotRestored, dump_string, read_dump, sealed};
-pub(crate) use dump::{dump_version, may_have_newer_encoding};
+pub use dump::{Dumped, DumpedPieces, DumpedString, NotRestored, dump_string, read_dump, sealed};
+pub(crate) use dump::{
+    dump_version, may_have_newer_encoding, read_checked_dump, with_oldest_version,
+};
 pub use encode::{EncodeOptions, Encoder};
 pub(crate) use encode::{Strings, put_length, put_lzf_head, put_select, put_string, value_type};
 pub use item::{Ending, Item};
 pub use kind::ValueKind;
 pub use libraries::{dump_libraries, library_items, read_libraries};
+pub(crate) use piece::PieceSize;
 pub use piece::{ElementDeadline, Field, MAX_FIELD_DEADLINE_MS, Piece, field_deadline_commands};
 pub use read::{Pieces, Reader};
 pub use version::is_rdb;

@@ -6,8 +6,20 @@ use super::stream;
 use crate::double;
 use trilith_store::sorted::SortedSet;
 
-/// The most elements in a command, and in a piece that does not come from one packed string.
+/// The most elements in a command and in a piece.
 pub(super) const PIECE_ELEMENTS: usize = 512;
+/// A piece ends once it has so many bytes.
+pub(super) const PIECE_BYTES: usize = 256 << 10;
+
+/// Where pieces end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum PieceSize {
+    /// Wherever they reach their limits.
+    #[default]
+    Bounded,
+    /// Never within a packed string. The records that older RESTORE entries write depend on that.
+    WholePacks,
+}
 
 /// Some elements of a collection, in the order of the file.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,18 +3,27 @@
 use bytes::Bytes;
 
 use super::length;
+use super::long_string::LongString;
 use crate::archive::lzf;
 use trilith_store::record::VALUE_BYTES_MAX;
+
+/// The most memory that one element of a file may take. Only a stream's entry can exceed it.
+pub(super) const MAX_ELEMENT_BYTES: usize = 2 * VALUE_BYTES_MAX;
+
+pub(super) const INVALID_LZF: Stop = Stop::Damage("invalid LZF-compressed string");
+const TRUNCATED: Stop = Stop::Damage("unexpected end of file in a string");
 
 /// Why bytes could not be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
-    /// So many bytes are needed, counted from the beginning.
+    /// So many bytes are needed, counted from the beginning or the last [commit](Scan::commit).
     Needs(usize),
     /// They are invalid.
     Damage(&'static str),
     /// A string is longer than a value may be.
     TooLong(u64),
+    /// An element would take more memory than the reader allows.
+    LargeElement,
     /// A value that cannot be skipped.
     Sealed,
     /// An item of a type that is not known.
@@ -27,6 +36,9 @@ pub(super) struct Scan<'a> {
     at: usize,
     /// Bytes of the file from the first byte on: there is nothing behind them.
     left: u64,
+    /// The number of bytes before `bytes`.
+    committed: usize,
+    max_element_bytes: usize,
 }
 
 /// Where a string is, and its encoding.
@@ -54,12 +66,43 @@ enum Length {
 
 impl<'a> Scan<'a> {
     pub(super) fn new(bytes: &'a [u8], left: u64) -> Self {
-        Self { bytes, at: 0, left }
+        Self {
+            bytes,
+            at: 0,
+            left,
+            committed: 0,
+            max_element_bytes: MAX_ELEMENT_BYTES,
+        }
+    }
+
+    pub(super) fn with_max_element_bytes(mut self, bytes: usize) -> Self {
+        self.max_element_bytes = bytes;
+        self
+    }
+
+    /// Fails if an element may not take so much memory.
+    pub(super) fn check_element(&self, bytes: usize) -> Result<(), Stop> {
+        match bytes > self.max_element_bytes {
+            true => Err(Stop::LargeElement),
+            false => Ok(()),
+        }
     }
 
     /// The present offset.
     pub(super) fn at(&self) -> usize {
-        self.at
+        self.committed + self.at
+    }
+
+    /// Marks the bytes so far as used: after [`Stop::Needs`], reading continues here.
+    pub(super) fn commit(&mut self) {
+        self.bytes = &self.bytes[self.at..];
+        self.left -= self.at as u64;
+        self.committed += std::mem::take(&mut self.at);
+    }
+
+    /// The offset of the last commit.
+    pub(super) fn committed(&self) -> usize {
+        self.committed
     }
 
     /// Whether all bytes have been read.
@@ -136,9 +179,45 @@ impl<'a> Scan<'a> {
         if let Text::Plain { from, len } = text {
             return Ok(Bytes::copy_from_slice(&self.bytes[from..from + len]));
         }
+        if let Text::Compressed { len, .. } = text {
+            self.check_element(len)?;
+        }
         let mut unpacked = Vec::new();
         text.unpack(self.bytes, &mut unpacked)?;
         Ok(unpacked.into())
+    }
+
+    /// Begins the next string if `is_long` holds for its stored and its real length. Otherwise it reads nothing.
+    #[inline]
+    pub(super) fn long_string(
+        &mut self,
+        is_long: impl FnOnce(usize, usize) -> bool,
+    ) -> Result<Option<LongString>, Stop> {
+        let begin = self.at;
+        let (stored, len, is_compressed) = match self.length()? {
+            Length::Plain(len) => (len, len, false),
+            Length::Number(_) => (0, 0, false),
+            Length::Compressed => (self.number()?, self.number()?, true),
+        };
+        let [stored_bytes, bytes] = [stored, len].map(|len| len.try_into().unwrap_or(usize::MAX));
+        if !is_long(stored_bytes, bytes) {
+            self.at = begin;
+            Ok(None)
+        } else if (self.at as u64).saturating_add(stored) > self.left {
+            Err(TRUNCATED)
+        } else if bytes > VALUE_BYTES_MAX {
+            Err(Stop::TooLong(len))
+        } else if bytes > lzf::max_output_bytes(stored_bytes) {
+            Err(INVALID_LZF)
+        } else {
+            Ok(Some(LongString::new(stored_bytes, bytes, is_compressed)))
+        }
+    }
+
+    /// The next `len` bytes, which stay unread.
+    pub(super) fn peek(&self, len: usize) -> Result<&'a [u8], Stop> {
+        let end = self.at + len;
+        self.bytes.get(self.at..end).ok_or(Stop::Needs(end))
     }
 
     /// The next `len` bytes as they are.
@@ -177,7 +256,7 @@ impl<'a> Scan<'a> {
             return Ok(len as usize);
         }
         if end > self.left {
-            return Err(Stop::Damage("unexpected end of file in a string"));
+            return Err(TRUNCATED);
         }
         if len > VALUE_BYTES_MAX as u64 {
             return Err(Stop::TooLong(len));
@@ -212,8 +291,7 @@ impl Text {
             }
             Self::Compressed { from, stored, len } => {
                 scratch.clear();
-                lzf::decompress(&bytes[from..from + stored], len, scratch)
-                    .ok_or(Stop::Damage("invalid LZF-compressed string"))?;
+                lzf::decompress(&bytes[from..from + stored], len, scratch).ok_or(INVALID_LZF)?;
             }
         }
         Ok(())

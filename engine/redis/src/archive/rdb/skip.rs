@@ -2,7 +2,7 @@
 
 use super::CHECKSUM_BYTES;
 use super::kind::Layout;
-use super::scan::{Scan, Stop};
+use super::scan::{MAX_ELEMENT_BYTES, Scan, Stop};
 use super::window::Window;
 use trilith_store::record::VALUE_BYTES_MAX;
 use trilith_store::storage::Reader;
@@ -244,7 +244,11 @@ pub(super) async fn taken<R: Reader, T>(
                 window.take(bytes);
                 return Ok(found);
             }
-            Err(stop) => resolve(window, stop).await?,
+            Err(stop) => {
+                let bytes = scan.committed();
+                window.take(bytes);
+                resolve(window, stop).await?;
+            }
         }
     }
 }
@@ -257,6 +261,10 @@ pub(super) async fn resolve<R: Reader>(window: &mut Window<R>, stop: Stop) -> Re
         Stop::TooLong(len) => {
             let detail =
                 format!("string of {len} bytes exceeds the limit of {VALUE_BYTES_MAX} bytes");
+            Err(window.error(ErrorKind::Invalid, detail))
+        }
+        Stop::LargeElement => {
+            let detail = format!("stream entry exceeds the limit of {MAX_ELEMENT_BYTES} bytes");
             Err(window.error(ErrorKind::Invalid, detail))
         }
         Stop::Unknown(number) => Err(unknown(window, number).await?),

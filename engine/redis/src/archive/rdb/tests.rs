@@ -1,6 +1,7 @@
 //! The codec's output and input, byte by byte, and the files it refuses.
 
 mod collections;
+mod long_values;
 mod other_servers;
 mod other_types;
 mod refusals;
@@ -67,7 +68,7 @@ async fn open(
 /// Reads a file in pieces of this many bytes.
 fn read_in(bytes: &[u8], read_bytes: usize) -> Result<Content> {
     block_on(async {
-        let mut file = open(bytes, read_bytes).await?;
+        let mut file = open(bytes, read_bytes).await?.with_whole_strings();
         let (mut items, mut entries) = (Vec::new(), Vec::new());
         loop {
             match file.next().await {

@@ -38,6 +38,15 @@ impl<R: Reader> Window<R> {
         }
     }
 
+    /// Another window at this offset, for reading ahead. Its checksum is of no use.
+    pub(super) fn fork(&self) -> Self {
+        Self {
+            base: self.offset(),
+            // Most values are short.
+            ..Self::new(self.reader.clone(), self.object.clone(), READ_BYTES / 16)
+        }
+    }
+
     /// The bytes that are in memory and not taken.
     #[inline]
     pub(super) fn rest(&self) -> &[u8] {

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use crate::archiver::KeyWalk;
 use crate::archiver::clear::put_deletes;
-use crate::archiver::placeholders::ValueCommands;
+use crate::archiver::value_commands::ValueCommands;
 use crate::command::{Commands, Placeholder};
 use trilith_store::db::{Pin, Range};
 use trilith_store::ranges::RangeDb;
@@ -28,7 +28,7 @@ pub(super) struct Deferred<S: Storage, R: Runtime> {
 
 /// Generates the commands of a [`Deferred`].
 pub(super) enum Generator<S: Storage, R: Runtime> {
-    Create(ValueCommands<S, R>),
+    Create(Box<ValueCommands<S, R>>),
     Delete(Box<KeyWalk<S, R>>),
 }
 
@@ -36,7 +36,9 @@ impl<S: Storage, R: Runtime> Deferred<S, R> {
     pub fn generator(&self) -> Result<Generator<S, R>> {
         let pin = self.pin.clone();
         Ok(match &self.effect {
-            Effect::Create(placeholder) => Generator::Create(ValueCommands::new(placeholder, pin)?),
+            Effect::Create(placeholder) => {
+                Generator::Create(Box::new(ValueCommands::new(placeholder, pin)?))
+            }
             Effect::Delete(span) => Generator::Delete(Box::new(KeyWalk::new(pin, span.clone()))),
         })
     }

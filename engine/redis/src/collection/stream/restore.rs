@@ -2,9 +2,12 @@
 
 use super::super::{Collection, Damaged, Nodes};
 use super::{Group, Stream, commands};
-use crate::archive::rdb::stream::Piece;
+use crate::archive::rdb::stream::{Id, Piece, StandIns};
 use crate::collection::End;
 use trilith_store::halt::Halt;
+
+/// How many pending entries are looked up at a time.
+const PAGE_PENDING: u64 = 256;
 
 /// The piece of a stream that is read next. The numbers are ranks.
 #[derive(Clone, Copy)]
@@ -51,6 +54,17 @@ impl Stream {
                 let mut group = self.group(nodes, &group)?.ok_or(Damaged)?;
                 self.deliver(nodes, &mut group, &name, activity, &pending)?;
             }
+            Piece::Delete { ids, counters } => {
+                for id in ids {
+                    self.remove(nodes, id)?;
+                }
+                self.counters = counters;
+                self.journal(nodes, |key| commands::reset_max_deleted_id(key, counters))?;
+            }
+            Piece::Trim { len, counters } => {
+                self.trim(nodes, self.len().saturating_sub(len))?;
+                self.set_counters(nodes, counters)?;
+            }
         }
         Ok(())
     }
@@ -62,9 +76,37 @@ impl Stream {
         while let Some(piece) = self.piece(nodes, &mut next, u32::MAX.into())? {
             pieces.push(piece);
         }
+        if copy.buffer.has_stand_ins() {
+            let mut stand_ins = StandIns::new(pieces.iter().flat_map(Piece::pending_ids).collect());
+            pieces.drain(..).for_each(|piece| stand_ins.push(piece));
+            stand_ins.finish();
+            pieces.extend(std::iter::from_fn(|| stand_ins.pop()));
+        }
         pieces
             .into_iter()
             .try_for_each(|piece| copy.restore(nodes, piece))
+    }
+
+    /// A reader of the IDs that are pending and whose entries are deleted, some at a time. If it halts, the same are read again.
+    pub(crate) fn deleted_pending(
+        self,
+    ) -> impl FnMut(&dyn Nodes) -> Result<Option<Vec<Id>>, Halt> + Send + Sync {
+        let mut position = NextPiece::Group(0);
+        move |nodes| {
+            let mut next = position;
+            let Some(piece) = self.piece(nodes, &mut next, PAGE_PENDING)? else {
+                return Ok(None);
+            };
+            let (pending, mut deleted) = (Vec::from_iter(piece.pending_ids()), Vec::new());
+            self.prefetch(nodes, &pending)?;
+            for id in pending {
+                if !self.contains(nodes, id)? {
+                    deleted.push(id);
+                }
+            }
+            position = next;
+            Ok(Some(deleted))
+        }
     }
 
     /// Reads a piece of up to `len` elements. `next` advances only on success.

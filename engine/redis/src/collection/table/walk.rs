@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Table, find};
 use crate::collection::buffer::Buffer;
 use crate::collection::overflow::Contents;
-use crate::collection::{Damaged, Nodes, Pager, Picks};
+use crate::collection::{Damaged, End, Nodes, Pager, Picks};
 use trilith_store::halt::Halt;
 use trilith_store::random::Random;
 
@@ -67,8 +67,26 @@ impl Table {
             self.collect(nodes, buffer, next..end, &mut contents)?;
             next = end;
         }
+        let mut after = Pager {
+            bucket: next,
+            ..*pager
+        };
+        if let Some(taken) = pager.taken {
+            // The same buckets are collected again until all of their entries are taken.
+            let all = contents.len();
+            contents = contents.only(taken.min(all)..all).page(buffer, End::Front);
+            match taken + contents.len() {
+                taken if taken < all => {
+                    after = Pager {
+                        taken: Some(taken),
+                        ..*pager
+                    }
+                }
+                _ => after.taken = Some(0),
+            }
+        }
         let page = self.finish(nodes, buffer, contents)?;
-        pager.bucket = next;
+        *pager = after;
         Ok(page)
     }
 

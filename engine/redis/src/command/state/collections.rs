@@ -194,6 +194,7 @@ impl State<'_> {
             key: key.clone(),
             seed: self.random.next(),
             journals: self.scope.journals,
+            has_stand_ins: self.scope.bounds.semantics >= SEMANTICS_0_3,
             ..self.unseeded_context(home)
         }
     }

@@ -1,8 +1,8 @@
 //! Begins, ends and undoes commands, and the transactions and scripts around them.
 
 use super::State;
-use crate::command::payload::Quota;
-use crate::command::{Command, Reply, Spec};
+use crate::command::payload::{Bounds, Quota};
+use crate::command::{Command, Reply, SEMANTICS_0_3, Spec};
 use trilith_store::halt::Halt;
 use trilith_store::ranges::Savepoint;
 
@@ -40,7 +40,11 @@ impl State<'_> {
     #[inline]
     pub(in crate::command) fn begin_unit(&mut self, command: &Command) -> Mark {
         if self.meter.quota().is_some() {
-            self.meter.allow_arguments(command.argument_bytes());
+            self.meter
+                .allow_arguments(match self.scope.bounds.semantics {
+                    SEMANTICS_0_3.. => command.argument_bytes(),
+                    _ => command.decompressed_argument_bytes(),
+                });
         }
         self.changes.seal();
         self.begin(None)
@@ -99,6 +103,16 @@ impl State<'_> {
     #[inline]
     pub fn reserve(&self, bytes: usize) -> Result<(), Halt> {
         self.meter.charge(bytes as u64)
+    }
+
+    /// The semantics, limits and quota that the command runs with.
+    pub(in crate::command) fn bounds(&self) -> Bounds {
+        self.scope.bounds
+    }
+
+    /// The most memory that the command, transaction or script may take.
+    pub(in crate::command) fn memory_limit(&self) -> u64 {
+        self.meter.limit()
     }
 
     /// Grants a chunked string of this size the allowance that a whole one gets when it is read.

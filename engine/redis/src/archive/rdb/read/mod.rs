@@ -4,9 +4,12 @@ mod pieces;
 
 pub use pieces::Pieces;
 
+use bytes::Bytes;
+
 use super::decode::{NO_TEMPLATE, Templates};
 use super::item::{Ending, Item};
 use super::kind::{self, Layout};
+use super::long_string::LongString;
 use super::scan::{Scan, Stop, Text};
 use super::version::{Dialect, Unread, read_header};
 use super::window::{READ_BYTES, Window};
@@ -20,7 +23,7 @@ pub(super) const READING: &str = "reading an RDB entry";
 /// The most memory that is kept for the next string that has to be unpacked.
 const SCRATCH_BYTES: usize = 1 << 20;
 
-/// Reads one file from its beginning to its end. Holds about a megabyte, or the longest entry if that is more.
+/// Reads one file from its beginning to its end. Holds about a megabyte, or the longest element of a collection if that is more.
 ///
 /// Items that are returned before the end are not yet known to be sound: the checksum comes last.
 pub struct Reader<R> {
@@ -38,6 +41,9 @@ pub struct Reader<R> {
     collection: Option<ValueKind>,
     /// A collection has been read in part.
     is_within_value: bool,
+    /// The unread rest of the value of an [`Item::LongString`].
+    long_string: Option<LongString>,
+    has_whole_strings: bool,
     templates: Templates,
     key: Vec<u8>,
     value: Vec<u8>,
@@ -58,6 +64,7 @@ enum What {
     Select,
     Sizes(Sizes),
     Entry { key: Text, value: Text },
+    LongString { key: Text },
     Value { key: Text, kind: ValueKind },
     Library(Text),
     Functions,
@@ -100,12 +107,21 @@ impl<R: storage::Reader> Reader<R> {
             pending: None,
             collection: None,
             is_within_value: false,
+            long_string: None,
+            has_whole_strings: false,
             templates: Templates::new(),
             key: Vec::new(),
             value: Vec::new(),
             ending: None,
             failed: None,
         })
+    }
+
+    /// Returns every string as an [`Item::Entry`], however long it is.
+    #[must_use]
+    pub fn with_whole_strings(mut self) -> Self {
+        self.has_whole_strings = true;
+        self
     }
 
     /// The file's version.
@@ -141,6 +157,21 @@ impl<R: storage::Reader> Reader<R> {
         }
     }
 
+    /// The next part of the [`Item::LongString`] that [`next`](Self::next) has just returned; `None` after the last.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn next_part(&mut self) -> Result<Option<Bytes>> {
+        let Some(string) = &mut self.long_string else {
+            return Ok(None);
+        };
+        let part = skip::taken(&mut self.window, |scan| string.next_part(scan)).await;
+        if !matches!(part, Ok(Some(_))) {
+            self.long_string = None;
+        }
+        part.inspect_err(|error| self.failed = Some(error.clone()))
+    }
+
     async fn advance(&mut self) -> Result<Option<Found>> {
         if self.ending.is_some() {
             return Ok(None);
@@ -152,6 +183,9 @@ impl<R: storage::Reader> Reader<R> {
             ));
         }
         self.collection = None;
+        while self.long_string.is_some() {
+            Box::pin(self.next_part()).await?;
+        }
         // Releases the memory of a long string.
         self.value.shrink_to(SCRATCH_BYTES);
         if let Some(layout) = self.pending.take() {
@@ -203,8 +237,15 @@ impl<R: storage::Reader> Reader<R> {
         if number != 0 {
             return self.rare_step(number);
         }
-        let (key, value) = (scan.text()?, scan.text()?);
+        let key = scan.text()?;
         key.unpack(bytes, &mut self.key)?;
+        if !self.has_whole_strings
+            && let Some(string) = scan.long_string(LongString::is_long_value)?
+        {
+            self.long_string = Some(string);
+            return Ok((Step::Item(What::LongString { key }), scan.at()));
+        }
+        let value = scan.text()?;
         value.unpack(bytes, &mut self.value)?;
         Ok((Step::Item(What::Entry { key, value }), scan.at()))
     }
@@ -334,6 +375,12 @@ impl<R: storage::Reader> Reader<R> {
                 database,
                 key: key.bytes(bytes, &self.key),
                 value: value.bytes(bytes, &self.value),
+                deadline_ms: found.deadline_ms,
+            },
+            What::LongString { key } => Item::LongString {
+                offset,
+                database,
+                key: key.bytes(bytes, &self.key),
                 deadline_ms: found.deadline_ms,
             },
             What::Aux { name, value } => Item::Aux {

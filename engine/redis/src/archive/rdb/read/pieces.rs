@@ -1,7 +1,7 @@
 //! Reads the elements of a collection in a file. A program that never asks for them has none of the decoders.
 
 use super::super::decode::Decoder;
-use super::super::{ElementDeadline, Piece, skip};
+use super::super::{ElementDeadline, Piece, PieceSize, skip, stream};
 use super::Reader;
 use trilith_store::{Result, storage};
 
@@ -15,7 +15,8 @@ impl<R: storage::Reader> Reader<R> {
     /// The pieces of the collection that [`next`](Self::next) has just returned; none after any other item.
     pub fn pieces(&mut self) -> Pieces<'_, R> {
         let kind = self.collection.take();
-        let decoder = kind.and_then(|kind| Some(Decoder::new(kind, self.pending.take()?)));
+        let decoder = kind
+            .and_then(|kind| Some(Decoder::new(kind, self.pending.take()?, PieceSize::Bounded)));
         self.is_within_value |= decoder.is_some();
         Pieces {
             file: self,
@@ -25,6 +26,25 @@ impl<R: storage::Reader> Reader<R> {
 }
 
 impl<R: storage::Reader> Pieces<'_, R> {
+    /// Adds [stand-ins](stream::StandIns) to the pieces of a stream. Call it before the first piece. It reads ahead, so
+    /// the file has to allow reads at any offset.
+    ///
+    /// # Errors
+    /// As [`Reader::next`].
+    pub async fn add_stand_ins(&mut self) -> Result<()> {
+        let Some(Decoder::Stream(decoder)) = &mut self.decoder else {
+            return Ok(());
+        };
+        let (mut window, mut ahead) = (self.file.window.fork(), decoder.restarted());
+        let mut ids = Vec::new();
+        while !ahead.is_done() {
+            let piece = skip::taken(&mut window, |scan| ahead.step(scan)).await?;
+            ids.extend(piece.iter().flat_map(stream::Piece::pending_ids));
+        }
+        decoder.add_stand_ins(ids);
+        Ok(())
+    }
+
     /// The next piece; `None` after the last.
     ///
     /// # Errors

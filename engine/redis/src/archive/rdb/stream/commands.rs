@@ -35,6 +35,13 @@ impl Piece {
                     .chain(claims(key, group, name, pending))
                     .collect()
             }
+            Self::Delete { ids, counters } => {
+                let delete = command("XDEL", key, ids.iter().map(|id| id.text()));
+                [vec![delete], reset_max_deleted_id(key, *counters)].concat()
+            }
+            Self::Trim { len, counters } => {
+                [vec![trim(key, *len)], set_counters(key, *counters)].concat()
+            }
         }
     }
 }
@@ -140,7 +147,7 @@ pub(crate) fn set_position(key: &Bytes, group: &Bytes, position: Position) -> Wo
 /// One XCLAIM for each run of deliveries with the same time and count.
 ///
 /// No command of Redis makes a deleted entry pending. Trilith does so if FORCE is given twice, which Redis reads as
-/// once: it drops such an entry, as it does when it loads its own rewritten AOF.
+/// once: it drops such an entry, unless it has a [stand-in](super::StandIns).
 pub(crate) fn claims(
     key: &Bytes,
     group: &Bytes,
@@ -161,6 +168,18 @@ pub(crate) fn claims(
     };
     let runs = deliveries.chunk_by(|a, b| (a.time_ms, a.count) == (b.time_ms, b.count));
     runs.map(claim).collect()
+}
+
+/// The IDs among the arguments of an XCLAIM that restores pending entries. Any other XCLAIM has none.
+pub fn restored_ids(arguments: &[Bytes]) -> &[Bytes] {
+    match arguments {
+        [_, _, _, _, ids @ .., time, _, _, _, _, force, again]
+            if time == "TIME" && force == "FORCE" && again == "FORCE" =>
+        {
+            ids
+        }
+        _ => &[],
+    }
 }
 
 fn position_words(position: Position) -> [Bytes; 3] {

@@ -8,12 +8,16 @@
 //! | 4 | 26 | records of idempotent producers, which are dropped |
 //! | 5 | 27 | pending entries without an owner, which go to a consumer with an empty name |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_128;
 
+use super::super::piece::{PIECE_BYTES, PieceSize};
 use super::super::scan::{Scan, Stop};
-use super::{Activity, Counters, Delivery, Id, Piece, Position, entries};
+use super::entries::Block;
+use super::pending::UnownedEntries;
+use super::{Activity, Counters, Delivery, Entry, Id, Piece, Position, StandIns};
 
 /// The most pending entries in a piece.
 const PIECE_PENDING_MAX: u64 = 1000;
@@ -43,40 +47,84 @@ type Step = Result<(Next, Option<Piece>), Stop>;
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
     version: u8,
+    size: PieceSize,
+    stand_ins: Option<StandIns>,
     next: Next,
+    /// The listpack that is being read.
+    block: Option<Block>,
+    /// The entries for the next piece, and the memory that they take once they no longer share their fields.
+    entries: Vec<Entry>,
+    entry_bytes: usize,
     /// The number of entries so far, and their lowest and highest ID.
     len: u64,
     first_id: Id,
     top_id: Id,
     counters: Counters,
     groups_left: u64,
-    group_names: BTreeSet<Bytes>,
+    /// Hashes, as the names may be long.
+    group_names: BTreeSet<u128>,
     group: Bytes,
-    /// The group's pending entries whose owners are still to come.
-    pending: BTreeMap<Id, Delivery>,
+    pending: UnownedEntries,
     consumers_left: u64,
     consumer: Bytes,
     activity: Activity,
 }
 
 impl Decoder {
-    pub(in super::super) fn new(version: u8) -> Self {
+    pub(in super::super) fn new(version: u8, size: PieceSize) -> Self {
         Self {
             version,
+            size,
             ..Self::default()
         }
     }
 
-    pub(in super::super) fn is_done(&self) -> bool {
-        self.next == Next::Done
+    /// A decoder for another pass over the same stream.
+    pub(in super::super) fn restarted(&self) -> Self {
+        Self::new(self.version, self.size)
     }
 
-    /// Reads one unit. It can be repeated after [`Stop::Needs`]: each unit is read whole before the decoder changes.
+    /// Adds stand-ins for those of the `pending` IDs that have no entry.
+    pub(in super::super) fn add_stand_ins(&mut self, pending: Vec<Id>) {
+        self.stand_ins = (!pending.is_empty()).then(|| StandIns::new(pending));
+    }
+
+    pub(in super::super) fn is_done(&self) -> bool {
+        self.next == Next::Done && self.stand_ins.is_none()
+    }
+
+    /// Reads one unit. It can be repeated after [`Stop::Needs`], with the bytes that it has not committed.
     pub(in super::super) fn step(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
+        if let Some(piece) = self.stand_ins.as_mut().and_then(StandIns::pop) {
+            return Ok(Some(piece));
+        }
+        if self.next == Next::Done {
+            self.stand_ins = None;
+        }
+        let piece = self.read_unit(scan)?;
+        let Some(stand_ins) = &mut self.stand_ins else {
+            return Ok(piece);
+        };
+        if let Some(piece) = piece {
+            stand_ins.push(piece);
+        }
+        if self.next == Next::Done {
+            stand_ins.finish();
+        }
+        Ok(None)
+    }
+
+    fn read_unit(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
         let (next, piece) = match self.next {
             Next::Start => (Next::Listpacks(scan.number()?), None),
             Next::Listpacks(0) => self.read_counters(scan)?,
-            Next::Listpacks(left) => (Next::Listpacks(left - 1), self.read_listpack(scan)?),
+            Next::Listpacks(left) => {
+                let piece = self.read_entries(scan)?;
+                (
+                    Next::Listpacks(left - u64::from(self.block.is_none())),
+                    piece,
+                )
+            }
             Next::Group => self.read_group(scan)?,
             Next::Pending(left) => (self.read_pending(scan, left)?, None),
             Next::Consumer => (self.read_consumer(scan)?, None),
@@ -103,21 +151,40 @@ impl Decoder {
         Ok(piece)
     }
 
-    fn read_listpack(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
-        let base = <[u8; 16]>::try_from(&scan.string()?[..]);
-        let base = base.map_err(|_| Stop::Damage("stream listpack key is not a valid ID"))?;
-        let entries = entries::decode(Id::from_bytes(base), &scan.string()?)?;
-        for entry in &entries {
-            if entry.id <= self.top_id {
-                return Err(Stop::Damage("stream IDs are out of order"));
-            }
-            if self.len == 0 {
-                self.first_id = entry.id;
-            }
-            self.top_id = entry.id;
-            self.len += 1;
+    /// Reads entries until the piece is full or the listpack ends.
+    fn read_entries(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
+        if self.block.is_none() {
+            self.block = Some(Block::open(scan)?);
         }
+        while let Some(block) = &mut self.block
+            && (self.entry_bytes < PIECE_BYTES || self.size == PieceSize::WholePacks)
+        {
+            match block.next(scan)? {
+                Some(entry) => self.add_entry(entry)?,
+                None => self.block = None,
+            }
+        }
+        self.entry_bytes = 0;
+        let entries = std::mem::take(&mut self.entries);
         Ok((!entries.is_empty()).then_some(Piece::Entries(entries)))
+    }
+
+    fn add_entry(&mut self, entry: Entry) -> Result<(), Stop> {
+        if entry.id <= self.top_id {
+            return Err(Stop::Damage("stream IDs are out of order"));
+        }
+        if self.len == 0 {
+            self.first_id = entry.id;
+        }
+        self.top_id = entry.id;
+        self.len += 1;
+        let bytes = entry
+            .fields
+            .iter()
+            .map(|field| size_of::<Bytes>() + field.len());
+        self.entry_bytes = self.entry_bytes.saturating_add(bytes.sum());
+        self.entries.push(entry);
+        Ok(())
     }
 
     fn read_counters(&mut self, scan: &mut Scan<'_>) -> Step {
@@ -157,11 +224,12 @@ impl Decoder {
             _ => i64::try_from(scan.number()?).ok(),
         };
         let next = Next::Pending(scan.number()?);
-        if !self.group_names.insert(name.clone()) {
+        if !self.group_names.insert(xxh3_128(&name)) {
             return Err(Stop::Damage("duplicate consumer group name"));
         }
         self.groups_left -= 1;
         self.group = name.clone();
+        self.pending = UnownedEntries::default();
         let position = Position {
             last_id,
             entries_read,
@@ -176,9 +244,9 @@ impl Decoder {
         }
         let id = Id::from_bytes(scan.array()?);
         let (time_ms, count) = (read_time(scan)?, clamp(scan.number()?));
-        match self.pending.insert(id, Delivery { id, time_ms, count }) {
-            None => Ok(Next::Pending(left - 1)),
-            Some(_) => Err(Stop::Damage("duplicate pending entry")),
+        match self.pending.insert(Delivery { id, time_ms, count }) {
+            true => Ok(Next::Pending(left - 1)),
+            false => Err(Stop::Damage("duplicate pending entry")),
         }
     }
 
@@ -201,10 +269,15 @@ impl Decoder {
 
     /// Reads some of the current consumer's IDs. Returns how many are still left.
     fn read_owned(&mut self, scan: &mut Scan<'_>, left: u64) -> Result<(u64, Piece), Stop> {
-        let count = left.min(PIECE_PENDING_MAX);
+        // Each pending entry is stored with the name of its owner.
+        let fitting = match self.size {
+            PieceSize::Bounded => PIECE_BYTES.div_ceil(self.consumer.len().max(1)) as u64,
+            PieceSize::WholePacks => u64::MAX,
+        };
+        let count = left.min(fitting).min(PIECE_PENDING_MAX);
         let ids = (0..count).map(|_| scan.array().map(Id::from_bytes));
         let ids = ids.collect::<Result<Vec<_>, _>>()?;
-        let pending: Option<Vec<_>> = ids.iter().map(|id| self.pending.remove(id)).collect();
+        let pending: Option<Vec<_>> = ids.iter().map(|&id| self.pending.remove(id)).collect();
         let piece = Piece::Consumer {
             group: self.group.clone(),
             name: self.consumer.clone(),

@@ -7,15 +7,20 @@
 //! ```
 
 use bytes::Bytes;
+use trilith_store::record::VALUE_BYTES_MAX;
 
 use super::super::listpack::{self, BackLength, Builder, Element};
-use super::super::scan::Stop;
+use super::super::packed::{Packed, Packing};
+use super::super::scan::{Scan, Stop};
 use super::{Entry, Id};
 
 const DELETED: i64 = 1;
 const SHARES_FIELDS: i64 = 2;
-/// The flags and both parts of the ID.
+/// The flags and both parts of the ID. The header begins with as many counts.
 const HEAD_ELEMENTS: usize = 3;
+
+/// Shorter strings are copied, so that a few of them do not keep a whole buffer in memory.
+const MIN_SHARED_BYTES: usize = 16 << 10;
 
 const MALFORMED: Stop = Stop::Damage("malformed stream entries");
 
@@ -74,61 +79,130 @@ pub(super) fn encode(first: &Entry, entries: &[Entry], form: BackLength) -> Vec<
     pack.finish()
 }
 
-/// The entries of a listpack that are not marked as deleted.
-pub(super) fn decode(base: Id, pack: &Bytes) -> Result<Vec<Entry>, Stop> {
-    let mut elements = Elements(listpack::read(pack)?.into_iter());
-    let (live, deleted, shared) = (elements.count()?, elements.count()?, elements.count()?);
-    let shared = elements.strings(shared)?;
-    elements.integer()?;
-    let mut entries = Vec::new();
-    for _ in 0..live + deleted {
-        entries.extend(elements.entry(base, &shared)?);
-    }
-    if entries.len() != live || elements.0.next().is_some() {
-        return Err(MALFORMED);
-    }
-    Ok(entries)
+/// Reads the entries of one listpack.
+#[derive(Debug)]
+pub(super) struct Block {
+    base: Id,
+    packed: Packed,
+    /// `None` until it has been read.
+    header: Option<Header>,
+    /// The elements so far of the header or of the next entry, and the memory that they take.
+    elements: Vec<Element>,
+    element_bytes: usize,
 }
 
-struct Elements(std::vec::IntoIter<Element>);
+#[derive(Debug)]
+struct Header {
+    live_left: usize,
+    deleted_left: usize,
+    shared: Vec<Bytes>,
+}
 
-impl Elements {
-    /// The next entry, unless it is marked as deleted.
-    fn entry(&mut self, base: Id, shared: &[Bytes]) -> Result<Option<Entry>, Stop> {
-        let flags = self.integer()?;
-        let ms = base.ms.wrapping_add_signed(self.integer()?);
-        let id = Id::new(ms, base.sequence.wrapping_add_signed(self.integer()?));
-        let fields = if flags & SHARES_FIELDS == 0 {
-            let pairs = self.count()?;
-            self.strings(2 * pairs)?
-        } else {
-            let pairs = shared.iter().zip(self.strings(shared.len())?);
-            pairs
-                .flat_map(|(field, value)| [field.clone(), value])
-                .collect()
-        };
-        self.integer()?;
-        if fields.is_empty() {
-            return Err(MALFORMED);
+impl Block {
+    /// Begins to read a listpack and the ID before it.
+    pub(super) fn open(scan: &mut Scan<'_>) -> Result<Self, Stop> {
+        let base = <[u8; 16]>::try_from(&scan.string()?[..]);
+        let base = base.map_err(|_| Stop::Damage("stream listpack key is not a valid ID"))?;
+        Ok(Self {
+            base: Id::from_bytes(base),
+            packed: Packed::open(Packing::Listpack, scan)?,
+            header: None,
+            elements: Vec::new(),
+            element_bytes: 0,
+        })
+    }
+
+    /// The next entry that is not marked as deleted; `None` after the last. It can be repeated after [`Stop::Needs`].
+    pub(super) fn next(&mut self, scan: &mut Scan<'_>) -> Result<Option<Entry>, Stop> {
+        loop {
+            let Some(header) = &self.header else {
+                self.header = Some(self.read_header(scan)?);
+                continue;
+            };
+            if header.live_left == 0 && header.deleted_left == 0 {
+                return self.packed.next(scan)?.map_or(Ok(None), |_| Err(MALFORMED));
+            }
+            if let Some(entry) = self.read_entry(scan, header.shared.len())? {
+                return Ok(Some(entry));
+            }
         }
-        Ok((flags & DELETED == 0).then_some(Entry { id, fields }))
     }
 
-    fn integer(&mut self) -> Result<i64, Stop> {
-        self.0.next().ok_or(MALFORMED)?.integer().ok_or(MALFORMED)
+    fn read_header(&mut self, scan: &mut Scan<'_>) -> Result<Header, Stop> {
+        self.collect(scan, HEAD_ELEMENTS)?;
+        let (live_left, deleted_left) = (self.count(0)?, self.count(1)?);
+        let shared = self.take_strings(scan, HEAD_ELEMENTS, self.count(2)?)?;
+        Ok(Header {
+            live_left,
+            deleted_left,
+            shared,
+        })
     }
 
-    /// A count, which cannot exceed the number of elements that are left.
-    fn count(&mut self) -> Result<usize, Stop> {
-        let count = usize::try_from(self.integer()?).ok();
+    /// Reads an entry, and returns it unless it is marked as deleted.
+    fn read_entry(&mut self, scan: &mut Scan<'_>, shared: usize) -> Result<Option<Entry>, Stop> {
+        self.collect(scan, HEAD_ELEMENTS + 1)?;
+        let flags = self.integer(0)?;
+        let ms = self.base.ms.wrapping_add_signed(self.integer(1)?);
+        let id = Id::new(ms, self.base.sequence.wrapping_add_signed(self.integer(2)?));
+        let mut fields = match flags & SHARES_FIELDS {
+            0 => self.take_strings(scan, HEAD_ELEMENTS + 1, 2 * self.count(HEAD_ELEMENTS)?)?,
+            _ => self.take_strings(scan, HEAD_ELEMENTS, shared)?,
+        };
+        let header = self.header.as_mut().filter(|_| !fields.is_empty());
+        let header = header.ok_or(MALFORMED)?;
+        if flags & DELETED != 0 {
+            header.deleted_left = header.deleted_left.checked_sub(1).ok_or(MALFORMED)?;
+            return Ok(None);
+        }
+        header.live_left = header.live_left.checked_sub(1).ok_or(MALFORMED)?;
+        if flags & SHARES_FIELDS != 0 {
+            let pairs = header.shared.iter().zip(fields);
+            fields = Vec::from_iter(pairs.flat_map(|(field, value)| [field.clone(), value]));
+        }
+        Ok(Some(Entry { id, fields }))
+    }
+
+    /// Reads on until there are `len` elements.
+    fn collect(&mut self, scan: &mut Scan<'_>, len: usize) -> Result<(), Stop> {
+        while self.elements.len() < len {
+            let mut element = self.packed.next(scan)?.ok_or(MALFORMED)?;
+            self.element_bytes += size_of::<Element>();
+            if let Element::String(string) = &mut element {
+                self.element_bytes += string.len();
+                if string.len() < MIN_SHARED_BYTES {
+                    *string = Bytes::copy_from_slice(string);
+                }
+            }
+            scan.check_element(self.element_bytes)?;
+            self.elements.push(element);
+        }
+        Ok(())
+    }
+
+    /// Ends the header or an entry, which has `len` strings from the element `first` on, and then an integer.
+    fn take_strings(
+        &mut self,
+        scan: &mut Scan<'_>,
+        first: usize,
+        len: usize,
+    ) -> Result<Vec<Bytes>, Stop> {
+        self.collect(scan, first + len + 1)?;
+        self.integer(first + len)?;
+        self.element_bytes = 0;
+        let strings = self.elements.drain(..).skip(first).take(len);
+        Ok(strings.map(Element::into_bytes).collect())
+    }
+
+    fn integer(&self, index: usize) -> Result<i64, Stop> {
+        self.elements[index].integer().ok_or(MALFORMED)
+    }
+
+    /// A count, which cannot exceed the length of a listpack.
+    fn count(&self, index: usize) -> Result<usize, Stop> {
+        let count = usize::try_from(self.integer(index)?).ok();
         count
-            .filter(|&count| count <= self.0.len())
+            .filter(|&count| count <= VALUE_BYTES_MAX)
             .ok_or(MALFORMED)
-    }
-
-    fn strings(&mut self, count: usize) -> Result<Vec<Bytes>, Stop> {
-        (0..count)
-            .map(|_| self.0.next().map(Element::into_bytes).ok_or(MALFORMED))
-            .collect()
     }
 }

@@ -9,16 +9,20 @@ pub(crate) mod encode;
 mod entries;
 mod id;
 mod logged;
+mod pending;
+mod stand_ins;
 #[cfg(test)]
 mod tests;
 
 use bytes::Bytes;
 
 pub use super::listpack::BackLength;
+pub use commands::restored_ids;
 pub(super) use decode::Decoder;
 pub(crate) use entries::{MAX_BLOCK_BYTES, MAX_BLOCK_ENTRIES, block_len};
 pub use id::Id;
 pub use logged::rewrite_logged;
+pub use stand_ins::StandIns;
 
 /// An entry of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,6 +112,20 @@ pub enum Piece {
         activity: Activity,
         /// Some of its pending entries.
         pending: Vec<Delivery>,
+    },
+    /// Deletes [stand-ins](StandIns) between or after the entries.
+    Delete {
+        /// Their IDs.
+        ids: Vec<Id>,
+        /// The counters afterwards.
+        counters: Counters,
+    },
+    /// Removes the [stand-ins](StandIns) before the first entry.
+    Trim {
+        /// The number of entries that stay.
+        len: u64,
+        /// The counters afterwards.
+        counters: Counters,
     },
 }
 

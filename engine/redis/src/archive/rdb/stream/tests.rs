@@ -1,5 +1,6 @@
 //! The decoder on a value of Redis 7.0, on the other versions, and on damage.
 
+use super::super::piece::PieceSize;
 use super::super::scan::{Scan, Stop};
 use super::*;
 
@@ -24,7 +25,7 @@ const COMMANDS: [&str; 6] = [
 
 /// The commands for a value that arrives a byte at a time.
 fn decode(version: u8, value: &[u8]) -> Result<Vec<String>, Stop> {
-    let mut decoder = Decoder::new(version);
+    let mut decoder = Decoder::new(version, PieceSize::Bounded);
     let (mut start, mut end, mut pieces) = (0, 0, Vec::new());
     while !decoder.is_done() {
         let mut scan = Scan::new(&value[start..end], (value.len() - start) as u64);
@@ -124,6 +125,10 @@ fn entries_survive_a_listpack_however_far_apart_their_ids_are() {
         entry(Id::new(1, 0), "f 007"),
         entry(Id::MAX, "f a f b"),
     ];
-    let pack = entries::encode(&all[0], &all, BackLength::Padded).into();
-    assert_eq!(entries::decode(all[0].id, &pack).unwrap(), all);
+    let mut encoded = Vec::new();
+    encode::listpack(&mut encoded, &all, BackLength::Padded);
+    let mut scan = Scan::new(&encoded, encoded.len() as u64);
+    let mut block = entries::Block::open(&mut scan).unwrap();
+    let entries = std::iter::from_fn(|| block.next(&mut scan).unwrap());
+    assert_eq!(Vec::from_iter(entries), all);
 }

@@ -1,0 +1,85 @@
+//! Strings that are loaded in parts.
+
+use crate::restore::testing::{MapSink, load_into};
+use trilith_redis::archive::aof::encode;
+use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Sizes, dump_string};
+
+const LEN: usize = 3 << 20;
+
+/// One byte of data between zeros.
+fn sparse() -> Vec<u8> {
+    let mut string = vec![0; LEN];
+    string[1 << 20] = b'x';
+    string
+}
+
+fn loaded(file: &[u8]) -> MapSink {
+    let mut sink = MapSink::at(100);
+    load_into(&mut sink, file, false).unwrap();
+    sink
+}
+
+#[test]
+fn a_sparse_string_stays_sparse_and_replaces_its_key() {
+    let (mut snapshot, mut set, mut restore) = (Vec::new(), Vec::new(), Vec::new());
+    let mut encoder = Encoder::new(EncodeOptions::default()).unwrap();
+    encoder.header(&mut snapshot, &[], Sizes::default());
+    encoder.entry(&mut snapshot, b"k", b"before", 0);
+    encoder.entry(&mut snapshot, b"k", &sparse(), 200);
+    encoder.end(&mut snapshot);
+    encode::command(&mut set, &["RPUSH", "k", "before"]);
+    encode::set(&mut set, b"k", &sparse(), 200);
+    encode::command(&mut restore, &["SET", "k", "before"]);
+    let payload = dump_string(&sparse());
+    encode::command(
+        &mut restore,
+        &[
+            &b"RESTORE"[..],
+            b"k",
+            b"200",
+            &payload,
+            b"REPLACE",
+            b"ABSTTL",
+        ],
+    );
+    for file in [snapshot, set, restore] {
+        let mut sink = loaded(&file);
+        assert_eq!(
+            sink.store
+                .run("STRLEN k; BITCOUNT k; GETRANGE k 1048576 1048576; PEXPIRETIME k"),
+            format!("[:{LEN} :4 $x :200]")
+        );
+        assert!(sink.commands < 10, "zeros were written");
+    }
+}
+
+#[test]
+fn a_long_set_keeps_its_options_and_the_commands_after_it() {
+    let value = vec![b'v'; LEN];
+    for (option, expected) in [
+        (None, "[:3145729 :-1]"),
+        (Some("NX"), "[:2 :200]"),
+        (Some("KEEPTTL"), "[:3145729 :200]"),
+    ] {
+        let mut file = Vec::new();
+        encode::set(&mut file, b"k", b"a", 200);
+        let set = [&b"SET"[..], b"k", &value]
+            .into_iter()
+            .chain(option.map(str::as_bytes));
+        encode::command(&mut file, &Vec::from_iter(set));
+        encode::command(&mut file, &["APPEND", "k", "z"]);
+        assert_eq!(loaded(&file).store.run("STRLEN k; PEXPIRETIME k"), expected);
+    }
+}
+
+#[test]
+fn a_long_set_that_is_torn_is_not_loaded() {
+    let mut file = Vec::new();
+    encode::set(&mut file, b"k", &sparse(), 200);
+    for missing in [1, 15, 22, LEN / 2] {
+        assert!(
+            loaded(&file[..file.len() - missing]).store.is_empty(),
+            "{missing}"
+        );
+    }
+}

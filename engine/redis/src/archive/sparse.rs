@@ -1,0 +1,114 @@
+//! Writes a string part by part and leaves out its runs of zeros, so that a sparse bitmap stays sparse.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+/// The length of every part of a long string but the last. It is that of an extent, so a part is stored as one node.
+pub(super) const STRING_PART_BYTES: usize = 64 << 10;
+
+/// The size of the pages in which a sparse extent is stored.
+const PAGE_BYTES: usize = 2048;
+static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
+
+/// The ranges of `part` outside of which it has only zeros. If most of its pages have data, that is the whole part.
+pub(crate) fn data_ranges(part: &[u8]) -> Vec<Range<usize>> {
+    let (mut ranges, mut data_bytes) = (Vec::<Range<usize>>::new(), 0);
+    for (page, start) in part.chunks(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
+        if page == &ZEROS[..page.len()] {
+            continue;
+        }
+        data_bytes += page.len();
+        match ranges.last_mut() {
+            Some(last) if last.end == start => last.end += page.len(),
+            _ => ranges.push(start..start + page.len()),
+        }
+    }
+    if data_bytes > part.len() / 2 {
+        return std::iter::once(0..part.len()).collect();
+    }
+    for range in &mut ranges {
+        let data = &part[range.clone()];
+        range.start += data.iter().take_while(|&&byte| byte == 0).count();
+        range.end -= data.iter().rev().take_while(|&&byte| byte == 0).count();
+    }
+    ranges
+}
+
+/// Generates the SETRANGE commands that create a string under a key that does not exist.
+#[derive(Default)]
+pub struct StringCommands {
+    /// The length of the parts so far.
+    len: usize,
+    /// The length that the commands so far give the string.
+    written_len: usize,
+}
+
+impl StringCommands {
+    /// The commands for the next part, or for the end of the string.
+    pub fn commands(&mut self, key: &Bytes, part: Option<&Bytes>) -> Vec<Vec<Bytes>> {
+        match part {
+            Some(part) => self.add(key, part),
+            None => Vec::from_iter(self.finish(key)),
+        }
+    }
+
+    fn add(&mut self, key: &Bytes, part: &Bytes) -> Vec<Vec<Bytes>> {
+        let mut commands = Vec::new();
+        for range in data_ranges(part) {
+            self.written_len = self.len + range.end;
+            // A slice of a few bytes would keep the whole part in memory.
+            let data = match range.len() == part.len() {
+                true => part.clone(),
+                false => Bytes::copy_from_slice(&part[range.clone()]),
+            };
+            commands.push(set_range(key, self.len + range.start, data));
+        }
+        self.len += part.len();
+        commands
+    }
+
+    /// The command that pads the string to its length, if it ends in zeros.
+    fn finish(&mut self, key: &Bytes) -> Option<Vec<Bytes>> {
+        let written_len = std::mem::replace(&mut self.written_len, self.len);
+        (written_len < self.len).then(|| set_range(key, self.len - 1, Bytes::from_static(&[0])))
+    }
+}
+
+fn set_range(key: &Bytes, offset: usize, data: Bytes) -> Vec<Bytes> {
+    vec![
+        "SETRANGE".into(),
+        key.clone(),
+        offset.to_string().into(),
+        data,
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zeros_are_left_out_unless_most_of_a_part_has_data() {
+        let mut sparse = vec![0; 8 * PAGE_BYTES];
+        for at in [5, PAGE_BYTES + 1, 6 * PAGE_BYTES] {
+            sparse[at] = 1;
+        }
+        let dense = [vec![0; PAGE_BYTES], vec![1; 7 * PAGE_BYTES]].concat();
+        let (key, mut string, mut commands) = ("k".into(), StringCommands::default(), Vec::new());
+        for part in [sparse, dense, vec![0; 100]] {
+            commands.extend(string.add(&key, &part.into()));
+        }
+        commands.extend(string.finish(&key));
+        let written = commands.iter().map(|words| (&words[2][..], words[3].len()));
+        assert_eq!(
+            Vec::from_iter(written),
+            [
+                (&b"5"[..], 2045),
+                (b"12288", 1),
+                (b"16384", 16384),
+                (b"32867", 1)
+            ]
+        );
+    }
+}

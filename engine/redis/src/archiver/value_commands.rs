@@ -1,0 +1,102 @@
+//! Generates the commands that create the value of a [`Placeholder`], a page at a time.
+
+use bytes::Bytes;
+use trilith_store::db::Pin;
+use trilith_store::halt::Halt;
+use trilith_store::ranges::RangeDb;
+use trilith_store::{Result, Runtime, Storage};
+
+use crate::archive::StringCommands;
+use crate::archive::aof::encode;
+use crate::archive::rdb::Piece;
+use crate::archive::rdb::stream::{Id, StandIns};
+use crate::collection::{Collection, Context, Nodes, Page, ReadPages, Stream, Type, pages};
+use crate::command::{Commands, Placeholder};
+
+type ReadIds = Box<dyn FnMut(&dyn Nodes) -> Result<Option<Vec<Id>>, Halt> + Send + Sync>;
+
+/// The position in a pinned value.
+pub(super) struct ValueCommands<S: Storage, R: Runtime> {
+    key: Bytes,
+    pin: Pin<S, R>,
+    /// The pass over a stream that finds its deleted pending entries, and those so far. It precedes the pages.
+    deleted: Option<(ReadIds, Vec<Id>)>,
+    stand_ins: StandIns,
+    /// `None` after the last page.
+    next_page: Option<Box<dyn ReadPages>>,
+    string: StringCommands,
+}
+
+impl<S: Storage, R: Runtime> ValueCommands<S, R> {
+    pub fn new(placeholder: &Placeholder, pin: Pin<S, R>) -> Result<Self> {
+        let Placeholder {
+            key,
+            home,
+            of,
+            record,
+        } = placeholder;
+        let context = Context {
+            home: *home,
+            ..Context::default()
+        };
+        let mut deleted = None;
+        if *of == Type::Stream {
+            let stream = Stream::open(context.clone(), record.clone()).map_err(Halt::into_error)?;
+            deleted = Some((Box::new(stream.deleted_pending()) as ReadIds, Vec::new()));
+        }
+        Ok(Self {
+            key: key.clone(),
+            pin,
+            deleted,
+            stand_ins: StandIns::default(),
+            next_page: Some(pages(*of, context, record.clone()).map_err(Halt::into_error)?),
+            string: StringCommands::default(),
+        })
+    }
+
+    /// Takes a bounded step, and appends its commands, which may be none. False if no step was left.
+    pub async fn put_next(
+        &mut self,
+        db: &RangeDb<S, R, Commands>,
+        out: &mut Vec<u8>,
+    ) -> Result<bool> {
+        let mut nodes = db.lookups(self.pin.seq());
+        if let Some((read, ids)) = &mut self.deleted {
+            if let Some(more) = nodes.run(|nodes| read(nodes)).await? {
+                ids.extend(more);
+                db.context().runtime().let_others_go().await;
+                return Ok(true);
+            }
+            self.stand_ins = StandIns::new(std::mem::take(ids));
+            self.deleted = None;
+        }
+        let commands = match (self.stand_ins.pop(), &mut self.next_page) {
+            (Some(piece), _) => piece.commands(&self.key),
+            (None, Some(read)) => {
+                let page = nodes.run(|nodes| read(nodes)).await?;
+                self.commands_of(page)
+            }
+            (None, None) => return Ok(false),
+        };
+        for words in commands {
+            encode::command(out, &words);
+        }
+        Ok(true)
+    }
+
+    fn commands_of(&mut self, page: Option<Page>) -> Vec<Vec<Bytes>> {
+        match page {
+            Some(Page::Bytes(part)) => self.string.commands(&self.key, Some(&part)),
+            Some(Page::Elements(Piece::Stream(piece))) => {
+                self.stand_ins.push(piece);
+                Vec::new()
+            }
+            Some(Page::Elements(piece)) => piece.commands(&self.key),
+            None => {
+                self.next_page = None;
+                self.stand_ins.finish();
+                self.string.commands(&self.key, None)
+            }
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! No loader takes memory in proportion to a value.
+
+mod values;
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use trilith_tests::process::most_resident_bytes;
+use trilith_tests::server::binary;
+use trilith_tests::{Reply, Server, ServerOptions};
+
+use self::values::Value;
+use super::files::text;
+use super::live::{await_info, info};
+
+const MIB: usize = 1 << 20;
+const BUDGET: &str = "4mb";
+const VALUE_BYTES: usize = 10 * 4 * MIB;
+/// The cap on what a process may take beyond an idle server. It is less than any one value.
+const MAX_GROWTH_BYTES: u64 = 36 << 20;
+const LIMIT: Duration = Duration::from_secs(300);
+/// How much freed memory the allocator keeps otherwise depends on the machine's speed.
+const PURGE_AT_ONCE: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "0");
+
+fn options() -> ServerOptions {
+    ServerOptions::default()
+        .appendfsync("no")
+        .arguments(["--memory", BUDGET, "--threads", "1", "--mode", "standalone"])
+        // Only a node with a limit measures its data.
+        .arguments(["--max-data", "10gb"])
+        .variable(PURGE_AT_ONCE.0, PURGE_AT_ONCE.1)
+        .start_limit(LIMIT)
+}
+
+/// The most resident memory that a process may have.
+#[derive(Clone, Copy)]
+struct Cap(u64);
+
+impl Cap {
+    fn above(idle: &Server) -> io::Result<Self> {
+        Ok(Self(most_resident_bytes(idle.pid())? + MAX_GROWTH_BYTES))
+    }
+
+    fn check(self, server: &Server, after: &str) -> io::Result<()> {
+        let peak = most_resident_bytes(server.pid())?;
+        assert!(peak < self.0, "{} MiB after {after}", peak >> 20);
+        Ok(())
+    }
+
+    /// Runs the program, which has to succeed, and ends it if it exceeds the cap.
+    fn run(self, arguments: &[&str]) -> io::Result<()> {
+        let mut command = Command::new(binary()?);
+        command
+            .args(arguments)
+            .env(PURGE_AT_ONCE.0, PURGE_AT_ONCE.1);
+        let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
+        let mut peak = 0;
+        while child.try_wait()?.is_none() && peak < self.0 {
+            peak = most_resident_bytes(child.id()).unwrap_or(peak);
+            thread::sleep(Duration::from_millis(2));
+        }
+        if peak >= self.0 {
+            child.kill()?;
+        }
+        assert!(
+            child.wait()?.success() && peak < self.0,
+            "{arguments:?}: {} MiB",
+            peak >> 20
+        );
+        Ok(())
+    }
+
+    /// Runs a command that creates a data directory, and checks what that holds.
+    fn load(self, command: &[&str], source: &Path, values: &[Value]) -> io::Result<()> {
+        let root = tempfile::tempdir()?;
+        let into = root.path().join("new");
+        let rest = [
+            text(source),
+            "--into",
+            text(&into),
+            "--memory",
+            BUDGET,
+            "--mode",
+            "standalone",
+        ];
+        self.run(&[command, &rest].concat())?;
+        assert_holds(
+            &options().arguments(["--appendonly", "no"]).start(&into)?,
+            values,
+        )
+    }
+}
+
+fn assert_holds(server: &Server, values: &[Value]) -> io::Result<()> {
+    let mut client = server.connect()?;
+    for Value { key, checks, .. } in values {
+        for (line, expected) in checks {
+            let reply = client.call(&Vec::from_iter(line.replace("KEY", key).split(' ')))?;
+            assert!(
+                reply == *expected,
+                "{key}: {line:.40}: {:.200}",
+                format!("{reply:?}")
+            );
+        }
+    }
+    await_info(&mut client, "data_measuring", "0")?;
+    let bytes: usize = info(&mut client, "data_bytes")?.parse().unwrap();
+    // Eight values are large, and the sorted set has its members twice.
+    assert!(
+        bytes < 10 * VALUE_BYTES,
+        "the bitmap is no longer sparse: {bytes}"
+    );
+    Ok(())
+}
+
+#[test]
+fn every_type_is_loaded_at_ten_times_the_memory_budget() -> io::Result<()> {
+    let (root, values) = (tempfile::tempdir()?, values::all());
+    let [data, backup, file] = ["node", "backup", "dump.rdb"].map(|name| root.path().join(name));
+    let server = options().start(&data)?;
+    let (cap, mut client) = (Cap::above(&server)?, server.connect()?);
+    client.set_limit(LIMIT)?;
+    // A request is in memory whole, so the value that does not compress comes from a file.
+    let (noise, compressed) = values.split_at(1);
+    for value in compressed {
+        let restore = [b"RESTORE", value.key.as_bytes(), b"0", &value.payload()];
+        assert_eq!(client.call(&restore)?, Reply::ok(), "{}", value.key);
+        cap.check(&server, value.key)?;
+    }
+    let address = server.address().to_string();
+    fs::write(&file, values::rdb_file(noise))?;
+    cap.run(&["import", text(&file), "--at", &address])?;
+    cap.run(&["backup", "--at", &address, "--to", text(&backup)])?;
+    cap.check(&server, "the backup")?;
+    assert_holds(&server, &values)?;
+    assert!(server.shutdown(LIMIT)?.success());
+
+    fs::write(&file, values::rdb_file(&values))?;
+    cap.load(&["import"], &file, &values)?;
+    cap.load(&["restore", "--from"], &backup, &values)?;
+    cap.load(&["restore", "--from"], &data, &values)
+}
+
+#[test]
+fn a_restore_that_cannot_run_in_steps_is_rejected_before_it_allocates() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let server = options().start(root.path())?;
+    let (cap, mut client) = (Cap::above(&server)?, server.connect()?);
+    let element = values::one_element(64 * MIB);
+    let string = trilith::archive::rdb::dump_string(&vec![0; MIB / 8]);
+    let script = b"for key = 1, 1000 do redis.call('RESTORE', key, 0, ARGV[1]) end";
+    for request in [
+        &[&b"RESTORE"[..], b"k", b"0", &element],
+        &[&b"EVAL"[..], script, b"0", &string],
+    ] {
+        let reply = client.call(request)?;
+        assert!(
+            matches!(&reply, Reply::Error(why) if why.contains("memory")),
+            "{reply:?}"
+        );
+    }
+    cap.check(&server, "the rejections")
+}

@@ -1,0 +1,150 @@
+//! Pending entries of deleted messages, on each way into Redis.
+
+use trilith_tests::client::encode;
+use trilith_tests::redis::Oracle;
+
+use super::replicas::{assert_replicated, in_mode, replicate};
+use super::*;
+use crate::archive::files::trilith;
+
+/// Writes streams whose pending messages are trimmed, deleted in between and at the end, or all gone. `large` is
+/// copied in steps.
+fn write_streams(client: &mut Client) -> io::Result<()> {
+    for (key, value_bytes) in [
+        ("packed", 1),
+        ("small", 2000),
+        ("large", 300_000),
+        ("empty", 1),
+    ] {
+        let value = "v".repeat(value_bytes);
+        for id in 1..=9 {
+            send(client, &format!("XADD {key} {id} f {value}"))?;
+        }
+        for (group, count) in [("all", 9), ("some", 5)] {
+            send(
+                client,
+                &format!(
+                    "XGROUP CREATE {key} {group} 0; XREADGROUP GROUP {group} c COUNT {count} STREAMS {key} >"
+                ),
+            )?;
+        }
+        send(
+            client,
+            &match key {
+                "empty" => "XTRIM empty MAXLEN 0".to_owned(),
+                _ => format!("XTRIM {key} MINID 3; XDEL {key} 5 9; XACK {key} some 1"),
+            },
+        )?;
+        send(
+            client,
+            &format!("XREADGROUP GROUP all c STREAMS {key} 0; COPY {key} copy-of-{key}"),
+        )?;
+        let Reply::Bulk(payload) = client.call(&["DUMP", key])? else {
+            panic!("{key} is not dumped");
+        };
+        let to = format!("restored-{key}");
+        assert_eq!(
+            client.call(&[b"RESTORE", to.as_bytes(), b"0", &payload])?,
+            Reply::ok()
+        );
+    }
+    Ok(())
+}
+
+/// Redis 7.0 computes the lag of a trimmed stream differently.
+fn without_lag(mut all: Contents) -> Contents {
+    for line in all.values_mut().flatten() {
+        line.truncate(line.find(" lag ").unwrap_or(line.len()));
+    }
+    all
+}
+
+fn redis_keeps_them(start: impl Fn(&Path, &[&str]) -> io::Result<RedisServer>) -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let (data, backup) = (root.path().join("node"), root.path().join("backup"));
+    let server = in_mode("standalone").start(&data)?;
+    let (replica, mut client) = (
+        start(&folder(root.path(), "replica")?, PLAIN)?,
+        server.connect()?,
+    );
+    client.call(&["FUNCTION", "LOAD", LIBRARY])?;
+    replicate(&replica, server.address())?;
+    write_streams(&mut client)?;
+    assert_replicated(&replica, &mut client)?;
+    let expected = without_lag(contents(&mut client)?);
+    let check = |found, what| assert_same(&without_lag(found), &expected, what);
+    succeeds(&[
+        "backup",
+        "--at",
+        &server.address().to_string(),
+        "--to",
+        text(&backup),
+    ]);
+    assert!(server.shutdown(LIMIT)?.success());
+
+    let target = start(&folder(root.path(), "target")?, PLAIN)?;
+    succeeds(&[
+        "import",
+        text(&backup),
+        "--at",
+        &target.address().to_string(),
+        "--users",
+        "no",
+        "--settings",
+        "no",
+    ]);
+    check(contents(&mut target.connect()?)?, "the import");
+    check(loaded(&["restore", "--from"], &data)?, "the AOF in Trilith");
+    let from_aof = contents(&mut start(&data.join("archive"), WITH_AOF)?.connect()?)?;
+    check(from_aof, "the AOF in Redis");
+    Ok(())
+}
+
+#[test]
+fn redis_7_keeps_the_pending_entries_of_deleted_messages() -> io::Result<()> {
+    match version() {
+        Some(_) => {
+            redis_keeps_them(|directory, arguments| RedisServer::start(directory, arguments))
+        }
+        None => Ok(()),
+    }
+}
+
+#[test]
+fn redis_8_keeps_the_pending_entries_of_deleted_messages() -> io::Result<()> {
+    match Oracle::Redis.is_installed() {
+        true => redis_keeps_them(|directory, arguments| Oracle::Redis.start(directory, arguments)),
+        false => Ok(()),
+    }
+}
+
+#[test]
+fn an_import_reports_the_pending_entries_that_redis_drops_from_an_older_aof() -> io::Result<()> {
+    if version().is_none() {
+        return Ok(());
+    }
+    let root = tempfile::tempdir()?;
+    let (redis, log) = (
+        RedisServer::start(root.path(), PLAIN)?,
+        root.path().join("older.aof"),
+    );
+    let lines = [
+        "XADD s 2-0 f v",
+        "XGROUP CREATE s g 2-0",
+        "XCLAIM s g c 0 1-0 2-0 TIME 9 RETRYCOUNT 1 JUSTID FORCE FORCE",
+    ];
+    fs::write(
+        &log,
+        lines
+            .map(|line| encode(&Vec::from_iter(line.split(' '))))
+            .concat(),
+    )?;
+    let output = trilith(&["import", text(&log), "--at", &redis.address().to_string()]);
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        report.contains("pending entry of a deleted message"),
+        "{report}"
+    );
+    assert_eq!(output.status.code(), Some(3));
+    Ok(())
+}
