@@ -10,5 +10,8 @@ impl<T, F: Future<Output = T> + MaybeSend> Task<T> for F {}
 /// Lets other tasks run between the steps of long work, on a thread that serves clients and in a browser alike.
 pub async fn yield_now(runtime: &impl crate::Runtime) {
     runtime.breathe().await;
-    runtime.let_others_go().await;
+    // An executor that has runnable tasks checks for I/O only once in many polls: tokio, in 61.
+    for _ in 0..16 {
+        runtime.let_others_go().await;
+    }
 }

@@ -92,7 +92,7 @@ fn load_collections(client: &mut Client, elements: usize) -> io::Result<()> {
     run(client, batches(removed(), command("ZREM {d}zset")))
 }
 
-/// One group has acknowledged the deleted entries, and the other has them pending.
+/// One group has acknowledged the deleted entries. The other has read a tenth, and keeps the deleted ones pending.
 fn load_stream(client: &mut Client, entries: usize) -> io::Result<()> {
     let command = |head: &'static str| move |_, tail| format!("{head} {tail}");
     let removed = || dead(entries).map(|entry| format!("1-{entry}"));
@@ -100,10 +100,10 @@ fn load_stream(client: &mut Client, entries: usize) -> io::Result<()> {
         client,
         (0..entries).map(|entry| format!("XADD {{d}}stream 1-{entry} f v")),
     )?;
-    for group in ["acked", "unacked"] {
+    for (group, delivered) in [("acked", entries), ("unacked", entries / 10)] {
         run(client, [format!("XGROUP CREATE {{d}}stream {group} 0")])?;
         let read = format!("XREADGROUP GROUP {group} reader COUNT {BATCH} STREAMS {{d}}stream >");
-        run(client, std::iter::repeat_n(read, entries.div_ceil(BATCH)))?;
+        run(client, std::iter::repeat_n(read, delivered.div_ceil(BATCH)))?;
     }
     run(client, batches(removed(), command("XACK {d}stream acked")))?;
     run(client, batches(removed(), command("XDEL {d}stream")))

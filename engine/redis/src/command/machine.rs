@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::author;
@@ -367,6 +368,15 @@ impl Machine for Commands {
     }
 }
 
+/// Runs a payload that the leader logs on its own account, only to load what applying it will read.
+///
+/// # Errors
+/// Those of the state.
+pub fn read_ahead_of_upkeep(payload: &Bytes, state: &mut State<'_>) -> Result<(), Halt> {
+    let range = state.scope.ranges.start;
+    run(&Payload::decode_known(payload, None)?, range, state).map(drop)
+}
+
 /// Runs a payload that depends on the state. Upkeep answers how much it has removed.
 #[inline]
 fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply, Halt> {
@@ -375,9 +385,7 @@ fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply
         Payload::Command { command, .. } => return apply(command, state),
         Payload::Expire(database, keys) => {
             state.select(*database);
-            for &(deadline_ms, key) in keys {
-                removed += i64::from(state.expire(key, deadline_ms)?);
-            }
+            removed = state.expire_all(keys)?;
         }
         Payload::ExpireFields { database, keys, .. } => {
             state.select(*database);

@@ -121,7 +121,7 @@ pub use keyspace::{
 pub use live_keys::{KeyScan, KeySnapshot};
 pub use long::{Long, Pager, Pages, Paging, ReadPage, Shape};
 pub(crate) use lookup::interned;
-pub use machine::{Commands, Tally};
+pub use machine::{Commands, Tally, read_ahead_of_upkeep};
 pub use moving::check_database;
 pub use number::{format_integer, parse_integer};
 pub use object::memory_usage;

@@ -85,6 +85,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if payloads.is_empty() {
                 return next_ms;
             }
+            if self.store.should_read_ahead(payloads.len()) {
+                let read_ahead = self
+                    .store
+                    .read_ahead_of_sweep(range as u16, &payloads, now_ms);
+                Box::pin(read_ahead).await;
+            }
             // After a step back of the clock, the same fields would be due again and again.
             if !self.log_upkeep(range, payloads).await || self.time_of(range) < now_ms {
                 return Some(from_ms);

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::task::Poll;
 
+use bytes::Bytes;
+
 use super::RangeStore;
 use crate::ring::entry::Entry;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{
-    Bounds, Command, DEADLINE_PREFIX_BYTES, MAX_PREFETCHED_KEY_BYTES, Quota, Scope, apply,
-    command_in, prefetch_hash,
+    Bounds, Command, DEADLINE_PREFIX_BYTES, MAX_PREFETCHED_KEY_BYTES, METERED_SINCE, Quota, Scope,
+    State, apply, command_in, prefetch_hash, read_ahead_of_upkeep,
 };
 use trilith_store::db::{NEEDS_NO_LOOK_BYTES, Needs};
+use trilith_store::halt::Halt;
 use trilith_store::{Result, Runtime, Storage};
 
 /// How many commands are read ahead after one has needed the disk.
@@ -180,6 +183,22 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let _read = self.read_ahead(&commands.collect::<Vec<_>>()).await;
     }
 
+    /// The same for the removals of a sweep, each of which reads hundreds of records.
+    pub(crate) async fn read_ahead_of_sweep(&self, range: u16, payloads: &[Bytes], now_ms: u64) {
+        let mut scope = Scope {
+            ranges: range..range + 1,
+            bounds: self.bounds(Quota::Memory(u64::MAX)),
+            ..Scope::at(self.mode(), now_ms, 0)
+        };
+        // As when they are applied.
+        scope.bounds.semantics = METERED_SINCE;
+        for payload in payloads {
+            let read = |state: &mut State<'_>| read_ahead_of_upkeep(payload, state);
+            // An error shows again when the entry is applied.
+            let _read = self.load_for(&scope, read).await;
+        }
+    }
+
     async fn dry_run(&self, command: &Command, now_ms: u64, seed: u64) -> Result<()> {
         if command.is_about_all() {
             return Ok(());
@@ -191,10 +210,20 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             )),
             ..Scope::at(self.mode(), now_ms, seed)
         };
+        self.load_for(&scope, |state| apply(command, state).map(drop))
+            .await
+    }
+
+    /// Runs `work` without an effect. Reading ahead continues if that has needed the disk.
+    async fn load_for(
+        &self,
+        scope: &Scope,
+        work: impl Fn(&mut State<'_>) -> Result<(), Halt>,
+    ) -> Result<()> {
         let (mut overlay, mut runs) = (self.overlay(), 0);
-        let dry_run = overlay.run(&scope, |state| {
+        let dry_run = overlay.run(scope, |state| {
             runs += 1;
-            apply(command, state)
+            work(state)
         });
         dry_run.await?;
         if runs > 1 {

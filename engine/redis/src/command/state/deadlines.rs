@@ -45,6 +45,20 @@ impl State<'_> {
         self.list(home, key, listed_ms);
     }
 
+    /// Handles these entries, which are due. Returns the number of keys that it has removed.
+    pub(in crate::command) fn expire_all(&mut self, due: &[(u64, &[u8])]) -> Result<i64, Halt> {
+        let mut removed = 0;
+        for (index, &(listed_ms, key)) in due.iter().enumerate() {
+            let is_removed = self.expire(key, listed_ms);
+            if let Err(Halt::Cold(_)) = is_removed {
+                // A halt for each key would take quadratic time.
+                self.prefetch_records(due[index..].iter().map(|&(_, key)| key))?;
+            }
+            removed += i64::from(is_removed?);
+        }
+        Ok(removed)
+    }
+
     /// Handles the entry at `listed_ms`, which is due. Returns whether it has removed the key.
     ///
     /// Only the entry at the exact deadline removes a key. That must not depend on the rest of the index, which can be

@@ -28,7 +28,10 @@ impl State<'_> {
     }
 
     /// Has one halt load all these keys, without their long values.
-    fn prefetch_records<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), Halt> {
+    pub(super) fn prefetch_records<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Result<(), Halt> {
         let mut places = keys.map(|key| internal_key(self.home(key), key).to_vec().into());
         self.below.prefetch_metas(&mut places)
     }
