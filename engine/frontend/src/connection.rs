@@ -181,15 +181,7 @@ impl<H: Host> Connection<H> {
             self.note_slow(&requests);
             // Let go of the input, so that its room can be used again.
             requests.clear();
-            if let Some(error) = self.reader.error() {
-                if let ProtocolError::Foreign(spoke) = error {
-                    let from = &self.client.entry.origin;
-                    H::report_foreign(&self.shared, from, *spoke);
-                }
-                let reply = Reply::Error(format!("ERR {error}").into());
-                self.wire.encoder(self.client.protocol).reply(&reply);
-                self.closing = true;
-            }
+            self.close_on_protocol_error();
             if !self.client.may_stay() {
                 return Ok(());
             }
@@ -215,6 +207,27 @@ impl<H: Host> Connection<H> {
             }
         }
         Ok(())
+    }
+
+    /// Replies with the reader's error, if it has one, and has the connection end.
+    fn close_on_protocol_error(&mut self) {
+        let Some(error) = self.reader.error() else {
+            return;
+        };
+        match error {
+            ProtocolError::Foreign(spoke) => {
+                H::report_foreign(&self.shared, &self.client.entry.origin, *spoke)
+            }
+            ProtocolError::TooLarge => self.count_query_overflow(),
+            ProtocolError::Malformed(_) => {}
+        }
+        let reply = Reply::Error(format!("ERR {error}").into());
+        self.wire.encoder(self.client.protocol).reply(&reply);
+        self.closing = true;
+    }
+
+    fn count_query_overflow(&self) {
+        (self.shared.counters.query_limit_disconnections).fetch_add(1, Relaxed);
     }
 
     /// Prefetches the keys of a pipeline's next reads. Those after a write run much later, and are prefetched then.

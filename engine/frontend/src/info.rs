@@ -1,14 +1,13 @@
 //! The command INFO.
 
 mod counters;
-
+mod process;
 mod samples;
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use trilith_cluster::ring::Mode;
-use trilith_redis::resp::REDIS_VERSION;
 use trilith_session::pubsub::Topic;
 
 use crate::Host;
@@ -17,37 +16,12 @@ use crate::stats::{self, Figure, Stats};
 use crate::{Shared, archive, replication};
 
 pub(crate) use counters::{Baseline, reset};
+pub use process::Process;
+use process::{processor, server};
 pub(crate) use samples::{Samples, sample};
 
 /// Names and their values.
 pub type Lines = Vec<(&'static str, String)>;
-
-/// What INFO reports about the process. Numbers that the platform does not provide are 0.
-#[derive(Debug, Default)]
-pub struct Process {
-    /// The operating system and the architecture.
-    pub os: String,
-    /// The process ID.
-    pub id: u32,
-    /// The port for clients.
-    pub port: u16,
-    /// The name of the event loop.
-    pub event_loop: &'static str,
-    /// Whether several threads serve clients.
-    pub is_threaded: bool,
-    /// The path of the program.
-    pub executable: String,
-    /// The path of the configuration file.
-    pub config_file: String,
-    /// The name of the memory allocator.
-    pub allocator: &'static str,
-    /// The resident set size.
-    pub resident_bytes: u64,
-    /// The memory of the machine.
-    pub system_bytes: u64,
-    /// User and system CPU time.
-    pub cpu_seconds: Option<(f64, f64)>,
-}
 
 /// What INFO reports about the cluster.
 #[derive(Debug, Default)]
@@ -80,7 +54,7 @@ pub async fn text<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -> 
             "Server",
             joined(server(shared, host.mode().name(), process)),
         ),
-        ("Clients", joined(clients(shared))),
+        ("Clients", joined(clients(shared)) + &joined(waits(host))),
         (
             "Memory",
             joined(memory(shared, stats, samples, process)) + &scripts,
@@ -98,7 +72,10 @@ pub async fn text<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -> 
         ("Modules", String::new()),
         ("Commandstats", shared.calls.commandstats()),
         ("Errorstats", shared.errors.errorstats()),
-        ("Latencystats", shared.calls.latencystats()),
+        (
+            "Latencystats",
+            shared.calls.latencystats(&shared.live.percentiles()),
+        ),
         (
             "Cluster",
             since_reset(membership(cluster.cluster, host.mode())),
@@ -176,34 +153,6 @@ fn is_wanted(sections: &[Bytes], name: &str) -> bool {
     }
 }
 
-fn server<H: Host>(shared: &Shared<H>, mode: &str, process: &Process) -> Lines {
-    let uptime_s = shared.uptime().as_secs();
-    vec![
-        ("redis_version", REDIS_VERSION.into()),
-        ("trilith_version", env!("CARGO_PKG_VERSION").into()),
-        ("redis_git_sha1", "00000000".into()),
-        ("redis_mode", mode.into()),
-        ("os", process.os.clone()),
-        ("arch_bits", usize::BITS.to_string()),
-        ("multiplexing_api", process.event_loop.into()),
-        ("process_id", process.id.to_string()),
-        ("run_id", format!("{:040x}", shared.run_id)),
-        ("tcp_port", process.port.to_string()),
-        (
-            "server_time_usec",
-            shared.hub.host().unix_time().as_micros().to_string(),
-        ),
-        ("uptime_in_seconds", uptime_s.to_string()),
-        ("uptime_in_days", (uptime_s / 86_400).to_string()),
-        (
-            "io_threads_active",
-            u8::from(process.is_threaded).to_string(),
-        ),
-        ("executable", process.executable.clone()),
-        ("config_file", process.config_file.clone()),
-    ]
-}
-
 fn clients<H: Host>(shared: &Shared<H>) -> Lines {
     let clients = &shared.hub.clients;
     let summary = clients.summary();
@@ -216,6 +165,22 @@ fn clients<H: Host>(shared: &Shared<H>) -> Lines {
         ("tracking_clients", shared.hub.tracked_keys.clients()),
         ("pubsub_clients", summary.subscribers),
         ("watching_clients", summary.watching),
+        ("active_clients", summary.active),
+    ])
+}
+
+/// The fields of the section Clients that the driver knows.
+fn waits<H: Host>(host: &H) -> Lines {
+    let (blocked, view) = (host.blocked_stats(), host.view());
+    let members = view.map.as_ref().map_or(0, |map| map.members.len());
+    let peers = members.saturating_sub(1 + view.silent.len());
+    numbers([
+        // Each of two nodes connects to the other.
+        ("cluster_connections", 2 * peers),
+        ("clients_in_timeout_table", blocked.clients_with_timeout),
+        ("total_watched_keys", host.keys_watched_by_clients()),
+        ("total_blocking_keys", blocked.keys),
+        ("total_blocking_keys_on_nokey", blocked.group_keys),
     ])
 }
 
@@ -245,7 +210,7 @@ fn memory<H: Host>(
         ("total_system_memory_human", human(system)),
         (
             "mem_clients_normal",
-            shared.hub.clients.buffered().to_string(),
+            shared.hub.clients.memory_bytes().to_string(),
         ),
         (
             "mem_aof_buffer",
@@ -264,13 +229,17 @@ fn memory<H: Host>(
 }
 
 async fn scripts<H: Host>(shared: &Shared<H>, host: &H) -> Lines {
-    let (libraries, functions) = shared.scripts.libraries.current(host).await.counts();
+    let loaded = shared.scripts.libraries.current(host).await;
+    let (libraries, functions) = loaded.counts();
     let (cached, cached_bytes) = shared.scripts.cache.size();
     // Scripts and functions share their interpreters.
     let lua_bytes = trilith_lua::memory_bytes();
     let mut lines = numbers([
         ("used_memory_lua", lua_bytes),
+        ("used_memory_vm_eval", lua_bytes),
+        ("used_memory_vm_functions", 0),
         ("used_memory_vm_total", lua_bytes),
+        ("used_memory_functions", loaded.code_bytes()),
         ("used_memory_scripts", cached_bytes),
         ("used_memory_scripts_eval", cached_bytes),
         ("number_of_cached_scripts", cached),
@@ -279,6 +248,7 @@ async fn scripts<H: Host>(shared: &Shared<H>, host: &H) -> Lines {
     ]);
     lines.extend([
         ("used_memory_lua_human", human(lua_bytes as u64)),
+        ("used_memory_vm_total_human", human(lua_bytes as u64)),
         ("used_memory_scripts_human", human(cached_bytes as u64)),
     ]);
     lines
@@ -294,6 +264,9 @@ fn persistence(settings: Lines, stats: &Stats) -> Lines {
             "rdb_saves_consecutive_failures",
             stats.archive.rdb.saves.failures.to_string(),
         ),
+        // A node starts from its store, not from an RDB file.
+        ("rdb_last_load_keys_expired", "0".into()),
+        ("rdb_last_load_keys_loaded", "0".into()),
         ("appendfsync", fsync.unwrap_or_default().1),
         ("disk_bytes", stats.disk_bytes.to_string()),
         ("disk_live_bytes", stats.space.live.to_string()),
@@ -314,11 +287,21 @@ fn persistence(settings: Lines, stats: &Stats) -> Lines {
 fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> Lines {
     let (channels, tracked) = (&shared.hub.channels, &shared.hub.tracked_keys);
     let commands = shared.counters.commands_per_second.load(Relaxed);
-    let [input, output] = samples.bytes_per_second.map(|bytes| bytes / 1024.0);
+    let [input, output, to_replicas] = samples.bytes_per_second.map(|bytes| bytes / 1024.0);
+    let slow = shared.slow_log.totals();
+    let [longest_ms, sum_ms] = [slow.longest, slow.sum].map(|time| time.as_secs_f64() * 1e3);
     let mut lines = vec![
         ("instantaneous_ops_per_sec", commands.to_string()),
         ("instantaneous_input_kbps", format!("{input:.2}")),
         ("instantaneous_output_kbps", format!("{output:.2}")),
+        ("instantaneous_input_repl_kbps", "0.00".into()),
+        (
+            "instantaneous_output_repl_kbps",
+            format!("{to_replicas:.2}"),
+        ),
+        ("slowlog_commands_count", slow.count.to_string()),
+        ("slowlog_commands_time_ms_max", format!("{longest_ms:.2}")),
+        ("slowlog_commands_time_ms_sum", format!("{sum_ms:.2}")),
     ];
     lines.extend(numbers([
         ("pubsub_channels", channels.count(Topic::Channel)),
@@ -330,21 +313,14 @@ fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> Lines {
         // A node never forks.
         ("latest_fork_usec", 0),
         ("total_forks", 0),
+        // It is never a Redis replica, has no MIGRATE, and takes no user from a certificate.
+        ("total_net_repl_input_bytes", 0),
+        ("slave_expires_tracked_keys", 0),
+        ("unexpected_error_replies", 0),
+        ("migrate_cached_sockets", 0),
+        ("acl_access_denied_tls_cert", 0),
     ]));
     lines
-}
-
-/// Seconds that the processors have worked for this process, where the system tells.
-fn processor(process: &Process) -> Lines {
-    let Some((user_s, system_s)) = process.cpu_seconds else {
-        return Vec::new();
-    };
-    vec![
-        ("used_cpu_sys", format!("{system_s:.6}")),
-        ("used_cpu_user", format!("{user_s:.6}")),
-        ("used_cpu_sys_children", "0.000000".into()),
-        ("used_cpu_user_children", "0.000000".into()),
-    ]
 }
 
 fn membership(cluster: Lines, mode: Mode) -> Lines {

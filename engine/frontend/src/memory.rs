@@ -61,7 +61,7 @@ pub fn with_overhead(key: &[u8], size: Reply) -> Reply {
 fn stats<H: Host>(stats: &Stats, shared: &Shared<H>) -> Reply {
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let resident = H::process(shared).resident_bytes;
-    let clients = shared.hub.clients.buffered() as u64;
+    let clients = shared.hub.clients.memory_bytes() as u64;
     let pairs = [
         ("total.allocated", number(stats.memory_bytes + clients)),
         ("clients.normal", number(clients)),

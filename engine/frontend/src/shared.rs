@@ -77,6 +77,8 @@ pub struct Shared<H: Host> {
 pub struct Counters {
     pub connections: AtomicU64,
     pub connections_rejected: AtomicU64,
+    /// Connections that were closed because of `client-query-buffer-limit`.
+    pub query_limit_disconnections: AtomicU64,
     pub commands: AtomicU64,
     pub commands_per_second: AtomicU64,
     pub errors: AtomicU64,
@@ -191,6 +193,7 @@ impl<H: Host> Shared<H> {
 
         self.calls.reset();
         self.errors.reset();
+        self.slow_log.reset_totals();
     }
 
     /// What clients of this address are told if protected mode keeps them out.
@@ -303,6 +306,7 @@ impl<H: Host> Shared<H> {
             self.hub
                 .clients
                 .tick(self.uptime().as_secs(), idle_s, stuck_s);
+            self.hub.evict_tracked_keys();
         }
     }
 }

@@ -40,7 +40,7 @@ pub use clock::set_clock;
 pub use library::{Function, Library};
 pub use limits::{Limits, Stopped};
 pub use program::{Program, sha1_hex};
-pub use shebang::Flags;
+pub use shebang::{Flags, script_flags};
 pub use vm::{flush, memory_bytes};
 
 /// The stack that a thread needs to run scripts: 200 levels of calls through C, and 1000 of JSON within them.

@@ -83,7 +83,10 @@ fn words(code: &[u8]) -> Option<(String, Vec<String>)> {
 }
 
 /// The flags of a script; `None` if it has no shebang.
-pub(super) fn script_flags(body: &[u8]) -> Result<Option<Flags>, Reply> {
+///
+/// # Errors
+/// The reply to an invalid shebang.
+pub fn script_flags(body: &[u8]) -> Result<Option<Flags>, Reply> {
     if !body.starts_with(b"#!") {
         return Ok(None);
     }

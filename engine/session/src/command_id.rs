@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use trilith_redis::command::table::{TABLE, find};
-use trilith_redis::command::{SUBCOMMANDS, Spec};
+use trilith_redis::command::{Reply, SUBCOMMANDS, Spec, subcommand};
 
 /// For each command, its rows in [`SUBCOMMANDS`], which are adjacent.
 static SUBCOMMAND_ROWS: LazyLock<Box<[Range<usize>]>> = LazyLock::new(|| {
@@ -15,6 +15,13 @@ static SUBCOMMAND_ROWS: LazyLock<Box<[Range<usize>]>> = LazyLock::new(|| {
     };
     TABLE.iter().map(rows).collect()
 });
+
+/// The error for an unknown subcommand, or one with the wrong number of arguments. Redis reports these before it checks
+/// permissions or pauses. To Redis, the first argument of DEBUG is no subcommand.
+pub(crate) fn subcommand_error(spec: &'static Spec, words: &[Bytes]) -> Option<Reply> {
+    let has_subcommands = !SUBCOMMAND_ROWS[spec.place()].is_empty() && spec.name != "debug";
+    (has_subcommands && words.len() > 1).then(|| subcommand(words).err())?
+}
 
 /// A command or a subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

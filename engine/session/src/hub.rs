@@ -123,6 +123,13 @@ impl Hub {
         (self.tracked_keys).invalidate_all(mode, range, self.max_push_bytes());
     }
 
+    /// Evicts some tracked keys if there are more than their limit. Call this periodically, and after lowering the limit.
+    pub fn evict_tracked_keys(&self) {
+        const MAX_EVICTIONS: usize = 10_000;
+        self.tracked_keys
+            .evict(MAX_EVICTIONS, self.max_push_bytes());
+    }
+
     /// The clocks and randomness of the host.
     #[inline]
     pub fn host(&self) -> &dyn Host {

@@ -37,4 +37,4 @@ pub use attention::{Attention, Cause};
 pub use client::{Answer, Client, Replies, waits_for_replies};
 pub use command_id::CommandId;
 pub use hub::{Host, Hub, Settings};
-pub use tracking::TrackedKeys;
+pub use tracking::{PendingReads, TrackedKeys};

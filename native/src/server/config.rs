@@ -11,7 +11,7 @@ use trilith_frontend::units::{parse_seconds, parse_size, parse_some_size};
 use super::access::AccessSettings;
 use super::archive::ArchiveSettings;
 use super::eviction::EvictionSettings;
-use super::live::{EncodingSettings, LimitSettings, WatchSettings};
+use super::live::{IgnoredSettings, LimitSettings, WatchSettings};
 use super::manual::CompletionsArgs;
 use super::membership::Membership;
 use super::sentinel::SentinelSettings;
@@ -261,9 +261,9 @@ pub struct Config {
     /// Slow log, latency monitor, ACL log and keyspace notifications.
     #[command(flatten)]
     pub watch: WatchSettings,
-    /// Redis encoding thresholds, accepted for compatibility.
+    /// Redis's settings that are accepted for compatibility.
     #[command(flatten)]
-    pub encodings: EncodingSettings,
+    pub ignored: IgnoredSettings,
     /// Warnings about the settings, to be logged once logging has started.
     #[arg(skip)]
     pub notes: Vec<String>,

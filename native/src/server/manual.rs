@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use clap::{Arg, Args, Command, CommandFactory};
 use clap_complete::Shell;
+use trilith_frontend::live::IGNORED;
 
 use super::config::Cli;
 
@@ -68,10 +69,21 @@ pub(super) fn with_compact_help(command: Command) -> Command {
         .after_help(AFTER_HELP)
         .mut_subcommand("serve", |serve| {
             serve
-                .after_help(AFTER_SERVE_HELP)
+                .after_help(format!("{}\n{AFTER_SERVE_HELP}", ignored_options()))
                 .mut_args(|arg| arg.hide_env(true))
         })
         .mut_subcommands(compact_command)
+}
+
+/// Lists Redis's settings without effect, which need no descriptions.
+fn ignored_options() -> String {
+    let lines = IGNORED
+        .iter()
+        .map(|setting| format!("      --{} <VALUE>\n", setting.name));
+    format!(
+        "Redis compatibility (accepted, but without effect):\n{}",
+        lines.collect::<String>()
+    )
 }
 
 fn compact_command(command: Command) -> Command {

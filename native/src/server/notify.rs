@@ -3,7 +3,6 @@
 use std::io;
 
 /// The variable with the socket that systemd listens on.
-#[cfg(target_os = "linux")]
 const SOCKET: &str = "NOTIFY_SOCKET";
 
 /// What there is to tell.
@@ -13,6 +12,11 @@ pub enum Notice {
     Ready,
     /// The node is being stopped.
     Stopping,
+}
+
+/// Whether a service manager expects notices.
+pub fn is_supervised() -> bool {
+    std::env::var_os(SOCKET).is_some()
 }
 
 /// Tells the service manager, if there is one.

@@ -110,6 +110,51 @@ fn clients_and_the_machine_are_described_as_redis_does() {
 }
 
 #[test]
+fn blocking_and_watched_keys_are_counted_once_each() {
+    let trial = Trial::new(&[]);
+    let admin = &mut trial.connect();
+    say(admin, "XGROUP CREATE s g 0 MKSTREAM");
+    let requests = [
+        "WATCH w\r\nBLPOP a b 0",
+        "WATCH w\r\nSELECT 1\r\nWATCH w\r\nSELECT 0\r\nBLPOP a 1000",
+        "XREADGROUP GROUP g c BLOCK 0 STREAMS s >",
+    ];
+    let clients = requests.map(|requests| {
+        let mut client = trial.raw();
+        client.send(format!("{requests}\r\n"));
+        client
+    });
+    let names = [
+        "total_watched_keys",
+        "total_blocking_keys",
+        "total_blocking_keys_on_nokey",
+        "clients_in_timeout_table",
+    ];
+    await_that("the waits", || {
+        names.map(|name| info_number(admin, name)) == [2, 3, 1, 1]
+    });
+    drop(clients);
+    await_that("their end", || {
+        names.map(|name| info_number(admin, name)) == [0; 4]
+    });
+}
+
+#[test]
+fn clients_that_exceed_the_query_buffer_limit_are_counted() {
+    let trial = Trial::new(&["--client-query-buffer-limit", "1mb"]);
+    let admin = &mut trial.connect();
+    for (count, before) in [(1, ""), (2, "BLPOP a 0\r\n")] {
+        let mut client = trial.connect();
+        let request = format!("{before}*1\r\n$9000000\r\n{}", "x".repeat(2 << 20));
+        // The server may close the connection first.
+        let _sent = client.send(request.as_bytes());
+        await_that(before, || {
+            info_number(admin, "client_query_buffer_limit_disconnections") == count
+        });
+    }
+}
+
+#[test]
 fn the_log_level_changes_at_once_and_is_rewritten() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("settings").display().to_string();

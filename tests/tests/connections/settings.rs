@@ -153,7 +153,7 @@ fn what_is_changed_stays_where_the_file_of_settings_is_read_only() {
 fn a_redis_conf_is_read_and_written_as_one() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("redis.conf");
-    std::fs::write(&path, "# Mine.\r\ntimeout 5m\r\nhz 10\r\n").unwrap();
+    std::fs::write(&path, "# Mine.\r\ntimeout 5m\r\nio-threads 1\r\n").unwrap();
     let file = path.display().to_string();
     let server = start(directory.path(), &["--config", &file]);
     let mut client = server.connect().unwrap();
@@ -161,10 +161,12 @@ fn a_redis_conf_is_read_and_written_as_one() {
     assert_eq!(say(&mut client, "CONFIG SET timeout 400"), "OK");
     assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
     let written = std::fs::read_to_string(&path).unwrap();
-    assert_eq!(written, "# Mine.\r\ntimeout 400\r\nhz 10\r\n");
+    assert_eq!(written, "# Mine.\r\ntimeout 400\r\nio-threads 1\r\n");
     let log = server.output();
     assert!(
-        log.contains(&format!("unsupported directives in {file}: hz (line 3)")),
+        log.contains(&format!(
+            "unsupported directives in {file}: io-threads (line 3)"
+        )),
         "{log}"
     );
 }

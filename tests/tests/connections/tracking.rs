@@ -3,9 +3,9 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
-use trilith_tests::{ClusterOptions, RedisServer, ServerOptions, redis};
+use trilith_tests::{Client, ClusterOptions, RedisServer, ServerOptions, redis};
 
-use super::trial::{Raw, Trial, await_that, say};
+use super::trial::{Raw, Trial, await_that, info_number, pipe, say};
 
 /// What RESP3 has for "these keys have changed".
 fn changed(keys: &[&str]) -> String {
@@ -16,6 +16,8 @@ fn changed(keys: &[&str]) -> String {
     let count = keys.len();
     format!(">2\r\n$10\r\ninvalidate\r\n*{count}\r\n{}", keys.concat())
 }
+
+const ALL_CHANGED: &str = ">2\r\n$10\r\ninvalidate\r\n_\r\n";
 
 /// Nothing else has come: the reply to PING is next.
 #[track_caller]
@@ -60,18 +62,89 @@ fn a_change_of_what_was_read_is_told_once() {
 }
 
 #[test]
-fn what_goes_all_at_once_is_told_too() {
-    let trial = Trial::new(&[]);
-    let (mut reader, mut all, mut writer) = (trial.raw_resp3(), trial.raw_resp3(), trial.connect());
-    say(&mut writer, "MSET {t}a 1 {t}b 2");
-    all.send("CLIENT TRACKING ON BCAST\r\n");
-    all.expect("+OK\r\n");
-    reader.send("CLIENT TRACKING ON\r\nGET {t}a\r\n");
-    reader.expect("+OK\r\n$1\r\n1\r\n");
-    say(&mut writer, "FLUSHALL");
-    reader.expect(&changed(&["{t}a"]));
+fn every_flush_sends_every_tracking_client_one_null() {
+    for mode in ["cluster", "standalone"] {
+        let trial = Trial::new(&["--mode", mode]);
+        let (mut reader, mut all, mut writer) =
+            (trial.raw_resp3(), trial.raw_resp3(), trial.connect());
+        say(&mut writer, "MSET a 1 b 2");
+        all.send("CLIENT TRACKING ON BCAST\r\n");
+        all.expect("+OK\r\n");
+        reader.send("CLIENT TRACKING ON\r\nGET a\r\n");
+        reader.expect("+OK\r\n$1\r\n1\r\n");
+        for flush in [
+            &["FLUSHALL"][..],
+            &["FLUSHDB"],
+            &["MULTI", "FLUSHALL", "EXEC"],
+            &["EVAL redis.call([[flushdb]]) 0"],
+        ] {
+            pipe(&mut writer, flush, flush.len());
+            for client in [&mut reader, &mut all] {
+                client.expect(ALL_CHANGED);
+                expect_silence(client);
+            }
+        }
+        assert_eq!(info_number(&mut writer, "tracking_total_keys"), 0);
+    }
+}
+
+/// Scripts read keys that they have not declared. `writer` may be connected to another node.
+fn check_reads_of_scripts(mut reader: Raw, writer: &mut Client) {
+    let get = |key: &str| format!("EVAL \"redis.call('get','{key}') return 1\" 1 declared\r\n");
+    reader.send(format!(
+        "CLIENT TRACKING ON\r\n{}MULTI\r\n{}EXEC\r\n",
+        get("a"),
+        get("b")
+    ));
+    reader.expect("+OK\r\n:1\r\n+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
+    say(writer, "MSET declared 1 a 1 b 1");
+    reader.expect(&(changed(&["a"]) + &changed(&["b"])));
+
+    reader.send("CLIENT TRACKING OFF\r\nCLIENT TRACKING ON OPTIN\r\n");
+    reader.send(format!(
+        "{}CLIENT CACHING YES\r\n{}{}",
+        get("c"),
+        get("d"),
+        get("e")
+    ));
+    reader.expect("+OK\r\n+OK\r\n:1\r\n+OK\r\n:1\r\n:1\r\n");
+    say(writer, "MSET c 1 e 1 d 1");
+    reader.expect(&changed(&["d"]));
+
+    // The write precedes the registration of the key.
+    reader.send("CLIENT TRACKING OFF\r\nCLIENT TRACKING ON\r\n");
+    reader.send("EVAL \"redis.call('get','f') redis.call('set','f',1) return 1\" 0\r\n");
+    reader.expect(&format!("+OK\r\n+OK\r\n:1\r\n{}", changed(&["f"])));
+
+    reader.send(
+        "EVAL \"for i=1,40 do redis.call('get',string.rep('k',30000)..i) end return 1\" 0\r\n",
+    );
+    reader.expect(&format!(":1\r\n{ALL_CHANGED}"));
     expect_silence(&mut reader);
-    all.expect(">2\r\n$10\r\ninvalidate\r\n_\r\n");
+}
+
+#[test]
+fn the_keys_that_a_script_reads_are_tracked() {
+    let trial = Trial::new(&["--mode", "standalone"]);
+    check_reads_of_scripts(trial.raw_resp3(), &mut trial.connect());
+}
+
+#[test]
+fn the_keys_that_a_script_reads_are_tracked_on_every_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = ServerOptions::default().arguments(["--memory", "64mb", "--mode", "standalone"]);
+    let cluster = ClusterOptions::default()
+        .server(server)
+        .start(directory.path())
+        .unwrap();
+    cluster.await_settled(Duration::from_secs(60)).unwrap();
+    for node in 0..3 {
+        let mut reader = Raw::connect(cluster.address(node));
+        reader.speak_resp3();
+        check_reads_of_scripts(reader, &mut cluster.connect((node + 1) % 3).unwrap());
+        // The next reader's node must not apply these writes late, which would invalidate more keys.
+        say(&mut cluster.connect((node + 1) % 3).unwrap(), "DBSIZE");
+    }
 }
 
 #[test]

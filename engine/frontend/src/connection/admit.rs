@@ -16,6 +16,7 @@ use crate::Host;
 use crate::live::Setting;
 use crate::shared::Shared;
 use crate::wait::sleep;
+use crate::watch::SlowLogLimits;
 
 impl<H: Host> Connection<H> {
     /// Whether a command may go on, perhaps after a while. If not, the client has been told, or its connection ends.
@@ -80,12 +81,17 @@ impl<H: Host> Connection<H> {
     /// run, as its client may have retried it elsewhere.
     async fn await_pause(&mut self, words: &[Bytes]) -> io::Result<bool> {
         let hub = Arc::clone(&self.shared.hub);
-        let class = self.client.pause_class(words);
+        let scripts = &self.shared.scripts;
+        let libraries = scripts.libraries.current(&self.host).await;
+        let class = self.client.pause_class(words, &|words| {
+            Some(!scripts.declared_flags(words, &libraries)?.no_writes)
+        });
         let Some(class) = class.filter(|&class| hub.pause_left(class).is_some()) else {
             return Ok(true);
         };
         // Earlier commands are not delayed.
         self.finish_batch().await?;
+        self.client.record_activity(self.last, 0, 0);
         self.client.entry.set_paused(true, hub.clients.now_s());
         let host = self.host.clone();
         let mut unpaused = pin!(hub.wait_unpaused(class, |time| sleep(&host, time)));
@@ -162,9 +168,13 @@ impl<H: Host> Shared<H> {
         let (live, now) = (&self.live, self.hub.host().unix_time());
         let noted_us = live.get(Setting::SlowLogLogSlowerThan);
         if u64::try_from(noted_us).is_ok_and(|us| took >= Duration::from_micros(us)) {
-            let most = live.size(Setting::SlowLogMaxLen);
+            let limits = SlowLogLimits {
+                entries: live.size(Setting::SlowLogMaxLen),
+                arguments: live.size(Setting::SlowLogEntryMaxArgc),
+                argument_bytes: live.size(Setting::SlowLogEntryMaxStringLen),
+            };
             let more = commands.saturating_sub(1);
-            self.slow_log.note(words, more, took, who, most, now);
+            self.slow_log.note(words, more, took, who, limits, now);
         }
         let watched_ms = live.get(Setting::LatencyMonitorThreshold);
         let watched = u64::try_from(watched_ms).ok().filter(|ms| *ms > 0);

@@ -2,8 +2,10 @@
 
 use std::io;
 
+use bytes::Bytes;
 use trilith_cluster::ring::driver::{Batch, Consistency};
 use trilith_redis::command::{KEY_EXISTS, Protocol, Reply, ReplyStream};
+use trilith_session::clients::UNCOUNTED_BYTES;
 use trilith_session::transaction::NO_REPLY;
 
 use super::wire::{SEND_BYTES, Wire};
@@ -33,7 +35,8 @@ impl<H: Host> Connection<H> {
             let mut of_batch = slots.filter(|(_, slot)| !matches!(slot, Slot::Known(_)));
             let next = (!batch.is_empty()).then(|| of_batch.nth(replies.len()));
             let answered = next.flatten().map_or(self.slots.len(), |(index, _)| index);
-            self.write_replies(replies, answered).await?;
+            let held_bytes = self.held_bytes(&replies) + batch.held_bytes();
+            self.write_replies(replies, answered, held_bytes).await?;
         }
         self.end_writes();
         self.has_watched = self.client.has_watches();
@@ -73,8 +76,23 @@ impl<H: Host> Connection<H> {
         replies
     }
 
-    /// Writes the first `answered` slots, and fills in the replies of the batch.
-    async fn write_replies(&mut self, replies: Vec<Reply>, answered: usize) -> io::Result<()> {
+    /// The memory of these replies, and of those that wait in their slots.
+    fn held_bytes(&self, replies: &[Reply]) -> usize {
+        let known = self.slots.iter().filter_map(|slot| match slot {
+            Slot::Known(reply) => Some(reply),
+            _ => None,
+        });
+        replies.iter().chain(known).map(Reply::held_bytes).sum()
+    }
+
+    /// Writes the first `answered` slots, and fills in the replies of the batch. `queued` is the memory of all replies
+    /// that are not encoded yet.
+    async fn write_replies(
+        &mut self,
+        replies: Vec<Reply>,
+        answered: usize,
+        mut queued: usize,
+    ) -> io::Result<()> {
         let protocol = self.client.protocol;
         let mut replies = replies.into_iter();
         for slot in self.slots.drain(..answered) {
@@ -104,29 +122,51 @@ impl<H: Host> Connection<H> {
                     reply
                 }
             };
+            // A short rest is not worth measuring.
+            queued = match queued > UNCOUNTED_BYTES {
+                true => queued.saturating_sub(reply.held_bytes()),
+                false => 0,
+            };
             match reply {
                 Reply::Bulk(value) if value.len() > COPY_BYTES_MAX => {
-                    self.wire.encoder(protocol).bulk_header(value.len());
-                    self.wire.send().await?;
-                    self.wire.send_bytes(&value).await?;
-                    self.wire.out.extend_from_slice(b"\r\n");
+                    send_bulk(value, queued, protocol, &mut self.wire).await?;
                 }
                 reply if reply.has_long() => {
-                    Box::pin(send_paged(reply, protocol, &mut self.wire)).await?
+                    Box::pin(send_paged(reply, queued, protocol, &mut self.wire)).await?
                 }
-                ref reply => self.wire.encoder(protocol).reply(reply),
+                // Moved, so that it is freed before the connection waits for the client.
+                reply => self.wire.encoder(protocol).reply(&reply),
             }
             if self.wire.out.len() >= SEND_BYTES {
+                self.wire.set_queued(queued);
                 self.wire.send().await?;
             }
         }
+        self.wire.set_queued(0);
         Ok(())
     }
+}
+
+/// Sends a large value without copying it. `queued` is the memory of the replies behind it.
+async fn send_bulk<H: Host>(
+    value: Bytes,
+    queued: usize,
+    protocol: Protocol,
+    wire: &mut Wire<H>,
+) -> io::Result<()> {
+    wire.encoder(protocol).bulk_header(value.len());
+    wire.set_queued(value.len() + queued);
+    wire.send().await?;
+    wire.set_queued(queued);
+    wire.send_bytes(&value).await?;
+    wire.out.extend_from_slice(b"\r\n");
+    Ok(())
 }
 
 /// Sends a reply that is or contains long ones, as fast as the client reads it.
 async fn send_paged<H: Host>(
     reply: Reply,
+    queued: usize,
     protocol: Protocol,
     wire: &mut Wire<H>,
 ) -> io::Result<()> {
@@ -144,6 +184,7 @@ async fn send_paged<H: Host>(
             .await
             .map_err(broken)?;
         if wire.out.len() >= SEND_BYTES {
+            wire.set_queued(stream.held_bytes() + queued);
             wire.send().await?;
         }
         // Pages in memory and a fast client would keep the thread from other connections.

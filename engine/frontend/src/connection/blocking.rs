@@ -6,6 +6,7 @@
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
@@ -51,7 +52,7 @@ impl<H: Host> Permit for Recheck<H> {
             return Some(FENCED);
         }
         self.refusal().map(|refusal| match refusal {
-            Refusal::Denied { reply, .. } => reply,
+            Refusal::Denied { reply, .. } | Refusal::Invalid(reply) => reply,
             Refusal::Unauthenticated(_) | Refusal::Gone => CLOSED,
         })
     }
@@ -86,7 +87,7 @@ impl<H: Host> Connection<H> {
         if reply.is_error()
             && let Some(refusal) = permit.refusal()
         {
-            self.client.report(refusal);
+            self.client.report(refusal, self.last);
         }
         self.waited = self.shared.now().saturating_sub(began);
         // Waiting is no part of a command's time.
@@ -131,12 +132,16 @@ impl<H: Host> Connection<H> {
                 .execute_blocking_with(command, how, permit, cancel)
                 .await;
             entry.unblock(shared.hub.clients.now_s());
+            // The other side may be stuck on earlier replies, and this one waits until the client has read those.
+            (entry.buffers.replies_queued).store(reply.held_bytes(), Relaxed);
+            shared.hub.clients.count_buffers(&entry);
             drop(is_running);
             reply
         };
         let attending = self.attend(answered, permit, deny);
         // The socket first: no element is popped for a client that is known to have hung up.
         let (attended, reply) = zip(attending, running).await;
+        self.wire.set_queued(0);
         (reply, attended)
     }
 
@@ -170,6 +175,9 @@ impl<H: Host> Connection<H> {
         let ends =
             self.wire.ended || self.client.entry.outbox.is_cut() || self.shared.is_stopping();
         let has_room = self.wire.input.len() <= self.shared.live.size(Setting::QueryBufferLimit);
+        if !ends && !has_room {
+            self.count_query_overflow();
+        }
         Ok(!ends && has_room && self.client.may_stay())
     }
 

@@ -15,10 +15,7 @@ impl<H: Host> Connection<H> {
         match self.invoke(words, None).await {
             Ok((command, invocation)) => match self.redirect_script(&command) {
                 Some(moved) => self.refuse(moved),
-                None => {
-                    self.track(std::slice::from_ref(&command));
-                    self.push(command, Slot::Script(self.last, invocation));
-                }
+                None => self.push(command, Slot::Script(self.last, invocation)),
             },
             Err(reply) => self.reply(reply),
         }

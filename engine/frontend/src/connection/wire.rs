@@ -10,7 +10,7 @@ use std::task::Poll;
 use bytes::BytesMut;
 
 use trilith_redis::command::{Encoder, Protocol};
-use trilith_session::clients::Entry;
+use trilith_session::clients::{Entry, UNCOUNTED_BYTES};
 
 use crate::Host;
 use crate::Stream as _;
@@ -23,8 +23,8 @@ const READ_BYTES: usize = 16 * 1024;
 /// Replies are sent once so many bytes of them have gathered.
 pub const SEND_BYTES: usize = 256 * 1024;
 
-/// Buffers beyond this are given back when they are empty, and counted while they are not.
-const KEEP_BYTES: usize = 64 * 1024;
+/// An input buffer beyond this is given back when it is empty.
+const KEEP_BYTES: usize = UNCOUNTED_BYTES;
 
 /// How much a client may send ahead while it does not read its replies.
 const AHEAD_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -53,8 +53,8 @@ pub struct Wire<H: Host> {
     pub writes: u64,
     /// The last read filled the buffer, so the next one may not have to wait.
     was_filled: bool,
-    /// What its buffers were said to take.
-    counted: usize,
+    /// The size of the buffer that is being sent. All of it is held until its last byte has left.
+    sending: usize,
     /// The most that was to be sent at once since the client was last at rest.
     out_peak: usize,
 }
@@ -82,7 +82,7 @@ impl<H: Host> Wire<H> {
             reads: 0,
             writes: 0,
             was_filled: false,
-            counted: 0,
+            sending: 0,
             out_peak: 0,
         }
     }
@@ -144,20 +144,15 @@ impl<H: Host> Wire<H> {
         let (taken, room) = (self.input.len(), self.input.capacity());
         shown.query.store(taken, Relaxed);
         shown.query_free.store(room - taken, Relaxed);
-        shown
-            .replies
-            .store(self.out.capacity().max(waiting), Relaxed);
+        (shown.replies).store(self.out.capacity() + self.sending, Relaxed);
         shown.replies_waiting.store(waiting, Relaxed);
         shown.replies_peak.store(self.out_peak, Relaxed);
-        let held = match self.input.capacity() + self.out.capacity() {
-            bytes if bytes > KEEP_BYTES => bytes,
-            _ => 0,
-        };
-        if held != self.counted {
-            self.counted = held;
-            let most = self.shared.live.clients_memory();
-            self.shared.hub.clients.buffer(&self.entry, held, most);
-        }
+        self.shared.hub.clients.count_buffers(&self.entry);
+    }
+
+    /// Records the memory of the replies that are not encoded yet. It counts once the socket is full.
+    pub fn set_queued(&self, bytes: usize) {
+        self.entry.buffers.replies_queued.store(bytes, Relaxed);
     }
 
     /// Sends the replies that have gathered.
@@ -183,6 +178,7 @@ impl<H: Host> Wire<H> {
         self.bytes_out += bytes.len() as u64;
         self.writes += u64::from(!bytes.is_empty());
         self.out_peak = self.out_peak.max(bytes.len());
+        self.sending = bytes.len();
         while !bytes.is_empty() {
             let stream = &mut self.stream;
             let written = poll_fn(|context| {
@@ -200,6 +196,10 @@ impl<H: Host> Wire<H> {
         }
         if self.stream.is_buffered() {
             self.press_on(None).await?;
+        }
+        if std::mem::take(&mut self.sending) > UNCOUNTED_BYTES {
+            // The connection may not wait for input for a long time, and must not be evicted for these bytes meanwhile.
+            self.count_buffers(0);
         }
         Ok(())
     }

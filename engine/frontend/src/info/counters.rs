@@ -24,6 +24,10 @@ pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'stati
         ("total_reads_processed", &counters.reads),
         ("total_writes_processed", &counters.writes),
         ("rejected_connections", &counters.connections_rejected),
+        (
+            "client_query_buffer_limit_disconnections",
+            &counters.query_limit_disconnections,
+        ),
         ("total_error_replies", &counters.errors),
     ];
     let mut all = Vec::from(of_connections.map(|(name, count)| (name, count.load(Relaxed))));

@@ -16,8 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub struct Samples {
     pub(super) peak_bytes: u64,
     pub(super) peak_time_s: u64,
-    /// Received from clients, and sent to them.
-    pub(super) bytes_per_second: [f64; 2],
+    /// Received from clients, sent to them, and sent to Redis replicas.
+    pub(super) bytes_per_second: [f64; 3],
 }
 
 impl Samples {
@@ -32,7 +32,11 @@ impl Samples {
 
 /// Takes samples until the server stops.
 pub async fn sample<H: Host>(host: &H, shared: &Shared<H>) {
-    let counters = [&shared.counters.bytes_in, &shared.counters.bytes_out];
+    let counters = [
+        &shared.counters.bytes_in,
+        &shared.counters.bytes_out,
+        &shared.replicas.sent_bytes,
+    ];
 
     loop {
         let (began, before) = (shared.now(), counters.map(|bytes| bytes.load(Relaxed)));

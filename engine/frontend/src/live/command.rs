@@ -9,7 +9,10 @@ use trilith_session::Cause;
 use trilith_session::access::{Identity, UserEdit};
 use trilith_store::sorted::sort_cold;
 
-use super::{ALIASES, Kind, OUTPUT_LIMITS, OutputLimits, SAVE, Setting, TABLE, canonical};
+use super::{
+    ALIASES, IGNORED, IgnoredSetting, Kind, OUTPUT_LIMITS, OutputLimits, PERCENTILES, Percentiles,
+    SAVE, Setting, TABLE, canonical,
+};
 use crate::Host;
 use crate::archive::{self, Asked, SavePoints};
 use crate::broadcast::Broadcast;
@@ -105,6 +108,9 @@ fn keep<H: Host>(name: &str, value: &Bytes, shared: &Shared<H>, host: &H) -> Res
 #[derive(Default)]
 struct Changes<'a> {
     numbers: Vec<(Setting, i64)>,
+    /// By their positions in [`IGNORED`].
+    ignored: Vec<(usize, i64)>,
+    percentiles: Option<Percentiles>,
     password: Option<&'a Bytes>,
     save: Option<SavePoints>,
     output_limits: Option<String>,
@@ -141,6 +147,11 @@ fn check<'a, H: Host>(
             OUTPUT_LIMITS => {
                 OutputLimits::parse(&text).map_err(|what| failed(&name, what))?;
                 changes.output_limits = Some(text.into_owned());
+            }
+            PERCENTILES => changes.percentiles = Some(Percentiles::parse(&text).map_err(invalid)?),
+            other if let Some(position) = IgnoredSetting::position(other) => {
+                let value = IGNORED[position].parse(&text).map_err(invalid)?;
+                changes.ignored.push((position, value));
             }
             other => match TABLE.iter().find(|(_, known, _)| *known == other) {
                 Some(&(setting, _, kind)) => {
@@ -187,6 +198,12 @@ async fn set<H: Host>(
             .live
             .set_output_limits(&text)
             .map_err(|what| failed(OUTPUT_LIMITS, what))?;
+    }
+    if let Some(percentiles) = changes.percentiles {
+        shared.live.set_percentiles(percentiles);
+    }
+    for (position, value) in changes.ignored {
+        shared.live.set_ignored(position, value);
     }
     let limits_data = (changes.numbers.iter())
         .any(|(setting, _)| matches!(setting, Setting::MaxData | Setting::MaxMemoryPolicy));
@@ -236,6 +253,12 @@ impl<H: Host> Shared<H> {
         self.hub
             .clients
             .set_output_limits(limits.normal, limits.pubsub);
+        self.hub
+            .clients
+            .set_memory_limit(self.live.clients_memory());
+        (self.hub.tracked_keys).set_max_keys(self.live.size(Setting::TrackingTableMaxKeys));
+        self.hub.evict_tracked_keys();
+        (self.calls).track_latency(self.live.get(Setting::LatencyTracking) != 0);
         H::apply_settings(self);
         drop(copying);
         let notes_all = self.live.get(Setting::SlowLogLogSlowerThan) == 0;
@@ -246,7 +269,11 @@ impl<H: Host> Shared<H> {
 /// Whether a file has the value of a setting in quotes.
 pub fn is_quoted(name: &str) -> bool {
     let row = TABLE.iter().find(|(_, known, _)| *known == name);
-    !matches!(row, Some((_, _, Kind::Number(..))))
+    let ignored = || Some(IGNORED[IgnoredSetting::position(name)?].kind);
+    !matches!(
+        row.map(|(.., kind)| *kind).or_else(ignored),
+        Some(Kind::Number(..))
+    )
 }
 
 /// Changes the memory budget at run time. Resizing the hash table, or growing memtables beyond their startup size,

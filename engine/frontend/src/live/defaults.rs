@@ -10,28 +10,23 @@ impl Setting {
     pub fn default_value(self) -> i64 {
         match self {
             Self::LatencyMonitorThreshold
-            | Self::ListCompressDepth
             | Self::MaxData
             | Self::NotifyKeyspaceEvents
             | Self::ReplRdbVersion
             | Self::Timeout => 0,
-            Self::AclLogMaxLen | Self::SlowLogMaxLen | Self::ZsetMaxListpackEntries => 128,
+            Self::AclLogMaxLen | Self::SlowLogEntryMaxStringLen | Self::SlowLogMaxLen => 128,
             Self::BusyReplyThreshold | Self::ScriptTimeLimit => 5_000,
-            Self::HashMaxListpackEntries | Self::SetMaxIntsetEntries => 512,
-            Self::HashMaxListpackValue | Self::ZsetMaxListpackValue => 64,
-            Self::HllSparseMaxBytes => 3_000,
-            Self::ListMaxListpackSize => -2,
             Self::LogLevel => NOTICE,
             Self::MaxClients | Self::SlowLogLogSlowerThan => 10_000,
             Self::MaxMemory | Self::ProtoMaxBulkLen => 512 << 20,
             Self::MaxMemoryClients | Self::QueryBufferLimit => 1 << 30,
             Self::MaxMemoryPolicy => EvictionPolicy::NoEviction as i64,
-            Self::ProtectedMode => 1,
+            Self::LatencyTracking | Self::ProtectedMode => 1,
             Self::PubSubBufferLimit => 32 << 20,
             Self::ScriptMemoryLimit => 256 << 20,
-            Self::StreamNodeMaxBytes => 4_096,
-            Self::StreamNodeMaxEntries => 100,
+            Self::SlowLogEntryMaxArgc => 32,
             Self::TcpKeepalive => 300,
+            Self::TrackingTableMaxKeys => 1_000_000,
             Self::WriteTimeout => 60,
         }
     }

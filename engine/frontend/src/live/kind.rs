@@ -26,6 +26,8 @@ pub(super) enum Kind {
     /// Of bytes, or of the memory budget: below 0 it is percent.
     SizeOrShare,
     Switch,
+    /// One of these names, kept as its position.
+    Choice(&'static [&'static str]),
     Events,
     LogLevel,
     Policy,
@@ -40,6 +42,7 @@ impl Kind {
                 value.to_string()
             }
             Self::Switch => if value == 0 { "no" } else { "yes" }.to_owned(),
+            Self::Choice(names) => names[value as usize].to_owned(),
             Self::Policy => EvictionPolicy::NAMES[value as usize].to_owned(),
             Self::LogLevel => LOG_LEVELS[value as usize][0].to_owned(),
             Self::Events => Events::of_bits(value).to_string(),
@@ -72,6 +75,7 @@ impl Kind {
                 "no" => Ok(0),
                 _ => Err("argument must be 'yes' or 'no'".to_owned()),
             },
+            Self::Choice(names) => parse_choice(names, text),
             Self::Policy => parse_policy(text).map(|policy| policy as i64),
             Self::RdbVersion => parse_repl_rdb_version(text).map(i64::from),
             Self::LogLevel => parse_log_level(text),
@@ -87,6 +91,19 @@ pub fn parse_repl_rdb_version(text: &str) -> Result<u16, String> {
     } else {
         parse_rdb_version(text)
     }
+}
+
+fn parse_choice(names: &[&str], text: &str) -> Result<i64, String> {
+    let position = names
+        .iter()
+        .position(|name| name.eq_ignore_ascii_case(text));
+    let unknown = || {
+        format!(
+            "argument(s) must be one of the following: {}",
+            names.join(", ")
+        )
+    };
+    Ok(position.ok_or_else(unknown)? as i64)
 }
 
 fn parse_log_level(text: &str) -> Result<i64, String> {

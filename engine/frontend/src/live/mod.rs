@@ -4,8 +4,10 @@ mod command;
 mod defaults;
 #[doc(hidden)]
 pub mod fuzz;
+mod ignored;
 mod kind;
 mod output_limits;
+mod percentiles;
 
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
@@ -15,9 +17,11 @@ use trilith_session::pubsub::Events;
 
 pub use command::{PASSWORD, is_quoted};
 pub(crate) use command::{answer, set_keyspace_events};
+pub use ignored::{IGNORED, IgnoredSetting};
 use kind::Kind;
 pub use kind::parse_repl_rdb_version;
 pub use output_limits::{DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OUTPUT_LIMITS, OutputLimits};
+pub use percentiles::{PERCENTILES, Percentiles};
 
 use crate::archive::SavePoints;
 
@@ -47,16 +51,10 @@ pub enum Setting {
     ScriptTimeLimit,
     ScriptMemoryLimit,
     BusyReplyThreshold,
-    HashMaxListpackEntries,
-    HashMaxListpackValue,
-    SetMaxIntsetEntries,
-    ZsetMaxListpackEntries,
-    ZsetMaxListpackValue,
-    ListMaxListpackSize,
-    ListCompressDepth,
-    StreamNodeMaxEntries,
-    StreamNodeMaxBytes,
-    HllSparseMaxBytes,
+    LatencyTracking,
+    SlowLogEntryMaxArgc,
+    SlowLogEntryMaxStringLen,
+    TrackingTableMaxKeys,
 }
 
 const COUNT: Kind = Kind::Number(0, i64::MAX);
@@ -69,7 +67,7 @@ const WORD_BYTES_MIN: i64 = 1 << 20;
 pub const SAVE: &str = "save";
 
 /// All others, by the names that Redis has for them where it has any.
-const TABLE: [(Setting, &str, Kind); 32] = [
+const TABLE: [(Setting, &str, Kind); 26] = [
     (
         Setting::AclLogMaxLen,
         "acllog-max-len",
@@ -152,44 +150,22 @@ const TABLE: [(Setting, &str, Kind); 32] = [
         "busy-reply-threshold",
         Kind::Number(0, u32::MAX as i64),
     ),
+    (Setting::LatencyTracking, "latency-tracking", Kind::Switch),
     (
-        Setting::HashMaxListpackEntries,
-        "hash-max-listpack-entries",
+        Setting::SlowLogEntryMaxArgc,
+        "slowlog-entry-max-argc",
+        Kind::Number(2, i32::MAX as i64),
+    ),
+    (
+        Setting::SlowLogEntryMaxStringLen,
+        "slowlog-entry-max-string-len",
+        Kind::Size(1, i64::MAX),
+    ),
+    (
+        Setting::TrackingTableMaxKeys,
+        "tracking-table-max-keys",
         COUNT,
     ),
-    (
-        Setting::HashMaxListpackValue,
-        "hash-max-listpack-value",
-        SIZE,
-    ),
-    (
-        Setting::SetMaxIntsetEntries,
-        "set-max-intset-entries",
-        COUNT,
-    ),
-    (
-        Setting::ZsetMaxListpackEntries,
-        "zset-max-listpack-entries",
-        COUNT,
-    ),
-    (
-        Setting::ZsetMaxListpackValue,
-        "zset-max-listpack-value",
-        SIZE,
-    ),
-    (
-        Setting::ListMaxListpackSize,
-        "list-max-listpack-size",
-        Kind::Number(i32::MIN as i64, i32::MAX as i64),
-    ),
-    (Setting::ListCompressDepth, "list-compress-depth", COUNT),
-    (
-        Setting::StreamNodeMaxEntries,
-        "stream-node-max-entries",
-        COUNT,
-    ),
-    (Setting::StreamNodeMaxBytes, "stream-node-max-bytes", SIZE),
-    (Setting::HllSparseMaxBytes, "hll-sparse-max-bytes", SIZE),
 ];
 
 /// Their values.
@@ -197,6 +173,9 @@ const TABLE: [(Setting, &str, Kind); 32] = [
 pub struct Live {
     /// In the table's order.
     values: [AtomicI64; TABLE.len()],
+    /// In the order of [`IGNORED`].
+    ignored: Box<[AtomicI64]>,
+    percentiles: Mutex<Percentiles>,
     save: Mutex<SavePoints>,
     output_limits: Mutex<OutputLimits>,
     initial_memory: u64,
@@ -213,6 +192,8 @@ impl Live {
     ) -> Self {
         Self {
             values: TABLE.map(|(setting, ..)| AtomicI64::new(value(setting))),
+            ignored: IGNORED.iter().map(|it| it.default.into()).collect(),
+            percentiles: Mutex::default(),
             save: Mutex::new(save),
             output_limits: Mutex::new(output_limits),
             initial_memory: value(Setting::MaxMemory).unsigned_abs(),
@@ -227,7 +208,7 @@ impl Live {
 
     /// The value of one that is no less than 0.
     pub fn size(&self, setting: Setting) -> usize {
-        usize::try_from(self.get(setting)).unwrap_or(0)
+        usize::try_from(self.get(setting).max(0)).unwrap_or(usize::MAX)
     }
 
     /// The memory budget.
@@ -268,23 +249,46 @@ impl Live {
         self.values[setting as usize].store(value, Relaxed);
     }
 
+    /// Replaces the value of the setting at a position of [`IGNORED`].
+    pub fn set_ignored(&self, position: usize, value: i64) {
+        self.ignored[position].store(value, Relaxed);
+    }
+
+    /// `latency-tracking-info-percentiles`.
+    pub fn percentiles(&self) -> Percentiles {
+        self.percentiles.lock().clone()
+    }
+
+    /// Replaces those.
+    pub fn set_percentiles(&self, percentiles: Percentiles) {
+        *self.percentiles.lock() = percentiles;
+    }
+
     /// Names and values as CONFIG GET shows them.
     pub fn shown(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let each = TABLE.iter();
+        let (each, ignored) = (TABLE.iter(), IGNORED.iter().zip(&self.ignored));
         each.map(|&(setting, name, kind)| (name, kind.show(self.get(setting))))
+            .chain(ignored.map(|(it, value)| (it.name, it.show(value.load(Relaxed)))))
+            .chain([(PERCENTILES, self.percentiles().to_string())])
             .chain([(SAVE, self.save.lock().to_string())])
             .chain([(OUTPUT_LIMITS, self.output_limits().to_string())])
     }
 }
 
 /// Names from before Redis 7, and the settings that they stand for.
-pub const ALIASES: [(&str, &str); 6] = [
+pub const ALIASES: [(&str, &str); 12] = [
     ("lua-time-limit", "busy-reply-threshold"),
     ("hash-max-ziplist-entries", "hash-max-listpack-entries"),
     ("hash-max-ziplist-value", "hash-max-listpack-value"),
     ("zset-max-ziplist-entries", "zset-max-listpack-entries"),
     ("zset-max-ziplist-value", "zset-max-listpack-value"),
     ("list-max-ziplist-size", "list-max-listpack-size"),
+    ("repl-ping-slave-period", "repl-ping-replica-period"),
+    ("slave-ignore-maxmemory", "replica-ignore-maxmemory"),
+    ("slave-lazy-flush", "replica-lazy-flush"),
+    ("slave-priority", "replica-priority"),
+    ("slave-read-only", "replica-read-only"),
+    ("slave-serve-stale-data", "replica-serve-stale-data"),
 ];
 
 /// The present name of a setting that may be named by an alias.

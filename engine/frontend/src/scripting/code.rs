@@ -7,10 +7,10 @@ use trilith_lua::{Flags, Library, Program};
 use trilith_redis::command::{Reply, parse_integer};
 
 use super::cache::SentBy;
-use super::failed;
 use super::invocation::HEAD_WORDS;
 use super::libraries::Loaded;
 use super::running::Kind;
+use super::{Scripts, failed};
 use crate::Host;
 use crate::shared::Shared;
 
@@ -35,13 +35,9 @@ impl Code {
         shared: &Shared<H>,
         host: &H,
     ) -> Result<(Self, usize), Reply> {
-        let is = |name: &[u8]| {
-            words[0]
-                .get(..name.len())
-                .is_some_and(|start| start.eq_ignore_ascii_case(name))
-        };
+        let is = |prefix| is_command(words, prefix);
         let scripts = &shared.scripts;
-        if is(b"fcall") {
+        if is("fcall") {
             let function = match staged {
                 Some(staged) => Self::function_in(staged, &words[1], None)?,
                 None => {
@@ -53,7 +49,7 @@ impl Code {
             return Ok((function, keys));
         }
         let keys = key_count(words, Reply::NOT_AN_INTEGER)?;
-        let program = match is(b"evalsha") {
+        let program = match is("evalsha") {
             true => scripts.cache.get(&words[1]),
             false => Some(scripts.cache.load::<H>(&words[1], SentBy::Eval).await?),
         };
@@ -90,6 +86,26 @@ impl Code {
             Self::Function { .. } => Kind::Function,
         }
     }
+}
+
+impl Scripts {
+    /// The flags of the code that EVAL, EVALSHA or FCALL would run, without compiling it. `None` if it is unknown or
+    /// invalid, or has no shebang.
+    pub fn declared_flags(&self, words: &[Bytes], libraries: &Loaded) -> Option<Flags> {
+        if is_command(words, "fcall") {
+            Code::function_in(libraries, &words[1], None).ok()?.flags()
+        } else if is_command(words, "evalsha") {
+            self.cache.get(&words[1])?.flags()
+        } else {
+            trilith_lua::script_flags(&words[1]).ok()?
+        }
+    }
+}
+
+/// Whether a request is the command `name`, or its read-only form.
+fn is_command(words: &[Bytes], name: &str) -> bool {
+    let start = words[0].get(..name.len());
+    start.is_some_and(|start| start.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 fn key_count(words: &[Bytes], no_number: Reply) -> Result<usize, Reply> {

@@ -7,6 +7,7 @@ use trilith_redis::command::Reply;
 use trilith_session::pubsub::Published;
 
 use super::Caller;
+use super::reads::ReadKeys;
 use crate::Backpressure;
 use crate::Host;
 use crate::messages;
@@ -43,6 +44,9 @@ pub(super) struct Deferred {
     bytes: usize,
     /// The error that the script itself has ended with: it keeps its writes, unlike one of the store or of a limit.
     pub(super) own_error: Option<Reply>,
+    /// Present if the client tracks keys. Encoded after the rest, because nodes before 0.3.0 neither send nor expect it.
+    #[serde(skip)]
+    pub(super) reads: Option<ReadKeys>,
 }
 
 impl Deferred {
@@ -63,20 +67,25 @@ impl Deferred {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        match self.effects.is_empty() {
+        match self.effects.is_empty() && self.reads.is_none() {
             true => Bytes::new(),
-            false => postcard::to_allocvec(self).unwrap_or_default().into(),
+            false => (postcard::to_allocvec(&(self, &self.reads)).unwrap_or_default()).into(),
         }
     }
 
     pub(super) fn decode(encoded: &[u8]) -> Self {
-        postcard::from_bytes(encoded).unwrap_or_default()
+        let (this, rest): (Self, _) = postcard::take_from_bytes(encoded).unwrap_or_default();
+        Self {
+            reads: postcard::from_bytes(rest).unwrap_or_default(),
+            ..this
+        }
     }
 
-    /// Carries the effects out, if the script's reply shows that the run counts.
+    /// Carries the effects out, if the script's reply shows that the run counts. `command` is EVAL or the like.
     pub(super) fn release<H: Host>(
         self,
         reply: &Reply,
+        command: &[u8],
         caller: &Caller<H>,
         host: &H,
     ) -> Backpressure {
@@ -98,11 +107,36 @@ impl Deferred {
                     let reason = REASONS.into_iter().find(|known| *known == reason);
                     if let Some((reason, entry)) = reason.zip(entry.as_ref()) {
                         let user = &entry.attributes().user;
-                        shared.hub.log_denial("lua", reason, object, user, entry);
+                        let command = String::from_utf8_lossy(command).to_ascii_lowercase();
+                        shared
+                            .hub
+                            .log_denial("lua", reason, object, user, entry, &command);
                     }
                 }
             }
         }
         backlog
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_that_do_not_report_reads_still_exchange_effects() {
+        let mut deferred = Deferred::default();
+        deferred.push(Effect::Log(2, "text".into()), 1000).unwrap();
+        deferred.reads = Some(ReadKeys::default());
+        let (old, new) = (postcard::to_allocvec(&deferred).unwrap(), deferred.encode());
+        let at_old_node: Deferred = postcard::from_bytes(&new).unwrap();
+        assert_eq!(at_old_node.effects.len(), 1);
+        for (encoded, has_reads) in [(&old[..], false), (&new[..], true)] {
+            let decoded = Deferred::decode(encoded);
+            assert_eq!(
+                (decoded.effects.len(), decoded.reads.is_some()),
+                (1, has_reads)
+            );
+        }
     }
 }

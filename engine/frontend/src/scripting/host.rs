@@ -156,6 +156,9 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
     }
 
     fn run(&mut self, command: Command) -> Result<Reply, Stopped> {
+        if let Some(reads) = &mut self.deferred.reads {
+            reads.record(&command);
+        }
         let called = self.calls.call(&command.in_database(self.database));
         called.map_err(|interrupt| self.stop(interrupt))
     }

@@ -15,13 +15,14 @@ use trilith_lua::{Limits, Stopped};
 use trilith_redis::command::{Calls, Interrupt, Reply, Script, Task};
 use trilith_session::access::Identity;
 use trilith_session::clients::Entry;
-use trilith_session::{Cause, Client};
+use trilith_session::{Cause, Client, PendingReads};
 use trilith_store::MaybeSend;
 
 use super::code::Code;
 use super::deferred::Deferred;
 use super::host::ScriptHost;
 use super::libraries::Loaded;
+use super::reads::ReadKeys;
 use super::running::{Listed, Run, duration};
 use super::{failed, remote};
 use crate::Host;
@@ -82,6 +83,8 @@ pub(super) struct Context {
     pub(super) is_monitored: bool,
     /// Whether that node rejects writes that add data.
     pub(super) is_full: bool,
+    /// Whether the client tracks the keys that the script reads.
+    pub(super) is_tracked: bool,
 }
 
 /// See the module.
@@ -95,6 +98,8 @@ pub struct Invocation<H: Host> {
     pub(super) key_count: usize,
     /// Of the last run.
     deferred: Mutex<Deferred>,
+    /// Present on the node of a client that tracks keys, until the script is answered.
+    pending_reads: Mutex<Option<PendingReads>>,
     slow: OnceLock<Arc<Run>>,
 }
 
@@ -109,7 +114,7 @@ impl<H: Host> Invocation<H> {
     ) -> Result<Self, Reply> {
         let shared = &caller.shared;
         let (code, key_count) = Code::of(words, staged, shared, host).await?;
-        let attention = &shared.hub.attention;
+        let (attention, pending_reads) = (&shared.hub.attention, client.begin_reads());
         let context = Context {
             database: client.database(),
             identity: (attention.is_for(Cause::Access)).then(|| client.identity.clone()),
@@ -117,9 +122,11 @@ impl<H: Host> Invocation<H> {
             memory_bytes: shared.live.size(Setting::ScriptMemoryLimit),
             is_monitored: attention.is_for(Cause::Monitor),
             is_full: host.is_full(),
+            is_tracked: pending_reads.is_some(),
         };
         let words = words.iter_mut().map(std::mem::take).collect();
-        let this = Self::of(code, words, key_count, context, caller)?;
+        let mut this = Self::of(code, words, key_count, context, caller)?;
+        *this.pending_reads.get_mut() = pending_reads;
         if this.context.is_full
             && (this.code.flags()).is_some_and(|flags| !flags.allow_oom && !flags.no_writes)
         {
@@ -157,6 +164,7 @@ impl<H: Host> Invocation<H> {
             words,
             key_count,
             deferred: Mutex::default(),
+            pending_reads: Mutex::default(),
             slow: OnceLock::new(),
         })
     }
@@ -177,8 +185,27 @@ impl<H: Host> Invocation<H> {
     /// Does what the script has left to do outside the store, now that it has this reply.
     pub async fn finish(&self, reply: &Reply, host: &H) {
         let deferred = std::mem::take(&mut *self.deferred.lock());
-        if let Some(backpressure) = deferred.release(reply, &self.caller, host) {
+        if self.context.is_tracked {
+            self.track(deferred.reads.as_ref(), host);
+        }
+        if let Some(backpressure) = deferred.release(reply, &self.words[0], &self.caller, host) {
             backpressure.await;
+        }
+    }
+
+    /// Tracks the keys that the script has read. An older leader does not report them, so the declared keys stand in.
+    fn track(&self, reads: Option<&ReadKeys>, host: &H) {
+        let Some(pending) = self.pending_reads.lock().take() else {
+            return;
+        };
+        let Shared {
+            stale_ranges, hub, ..
+        } = &*self.caller.shared;
+        let holds = |key: &[u8]| stale_ranges.is_current(host.mode().range_of(key), host, hub);
+        match reads.map(ReadKeys::keys) {
+            Some(Some(keys)) => pending.track(keys.iter(), holds),
+            Some(None) => pending.invalidate_all(),
+            None => pending.track(self.keys().iter(), holds),
         }
     }
 
@@ -187,11 +214,13 @@ impl<H: Host> Invocation<H> {
         limits: &Limits<'_>,
         calls: &mut Calls<'_, '_>,
     ) -> Result<Reply, Interrupt> {
+        let mut deferred = Deferred::default();
+        deferred.reads = self.context.is_tracked.then(ReadKeys::default);
         let mut server = ScriptHost {
             invocation: self,
             calls,
             database: self.context.database,
-            deferred: Deferred::default(),
+            deferred,
             memory_bytes: limits.memory_bytes,
             published_bytes: 0,
             rejects_growth: self.context.is_full && self.code.flags().is_none(),

@@ -110,6 +110,11 @@ impl Loaded {
         (self.by_name.len(), self.functions.len())
     }
 
+    /// The size of the libraries' source code.
+    pub fn code_bytes(&self) -> usize {
+        self.codes.values().map(Bytes::len).sum()
+    }
+
     pub(super) fn function(&self, name: &[u8]) -> Option<(Arc<Library>, usize)> {
         self.functions.get(&name.to_ascii_lowercase()).cloned()
     }

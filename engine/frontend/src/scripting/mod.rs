@@ -12,6 +12,7 @@ pub mod fuzz;
 mod host;
 mod invocation;
 mod libraries;
+mod reads;
 mod remote;
 mod running;
 

@@ -82,7 +82,9 @@ pub(super) fn export<H: Host>(invocation: &Invocation<H>, with_code: bool) -> By
         is_monitored: context.is_monitored,
         is_full: context.is_full,
     };
-    postcard::to_allocvec(&exported).unwrap_or_default().into()
+    // The flag comes last, because nodes before 0.3.0 neither send nor expect it.
+    let encoded = postcard::to_allocvec(&(exported, context.is_tracked));
+    encoded.unwrap_or_default().into()
 }
 
 /// Rebuilds a script that another node has exported. Must run within tokio.
@@ -99,7 +101,8 @@ async fn try_import<H: Host>(
     shared: &Arc<Shared<H>>,
     host: &H,
 ) -> Result<Option<Invocation<H>>, Reply> {
-    let exported: Exported = postcard::from_bytes(exported).map_err(|_| MALFORMED)?;
+    let (exported, rest): (Exported, _) =
+        postcard::take_from_bytes(exported).map_err(|_| MALFORMED)?;
     let arguments = exported.words.len().checked_sub(HEAD_WORDS);
     if arguments < Some(exported.key_count)
         || exported.database >= trilith_redis::command::DATABASES
@@ -118,6 +121,7 @@ async fn try_import<H: Host>(
         memory_bytes: (exported.memory_bytes).min(shared.live.size(Setting::ScriptMemoryLimit)),
         is_monitored: exported.is_monitored,
         is_full: exported.is_full,
+        is_tracked: postcard::from_bytes(rest).unwrap_or(false),
     };
     let caller = Arc::new(Caller::new(shared, None, host.clone()));
     Invocation::of(code, exported.words, exported.key_count, context, caller).map(Some)

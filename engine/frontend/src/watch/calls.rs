@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,14 +15,15 @@ use trilith_store::striped::Striped;
 
 use super::exported::BOUNDS;
 use super::times::Times;
-
-/// The percentiles that INFO has, and the shares that they are.
-const PERCENTILES: [&str; 3] = ["p50", "p99", "p99.9"];
-const SHARES: [f64; 3] = [0.5, 0.99, 0.999];
+use crate::live::Percentiles;
 
 /// See the module.
 #[derive(Debug)]
-pub struct Calls(Box<[Row]>);
+pub struct Calls {
+    rows: Box<[Row]>,
+    /// `latency-tracking`: whether the histograms get new times.
+    tracks_latency: AtomicBool,
+}
 
 #[derive(Debug)]
 struct Row {
@@ -38,6 +39,8 @@ struct Figures {
     rejected: AtomicU64,
     failed: AtomicU64,
     took_ns: AtomicU64,
+    /// The part of that time which is not in the histogram.
+    untracked_ns: AtomicU64,
     times: Times,
 }
 
@@ -58,6 +61,7 @@ pub struct Totals {
     pub calls: u64,
     pub rejected: u64,
     pub failed: u64,
+    /// The sum of the times in the histogram.
     pub took_ns: u64,
     /// How many took less than each of the bounds.
     pub below: [u64; BOUNDS.len()],
@@ -71,14 +75,17 @@ impl Default for Calls {
             name: id.name(),
             figures: OnceLock::new(),
         };
-        Self(CommandId::all().map(row).collect())
+        Self {
+            rows: CommandId::all().map(row).collect(),
+            tracks_latency: AtomicBool::new(true),
+        }
     }
 }
 
 impl Calls {
     /// Adds calls of a command that took so long each.
     pub fn add(&self, which: CommandId, counts: Counts, each: Duration) {
-        let figures = self.0[which.index()].figures.get_or_init(Box::default);
+        let figures = self.rows[which.index()].figures.get_or_init(Box::default);
         let figures = figures.own();
         if counts.calls > 0 {
             let calls = u64::from(counts.calls);
@@ -87,7 +94,11 @@ impl Calls {
             figures
                 .took_ns
                 .fetch_add(each_ns.saturating_mul(calls), Relaxed);
-            figures.times.add(each_ns, calls);
+            if self.tracks_latency.load(Relaxed) {
+                figures.times.add(each_ns, calls);
+            } else {
+                (figures.untracked_ns).fetch_add(each_ns.saturating_mul(calls), Relaxed);
+            }
         }
         if counts.rejected + counts.failed > 0 {
             figures.rejected.fetch_add(counts.rejected.into(), Relaxed);
@@ -95,15 +106,21 @@ impl Calls {
         }
     }
 
+    /// Applies `latency-tracking`.
+    pub fn track_latency(&self, is_on: bool) {
+        self.tracks_latency.store(is_on, Relaxed);
+    }
+
     /// CONFIG RESETSTAT.
     pub fn reset(&self) {
-        let used = self.0.iter().filter_map(|row| row.figures.get());
+        let used = self.rows.iter().filter_map(|row| row.figures.get());
         for figures in used.flat_map(|figures| figures.all()) {
             for count in [
                 &figures.calls,
                 &figures.rejected,
                 &figures.failed,
                 &figures.took_ns,
+                &figures.untracked_ns,
             ] {
                 count.store(0, Relaxed);
             }
@@ -114,7 +131,7 @@ impl Calls {
     /// All that was counted of each command that was sent.
     pub fn totals(&self) -> impl Iterator<Item = (&str, Totals)> {
         let used = self
-            .0
+            .rows
             .iter()
             .filter_map(|row| Some((row, row.figures.get()?)));
         used.map(|(row, figures)| {
@@ -126,7 +143,7 @@ impl Calls {
                 calls: sum(|all| &all.calls),
                 rejected: sum(|all| &all.rejected),
                 failed: sum(|all| &all.failed),
-                took_ns: sum(|all| &all.took_ns),
+                took_ns: sum(|all| &all.took_ns).saturating_sub(sum(|all| &all.untracked_ns)),
                 below,
                 timed,
             };
@@ -153,19 +170,19 @@ impl Calls {
         })
     }
 
-    /// INFO's section `Latencystats`: a line for each command that was run.
-    pub fn latencystats(&self) -> String {
+    /// INFO's section `Latencystats`: a line for each command that was timed, while `latency-tracking` is on.
+    pub fn latencystats(&self, Percentiles(percentiles): &Percentiles) -> String {
+        if !self.tracks_latency.load(Relaxed) {
+            return String::new();
+        }
+        let shares: Vec<_> = percentiles.iter().map(|percent| percent / 100.0).collect();
         self.lines(|name, figures, text| {
-            if figures
-                .all()
-                .all(|figures| figures.calls.load(Relaxed) == 0)
-            {
+            let Some(within_ns) = Times::within(figures.all().map(|all| &all.times), &shares)
+            else {
                 return Ok(());
-            }
-            let within_ns = Times::within(figures.all().map(|figures| &figures.times), SHARES);
-            let percentiles = PERCENTILES.iter().zip(within_ns);
-            let percentiles = percentiles
-                .map(|(name, ns)| format!("{name}={:.3}", ns as f64 / 1e3))
+            };
+            let percentiles = (percentiles.iter().zip(within_ns))
+                .map(|(percent, ns)| format!("p{percent}={:.3}", ns as f64 / 1e3))
                 .collect::<Vec<_>>();
             write!(
                 text,
@@ -200,7 +217,7 @@ impl Calls {
             ];
             Some((Reply::text(row.name.as_str()), Reply::Map(pairs)))
         };
-        let rows = self.0.iter().filter(is_wanted);
+        let rows = self.rows.iter().filter(is_wanted);
         Reply::Map(rows.filter_map(histogram).collect())
     }
 
@@ -209,7 +226,7 @@ impl Calls {
         line: impl Fn(&str, &Striped<Figures>, &mut String) -> std::fmt::Result,
     ) -> String {
         let mut text = String::new();
-        for row in &self.0 {
+        for row in &self.rows {
             if let Some(figures) = row.figures.get() {
                 // Writing to a String cannot fail.
                 let _ = line(&row.name, figures, &mut text);
@@ -236,7 +253,7 @@ mod tests {
     #[test]
     fn commands_and_subcommands_have_rows_of_their_own() {
         let calls = Calls::default();
-        let name = |line| calls.0[which(line).index()].name.as_str();
+        let name = |line| calls.rows[which(line).index()].name.as_str();
         assert_eq!(name("GET k"), "get");
         assert_eq!(name("wait 1 1"), "wait");
         assert_eq!(name("ACL Cat"), "acl|cat");
@@ -258,7 +275,7 @@ mod tests {
             calls.commandstats(),
             "cmdstat_set:calls=3,usec=15,usec_per_call=5.00,rejected_calls=1,failed_calls=2\r\n"
         );
-        let latency = calls.latencystats();
+        let latency = calls.latencystats(&Percentiles::default());
         assert!(
             latency.starts_with("latency_percentiles_usec_set:p50=5."),
             "{latency}"
@@ -272,7 +289,10 @@ mod tests {
         assert!(shown.contains("[(Int(8), Int(3))]"), "{shown}");
         assert_eq!(calls.histograms(&["get".into()]), Reply::Map(Vec::new()));
         calls.reset();
-        assert_eq!(calls.commandstats() + &calls.latencystats(), "");
+        assert_eq!(
+            calls.commandstats() + &calls.latencystats(&Percentiles::default()),
+            ""
+        );
         assert_eq!(calls.histograms(&[]), Reply::Map(Vec::new()));
     }
 }

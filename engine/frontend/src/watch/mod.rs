@@ -15,5 +15,5 @@ pub use errors::Errors;
 
 pub use latency::Latency;
 pub use round::Round;
-pub use slow::SlowLog;
+pub use slow::{SlowLog, SlowLogLimits};
 pub use stopwatch::Stopwatch;

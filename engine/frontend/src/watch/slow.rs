@@ -8,19 +8,35 @@ use parking_lot::Mutex;
 use trilith_redis::command::{Reply, parse_integer, subcommand};
 use trilith_session::monitor::without_secrets;
 
-/// What is kept of a command: so many words, and so many bytes of each.
-const WORDS_MOST: usize = 32;
-const WORD_BYTES_MOST: usize = 128;
-
 const BAD_COUNT: Reply = Reply::error("ERR count should be greater than or equal to -1");
 
 /// See the module.
 #[derive(Debug, Default)]
 pub struct SlowLog(Mutex<Entries>);
 
+/// What the log keeps.
+#[derive(Clone, Copy, Debug)]
+pub struct SlowLogLimits {
+    /// `slowlog-max-len`.
+    pub entries: usize,
+    /// `slowlog-entry-max-argc`.
+    pub arguments: usize,
+    /// `slowlog-entry-max-string-len`.
+    pub argument_bytes: usize,
+}
+
+/// All slow commands since CONFIG RESETSTAT, including those that have left the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SlowTotals {
+    pub count: u64,
+    pub longest: Duration,
+    pub sum: Duration,
+}
+
 #[derive(Debug, Default)]
 struct Entries {
     next: i64,
+    totals: SlowTotals,
     /// The newest first.
     all: VecDeque<Slow>,
 }
@@ -36,24 +52,23 @@ struct Slow {
 }
 
 impl SlowLog {
-    /// Records a command, and that `more` others of the same pipeline ran with it. Of all, `most`
-    /// are kept.
+    /// Records a command, and that `more` others of the same pipeline ran with it.
     pub fn note(
         &self,
         words: &[Bytes],
         more: usize,
         took: Duration,
         who: (String, Bytes),
-        most: usize,
+        limits: SlowLogLimits,
         unix_time: Duration,
     ) {
         let mut shown: Vec<Bytes> = without_secrets(words)
             .iter()
-            .map(|word| cut(word))
+            .map(|word| cut(word, limits.argument_bytes))
             .collect();
-        if shown.len() > WORDS_MOST {
-            let left = shown.len() - WORDS_MOST + 1;
-            shown.truncate(WORDS_MOST - 1);
+        if shown.len() > limits.arguments {
+            let left = shown.len() - limits.arguments + 1;
+            shown.truncate(limits.arguments - 1);
             shown.push(format!("... ({left} more arguments)").into());
         }
         if more > 0 {
@@ -70,7 +85,21 @@ impl SlowLog {
         };
         entries.next += 1;
         entries.all.push_front(slow);
-        entries.all.truncate(most);
+        entries.all.truncate(limits.entries);
+        let totals = &mut entries.totals;
+        totals.count += 1;
+        totals.longest = totals.longest.max(took);
+        totals.sum += took;
+    }
+
+    /// The statistics for INFO.
+    pub fn totals(&self) -> SlowTotals {
+        self.0.lock().totals
+    }
+
+    /// CONFIG RESETSTAT.
+    pub fn reset_totals(&self) {
+        self.0.lock().totals = SlowTotals::default();
     }
 
     /// Answers SLOWLOG; `words` are all of it.
@@ -120,12 +149,12 @@ impl Entries {
 }
 
 /// A copy, so that what the client has sent is not held.
-fn cut(word: &[u8]) -> Bytes {
-    if word.len() <= WORD_BYTES_MOST {
+fn cut(word: &[u8], max_bytes: usize) -> Bytes {
+    if word.len() <= max_bytes {
         return Bytes::copy_from_slice(word);
     }
-    let more = format!("... ({} more bytes)", word.len() - WORD_BYTES_MOST);
-    [&word[..WORD_BYTES_MOST], more.as_bytes()].concat().into()
+    let more = format!("... ({} more bytes)", word.len() - max_bytes);
+    [&word[..max_bytes], more.as_bytes()].concat().into()
 }
 
 #[cfg(test)]
@@ -151,7 +180,11 @@ mod tests {
                 0,
                 Duration::from_millis(number),
                 (String::new(), Bytes::new()),
-                3,
+                SlowLogLimits {
+                    entries: 3,
+                    arguments: 32,
+                    argument_bytes: 128,
+                },
                 Duration::ZERO,
             );
         }

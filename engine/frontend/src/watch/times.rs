@@ -99,21 +99,21 @@ impl Times {
 
     /// Of all that was added to any of these: for each of the shares, which are in order, the time within which so many
     /// were done, in nanoseconds.
-    pub fn within<'a, const N: usize>(
-        all: impl Iterator<Item = &'a Self>,
-        shares: [f64; N],
-    ) -> [u64; N] {
+    ///
+    /// `None` if there are no times.
+    pub fn within<'a>(all: impl Iterator<Item = &'a Self>, shares: &[f64]) -> Option<Vec<u64>> {
         let counts = Self::sums(all);
         let total: u64 = counts.iter().sum();
-        shares.map(|share| {
-            let wanted = (total as f64 * share).ceil() as u64;
+        let within = shares.iter().map(|share| {
+            let wanted = ((total as f64 * share).ceil() as u64).clamp(1, total);
             let mut done = 0_u64;
             let step = counts.iter().position(|count| {
                 done += count;
                 done >= wanted
             });
             longest_of(step.unwrap_or(STEPS - 1))
-        })
+        });
+        (total > 0).then(|| within.collect())
     }
 }
 
@@ -137,7 +137,7 @@ mod tests {
         let (one, other) = (Times::default(), Times::default());
         one.add(1_000, 98);
         other.add(1_000_000, 2);
-        let found = Times::within([&one, &other].into_iter(), [0.5, 0.98, 0.99]);
+        let found = Times::within([&one, &other].into_iter(), &[0.5, 0.98, 0.99]).unwrap();
         assert!((1_000..1_250).contains(&found[0]), "{found:?}");
         assert_eq!(found[0], found[1]);
         assert!((1_000_000..1_250_000).contains(&found[2]), "{found:?}");

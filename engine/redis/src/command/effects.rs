@@ -70,6 +70,10 @@ pub fn effect_payloads(
         out.push(MESSAGES);
         put_varint(out, state.tally.messages as u64);
     }
+    if payloads.is_empty() && events::has_flush(&changes.events) {
+        // There were no keys, but tracking clients are still notified.
+        payloads.insert(state.scope.ranges.start.into(), new_payload());
+    }
     if let Some(out) = payloads.values_mut().next_back() {
         let expired = [state.tally.expired, state.tally.expired_fields];
         if expired != [0, 0] && state.scope.bounds.semantics >= SEMANTICS_0_3 {

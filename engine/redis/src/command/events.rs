@@ -8,6 +8,7 @@
 //!         range u16 · 0                        any key of the range may have changed
 //!         range u16 · 1 · is shard u8 · channel bytes · message bytes      a Pub/Sub message
 //!         0 u16 · 2 · author u64               the author of the following changes (0: none)
+//!         range u16 · 3                        FLUSHDB or FLUSHALL has run, even if there were no keys
 //! ```
 
 use std::borrow::Cow;
@@ -29,6 +30,12 @@ pub trait Watcher: fmt::Debug + MaybeSend + MaybeSync {
 
     /// Any key of a range may have changed: all were removed, or this replica was replaced or removed.
     fn saw_all(&self, range: u32);
+
+    /// FLUSHDB or FLUSHALL has run, beginning with this range. Returns whether the watcher now treats all keys of all
+    /// ranges as changed. [`saw_all`](Self::saw_all) is then skipped for the writes that are already visible.
+    fn saw_flush(&self, _range: u32) -> bool {
+        false
+    }
 
     /// Whether logged Pub/Sub messages are wanted. This does not depend on [`is_on`](Self::is_on).
     fn wants_messages(&self) -> bool {
@@ -59,6 +66,8 @@ pub(super) enum Recorded<'a> {
     Change(Event<'a>),
     /// Any key of the range may have changed.
     Clear,
+    /// FLUSHDB or FLUSHALL has run.
+    Flush,
     Message(Message<'a>),
 }
 
@@ -66,6 +75,7 @@ pub(super) enum Recorded<'a> {
 const CLEAR: u8 = 0;
 const MESSAGE: u8 = 1;
 const AUTHOR: u8 = 2;
+const FLUSH: u8 = 3;
 
 /// A change of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,6 +121,11 @@ pub(super) fn put_change(
 pub(super) fn put_clear(out: &mut Vec<u8>, range: u16) {
     out.extend_from_slice(&range.to_le_bytes());
     out.push(CLEAR);
+}
+
+pub(super) fn put_flush(out: &mut Vec<u8>, range: u16) {
+    out.extend_from_slice(&range.to_le_bytes());
+    out.push(FLUSH);
 }
 
 pub(super) fn put_message(out: &mut Vec<u8>, range: u16, published: &Published) {
@@ -168,6 +183,7 @@ pub(super) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, Recorded<'_>)>
                     continue;
                 }
                 CLEAR => Recorded::Clear,
+                FLUSH => Recorded::Flush,
                 MESSAGE => Recorded::Message(Message {
                     is_shard: from.u8()? != 0,
                     channel: from.bytes()?,
@@ -187,11 +203,16 @@ pub(super) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, Recorded<'_>)>
     })
 }
 
+/// Whether a flush is among the recorded events.
+pub(super) fn has_flush(events: &[u8]) -> bool {
+    decode(events).any(|(_, recorded)| matches!(recorded, Recorded::Flush))
+}
+
 /// The changes of single keys among the recorded events.
 pub(super) fn changes(events: &[u8]) -> impl Iterator<Item = Event<'_>> {
     decode(events).filter_map(|(_, recorded)| match recorded {
         Recorded::Change(event) => Some(event),
-        Recorded::Clear | Recorded::Message(_) => None,
+        Recorded::Clear | Recorded::Flush | Recorded::Message(_) => None,
     })
 }
 

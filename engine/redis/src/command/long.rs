@@ -70,8 +70,8 @@ impl<F: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend> ReadPage for 
 
 /// What the host has to read from the pinned state.
 pub enum Pager {
-    /// The elements of one value.
-    Elements(Box<dyn ReadPage>),
+    /// The elements of one value, and the size of the first page if that has been read already.
+    Elements(Box<dyn ReadPage>, u64),
     Deferred(DeferredReads),
 }
 
@@ -95,12 +95,16 @@ pub(super) fn reply(
             false => all.append(&mut page),
         }
     }
-    paged(state, shape, len, move |nodes: &dyn Nodes| {
-        match all.is_empty() {
+    paged_after(
+        state,
+        shape,
+        len,
+        bytes,
+        move |nodes: &dyn Nodes| match all.is_empty() {
             true => pager(nodes),
             false => Ok(std::mem::take(&mut all)),
-        }
-    })
+        },
+    )
 }
 
 /// Ends a command whose reply is a part of a string.
@@ -139,12 +143,25 @@ pub(super) fn paged(
     state: &mut State<'_>,
     shape: Shape,
     len: u64,
+    pager: impl ReadPage + 'static,
+) -> Result<Reply, Stop> {
+    paged_after(state, shape, len, 0, pager)
+}
+
+/// As [`paged`], for a pager that holds a first page of `held_bytes`.
+fn paged_after(
+    state: &mut State<'_>,
+    shape: Shape,
+    len: u64,
+    held_bytes: u64,
     mut pager: impl ReadPage + 'static,
 ) -> Result<Reply, Stop> {
     // The host pins the state before the transaction.
     let written = state.written_nodes(|_| true)?;
     let read = move |nodes: &dyn Nodes| pager(&written.over(nodes));
-    state.pagers.push(Pager::Elements(Box::new(read)));
+    state
+        .pagers
+        .push(Pager::Elements(Box::new(read), held_bytes));
     Ok(Reply::Paged((shape, len, state.pagers.len() as u64 - 1)))
 }
 
@@ -177,6 +194,19 @@ impl Reply {
                 });
             }
         });
+    }
+
+    /// The memory that it holds on this node. Pages that are yet to be read do not count.
+    #[inline]
+    pub fn held_bytes(&self) -> usize {
+        let pair = |(key, value): &(Self, Self)| key.held_bytes() + value.held_bytes();
+        match self {
+            Self::Array(items) => items.iter().map(Self::held_bytes).sum(),
+            Self::Keyed(pairs) => pairs.iter().map(pair).sum(),
+            Self::Long(long) => long.pages.first_page_bytes() as usize,
+            Self::Simple(text) | Self::Error(text) => size_of::<Self>() + text.len(),
+            reply => reply.logical_bytes() as usize,
+        }
     }
 
     /// Whether it is or contains a [`Reply::Long`].
@@ -230,6 +260,11 @@ impl Shape {
 /// A [`Pager`] with the state that it reads.
 pub trait Pages: MaybeSend + MaybeSync {
     fn next(&self) -> Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>>;
+
+    /// The size of the first page, if the command has read it into this node's memory.
+    fn first_page_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// A reply whose pages are yet to be read. Clones share their position.

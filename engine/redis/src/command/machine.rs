@@ -312,10 +312,14 @@ impl Machine for Commands {
             if !is_on && !listens {
                 continue;
             }
+            let mut is_flushed = false;
             for (range, recorded) in events::decode(events) {
                 match recorded {
                     Recorded::Change(event) if is_on => watcher.saw(range, event),
-                    Recorded::Clear if is_on => watcher.saw_all(range),
+                    Recorded::Flush if is_on && !is_flushed => {
+                        is_flushed = watcher.saw_flush(range)
+                    }
+                    Recorded::Clear if is_on && !is_flushed => watcher.saw_all(range),
                     Recorded::Message(message) if listens => watcher.saw_message(range, message),
                     _ => {}
                 }

@@ -10,6 +10,8 @@ pub struct ReplyStream {
     left: Vec<Part>,
     /// The rest of the current page of deferred reads.
     deferred: std::vec::IntoIter<Reply>,
+    /// The memory of both.
+    held_bytes: usize,
 }
 
 enum Part {
@@ -22,6 +24,7 @@ enum Part {
 impl ReplyStream {
     pub fn new(reply: Reply) -> Self {
         Self {
+            held_bytes: reply.held_bytes(),
             left: vec![Part::Reply(reply)],
             deferred: Vec::new().into_iter(),
         }
@@ -29,6 +32,11 @@ impl ReplyStream {
 
     pub fn is_done(&self) -> bool {
         self.left.is_empty()
+    }
+
+    /// The memory of the parts that have been read and are yet to be encoded.
+    pub fn held_bytes(&self) -> usize {
+        self.held_bytes
     }
 
     /// Encodes the next parts, and reads at most one page for that.
@@ -45,7 +53,10 @@ impl ReplyStream {
                     }
                 }
                 Part::Reply(reply) => self.begin(reply, out),
-                Part::Key(key) => out.key(&key),
+                Part::Key(key) => {
+                    self.held_bytes -= key.held_bytes();
+                    out.key(&key);
+                }
                 Part::Pages(long) => return self.write_page(long, out).await,
             }
         }
@@ -66,10 +77,15 @@ impl ReplyStream {
                 }
             }
             Reply::Long(long) => {
+                // Its first page is encoded next.
+                self.held_bytes -= long.pages.first_page_bytes() as usize;
                 out.begin(long.shape, long.len);
                 self.left.push(Part::Pages(long));
             }
-            reply => out.reply(&reply),
+            reply => {
+                self.held_bytes -= reply.held_bytes();
+                out.reply(&reply);
+            }
         }
     }
 
@@ -81,7 +97,9 @@ impl ReplyStream {
                 "some are missing",
             )
         };
-        self.deferred = long.next().await?.ok_or_else(missing)?.into_iter();
+        let page = long.next().await?.ok_or_else(missing)?;
+        self.held_bytes += page.iter().map(Reply::held_bytes).sum::<usize>();
+        self.deferred = page.into_iter();
         self.left.push(Part::Reply(Reply::Long(long)));
         Ok(())
     }

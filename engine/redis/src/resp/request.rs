@@ -59,6 +59,8 @@ const STRANGERS_WORD_BYTES_MAX: i64 = 16 * 1024;
 pub enum ProtocolError {
     /// It is no request.
     Malformed(String),
+    /// The request exceeds [`RequestLimits::request_bytes`].
+    TooLarge,
     /// It is something that browsers send.
     Foreign(Foreign),
 }
@@ -67,6 +69,7 @@ impl fmt::Display for ProtocolError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Malformed(what) => write!(f, "Protocol error: {what}"),
+            Self::TooLarge => f.write_str("Protocol error: request too large"),
             Self::Foreign(what) => write!(f, "Protocol error: {what}"),
         }
     }
@@ -211,7 +214,7 @@ impl RequestReader {
             && input.len() - self.complete > self.limits.request_bytes
             && self.ends.is_empty()
         {
-            self.error = Some(malformed("request too large"));
+            self.error = Some(ProtocolError::TooLarge);
         }
     }
 

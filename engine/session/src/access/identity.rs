@@ -10,6 +10,7 @@ use super::check::Denied;
 use super::password::Digest;
 use super::user::User;
 use super::users::Access;
+use crate::command_id::subcommand_error;
 
 /// The name or the password is wrong, and the reply does not say which.
 pub const WRONG_PASSWORD: Reply =
@@ -51,6 +52,8 @@ pub(super) enum Proof {
 pub enum Refusal {
     /// The client is not authenticated.
     Unauthenticated(Reply),
+    /// The subcommand is unknown or incomplete, which is no denial.
+    Invalid(Reply),
     /// Its user may not do that.
     Denied {
         /// What it is told.
@@ -101,10 +104,12 @@ impl Access {
         if is_before_all {
             return None;
         }
-        if !identity.is_authenticated() {
-            return Some(Refusal::Unauthenticated(NOT_SHOWN));
-        }
-        self.deny(identity, spec, words)
+        let refusal = match identity.is_authenticated() {
+            true => self.deny(identity, spec, words)?,
+            false => Refusal::Unauthenticated(NOT_SHOWN),
+        };
+        // Rejected here and not by the command itself, so that nothing runs without a permission.
+        Some(subcommand_error(spec, words).map_or(refusal, Refusal::Invalid))
     }
 
     /// Why the user may not run a command; `words` may be those of another command that does the same.

@@ -256,13 +256,14 @@ impl Hub {
         object: String,
         user: &str,
         client: &Entry,
+        command: &str,
     ) {
         let denial = Denial {
             context,
             reason,
             object,
             user: user.to_owned(),
-            client: client.describe(self.clients.now_s()),
+            client: client.describe_running(command, self.clients.now_s()),
             time: self.host.unix_time(),
             at: self.host.monotonic(),
         };

@@ -1,12 +1,13 @@
 //! A client's authentication and authorization: AUTH, HELLO, and the check before each command.
 
 use bytes::Bytes;
+use trilith_redis::command::table::find;
 use trilith_redis::command::{Protocol, Reply, parse_integer};
 use trilith_redis::resp::REDIS_VERSION;
 
 use super::Client;
 use crate::access::{Refusal, WRONG_PASSWORD, text};
-use crate::{Cause, clients};
+use crate::{Cause, CommandId, clients};
 
 impl Client {
     /// Changes the protocol of replies.
@@ -38,12 +39,15 @@ impl Client {
     pub fn authorize(&mut self, words: &[Bytes]) -> Result<(), Option<Reply>> {
         match self.hub.access.refuse(&mut self.identity, words) {
             None => Ok(()),
-            Some(refusal) => Err(self.report(refusal)),
+            Some(refusal) => {
+                let spec = words.first().and_then(|name| find(name));
+                Err(self.report(refusal, spec.map(|spec| CommandId::new(spec, words))))
+            }
         }
     }
 
     /// Adds a denial to ACL LOG, and returns the reply to the refused command, if it has one.
-    pub fn report(&self, refusal: Refusal) -> Option<Reply> {
+    pub fn report(&self, refusal: Refusal, command: Option<CommandId>) -> Option<Reply> {
         match refusal {
             Refusal::Denied {
                 reply,
@@ -55,11 +59,15 @@ impl Client {
                 } else {
                     "toplevel"
                 };
+                let (user, command) = (
+                    self.identity.name(),
+                    command.map(CommandId::name).unwrap_or_default(),
+                );
                 self.hub
-                    .log_denial(context, reason, object, self.identity.name(), &self.entry);
+                    .log_denial(context, reason, object, user, &self.entry, &command);
                 Some(reply)
             }
-            Refusal::Unauthenticated(reply) => Some(reply),
+            Refusal::Unauthenticated(reply) | Refusal::Invalid(reply) => Some(reply),
             Refusal::Gone => None,
         }
     }
@@ -76,7 +84,7 @@ impl Client {
             [name, password] => (&name[..], password),
             _ => return Reply::SYNTAX,
         };
-        if self.authenticate(name, password) {
+        if self.authenticate("auth", name, password) {
             Reply::OK
         } else {
             WRONG_PASSWORD
@@ -84,7 +92,7 @@ impl Client {
     }
 
     /// Whether the client is the user it says it is; from then on it counts as that one.
-    fn authenticate(&mut self, name: &[u8], password: &[u8]) -> bool {
+    fn authenticate(&mut self, command: &str, name: &[u8], password: &[u8]) -> bool {
         if !self
             .hub
             .access
@@ -96,6 +104,7 @@ impl Client {
                 "AUTH".to_owned(),
                 &text(name),
                 &self.entry,
+                command,
             );
             return false;
         }
@@ -141,7 +150,7 @@ impl Client {
             };
         }
         if let Some((name, password)) = shown
-            && !self.authenticate(name, password)
+            && !self.authenticate("hello", name, password)
         {
             return WRONG_PASSWORD;
         }

@@ -14,6 +14,7 @@ use futures_channel::oneshot;
 use parking_lot::Mutex;
 use trilith_redis::command::{Protocol, Reply};
 
+use super::memory::Buffers;
 use super::outbox::Outbox;
 use crate::CommandId;
 
@@ -122,21 +123,6 @@ pub(crate) struct Activity {
     pub words_bytes: usize,
 }
 
-/// What a connection's buffers take and hold, in bytes.
-#[derive(Debug, Default)]
-pub struct Buffers {
-    /// What has come of requests that are not complete.
-    pub query: AtomicUsize,
-    /// Room for more of them.
-    pub query_free: AtomicUsize,
-    /// Room for replies.
-    pub replies: AtomicUsize,
-    /// Replies that the client has not taken.
-    pub replies_waiting: AtomicUsize,
-    /// The most that have gathered since the client was last silent for long.
-    pub replies_peak: AtomicUsize,
-}
-
 /// The part of a connection that other tasks can see.
 #[derive(Debug)]
 pub struct Entry {
@@ -154,9 +140,7 @@ pub struct Entry {
     is_paused: AtomicBool,
     /// Since when nothing of what it is sent has been taken, plus one; 0 for not at all.
     stuck_s: AtomicU64,
-    /// What its buffers take, where that is much; 0 else.
-    buffered: AtomicUsize,
-    /// For CLIENT LIST.
+    /// The sizes of its buffers.
     pub buffers: Buffers,
     /// The number of its last command, plus one; 0 for none.
     command: AtomicU32,
@@ -190,7 +174,6 @@ impl Entry {
             seen_s: AtomicU64::new(now_s),
             is_paused: AtomicBool::new(false),
             stuck_s: AtomicU64::new(0),
-            buffered: AtomicUsize::new(0),
             buffers: Buffers::default(),
             command: AtomicU32::new(0),
             query_bytes: AtomicUsize::new(0),
@@ -241,19 +224,27 @@ impl Entry {
         self.watches.load(Relaxed)
     }
 
+    /// The size of the commands that it has queued since MULTI.
+    pub(super) fn multi_bytes(&self) -> usize {
+        self.queued_bytes.load(Relaxed)
+    }
+
     pub(super) fn age_s(&self, now_s: u64) -> u64 {
         now_s.saturating_sub(self.began_s)
     }
 
     pub(super) fn is_evictable(&self) -> bool {
-        !self.outbox.is_cut() && !self.attributes.lock().no_evict
+        !self.attributes.lock().no_evict
     }
 
     /// The bytes of messages and replies that wait because the client has not read earlier ones.
     pub(super) fn pending_bytes(&self) -> usize {
         let replies = match self.stuck_s.load(Relaxed) {
             0 => 0,
-            _ => self.buffers.replies_waiting.load(Relaxed),
+            _ => {
+                self.buffers.replies_waiting.load(Relaxed)
+                    + self.buffers.replies_queued.load(Relaxed)
+            }
         };
         replies + self.outbox.waiting().1
     }
@@ -303,13 +294,9 @@ impl Entry {
         self.is_paused.store(is_paused, SeqCst);
     }
 
-    pub(super) fn is_paused(&self) -> bool {
-        self.is_paused.load(SeqCst)
-    }
-
-    /// Whether it waits in a blocking command.
+    /// Whether it waits in a blocking command, or for the end of a pause.
     pub fn is_blocked(&self) -> bool {
-        self.blocked.lock().is_some()
+        self.is_paused.load(SeqCst) || self.blocked.lock().is_some()
     }
 
     /// It takes nothing of what it is sent, or takes it again.
@@ -323,15 +310,6 @@ impl Entry {
             0 => 0,
             since_s => (now_s + 1).saturating_sub(since_s),
         }
-    }
-
-    /// What its buffers take, where that is much.
-    pub fn buffered(&self) -> usize {
-        self.buffered.load(SeqCst)
-    }
-
-    pub(super) fn set_buffered(&self, bytes: usize) -> usize {
-        self.buffered.swap(bytes, SeqCst)
     }
 
     /// `normal`, `replica` or `pubsub`, as CLIENT LIST TYPE has it.

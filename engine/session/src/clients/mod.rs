@@ -5,12 +5,13 @@ mod entry;
 mod kill;
 mod limits;
 mod list;
+mod memory;
 mod outbox;
 mod pause;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
@@ -18,14 +19,16 @@ use crate::{Attention, Cause};
 
 pub(crate) use command::{BAD_NAME, answer, is_name};
 pub(crate) use entry::Activity;
-pub use entry::{Attributes, Buffers, Entry, Origin, Tracks};
+pub use entry::{Attributes, Entry, Origin, Tracks};
 use kill::kill;
 pub use limits::OutputLimit;
 use list::list;
+use memory::ClientMemory;
+pub use memory::{Buffers, UNCOUNTED_BYTES};
 pub(crate) use outbox::Push;
 pub use outbox::{Loss, Outbox};
-pub use pause::PauseClass;
-pub(crate) use pause::Pauses;
+pub use pause::{DeclaresWrites, PauseClass};
+pub(crate) use pause::{Pauses, may_replicate};
 
 /// A connection that has asked for nothing for so long gives its buffers back.
 pub const REST_AFTER_S: u64 = 5;
@@ -37,14 +40,11 @@ pub struct Clients {
     last_id: AtomicU64,
     /// Seconds since the start, as of the last tick: commands read no clock for it.
     now_s: AtomicU64,
-    /// What all large buffers take in total.
-    buffered: AtomicUsize,
+    memory: ClientMemory,
     /// The clients that have sent MONITOR.
     monitors: Mutex<Vec<Arc<Entry>>>,
     /// Connections that were ended for each kind of [`Loss`].
     losses: [AtomicU64; 2],
-    /// Connections that were ended because of `maxmemory-clients`.
-    evicted: AtomicU64,
     /// Those of ordinary clients and of subscribers.
     output_limits: Mutex<[OutputLimit; 2]>,
 }
@@ -54,6 +54,8 @@ pub struct Clients {
 pub struct Summary {
     /// Clients with subscriptions.
     pub subscribers: usize,
+    /// Clients that have sent a command since the last tick.
+    pub active: usize,
     /// Clients that watch keys.
     pub watching: usize,
     /// The largest input buffer.
@@ -74,7 +76,7 @@ impl Clients {
     /// A connection has ended.
     pub(crate) fn remove(&self, entry: &Entry) {
         self.entries.lock().remove(&entry.id);
-        self.buffered.fetch_sub(entry.buffered(), SeqCst);
+        self.memory.release(entry);
         if let Some(loss) = entry.outbox.loss() {
             self.losses[loss as usize].fetch_add(1, Relaxed);
         }
@@ -100,15 +102,10 @@ impl Clients {
         self.entries.lock().len()
     }
 
-    /// How many wait in a blocking command.
+    /// How many wait in a blocking command, or for the end of a pause.
     pub fn blocked(&self) -> usize {
         let entries = self.entries.lock();
         entries.values().filter(|entry| entry.is_blocked()).count()
-    }
-
-    /// How many were disconnected because of `maxmemory-clients`.
-    pub fn evicted(&self) -> u64 {
-        self.evicted.load(Relaxed)
     }
 
     /// Collects their statistics.
@@ -122,6 +119,7 @@ impl Clients {
                 .load(Relaxed)
                 .max(entry.pending_bytes());
             summary.subscribers += usize::from(entry.kind() == "pubsub");
+            summary.active += usize::from(entry.idle_s(self.now_s()) == 0);
             summary.watching += usize::from(entry.watches() > 0);
             summary.max_input_bytes = summary.max_input_bytes.max(input);
             summary.max_output_bytes = summary.max_output_bytes.max(output);
@@ -153,41 +151,13 @@ impl Clients {
             let is_idle = idle_s > 0
                 && !entry.is_listener()
                 && !entry.is_blocked()
-                && !entry.is_paused()
                 && entry.idle_s(now_s) > idle_s;
             if is_idle || (stuck_s > 0 && entry.stuck_for_s(now_s) > stuck_s) {
                 entry.outbox.cut();
             }
         }
-    }
-
-    /// A connection's buffers take `bytes` now. If all buffers take more than `max_bytes`, the largest has to go; 0 is no
-    /// limit, as in Redis.
-    pub fn buffer(&self, entry: &Entry, bytes: usize, max_bytes: usize) {
-        let before = entry.set_buffered(bytes);
-        self.buffered.fetch_sub(before, SeqCst);
-        let all = self.buffered.fetch_add(bytes, SeqCst) + bytes;
-        if bytes > before && max_bytes > 0 && all > max_bytes {
-            let entries = self.entries.lock();
-            let others = entries
-                .values()
-                .filter(|entry| entry.buffered() > 0 && entry.is_evictable());
-            if let Some(largest) = others.max_by_key(|entry| entry.buffered()) {
-                tracing::warn!(
-                    id = largest.id,
-                    address = %largest.origin,
-                    bytes = largest.buffered(),
-                    "closing the client with the largest buffers: total exceeds maxmemory-clients"
-                );
-                self.evicted.fetch_add(1, Relaxed);
-                largest.outbox.cut();
-            }
-        }
-    }
-
-    /// What all large buffers take in total.
-    pub fn buffered(&self) -> usize {
-        self.buffered.load(Relaxed)
+        // Messages and MULTI queues grow without a check.
+        self.limit_memory();
     }
 
     /// Sends a connection all commands from now on.

@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use event_listener::Event;
 use parking_lot::Mutex;
-use trilith_redis::command::subcommand;
 use trilith_redis::command::table::{Flag, find};
+use trilith_redis::command::{Spec, subcommand};
 
+use crate::command_id::subcommand_error;
 use crate::{Cause, Client, Hub};
 
 /// Which pauses delay a command.
@@ -19,28 +20,51 @@ pub enum PauseClass {
     Write,
 }
 
+/// Reports whether the flags of the code that an EVAL or FCALL request names allow writes. `None` if the code is unknown
+/// or declares no flags.
+pub type DeclaresWrites<'a> = &'a dyn Fn(&[Bytes]) -> Option<bool>;
+
+/// Whether Redis pauses a command like a write, although it is none.
+pub(crate) fn may_replicate(spec: &Spec) -> bool {
+    matches!(
+        spec.name,
+        "publish" | "spublish" | "pfcount" | "eval" | "evalsha" | "fcall"
+    )
+}
+
 impl PauseClass {
-    pub(crate) fn of(words: &[Bytes]) -> Option<Self> {
-        let spec = find(words.first()?)?;
-        let flags = subcommand(words).map_or(spec.flags, |row| row.flags);
-        match spec.name {
-            "client" => None,
-            "publish" | "spublish" | "eval" | "evalsha" | "fcall" => Some(Self::Write),
-            _ if flags.contains(&Flag::Write) => Some(Self::Write),
-            _ => Some(Self::Read),
+    pub(crate) fn of(words: &[Bytes], declares_writes: DeclaresWrites<'_>) -> Option<Self> {
+        let spec = find(words.first()?).filter(|spec| spec.accepts(words.len()))?;
+        if spec.name == "client" || subcommand_error(spec, words).is_some() {
+            return None;
         }
+        let is_script = spec.name.starts_with("eval") || spec.name.starts_with("fcall");
+        let declared = is_script.then(|| declares_writes(words)).flatten();
+        let flags = subcommand(words).map_or(spec.flags, |row| row.flags);
+        Some(
+            match declared.unwrap_or(flags.contains(&Flag::Write) || may_replicate(spec)) {
+                true => Self::Write,
+                false => Self::Read,
+            },
+        )
     }
 }
 
 impl Client {
-    /// Which pauses delay a request of this client. `None` for an unknown command, and for CLIENT, which can end the
-    /// pause.
-    pub fn pause_class(&self, words: &[Bytes]) -> Option<PauseClass> {
+    /// Which pauses delay a request of this client. `None` for an unknown command or the wrong number of arguments, and
+    /// for CLIENT, which can end the pause.
+    pub fn pause_class(
+        &self,
+        words: &[Bytes],
+        declares_writes: DeclaresWrites<'_>,
+    ) -> Option<PauseClass> {
         match words {
-            [name] if name.eq_ignore_ascii_case(b"exec") && self.multi.has_writes() => {
+            [name]
+                if name.eq_ignore_ascii_case(b"exec") && self.multi.has_writes(declares_writes) =>
+            {
                 Some(PauseClass::Write)
             }
-            _ => PauseClass::of(words),
+            _ => PauseClass::of(words, declares_writes),
         }
     }
 }

@@ -78,6 +78,16 @@ impl Watcher for Notifier {
         self.hub.invalidate_range(self.mode, range);
     }
 
+    fn saw_flush(&self, range: u32) -> bool {
+        // In cluster mode, a flush has an entry in each range that its node leads. The first stands for all of them.
+        let is_first = self.mode == Mode::Standalone
+            || self.publishes(range) && !(0..range).rev().any(|lower| self.publishes(lower));
+        if is_first {
+            self.hub.tracked_keys.flush(self.hub.max_push_bytes());
+        }
+        is_first
+    }
+
     fn wants_messages(&self) -> bool {
         self.mode == Mode::Standalone
     }

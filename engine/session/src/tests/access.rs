@@ -94,3 +94,35 @@ fn a_repeated_denial_keeps_its_id_and_creation_time() {
     a.send("ACL LOG RESET");
     assert_eq!(server.hub.denials("auth"), 3);
 }
+
+#[test]
+fn an_unknown_subcommand_is_no_denial() {
+    let server = Server::new();
+    let (mut admin, mut app) = (server.connect(), server.connect());
+    admin.send("ACL SETUSER app on nopass ~* +get");
+    assert_starts(
+        app.send("AUTH app x; CLIENT MAINT_NOTIFICATIONS ON"),
+        "-ERR unknown subcommand",
+    );
+    assert_starts(app.send("CLIENT SETNAME"), "-ERR wrong number of arguments");
+    assert_eq!(admin.send("ACL LOG"), "*0");
+    for request in ["CLIENT ID", "COMMAND", "DEBUG UNKNOWN"] {
+        assert_starts(app.send(request), "-NOPERM");
+    }
+}
+
+#[test]
+fn the_acl_log_describes_a_client_by_the_rejected_command() {
+    let server = Server::new();
+    let (mut admin, mut app) = (server.connect(), server.connect());
+    admin.send("ACL SETUSER app on nopass ~* +set");
+    for (requests, command) in [
+        ("AUTH app x; GET k", "get"),
+        ("CLIENT ID", "client|id"),
+        ("HELLO 2 AUTH no x", "hello"),
+    ] {
+        app.send(requests);
+        let entry = admin.send("ACL LOG 1");
+        assert!(entry.contains(&format!(" cmd={command} ")), "{entry}");
+    }
+}

@@ -26,7 +26,7 @@ fn a_pause_lasts_until_unpause_or_its_deadline() {
     let server = Server::new();
     let mut a = server.connect();
     let wait = |request| {
-        let class = PauseClass::of(&words(request)).unwrap();
+        let class = PauseClass::of(&words(request), &|_| None).unwrap();
         Task::new(server.hub.wait_unpaused(class, |_| pending()))
     };
     a.send("CLIENT PAUSE 100 WRITE");
@@ -74,10 +74,14 @@ fn a_write_pause_delays_functions_and_only_transactions_that_write() {
         ("MULTI; GET k; PING", "EXEC", PauseClass::Read),
         ("DISCARD; MULTI; SET k v", "EXEC", PauseClass::Write),
         ("DISCARD; MULTI; PUBLISH c m", "EXEC", PauseClass::Write),
+        ("DISCARD; MULTI; PFCOUNT k", "EXEC", PauseClass::Write),
+        ("DISCARD; MULTI; FCALL reads 0", "EXEC", PauseClass::Read),
+        ("FCALL writes 0", "EXEC", PauseClass::Write),
     ] {
         a.send(before);
         assert_eq!(
-            a.client.pause_class(&words(request)),
+            a.client
+                .pause_class(&words(request), &|words| Some(words[1] == "writes")),
             Some(class),
             "{before}; {request}"
         );
@@ -126,9 +130,47 @@ fn no_evict_exempts_a_client_and_clients_without_buffers_stay() {
     let (mut exempt, other) = (server.connect(), server.connect());
     let clients = &server.hub.clients;
     exempt.send("CLIENT NO-EVICT ON");
-    clients.buffer(&exempt.client.entry, 200, 100);
+    clients.set_memory_limit(1 << 20);
+    hold(&exempt, 2 << 20);
     assert_eq!(clients.evicted(), 0);
-    clients.buffer(&other.client.entry, 10, 100);
+    hold(&other, 100_000);
     assert_eq!(clients.evicted(), 1);
     assert!(other.client.entry.outbox.is_cut() && !exempt.client.entry.outbox.is_cut());
+}
+
+fn hold(connection: &Connection<'_>, bytes: usize) {
+    let entry = &connection.client.entry;
+    entry.buffers.replies_queued.store(bytes, Relaxed);
+    connection.server.hub.clients.count_buffers(entry);
+}
+
+#[test]
+fn the_largest_clients_are_evicted_until_the_others_fit() {
+    let server = Server::new();
+    let clients = &server.hub.clients;
+    let mut all = [(); 4].map(|()| server.connect());
+    for (connection, megabytes) in all.iter().zip([3, 1, 4, 2]) {
+        hold(connection, megabytes << 20);
+    }
+    assert_eq!(clients.memory_bytes(), 10 << 20);
+    clients.set_memory_limit(4 << 20);
+    // Those that are closing do not cost another client its connection.
+    hold(&all[1], 2 << 20);
+    assert_eq!(
+        all.each_mut().map(Connection::is_closed),
+        [true, false, true, false]
+    );
+    drop(all);
+    assert_eq!((clients.evicted(), clients.memory_bytes()), (2, 0));
+}
+
+#[test]
+fn unread_messages_count_towards_the_memory_limit() {
+    let server = Server::new();
+    let (mut subscriber, mut publisher) = (server.connect(), server.connect());
+    server.hub.clients.set_memory_limit(100);
+    subscriber.send("SUBSCRIBE c");
+    publisher.send("PUBLISH c m; PUBLISH c m");
+    server.hub.clients.tick(1, 0, 0);
+    assert!(subscriber.is_closed() && !publisher.is_closed());
 }

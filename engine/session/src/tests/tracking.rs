@@ -69,3 +69,55 @@ fn a_flushed_range_invalidates_its_keys() {
     server.notifier.saw_all(range_of_slot(slot_of(b"k")).into());
     assert_eq!(a.receive(), ">2 invalidate *1 k");
 }
+
+#[test]
+fn a_change_between_the_read_of_a_script_and_its_reply_is_not_missed() {
+    let server = Server::new();
+    let (mut a, mut b) = (server.connect(), server.connect());
+    a.send("HELLO 3; CLIENT TRACKING ON");
+    let _other_script = a.client.begin_reads();
+    b.send("SET earlier 1");
+    let pending = a.client.begin_reads().unwrap();
+    b.send("SET raced 1; SET unread 1");
+    pending.track(words("earlier raced later").iter(), |_| true);
+    assert_eq!(a.receive(), ">2 invalidate *1 raced");
+    b.send("SET raced 2; SET later 1");
+    assert_eq!(a.receive(), ">2 invalidate *1 later");
+}
+
+#[test]
+fn a_script_does_not_miss_the_replacement_of_its_range() {
+    let server = Server::new();
+    let mut a = server.connect();
+    a.send("HELLO 3; CLIENT TRACKING ON");
+    let pending = a.client.begin_reads().unwrap();
+    server.notifier.saw_all(range_of_slot(slot_of(b"k")).into());
+    pending.track(words("k").iter(), |_| true);
+    assert_eq!(a.receive(), ">2 invalidate *1 k");
+}
+
+#[test]
+fn keys_beyond_the_limit_of_the_table_are_invalidated() {
+    let server = Server::new();
+    let (table, mut a) = (&server.hub.tracked_keys, server.connect());
+    table.set_max_keys(3);
+    assert_eq!(
+        a.send("HELLO 3; CLIENT TRACKING ON; MGET a b c"),
+        "*3 _ _ _"
+    );
+    assert_eq!(a.send("MGET d e").matches("invalidate").count(), 2);
+    table.set_max_keys(1);
+    server.hub.evict_tracked_keys();
+    assert_eq!(
+        (a.receive().matches("invalidate").count(), table.keys()),
+        (2, 1)
+    );
+    // The evicted keys are the ones that were reported.
+    assert_eq!(
+        a.send("MSET a 1 b 1 c 1 d 1 e 1")
+            .matches("invalidate")
+            .count(),
+        1
+    );
+    assert_eq!(table.keys(), 0);
+}

@@ -1,40 +1,50 @@
-//! Which clients have read which keys and hear when they change.
+//! Sends invalidations to the clients that track a key.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use trilith_redis::Mode;
 use trilith_redis::command::Author;
-use trilith_redis::slot::RANGE_COUNT;
 
 use super::listener::Listener;
-use crate::hash::{KeyMap, Secret};
+use super::recent::Epoch;
+use super::table::{Table, Tracked, is_alive};
+use crate::hash::Secret;
 
-/// Keys of one range that are remembered; for one more, another is said to have changed. A million in all.
-const KEYS_OF_RANGE_MAX: usize = 4096;
+/// The most keys that one read evicts. After the limit is lowered, the table shrinks gradually, so that the
+/// invalidations do not overflow the clients' buffers.
+const EVICTIONS_PER_READ: usize = 2;
 
-type Readers = Vec<Weak<Listener>>;
+type Listeners = RwLock<Vec<Weak<Listener>>>;
 
 /// The keys that tracking clients have read.
 #[derive(Debug)]
 pub struct TrackedKeys {
-    /// By their range in cluster mode. In standalone mode the division only spreads the locks.
-    ranges: Vec<Mutex<KeyMap<Readers>>>,
+    table: Table,
+    /// `tracking-table-max-keys`; 0 for no limit.
+    max_keys: AtomicUsize,
+    listeners: Listeners,
     /// Clients that hear of keys without having read them.
-    broadcasts: RwLock<Readers>,
+    broadcasts: Listeners,
     clients: AtomicUsize,
+    /// The number of [`PendingReads`](super::PendingReads). Changes are recorded while there are any.
+    pending: AtomicUsize,
+    epoch: AtomicU64,
 }
 
 impl TrackedKeys {
     pub(crate) fn new(secret: Secret) -> Self {
-        let range = |_| Mutex::new(KeyMap::with_hasher(secret));
         Self {
-            ranges: (0..RANGE_COUNT).map(range).collect(),
+            table: Table::new(secret),
+            max_keys: AtomicUsize::new(0),
+            listeners: RwLock::default(),
             broadcasts: RwLock::default(),
             clients: AtomicUsize::new(0),
+            pending: AtomicUsize::new(0),
+            epoch: AtomicU64::new(0),
         }
     }
 
@@ -50,36 +60,37 @@ impl TrackedKeys {
 
     /// How many keys are remembered.
     pub fn keys(&self) -> usize {
-        self.ranges.iter().map(|keys| keys.lock().len()).sum()
+        self.table.len()
     }
 
     /// How many pairs of a key and one of its readers are remembered.
     pub fn items(&self) -> usize {
-        let of_range =
-            |keys: &Mutex<KeyMap<Readers>>| keys.lock().values().map(Vec::len).sum::<usize>();
-        self.ranges.iter().map(of_range).sum()
+        self.table.items()
     }
 
     /// How many prefixes are heard of.
     pub fn prefixes(&self) -> usize {
-        let all = self.broadcasting();
+        let all = upgraded(&self.broadcasts);
         all.iter()
             .map(|listener| listener.how().prefixes.len())
             .sum()
     }
 
-    pub(super) fn join(&self) {
+    /// Sets `tracking-table-max-keys`; 0 is no limit.
+    pub fn set_max_keys(&self, max_keys: usize) {
+        self.max_keys.store(max_keys, Relaxed);
+    }
+
+    pub(super) fn join(&self, listener: &Arc<Listener>) {
+        self.listeners.write().push(Arc::downgrade(listener));
         self.clients.fetch_add(1, SeqCst);
     }
 
     pub(super) fn leave(&self) {
-        self.broadcasts.write().retain(is_there);
+        self.listeners.write().retain(is_alive);
+        self.broadcasts.write().retain(is_alive);
         if self.clients.fetch_sub(1, SeqCst) == 1 {
-            // What the last client has read; others that come just now keep theirs.
-            for keys in &self.ranges {
-                keys.lock()
-                    .retain(|_, readers| readers.iter().any(is_there));
-            }
+            self.table.remove_abandoned();
         }
     }
 
@@ -91,30 +102,38 @@ impl TrackedKeys {
         }
     }
 
+    /// Records changes until [`end_recording`](Self::end_recording), and returns the epoch that begins now.
+    pub(super) fn begin_recording(&self) -> Epoch {
+        self.pending.fetch_add(1, SeqCst);
+        self.epoch.fetch_add(1, SeqCst) + 1
+    }
+
+    pub(super) fn end_recording(&self) {
+        self.pending.fetch_sub(1, SeqCst);
+    }
+
     pub(super) fn remember(&self, key: &[u8], listener: &Arc<Listener>, max_bytes: usize) {
-        let listener = Arc::downgrade(listener);
-        let mut keys = self.range_of(key).lock();
-        if let Some(readers) = keys.get_mut(key) {
-            if !readers.iter().any(|other| other.ptr_eq(&listener)) {
-                readers.retain(is_there);
-                readers.push(listener);
-            }
-            return;
+        if let Some(displaced) = self.table.insert(key, listener) {
+            invalidate_readers(&displaced, max_bytes);
         }
-        let is_full = keys.len() >= KEYS_OF_RANGE_MAX;
-        let other = keys.keys().next().filter(|_| is_full).cloned();
-        // What was read may be a part of something large.
-        keys.insert(Bytes::copy_from_slice(key), vec![listener]);
-        drop(keys);
-        if let Some(other) = other {
-            self.invalidate(&other, None, max_bytes);
+        self.evict(EVICTIONS_PER_READ, max_bytes);
+    }
+
+    /// Invalidates up to `count` keys while the table exceeds its limit.
+    pub(crate) fn evict(&self, count: usize, max_bytes: usize) {
+        let is_over_limit =
+            |_: &usize| (1..self.table.len()).contains(&self.max_keys.load(Relaxed));
+        let evictions = (0..count).take_while(is_over_limit);
+        for evicted in evictions.map_while(|_| self.table.evict()) {
+            invalidate_readers(&evicted, max_bytes);
         }
     }
 
     /// A key has changed. `max_bytes` is what may wait for a client that does not read, in bytes.
     pub(crate) fn invalidate(&self, key: &[u8], author: Option<Author>, max_bytes: usize) {
-        let readers = self.take_readers(key, author).into_iter();
-        let others = self.broadcasting().into_iter();
+        let epoch = || (self.pending.load(SeqCst) > 0).then(|| self.epoch.load(SeqCst));
+        let readers = self.table.change(key, author, epoch).into_iter();
+        let others = upgraded(&self.broadcasts).into_iter();
         for listener in readers.chain(others.filter(|listener| listener.hears_of(key))) {
             if !listener.ignores(author) {
                 listener.tell(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
@@ -122,59 +141,57 @@ impl TrackedKeys {
         }
     }
 
-    /// Removes and returns the readers of a key. One that ignores this change also stays registered: it keeps the key
-    /// in its cache, and has to learn of the next change by another client.
-    fn take_readers(&self, key: &[u8], author: Option<Author>) -> Vec<Arc<Listener>> {
-        let mut keys = self.range_of(key).lock();
-        let Some((key, readers)) = keys.remove_entry(key) else {
-            return Vec::new();
-        };
-        // No listener may be dropped while the lock is held: that would take it again.
-        let readers: Vec<_> = readers.iter().filter_map(Weak::upgrade).collect();
-        if let Some(own) = readers.iter().find(|reader| reader.ignores(author)) {
-            keys.insert(key, vec![Arc::downgrade(own)]);
+    /// Invalidates a key for one of its readers, if it may have changed since an epoch.
+    pub(super) fn invalidate_if_changed(
+        &self,
+        key: &[u8],
+        reader: &Arc<Listener>,
+        since: Epoch,
+        max_bytes: usize,
+    ) {
+        if self.table.remove_if_changed(key, reader, since) {
+            reader.tell(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
         }
-        readers
     }
 
     /// Any key of a range may have changed.
     pub(crate) fn invalidate_all(&self, mode: Mode, range: u32, max_bytes: usize) {
-        let parts = usize::from(RANGE_COUNT / mode.range_count());
-        let Some(parts) = self.ranges.chunks(parts).nth(range as usize) else {
-            return;
-        };
-        let keys = parts.iter().flat_map(|keys| {
-            let mut locked = keys.lock();
-            let empty = KeyMap::with_hasher(*locked.hasher());
-            std::mem::replace(&mut *locked, empty)
-        });
         let mut told: BTreeMap<u64, (Arc<Listener>, Vec<Bytes>)> = BTreeMap::new();
-        for (key, readers) in keys {
-            for listener in readers.iter().filter_map(Weak::upgrade) {
+        for tracked in self
+            .table
+            .change_all(mode, range, || self.epoch.load(SeqCst))
+        {
+            for listener in tracked.readers() {
                 let (_, keys) = told
                     .entry(listener.id())
                     .or_insert_with(|| (listener, Vec::new()));
-                keys.push(key.clone());
+                keys.push(tracked.key.clone());
             }
         }
         for (listener, keys) in told.into_values() {
             listener.tell(Some(keys), max_bytes);
         }
-        for listener in self.broadcasting() {
+        for listener in upgraded(&self.broadcasts) {
             listener.tell(None, max_bytes);
         }
     }
 
-    fn range_of(&self, key: &[u8]) -> &Mutex<KeyMap<Readers>> {
-        &self.ranges[Mode::Cluster.range_of(key) as usize]
-    }
-
-    fn broadcasting(&self) -> Vec<Arc<Listener>> {
-        let broadcasts = self.broadcasts.read();
-        broadcasts.iter().filter_map(Weak::upgrade).collect()
+    /// Empties the table, and has every tracking client drop its cache.
+    pub(crate) fn flush(&self, max_bytes: usize) {
+        // The only range of standalone mode spans all shards.
+        (self.table).change_all(Mode::Standalone, 0, || self.epoch.load(SeqCst));
+        for listener in upgraded(&self.listeners) {
+            listener.tell(None, max_bytes);
+        }
     }
 }
 
-fn is_there(listener: &Weak<Listener>) -> bool {
-    listener.strong_count() > 0
+fn invalidate_readers(tracked: &Tracked, max_bytes: usize) {
+    for reader in tracked.readers() {
+        reader.tell(Some(vec![tracked.key.clone()]), max_bytes);
+    }
+}
+
+fn upgraded(listeners: &Listeners) -> Vec<Arc<Listener>> {
+    listeners.read().iter().filter_map(Weak::upgrade).collect()
 }

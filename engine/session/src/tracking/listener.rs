@@ -31,12 +31,13 @@ pub struct How {
 impl Listener {
     /// One that hears of nothing yet.
     pub fn new(keys: &Arc<TrackedKeys>, entry: &Arc<Entry>) -> Arc<Self> {
-        keys.join();
-        Arc::new(Self {
+        let listener = Arc::new(Self {
             keys: Arc::clone(keys),
             entry: Arc::clone(entry),
             how: Mutex::default(),
-        })
+        });
+        keys.join(&listener);
+        listener
     }
 
     /// The number of its connection.
@@ -68,9 +69,14 @@ impl Listener {
         self.keys.invalidate(key, None, max_bytes);
     }
 
+    /// The author of its own writes, with NOLOOP.
+    pub fn author(&self) -> Option<Author> {
+        self.how.lock().author
+    }
+
     /// Whether a change is its own, and it has asked not to be notified of those.
     pub fn ignores(&self, author: Option<Author>) -> bool {
-        author.is_some() && self.how.lock().author == author
+        author.is_some() && self.author() == author
     }
 
     /// Whether it hears of this key without having read it.

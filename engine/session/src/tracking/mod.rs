@@ -9,6 +9,9 @@
 mod command;
 mod keys;
 mod listener;
+mod pending;
+mod recent;
+mod table;
 
 use std::sync::Arc;
 
@@ -20,6 +23,7 @@ use crate::clients::Tracks;
 pub use command::{caching, info, redirect, switch};
 pub use keys::TrackedKeys;
 use listener::{How, Listener};
+pub use pending::PendingReads;
 
 /// Which of the keys that a client reads it hears of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,22 +50,25 @@ pub struct Tracking {
 }
 
 impl Tracking {
+    /// Whether the reads of the current command are tracked.
+    fn covers_command(&self) -> bool {
+        match self.mode {
+            Mode::Read | Mode::Broadcast => true,
+            Mode::OptIn => self.is_excepted,
+            Mode::OptOut => !self.is_excepted,
+        }
+    }
+
     /// The client is about to read with these commands, which are run together. `holds` says of which keys this node
     /// has a replica; `max_bytes` is what may wait for a client that does not read, in bytes.
     pub fn reads(&mut self, commands: &[Command], holds: impl Fn(&[u8]) -> bool, max_bytes: usize) {
-        let is_excepted = std::mem::take(&mut self.is_excepted);
-        let hears = match self.mode {
-            Mode::Read | Mode::Broadcast => true,
-            Mode::OptIn => is_excepted,
-            Mode::OptOut => !is_excepted,
-        };
-        if !hears {
+        let is_covered = self.covers_command();
+        self.is_excepted = false;
+        if !is_covered {
             return;
         }
-        // A script may read any key that it declares.
-        let reads = commands
-            .iter()
-            .filter(|command| !command.is_write() || matches!(command, Command::Script(_)));
+        // Scripts count as writes. Their reads are tracked afterwards, as `PendingReads`.
+        let reads = commands.iter().filter(|command| !command.is_write());
         for key in reads.flat_map(Command::keys) {
             if self.mode != Mode::Broadcast {
                 self.listener.remember(key, max_bytes);

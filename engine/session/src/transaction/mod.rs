@@ -12,7 +12,7 @@ use trilith_redis::command::table::find;
 use trilith_redis::command::{Command, Flag, Parsed, Reply, Session, Watch, parse, subcommand};
 
 use crate::access::Refusal;
-use crate::clients::PauseClass;
+use crate::clients::{DeclaresWrites, PauseClass, may_replicate};
 use crate::databases::swap_command;
 use crate::{Client, CommandId};
 
@@ -100,11 +100,15 @@ impl Multi {
     }
 
     /// Whether CLIENT PAUSE WRITE would delay any queued command.
-    pub(crate) fn has_writes(&self) -> bool {
+    pub(crate) fn has_writes(&self, declares_writes: DeclaresWrites<'_>) -> bool {
         let mut commands = self.queue.iter().flat_map(|queue| &queue.commands);
-        commands.any(|(_, queued)| match queued {
-            Queued::Store(command) => command.is_write(),
-            Queued::Session(_, words) => PauseClass::of(words) == Some(PauseClass::Write),
+        commands.any(|(id, queued)| match queued {
+            Queued::Store(command) => {
+                command.is_write() || id.and_then(CommandId::spec).is_some_and(may_replicate)
+            }
+            Queued::Session(_, words) => {
+                PauseClass::of(words, declares_writes) == Some(PauseClass::Write)
+            }
             Queued::Known(_) => false,
         })
     }
@@ -293,8 +297,14 @@ impl Client {
         let Refusal::Denied { reason, object, .. } = refusal? else {
             return None;
         };
-        self.hub
-            .log_denial("multi", reason, object, self.identity.name(), &self.entry);
+        self.hub.log_denial(
+            "multi",
+            reason,
+            object,
+            self.identity.name(),
+            &self.entry,
+            "exec",
+        );
         Some(NO_LONGER_ALLOWED)
     }
 }

@@ -1,7 +1,7 @@
 //! What the settings of a `redis.conf` are here, and which have no counterpart.
 
 use trilith_frontend::archive::SavePoints;
-use trilith_frontend::live::{OutputLimits, canonical};
+use trilith_frontend::live::{IGNORED, IgnoredSetting, OutputLimits, PERCENTILES, canonical};
 use trilith_session::access::rules_of_default;
 
 use super::redis_form::Directive;
@@ -61,8 +61,6 @@ fn refusal(directive: &Directive, all: &[Directive], known: &[&str]) -> Option<S
             "`{}` is not a valid setting name",
             name.escape_debug()
         )),
-        // Settings of Redis 7.2, which look like slips of those for sorted sets.
-        "set-max-listpack-entries" | "set-max-listpack-value" => None,
         _ if known.contains(&name) || OF_REDIS.contains(&name) => None,
         _ => misspelt(name, known)
             .map(|meant| format!("unknown setting `{name}`; did you mean `{meant}`?"))
@@ -149,7 +147,7 @@ impl Translated {
                 return Ok(None);
             }
             ("loglevel", [level]) => ("log-level", level.clone()),
-            (name @ "tls-protocols", [_, ..]) => (name, words.join(" ")),
+            (name @ ("tls-protocols" | PERCENTILES), [_, ..]) => (name, words.join(" ")),
             (name @ "client-output-buffer-limit", [_, ..]) => {
                 // Each class usually has a line of its own.
                 let words = words.join(" ");
@@ -161,6 +159,11 @@ impl Translated {
             ("maxmemory", [size]) if size != "0" => ("memory", size.clone()),
             ("maxmemory", [_]) => {
                 self.leave_out(directive, "0: the memory budget cannot be unlimited");
+                return Ok(None);
+            }
+            // Other versions of Redis accept other values, and the node does not need this one.
+            (name, words) if is_invalid_and_ignored(name, words) => {
+                self.leave_out(directive, "");
                 return Ok(None);
             }
             (name, [value]) if known.contains(&name) => (name, value.clone()),
@@ -215,6 +218,13 @@ impl Translated {
         self.left_out
             .push(format!("{name}{blank}{what} (line {line})"));
     }
+}
+
+/// Whether a setting has no effect, and Redis 8.8 would reject its value.
+fn is_invalid_and_ignored(name: &str, words: &[String]) -> bool {
+    let is_valid =
+        |position: usize| matches!(words, [value] if IGNORED[position].parse(value).is_ok());
+    IgnoredSetting::position(name).is_some_and(|position| !is_valid(position))
 }
 
 /// An address as Redis writes it: `-` is for one that may be missing, `*` for all.

@@ -389,14 +389,18 @@ mod tests {
 
     #[test]
     fn what_a_redis_conf_has_and_a_node_has_not_is_listed() {
-        let config = served("port 7000\nhz 10\ndaemonize yes\n", &[]).unwrap();
+        let config = served(
+            "port 7000\nmaxmemory-samples 100\ndaemonize yes\nhz 10\n",
+            &[],
+        )
+        .unwrap();
         assert_eq!(config.port, 7000);
         let [note] = &config.notes[..] else {
             panic!("{:?}", config.notes);
         };
         assert!(
             note.starts_with("ignoring unsupported directives")
-                && note.ends_with("settings: hz (line 2); daemonize (line 3)"),
+                && note.ends_with("settings: maxmemory-samples (line 2); daemonize (line 3)"),
             "{note}"
         );
         assert!(served("port = 1", &[]).unwrap().notes.is_empty());

@@ -19,8 +19,8 @@ const STEMS: [&str; 3] = ["aclfile", "passw", "requirepass"];
 /// Directives of Redis and Valkey that have such a word, and without which a node is no less protected.
 const HARMLESS: &str = "
     acl-pubsub-default bind-source-addr cluster-announce-client-tls-port cluster-announce-tls-port
-    enable-protected-configs hide-user-data-from-log lazyfree-lazy-user-del lazyfree-lazy-user-flush
-    max-new-tls-connections-per-cycle rdma-bind tls-auto-reload-interval tls-ca-cert-dir tls-ciphers tls-ciphersuites
+    enable-protected-configs hide-user-data-from-log
+    rdma-bind tls-auto-reload-interval tls-ca-cert-dir tls-ciphers tls-ciphersuites
     tls-client-cert-file tls-client-key-file tls-client-key-file-pass tls-dh-params-file tls-key-file-pass
     tls-prefer-server-ciphers tls-session-cache-size tls-session-cache-timeout tls-session-caching";
 

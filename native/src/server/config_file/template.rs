@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use clap::CommandFactory;
+use clap::{Arg, Command, CommandFactory};
 
 use super::settings_of;
 use crate::server::config::Cli;
@@ -10,6 +10,11 @@ use crate::server::manual::{description, value_lines, value_list, wrap};
 
 /// Comments are wrapped so that lines have no more columns.
 const COLUMNS: usize = 100;
+
+/// All settings but those of Redis that have no effect.
+fn listed_settings(command: &Command) -> impl Iterator<Item = &Arg> {
+    settings_of(command).filter(|arg| !arg.is_hide_set())
+}
 
 /// Returns a configuration file that describes every setting. All settings are commented out and show their defaults.
 pub fn template() -> String {
@@ -22,7 +27,7 @@ pub fn template() -> String {
     let command = Cli::command();
     let serve = command.find_subcommand("serve");
     let mut heading = Some("");
-    for arg in serve.into_iter().flat_map(settings_of) {
+    for arg in serve.into_iter().flat_map(listed_settings) {
         let name = arg.get_long().unwrap_or_default();
         if arg.get_help_heading() != heading {
             heading = arg.get_help_heading();
@@ -59,7 +64,7 @@ mod tests {
     fn the_file_has_every_setting_and_its_default() {
         let page = template();
         let command = Cli::command();
-        for arg in settings_of(command.find_subcommand("serve").unwrap()) {
+        for arg in listed_settings(command.find_subcommand("serve").unwrap()) {
             let line = format!("\n# {} = ", arg.get_long().unwrap());
             assert_eq!(page.matches(&line).count(), 1, "{line}");
         }

@@ -1,5 +1,6 @@
 //! Connects the settings that CONFIG SET can change to the flags, the configuration file and the process.
 
+mod ignored;
 mod log;
 mod options;
 #[cfg(test)]
@@ -11,7 +12,8 @@ use trilith::sorted::SortedMap;
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live::{Live, OutputLimits, Setting};
 
-pub use options::{EncodingSettings, LimitSettings, WatchSettings};
+pub use ignored::IgnoredSettings;
+pub use options::{LimitSettings, WatchSettings};
 pub(crate) use rewrite::{Rewrites, rewrite};
 
 use super::archive::Switch;
@@ -21,7 +23,6 @@ use super::descriptors::make_room;
 /// The settings as the node was started.
 pub fn initial(config: &Config) -> Live {
     let (limits, watch, access) = (&config.limits, &config.watch, &config.access);
-    let encodings = &config.encodings;
     let size = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let value = |setting| match setting {
         Setting::AclLogMaxLen => watch.acllog_max_len.into(),
@@ -46,22 +47,21 @@ pub fn initial(config: &Config) -> Live {
         Setting::ScriptTimeLimit => limits.script_time_limit.into(),
         Setting::ScriptMemoryLimit => size(limits.script_memory_limit),
         Setting::BusyReplyThreshold => limits.busy_reply_threshold.into(),
-        Setting::HashMaxListpackEntries => size(encodings.hash_max_listpack_entries),
-        Setting::HashMaxListpackValue => size(encodings.hash_max_listpack_value),
-        Setting::SetMaxIntsetEntries => size(encodings.set_max_intset_entries),
-        Setting::ZsetMaxListpackEntries => size(encodings.zset_max_listpack_entries),
-        Setting::ZsetMaxListpackValue => size(encodings.zset_max_listpack_value),
-        Setting::ListMaxListpackSize => encodings.list_max_listpack_size.into(),
-        Setting::ListCompressDepth => size(encodings.list_compress_depth),
-        Setting::StreamNodeMaxEntries => size(encodings.stream_node_max_entries),
-        Setting::StreamNodeMaxBytes => size(encodings.stream_node_max_bytes),
-        Setting::HllSparseMaxBytes => size(encodings.hll_sparse_max_bytes),
+        Setting::LatencyTracking => (watch.latency_tracking == Switch::Yes).into(),
+        Setting::SlowLogEntryMaxArgc => watch.slowlog_entry_max_argc.into(),
+        Setting::SlowLogEntryMaxStringLen => size(watch.slowlog_entry_max_string_len),
+        Setting::TrackingTableMaxKeys => size(limits.tracking_table_max_keys),
     };
-    Live::new(
+    let live = Live::new(
         value,
         config.archive.save.clone(),
         limits.client_output_buffer_limit,
-    )
+    );
+    live.set_percentiles(watch.latency_tracking_info_percentiles.clone());
+    for (position, &value) in config.ignored.0.iter().enumerate() {
+        live.set_ignored(position, value);
+    }
+    live
 }
 
 /// Applies the log level and the open file limit.

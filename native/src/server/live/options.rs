@@ -3,13 +3,15 @@
 use clap::Args;
 
 use trilith_frontend::live::{
-    DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OutputLimits, parse_repl_rdb_version,
+    DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OutputLimits, Percentiles, parse_repl_rdb_version,
 };
 use trilith_frontend::units::{
     parse_microseconds, parse_milliseconds, parse_seconds, parse_size, parse_size_or_share,
     parse_some_size,
 };
 use trilith_session::pubsub::Events;
+
+use crate::server::archive::Switch;
 
 /// Limits on clients and scripts.
 #[derive(Args, Clone, Debug)]
@@ -46,7 +48,7 @@ pub struct LimitSettings {
         env = "TRILITH_TCP_KEEPALIVE"
     )]
     pub tcp_keepalive: u32,
-    /// Maximum total size of client input and output buffers, as a size or a percentage of --memory, such as 5%. When
+    /// Maximum total size of client buffers and unread replies, as a size or a percentage of --memory, such as 5%. When
     /// it is exceeded, the client with the largest buffers is disconnected. 0 means no limit.
     #[arg(long, value_name = "SIZE", default_value = "1gb", value_parser = parse_size_or_share, env = "TRILITH_MAXMEMORY_CLIENTS")]
     pub maxmemory_clients: i64,
@@ -65,6 +67,15 @@ pub struct LimitSettings {
     /// hard limit of pubsub is another name for --pubsub-buffer-limit.
     #[arg(long, value_name = "LIMITS", default_value = DEFAULT_OUTPUT_LIMITS, value_parser = OutputLimits::parse, env = "TRILITH_CLIENT_OUTPUT_BUFFER_LIMIT")]
     pub client_output_buffer_limit: OutputLimits,
+    /// Maximum number of keys that CLIENT TRACKING remembers. Beyond it, keys are invalidated although they have not
+    /// changed. 0 means no limit.
+    #[arg(
+        long,
+        value_name = "COUNT",
+        default_value_t = 1_000_000,
+        env = "TRILITH_TRACKING_TABLE_MAX_KEYS"
+    )]
+    pub tracking_table_max_keys: u64,
     /// RDB version of the snapshots for SYNC and PSYNC: 9, 10, 11, 12 (Redis 8.8) or 80 (Valkey 9). 0 chooses it by the
     /// replica's handshake.
     #[arg(long, value_name = "VERSION", default_value_t = 0, value_parser = parse_repl_rdb_version, env = "TRILITH_REPL_RDB_VERSION")]
@@ -103,6 +114,18 @@ pub struct WatchSettings {
         env = "TRILITH_SLOWLOG_MAX_LEN"
     )]
     pub slowlog_max_len: u32,
+    /// Maximum number of arguments in an entry of the slow log.
+    #[arg(long, value_name = "COUNT", default_value_t = 32, value_parser = clap::value_parser!(i32).range(2..), env = "TRILITH_SLOWLOG_ENTRY_MAX_ARGC")]
+    pub slowlog_entry_max_argc: i32,
+    /// Maximum size of an argument in an entry of the slow log.
+    #[arg(long, value_name = "SIZE", default_value_t = 128, value_parser = parse_some_size, env = "TRILITH_SLOWLOG_ENTRY_MAX_STRING_LEN")]
+    pub slowlog_entry_max_string_len: u64,
+    /// Record a latency histogram for each command, for INFO latencystats, LATENCY HISTOGRAM and the metrics.
+    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::Yes, env = "TRILITH_LATENCY_TRACKING")]
+    pub latency_tracking: Switch,
+    /// Percentiles to show in INFO latencystats, separated by spaces.
+    #[arg(long, value_name = "PERCENTILES", default_value = "50 99 99.9", value_parser = Percentiles::parse, env = "TRILITH_LATENCY_TRACKING_INFO_PERCENTILES")]
+    pub latency_tracking_info_percentiles: Percentiles,
     /// Record commands that take at least this long in the latency monitor (LATENCY). 0 disables the monitor.
     #[arg(
         long,
@@ -128,97 +151,6 @@ pub struct WatchSettings {
         env = "TRILITH_NOTIFY_KEYSPACE_EVENTS"
     )]
     pub notify_keyspace_events: Events,
-}
-
-/// Redis encoding thresholds. They are accepted for compatibility and do not affect how data is stored.
-#[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Redis compatibility (accepted, but without effect)")]
-pub struct EncodingSettings {
-    /// Redis limit on the number of fields in a listpack hash.
-    #[arg(
-        long,
-        value_name = "COUNT",
-        default_value_t = 512,
-        env = "TRILITH_HASH_MAX_LISTPACK_ENTRIES"
-    )]
-    pub hash_max_listpack_entries: u64,
-    /// Redis limit on field and value size in a listpack hash.
-    #[arg(
-        long,
-        value_name = "SIZE",
-        default_value_t = 64,
-        value_parser = parse_size,
-        env = "TRILITH_HASH_MAX_LISTPACK_VALUE"
-    )]
-    pub hash_max_listpack_value: u64,
-    /// Redis limit on the number of members in an intset.
-    #[arg(
-        long,
-        value_name = "COUNT",
-        default_value_t = 512,
-        env = "TRILITH_SET_MAX_INTSET_ENTRIES"
-    )]
-    pub set_max_intset_entries: u64,
-    /// Redis limit on the number of members in a listpack sorted set.
-    #[arg(
-        long,
-        value_name = "COUNT",
-        default_value_t = 128,
-        env = "TRILITH_ZSET_MAX_LISTPACK_ENTRIES"
-    )]
-    pub zset_max_listpack_entries: u64,
-    /// Redis limit on member size in a listpack sorted set.
-    #[arg(
-        long,
-        value_name = "SIZE",
-        default_value_t = 64,
-        value_parser = parse_size,
-        env = "TRILITH_ZSET_MAX_LISTPACK_VALUE"
-    )]
-    pub zset_max_listpack_value: u64,
-    /// Redis limit on the size of a list node.
-    #[arg(
-        long,
-        value_name = "NUMBER",
-        default_value_t = -2,
-        allow_negative_numbers = true,
-        env = "TRILITH_LIST_MAX_LISTPACK_SIZE"
-    )]
-    pub list_max_listpack_size: i32,
-    /// Number of nodes that Redis leaves uncompressed at each end of a list.
-    #[arg(
-        long,
-        value_name = "COUNT",
-        default_value_t = 0,
-        env = "TRILITH_LIST_COMPRESS_DEPTH"
-    )]
-    pub list_compress_depth: u64,
-    /// Redis limit on the number of entries in a stream node.
-    #[arg(
-        long,
-        value_name = "COUNT",
-        default_value_t = 100,
-        env = "TRILITH_STREAM_NODE_MAX_ENTRIES"
-    )]
-    pub stream_node_max_entries: u64,
-    /// Redis limit on the size of a stream node.
-    #[arg(
-        long,
-        value_name = "SIZE",
-        default_value_t = 4096,
-        value_parser = parse_size,
-        env = "TRILITH_STREAM_NODE_MAX_BYTES"
-    )]
-    pub stream_node_max_bytes: u64,
-    /// Redis limit on the size of a sparse HyperLogLog.
-    #[arg(
-        long,
-        value_name = "SIZE",
-        default_value_t = 3000,
-        value_parser = parse_size,
-        env = "TRILITH_HLL_SPARSE_MAX_BYTES"
-    )]
-    pub hll_sparse_max_bytes: u64,
 }
 
 impl LimitSettings {

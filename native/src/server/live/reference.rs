@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use clap::{Arg, CommandFactory};
-use trilith_frontend::live::{ALIASES, PASSWORD};
+use trilith_frontend::live::{ALIASES, IGNORED, PASSWORD};
 
 use super::{defaults, option_of};
 use crate::server::config::Cli;
@@ -34,11 +34,22 @@ the command, except that `requirepass`, and in standalone mode `notify-keyspace-
 | `YES\|NO` | `yes` or `no`. `true`, `on`, `1`, `false`, `off` and `0` also work, except in `CONFIG SET`. |
 "#;
 
+const WITHOUT_EFFECT: &str = "
+## Redis compatibility (accepted, but without effect)
+
+These settings tune mechanisms that Trilith lacks or keeps fixed. They can be given like the others, also with `CONFIG SET`, and
+`CONFIG GET` shows them.
+
+| Setting | Default |
+|---|---|
+";
+
 fn markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
     let command = Cli::command();
     let mut group = "";
-    for arg in command.find_subcommand("serve").unwrap().get_arguments() {
+    let args = command.find_subcommand("serve").unwrap().get_arguments();
+    for arg in args.filter(|arg| !arg.is_hide_set()) {
         let heading = arg.get_help_heading().unwrap_or("General");
         if heading != group {
             group = heading;
@@ -49,6 +60,16 @@ fn markdown() -> String {
         }
         let cells = row(arg).map(|cell| cell.replace('|', "\\|"));
         writeln!(page, "| {} |", cells.join(" | ")).unwrap();
+    }
+    page += WITHOUT_EFFECT;
+    for setting in IGNORED {
+        writeln!(
+            page,
+            "| `{}` | `{}` |",
+            setting.name,
+            setting.show(setting.default)
+        )
+        .unwrap();
     }
     page +=
         "\n## Aliases\n\n`CONFIG GET` and `CONFIG SET` also accept these older Redis names.\n\n";

@@ -20,7 +20,7 @@ use crate::server::access::{self, Password};
 use crate::server::cluster::{self, ClusterSession};
 use crate::server::sensible::physical_bytes;
 use crate::server::shared::{Extension, Shared, processor_seconds, resident_bytes};
-use crate::server::{Stats, live, mode, peers, sentinel};
+use crate::server::{Stats, live, mode, notify, peers, sentinel};
 use crate::stream::Stream;
 use crate::{FileStorage, NativeRuntime};
 
@@ -162,6 +162,8 @@ impl Host for Member {
             os: format!("{} {}", std::env::consts::OS, std::env::consts::ARCH),
             id: std::process::id(),
             port: shared.extension.port,
+            listeners: listeners(shared),
+            is_supervised: notify::is_supervised(),
             event_loop: "tokio",
             is_threaded: config.thread_count() > 1,
             executable: shown(std::env::current_exe().ok()),
@@ -193,4 +195,15 @@ impl Host for Member {
     fn report_crossslot() {
         mode::explain_crossslot();
     }
+}
+
+/// The sockets that accept clients, as INFO describes them.
+fn listeners(shared: &Shared) -> Vec<String> {
+    let (config, port) = (&shared.extension.config, shared.extension.port);
+    let tcp = |name, port| format!("name={name},bind={},port={port}", config.bind);
+    let plain = (config.tls.tls_port != Some(port)).then(|| tcp("tcp", port));
+    let unix =
+        (config.unixsocket.as_ref()).map(|path| format!("name=unix,bind={}", path.display()));
+    let tls = config.tls.tls_port.map(|port| tcp("tls", port));
+    [plain, unix, tls].into_iter().flatten().collect()
 }

@@ -38,6 +38,15 @@ impl Batch {
         self.commands.first().is_some_and(Command::is_write)
     }
 
+    /// The memory of the replies that are known, and wait for those of earlier commands.
+    pub fn held_bytes(&self) -> usize {
+        let bytes = |executed: &Executed| match executed {
+            Executed::Reply(reply) => reply.held_bytes(),
+            Executed::Read(_) => 0,
+        };
+        self.executed.iter().map(bytes).sum()
+    }
+
     /// Frees the memory for more than `len` commands.
     pub fn shrink_to(&mut self, len: usize) {
         self.commands.shrink_to(len);

@@ -84,7 +84,7 @@ use trilith_store::{Error, Result, Runtime, Storage};
 use inner::Inner;
 
 pub use batch::Batch;
-pub use blocking::Permit;
+pub use blocking::{BlockedStats, Permit};
 pub use counters::{DriverStats, StoreStats};
 pub use eviction::{DataLimit, EvictionPolicy};
 pub use open::Opened;
@@ -194,6 +194,11 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.watches.key_count()
     }
 
+    /// The number of keys that this node's own clients watch.
+    pub fn keys_watched_by_clients(&self) -> usize {
+        self.inner.watches.client_key_count(self.inner.id)
+    }
+
     /// Processes packets from other nodes. Yields, so that other ready tasks can add to the effects, and is ready when
     /// these are under way.
     pub async fn receive(&self, packets: Vec<Packet>) {
@@ -301,9 +306,9 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
             .await
     }
 
-    /// The number of keys that clients of this node wait on.
-    pub fn blocked_keys(&self) -> usize {
-        self.inner.waiters.key_count()
+    /// Statistics of this node's blocked clients.
+    pub fn blocked_stats(&self) -> BlockedStats {
+        self.inner.waiters.stats()
     }
 
     /// Answers a GET at once, if this node has the answer in memory and need not ask another one. False, and nothing

@@ -108,10 +108,11 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
 
     fn pages_of(&self, pager: Pager) -> Arc<dyn Pages> {
         match pager {
-            Pager::Elements(read) => Arc::new(PinnedPages {
+            Pager::Elements(read, first_page_bytes) => Arc::new(PinnedPages {
                 ranges: self.store.ranges().clone(),
                 pin: self.pin(),
                 pager: Mutex::new(read),
+                first_page_bytes,
             }),
             Pager::Deferred(reads) => {
                 Arc::new(DeferredPages::new(self.store.clone(), self.pin(), reads))
@@ -124,6 +125,7 @@ struct PinnedPages<S: Storage, R: Runtime> {
     ranges: RangeDb<S, R, Commands>,
     pin: Pin<S, R>,
     pager: Mutex<Box<dyn ReadPage>>,
+    first_page_bytes: u64,
 }
 
 impl<S: Storage, R: Runtime> Pages for PinnedPages<S, R> {
@@ -132,5 +134,9 @@ impl<S: Storage, R: Runtime> Pages for PinnedPages<S, R> {
             let mut below = self.ranges.lookups(self.pin.seq());
             below.run(|nodes| self.pager.lock()(nodes)).await
         })
+    }
+
+    fn first_page_bytes(&self) -> u64 {
+        self.first_page_bytes
     }
 }

@@ -7,7 +7,7 @@ use crate::collection::Home;
 use crate::command::keyspace::{
     census_key, deadlines_of, field_deadlines_of, keys_of, nodes_of, split_key,
 };
-use crate::command::{Census, Command, Reply, events, pattern};
+use crate::command::{Census, Command, Reply, SEMANTICS_0_3, events, pattern};
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Action, Counts};
 use trilith_store::sorted::SortedSet;
@@ -110,6 +110,9 @@ impl State<'_> {
 
     /// Removes every key of one database, or of all.
     pub(in crate::command) fn clear(&mut self, database: Option<u8>) -> Result<(), Halt> {
+        if self.scope.bounds.semantics >= SEMANTICS_0_3 {
+            events::put_flush(&mut self.changes.events, self.scope.ranges.start);
+        }
         let mut cleared = Vec::new();
         for range in self.scope.ranges.clone() {
             let (all, census) = (self.counts(range)?, self.census(range)?);

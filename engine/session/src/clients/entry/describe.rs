@@ -34,6 +34,11 @@ impl Entry {
 
     /// The line that CLIENT LIST has for it. New fields go at the end, as scripts may rely on positions.
     pub fn describe(&self, now_s: u64) -> String {
+        self.describe_running(&self.command(), now_s)
+    }
+
+    /// That line during `command`. The entry itself records only the last command of a pipeline, afterwards.
+    pub(crate) fn describe_running(&self, command: &str, now_s: u64) -> String {
         let attributes = self.attributes();
         let text = String::from_utf8_lossy;
         let flags = self.flags(&attributes);
@@ -52,11 +57,12 @@ impl Entry {
             replies,
             replies_waiting,
             replies_peak,
+            ..
         } = &self.buffers;
         format!(
             "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={} \
              qbuf={} qbuf-free={} argv-mem={} multi-mem={queued_bytes} rbs={} rbp={} obl={} oll={pushes} \
-             omem={pushes_bytes} tot-mem={} events=r cmd={} user={} redir={redirect} resp={} lib-name={} lib-ver={} \
+             omem={} tot-mem={} events=r cmd={command} user={} redir={redirect} resp={} lib-name={} lib-ver={} \
              watch={} tot-net-in={bytes_in} tot-net-out={bytes_out} tot-cmds={commands}",
             self.id,
             self.origin,
@@ -76,8 +82,8 @@ impl Entry {
             held(replies),
             held(replies_peak),
             held(replies_waiting),
-            held(query) + held(query_free) + held(replies) + queued_bytes + pushes_bytes,
-            self.command(),
+            self.pending_bytes(),
+            self.buffers.bytes() + queued_bytes + pushes_bytes,
             attributes.user,
             match attributes.protocol {
                 Protocol::Resp2 => 2,

@@ -33,6 +33,17 @@ use waiters::{Round, Ticket};
 /// Longer timeouts, of more than thirty years, count as none: they could overflow a host's clock.
 const TIMEOUT_MAX_MS: u64 = 1 << 40;
 
+/// Statistics of a node's blocked clients.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BlockedStats {
+    /// The keys that they wait on.
+    pub keys: usize,
+    /// Those of the keys that XREADGROUP waits on.
+    pub group_keys: usize,
+    /// The clients whose wait has a timeout.
+    pub clients_with_timeout: usize,
+}
+
 /// Decides whether a blocked client may still be served: its permissions can change while it waits.
 pub trait Permit: Debug + MaybeSend + MaybeSync {
     /// The reply that ends the wait, if the command may no longer run. Called before each attempt, from any task.

@@ -10,8 +10,8 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 use trilith_store::sorted::sort_cold_by_key;
 
-use super::Permit;
 use super::fairness::{MAX_ANNOUNCED, MAX_ANNOUNCED_KEY_BYTES, MIN_WAIT_MS, Rivals};
+use super::{BlockedStats, Permit};
 use crate::ring::driver::Consistency;
 use crate::ring::ids::RangeId;
 use crate::ring::node::OldestWaiter;
@@ -134,15 +134,19 @@ impl Queues {
         }
     }
 
-    /// The number of keys that have a queue.
-    pub(super) fn key_count(&self) -> usize {
-        let mut keys: Vec<_> = self
-            .queues
-            .keys()
-            .map(|id| (id.database, &id.key))
-            .collect();
-        keys.dedup();
-        keys.len()
+    pub(super) fn stats(&self) -> BlockedStats {
+        let count_keys = |counts: fn(&Source) -> bool| {
+            let ids = self.queues.keys().filter(|id| counts(&id.source));
+            let mut keys: Vec<_> = ids.map(|id| (id.database, &id.key)).collect();
+            keys.dedup();
+            keys.len()
+        };
+        let has_timeout = |client: &&Client| client.request.wait.timeout_ms > 0;
+        BlockedStats {
+            keys: count_keys(|_| true),
+            group_keys: count_keys(|source| matches!(source, Source::Group(_) | Source::Claim(..))),
+            clients_with_timeout: self.clients.values().filter(has_timeout).count(),
+        }
     }
 
     /// Whether fewer than `count` clients wait in a queue.

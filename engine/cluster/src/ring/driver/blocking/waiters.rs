@@ -9,6 +9,7 @@ use std::task::Waker;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::BlockedStats;
 use super::queues::{ClientId, QueueId, Queues, Request};
 use crate::ring::driver::execute::UNKNOWN;
 use crate::ring::ids::{NodeId, RangeId};
@@ -37,9 +38,8 @@ impl Waiters {
         }
     }
 
-    /// The number of keys that clients wait on.
-    pub(in crate::ring::driver) fn key_count(&self) -> usize {
-        self.queues.lock().key_count()
+    pub(in crate::ring::driver) fn stats(&self) -> BlockedStats {
+        self.queues.lock().stats()
     }
 
     /// Has every client try again: at a node that has stopped, each then gets an error.

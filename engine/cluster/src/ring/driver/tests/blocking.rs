@@ -69,13 +69,13 @@ fn clients_are_served_in_the_order_of_their_arrival() {
     ];
     let clients = lines.map(|line| cluster.block(0, line));
     let chained = cluster.block(0, "BLMOVE next last LEFT LEFT 0");
-    assert_eq!(cluster.node(0).blocked_keys(), 3);
+    assert_eq!(cluster.node(0).blocked_stats().keys, 3);
     cluster.write(&["RPUSH k a b c d"]);
     let states = clients.each_ref().map(|client| client.state());
     assert_eq!(states, ["[$k $a]", "[$k $d]", "[$k [$b $c]]", "waits"]);
     cluster.write(&["RPUSH k e"]);
     assert_eq!([clients[3].state(), chained.state()], ["$e", "$e"]);
-    assert_eq!(cluster.node(0).blocked_keys(), 0);
+    assert_eq!(cluster.node(0).blocked_stats().keys, 0);
 }
 
 #[test]

@@ -95,3 +95,33 @@ fn a_watch_lasts_as_long_as_the_node_of_its_client() {
     cluster.pass(40_000);
     assert_eq!(cluster.watched_keys(), 0);
 }
+
+#[test]
+fn expiry_aborts_a_transaction_only_if_the_key_was_alive_at_watch() {
+    for (mode, nodes) in [
+        (Mode::Cluster, 1),
+        (Mode::Cluster, 3),
+        (Mode::Standalone, 3),
+    ] {
+        let cluster = Cluster::in_mode(mode, nodes, BALANCED);
+        for place in 0..nodes {
+            cluster.nodes().for_each(|node| node.remove_expired(false));
+            cluster.ask(place, "SET k 1 PX 1000");
+            let alive = cluster.watch(place, "k");
+            cluster.pass(1_500);
+            let expired = cluster.watch(place, "k");
+            assert_eq!(cluster.node(place).keys_watched_by_clients(), 1);
+            cluster.nodes().for_each(|node| node.remove_expired(true));
+            cluster.pass(2_000);
+            (0..nodes).for_each(|node| {
+                assert_eq!(cluster.execute(node, command("DBSIZE")), Reply::Int(0))
+            });
+            let reply = cluster.execute(place, exec(expired, "DEL k"));
+            assert_eq!(reply, Reply::Array(vec![Reply::Int(0)]), "{mode} {place}");
+            assert_eq!(
+                cluster.execute(place, exec(alive, "DEL k")),
+                Reply::NullArray
+            );
+        }
+    }
+}

@@ -25,7 +25,7 @@ use registry::{Registry, Scope};
 use trilith_redis::command::{
     Command, DATABASES, Reply, Watch, WatchRegistration, Watched, Watcher,
 };
-use trilith_store::sorted::SortedMap;
+use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{Runtime, Storage};
 
 /// How long a leader keeps another node's watch, in case that node is gone. Leases are renewed several times as often.
@@ -40,10 +40,17 @@ pub(super) struct Watches {
 
 #[derive(Default)]
 struct Remote {
-    /// The node that each is registered with, by number.
-    held: BTreeMap<u64, NodeId>,
+    /// By number.
+    held: BTreeMap<u64, RemoteWatch>,
     /// Those that have ended since the last tick.
     ended: SortedMap<NodeId, Vec<u64>>,
+}
+
+/// A watch that is registered with another node.
+struct RemoteWatch {
+    node: NodeId,
+    database: u8,
+    keys: Vec<Bytes>,
 }
 
 /// A client's watch.
@@ -84,6 +91,15 @@ impl Watches {
     pub(super) fn key_count(&self) -> usize {
         self.registry.key_count()
     }
+
+    /// The number of distinct keys that the clients of this node watch, wherever they are registered.
+    pub(super) fn client_key_count(&self, me: NodeId) -> usize {
+        let mut all = self.registry.keys_of(id_of(me, 0)..=id_of(me, u64::MAX));
+        for RemoteWatch { database, keys, .. } in self.remote.lock().held.values() {
+            all.extend(keys.iter().map(|key| (*database, key.clone())));
+        }
+        SortedSet::of(all).len()
+    }
 }
 
 impl WatchRegistration for Registration {
@@ -102,7 +118,7 @@ impl Drop for Registration {
     fn drop(&mut self) {
         self.watches.registry.remove([self.id]);
         let (mut remote, number) = (self.watches.remote.lock(), self.id as u64);
-        if let Some(node) = remote.held.remove(&number) {
+        if let Some(RemoteWatch { node, .. }) = remote.held.remove(&number) {
             remote.ended.entry(node).or_default().push(number);
         }
     }
@@ -152,7 +168,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             match registered {
                 Ok((node, marks)) => {
                     if node != self.id {
-                        self.watches.remote.lock().held.insert(number, node);
+                        let watch = RemoteWatch {
+                            node,
+                            database,
+                            keys: keys.clone(),
+                        };
+                        self.watches.remote.lock().held.insert(number, watch);
                     }
                     let keys = Watched::from_reply(database, &keys, marks)?;
                     return Ok(Watch { keys, registration });
@@ -226,8 +247,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             for (node, ended) in std::mem::take(&mut remote.ended) {
                 news.entry(node).or_default().0 = ended;
             }
-            for (&number, &node) in remote.held.iter().take_while(|_| renews) {
-                news.entry(node).or_default().1.push(number);
+            for (&number, watch) in remote.held.iter().take_while(|_| renews) {
+                news.entry(watch.node).or_default().1.push(number);
             }
         }
         for (node, (ended, renewed)) in news {

@@ -1,6 +1,7 @@
 //! The watches that are registered on this node, and which of them have seen a write.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use bytes::Bytes;
@@ -98,6 +99,15 @@ impl Registry {
         is_untouched.then_some(*scope)
     }
 
+    /// The database and name of each key of the watches whose ids are in `ids`.
+    pub(super) fn keys_of(&self, ids: RangeInclusive<u128>) -> Vec<(u8, Bytes)> {
+        let mut all = Vec::new();
+        for (_, Registered { scope, keys }) in self.tables.lock().watches.range(ids) {
+            all.extend(keys.iter().map(|(key, _)| (scope.database, key.clone())));
+        }
+        all
+    }
+
     pub(super) fn key_count(&self) -> usize {
         self.tables.lock().keys.len()
     }
@@ -122,6 +132,10 @@ impl Watcher for Registry {
     }
 
     fn saw(&self, _range: u32, event: Event<'_>) {
+        // Removing an expired key changes nothing. If it was still alive at WATCH, its fingerprint shows that.
+        if event.name == "expired" {
+            return;
+        }
         if let Some(writes) = self.tables.lock().keys.get_mut(event.key) {
             writes.by_database[usize::from(event.database)] += 1;
         }

@@ -1,0 +1,132 @@
+//! `maxmemory-clients`: accounts for the memory of connections, and evicts those that hold the most.
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+use trilith_store::sorted::sort_cold_by_key;
+
+use super::{Clients, Entry};
+
+/// A connection's buffers count only above this size, so that ordinary requests touch no shared counter.
+pub const UNCOUNTED_BYTES: usize = 64 * 1024;
+
+/// What a connection's buffers take and hold, in bytes. Only its own task writes them.
+#[derive(Debug, Default)]
+pub struct Buffers {
+    /// What has come of requests that are not complete.
+    pub query: AtomicUsize,
+    /// Room for more of them.
+    pub query_free: AtomicUsize,
+    /// The buffers of encoded replies, including the one that is being sent.
+    pub replies: AtomicUsize,
+    /// Encoded replies that the client has not taken.
+    pub replies_waiting: AtomicUsize,
+    /// Replies that wait behind those, and are not encoded yet.
+    pub replies_queued: AtomicUsize,
+    /// The most that have gathered since the client was last silent for long.
+    pub replies_peak: AtomicUsize,
+    /// Their share of [`ClientMemory::buffers`].
+    counted: AtomicUsize,
+}
+
+impl Buffers {
+    /// The memory of all of them.
+    pub(super) fn bytes(&self) -> usize {
+        let all = [
+            &self.query,
+            &self.query_free,
+            &self.replies,
+            &self.replies_queued,
+        ];
+        all.into_iter().map(|bytes| bytes.load(Relaxed)).sum()
+    }
+}
+
+/// The memory of all connections.
+#[derive(Debug, Default)]
+pub(super) struct ClientMemory {
+    /// The total of the buffers that count.
+    buffers: AtomicUsize,
+    /// 0 for no limit.
+    max_bytes: AtomicUsize,
+    evicted: AtomicU64,
+}
+
+impl ClientMemory {
+    /// Stops counting a connection that has ended.
+    pub(super) fn release(&self, entry: &Entry) {
+        (self.buffers).fetch_sub(entry.buffers.counted.swap(0, Relaxed), Relaxed);
+    }
+}
+
+impl Entry {
+    /// The memory that counts towards `maxmemory-clients`: large buffers, unread messages, and the MULTI queue.
+    fn memory_bytes(&self) -> usize {
+        self.buffers.counted.load(Relaxed) + self.outbox.waiting().1 + self.multi_bytes()
+    }
+}
+
+impl Clients {
+    /// Sets `maxmemory-clients`, and enforces it. 0 is no limit.
+    pub fn set_memory_limit(&self, max_bytes: usize) {
+        self.memory.max_bytes.store(max_bytes, Relaxed);
+        self.limit_memory();
+    }
+
+    /// Accounts for a change of a connection's [`Buffers`], which may evict any client. Only its own task may call this.
+    #[inline]
+    pub fn count_buffers(&self, entry: &Entry) {
+        let bytes = Some(entry.buffers.bytes()).filter(|&bytes| bytes > UNCOUNTED_BYTES);
+        let (bytes, before) = (bytes.unwrap_or(0), entry.buffers.counted.load(Relaxed));
+        if bytes == before {
+            return;
+        }
+        entry.buffers.counted.store(bytes, Relaxed);
+        let change = bytes.wrapping_sub(before);
+        let total = (self.memory.buffers.fetch_add(change, Relaxed)).wrapping_add(change);
+        if bytes > before && (1..total).contains(&self.memory.max_bytes.load(Relaxed)) {
+            self.limit_memory();
+        }
+    }
+
+    /// Disconnects the clients with the most memory until the others fit the limit.
+    pub(super) fn limit_memory(&self) {
+        let max_bytes = self.memory.max_bytes.load(Relaxed);
+        if max_bytes == 0 {
+            return;
+        }
+        // The lock keeps two tasks from evicting for the same excess.
+        let entries = self.entries.lock();
+        // Connections that are closing are about to free their memory.
+        let open = entries.values().filter(|entry| !entry.outbox.is_cut());
+        let sized = open.map(|entry| (entry.memory_bytes(), entry));
+        let mut sized: Vec<_> = sized.filter(|(bytes, _)| *bytes > 0).collect();
+        let mut total: usize = sized.iter().map(|(bytes, _)| bytes).sum();
+        sort_cold_by_key(&mut sized, |(bytes, _)| *bytes);
+        while total > max_bytes
+            && let Some((bytes, entry)) = sized.pop()
+        {
+            if entry.is_evictable() {
+                tracing::warn!(
+                    id = entry.id,
+                    address = %entry.origin,
+                    bytes,
+                    "closing the client with the largest buffers: total exceeds maxmemory-clients"
+                );
+                self.memory.evicted.fetch_add(1, Relaxed);
+                entry.outbox.cut();
+                total -= bytes;
+            }
+        }
+    }
+
+    /// The memory that counts towards `maxmemory-clients`.
+    pub fn memory_bytes(&self) -> usize {
+        let entries = self.entries.lock();
+        entries.values().map(|entry| entry.memory_bytes()).sum()
+    }
+
+    /// How many were disconnected because of `maxmemory-clients`.
+    pub fn evicted(&self) -> u64 {
+        self.memory.evicted.load(Relaxed)
+    }
+}

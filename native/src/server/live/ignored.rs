@@ -1,0 +1,65 @@
+//! Flags and environment variables for [Redis's settings without effect](IGNORED). `--help` lists only their names.
+
+use std::sync::LazyLock;
+
+use clap::builder::{EnumValueParser, TypedValueParser, ValueParser};
+use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
+use trilith_frontend::live::{IGNORED, IgnoredSetting};
+
+use crate::server::archive::Switch;
+
+/// The variable and the default of each setting. clap borrows them for as long as the program runs.
+static TEXTS: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
+    let texts = |setting: &IgnoredSetting| {
+        let name = setting.name.to_ascii_uppercase().replace('-', "_");
+        [format!("TRILITH_{name}"), setting.show(setting.default)]
+    };
+    IGNORED.iter().map(texts).collect()
+});
+
+/// Their values, in the order of [`IGNORED`].
+#[derive(Clone, Debug)]
+pub struct IgnoredSettings(pub(super) Vec<i64>);
+
+fn parser(setting: IgnoredSetting) -> ValueParser {
+    match setting.is_switch() {
+        true => {
+            (EnumValueParser::<Switch>::new().map(|switch| i64::from(switch == Switch::Yes))).into()
+        }
+        false => ValueParser::new(move |text: &str| setting.parse(text)),
+    }
+}
+
+impl Args for IgnoredSettings {
+    fn augment_args(command: Command) -> Command {
+        let arg = |(setting, [variable, default]): (&IgnoredSetting, &'static [String; 2])| {
+            Arg::new(setting.name)
+                .long(setting.name)
+                .env(variable.as_str())
+                .value_name("VALUE")
+                .default_value(default.as_str())
+                .value_parser(parser(*setting))
+                .allow_negative_numbers(true)
+                .help("Accepted for compatibility with Redis, without effect")
+                .hide(true)
+        };
+        command.args(IGNORED.iter().zip(&*TEXTS).map(arg))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for IgnoredSettings {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        let value =
+            |setting: &IgnoredSetting| *matches.get_one(setting.name).unwrap_or(&setting.default);
+        Ok(Self(IGNORED.iter().map(value).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
