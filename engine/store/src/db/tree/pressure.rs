@@ -17,6 +17,11 @@ use crate::{Runtime, Storage, Work};
 const RATE_MOST: f64 = 256.0 * 1048576.0;
 /// The rate just before a stop.
 const RATE_LEAST: f64 = 1.0 * 1048576.0;
+/// Level 0 fills by the memtable. With small ones, even [`RATE_LEAST`] would fill it long before a compaction ends, so the
+/// rate just before a stop is at most this many memtables a second.
+const MEMTABLES_PER_SECOND: f64 = 2.0;
+/// The most by which that reduces the rates.
+const MIN_RATE_SCALE: f64 = 0.25;
 /// Waits shorter than this are saved up: a timer costs more than they gain.
 const SLEEP_LEAST: Duration = Duration::from_millis(1);
 
@@ -32,6 +37,8 @@ pub(crate) struct Behind {
     pub active: f64,
     /// Sorted runs in level 0.
     pub l0_runs: usize,
+    /// The size at which a memtable is flushed, and adds a run.
+    pub flush_bytes: u64,
     /// Bytes that compaction has to move before the tree has its shape.
     pub debt_bytes: u64,
     /// Readers hold so much memory that the active memtable cannot be filled.
@@ -66,6 +73,14 @@ impl Behind {
         self.l0_runs >= limits.l0_slow * 2 / 3 || self.debt_bytes >= limits.debt_slow_bytes * 2 / 3
     }
 
+    /// The factor for the writers' rate. See [`MEMTABLES_PER_SECOND`].
+    fn rate_scale(&self, limits: &Limits) -> f64 {
+        if self.l0_runs <= limits.l0_slow {
+            return 1.0;
+        }
+        (self.flush_bytes as f64 * MEMTABLES_PER_SECOND / RATE_LEAST).clamp(MIN_RATE_SCALE, 1.0)
+    }
+
     /// From 0 (writers run free) to 1 (writers stop).
     pub(crate) fn pressure(&self, limits: &Limits) -> f64 {
         let between =
@@ -94,6 +109,8 @@ impl Behind {
 pub(crate) struct Pressure {
     /// The present pressure, as bits of an `f64`.
     pressure: AtomicU64,
+    /// The rate that follows from it, likewise. 0 until the backlog is first measured.
+    rate: AtomicU64,
     /// Whether a write has to check the pressure: there is some, or there would be once the active memtable fills up.
     on: AtomicBool,
     /// When the bytes admitted so far will have passed at the present rate, in nanoseconds of the
@@ -106,6 +123,10 @@ pub(crate) struct Pressure {
 impl Pressure {
     fn set(&self, behind: Behind, limits: &Limits) {
         let pressure = behind.pressure(limits);
+        self.rate.store(
+            rate_at(pressure, behind.rate_scale(limits)).to_bits(),
+            Relaxed,
+        );
         self.pressure.store(pressure.to_bits(), Relaxed);
         self.on.store(
             pressure > 0.0 || behind.frozen >= limits.frozen_stop,
@@ -125,17 +146,7 @@ impl Pressure {
 
     /// The rate that writers share, in bytes a second; 0 is a stop.
     pub(crate) fn rate(&self) -> f64 {
-        match self.get() {
-            pressure if pressure >= 1.0 => 0.0,
-            // Geometric, without the platform's libm: halve and interpolate.
-            pressure => {
-                let octaves = (RATE_MOST / RATE_LEAST) as u64;
-                let steps = pressure * f64::from(octaves.ilog2());
-                let whole = steps as u32;
-                let rate = RATE_MOST / f64::from(1u32 << whole);
-                rate * (1.0 - (steps - f64::from(whole)) / 2.0)
-            }
-        }
+        f64::from_bits(self.rate.load(Relaxed))
     }
 
     /// How long a writer of `bytes` has to wait at `now`, given the rate.
@@ -153,6 +164,19 @@ impl Pressure {
     }
 }
 
+/// The writers' rate at a pressure, in bytes a second.
+fn rate_at(pressure: f64, scale: f64) -> f64 {
+    if pressure >= 1.0 {
+        return 0.0;
+    }
+    // Geometric, without the platform's libm: halve and interpolate.
+    let octaves = (RATE_MOST / RATE_LEAST) as u64;
+    let steps = pressure * f64::from(octaves.ilog2());
+    let whole = steps as u32;
+    let rate = scale * RATE_MOST / f64::from(1u32 << whole);
+    rate * (1.0 - (steps - f64::from(whole)) / 2.0)
+}
+
 impl<S: Storage, R: Runtime> Tree<S, R> {
     #[inline]
     pub(crate) fn pressure(&self) -> &Pressure {
@@ -167,6 +191,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             frozen: view.frozen.len(),
             active: self.fullness(&view.active),
             l0_runs: debt.l0_runs,
+            flush_bytes: self.context.budget.flush_bytes(),
             debt_bytes: debt.bytes,
             pinned: self.is_pinned(&view),
         };
@@ -238,6 +263,24 @@ mod tests {
         }
         pressure.set(filling(1.0), &Limits::default());
         assert_eq!(pressure.rate(), 0.0);
+    }
+
+    #[test]
+    fn small_memtables_do_not_fill_level_0_before_a_compaction_can_end() {
+        let (pressure, limits) = (Pressure::default(), Limits::default());
+        for flush_bytes in [115 << 10, 460 << 10, 64 << 20] {
+            let seconds_at = |l0_runs| {
+                let behind = Behind {
+                    l0_runs,
+                    flush_bytes,
+                    ..Behind::default()
+                };
+                pressure.set(behind, &limits);
+                flush_bytes as f64 / pressure.rate()
+            };
+            let seconds: f64 = (limits.l0_slow..limits.l0_stop).map(seconds_at).sum();
+            assert!(seconds > 1.5, "{flush_bytes}: {seconds}");
+        }
     }
 
     #[test]
