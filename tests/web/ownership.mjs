@@ -81,6 +81,20 @@ export const an_old_guest_does_not_write_beside_a_tab_that_opens_after_the_clear
   assert.deepEqual(await fresh.keys(), ['a', 'c']);
 });
 
+export const a_connection_that_opens_while_the_server_stops_gets_the_cause = async (browser) => {
+  const tab = await openTab(browser, { kind: 'server', name: 'server', storage: 'opfs' });
+  await logOut(tab);
+  const outcomes = await tab.page.evaluate(async () => {
+    const calls = [];
+    while (calls.length < 10) {
+      calls.push(outcomeOf((async () => handle.inner.connect().call('PING'))()));
+      await new Promise((resolve) => setTimeout(resolve, 20));
+    }
+    return [...new Set(await Promise.all(calls))];
+  });
+  assert.deepEqual(outcomes, [DELETED]);
+};
+
 export const deleting_the_database_ends_an_idle_store = inEach(IN_DATABASE, async (browser, mode) => {
   const tab = await openTab(browser, mode);
   await tab.put('old');

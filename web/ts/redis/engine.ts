@@ -127,7 +127,9 @@ export class Engine implements Backend {
       this.#idleTurns = 0;
       return !this.ownership.error && events.data(bytes);
     };
-    this.#pipes.set(events, this.#server?.connect({ data, drain: () => events.drain?.(), close }, peer?.from, peer?.to));
+    // After a loss the instance has ended, and the connection is closed with the others.
+    const server = this.ownership.error ? undefined : this.#server;
+    this.#pipes.set(events, server?.connect({ data, drain: () => events.drain?.(), close }, peer?.from, peer?.to));
     if (!this.#server) queueMicrotask(() => { this.#disconnectAll(this.ownership.error); });
     return {
       write: (bytes) => { this.ownership.afterCheck(() => { withPipe((pipe) => { pipe.write(bytes); }); }); },
