@@ -22,9 +22,9 @@ const OWNER: &str = "owner";
 /// The key of the start of the last lease, in Unix milliseconds.
 const LEASE: &str = "lease";
 /// Transactions begin without a check for this long after the start of a lease.
-const LEASE_USE: Duration = Duration::from_millis(25);
+const LEASE_USE: Duration = Duration::from_millis(100);
 /// A successor reads nothing for this long after the start of a lease.
-const LEASE_EXPIRY: Duration = Duration::from_millis(100);
+const LEASE_EXPIRY: Duration = Duration::from_millis(200);
 
 /// A store's claim to its database.
 pub(super) struct Owner {
