@@ -86,7 +86,7 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
         format!("{shown} is corrupt: {}", problems.join("; ")),
         format!(
             "in a multi-node cluster, replace this node; on a single node, run trilith serve --data {shown} \
-             --recover-from-archive"
+             --recover-from-archive=verify"
         ),
     ))
 }

@@ -224,7 +224,7 @@ pub struct Config {
         value_enum,
         num_args = 0..=1,
         require_equals = true,
-        default_missing_value = "verify",
+        default_missing_value = "open",
         env = "TRILITH_RECOVER_FROM_ARCHIVE",
         help_heading = "Archive (AOF and RDB)"
     )]
@@ -272,9 +272,9 @@ pub struct Config {
 /// When a store is rebuilt from its archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RecoverWhen {
-    /// Recover if the store fails to open, or if replaying its WAL finds corruption.
+    /// Recover if the store fails to open or reports corruption (default if the flag has no value).
     Open,
-    /// Also read all data at startup, and recover if any is corrupt (default if the flag has no value).
+    /// Also read all data at startup, and recover if any is corrupt.
     Verify,
 }
 
@@ -440,14 +440,7 @@ mod tests {
             }
         };
         assert_eq!(asked(&[]), None);
-        assert_eq!(
-            asked(&["--recover-from-archive"]),
-            Some(RecoverWhen::Verify)
-        );
-        assert_eq!(
-            asked(&["--recover-from-archive=open"]),
-            Some(RecoverWhen::Open)
-        );
+        assert_eq!(asked(&["--recover-from-archive"]), Some(RecoverWhen::Open));
         assert_eq!(
             asked(&["--recover-from-archive=verify", "--port", "1"]),
             Some(RecoverWhen::Verify)

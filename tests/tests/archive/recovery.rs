@@ -266,8 +266,7 @@ fn damage_that_only_reading_everything_finds_is_found_if_that_is_asked_for() -> 
     }
     assert!(is_damaged, "the large value is in no file");
     // It opens.
-    let opening = options().arguments([format!("{ASKED}=open")]);
-    assert!(opening.start(&data)?.terminate(LIMIT)?.success());
+    assert!(recovering().start(&data)?.terminate(LIMIT)?.success());
     assert!(laid_aside(&data)?.is_empty());
     let verifying = options().arguments([format!("{ASKED}=verify")]);
     assert_same(&held(&verifying, &data)?, &expected);

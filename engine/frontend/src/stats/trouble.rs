@@ -62,6 +62,6 @@ pub fn describe_corruption(corruption: &Corruption) -> Option<String> {
     let first = corruption.files.first()?;
     Some(format!(
         "stored data is corrupt ({first}); in a multi-node cluster, replace this node; on a single node, restart it \
-         with --recover-from-archive"
+         with --recover-from-archive=verify"
     ))
 }

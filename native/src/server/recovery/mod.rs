@@ -97,7 +97,7 @@ pub(super) async fn is_due(config: &Config, error: &Error) -> bool {
         && alone::check(config, "").is_ok();
     if could_be && config.recover_from_archive.is_none() {
         tracing::error!(
-            "the store is corrupt; restart with --recover-from-archive to recover it from its archive"
+            "the store is corrupt; restart with --recover-from-archive=verify to recover it from its archive"
         );
     }
     could_be && config.recover_from_archive.is_some()
