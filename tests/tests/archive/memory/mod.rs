@@ -163,3 +163,28 @@ fn a_restore_that_cannot_run_in_steps_is_rejected_before_it_allocates() -> io::R
     }
     cap.check(&server, "the rejections")
 }
+
+#[test]
+fn the_dump_of_a_long_text_in_a_collection_is_restored() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let server = options().start(root.path())?;
+    let mut client = server.connect()?;
+    client.set_limit(LIMIT)?;
+    let record = |id: u64| {
+        format!(
+            r#"{{"id":{id},"active":true,"score":{}}},"#,
+            id * 7919 % 1000
+        )
+    };
+    let json = String::from_iter((0..320_000).map(record));
+    client.call(&["HSET", "from", "field", &json])?;
+    let Reply::Bulk(payload) = client.call(&["DUMP", "from"])? else {
+        panic!("no dump");
+    };
+    // It expands beyond a quarter of the request's limit.
+    assert!(json.len() > 8 * MIB + payload.len());
+    let restore = [&b"RESTORE"[..], b"to", b"0", &payload];
+    assert_eq!(client.call(&restore)?, Reply::ok(), "{}", payload.len());
+    assert!(client.call(&["HGET", "to", "field"])? == Reply::bulk(json.as_str()));
+    Ok(())
+}

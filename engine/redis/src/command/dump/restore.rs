@@ -16,6 +16,8 @@ use crate::command::{Expiry, Reply, SEMANTICS_0_3, State, Type, Value};
 
 /// A collection's element may take this fraction of the memory limit, as storing it takes several copies.
 const ELEMENT_COPIES: u64 = 4;
+/// It may also take this multiple of the payload, so that the DUMP of a long text that a client has stored can be restored.
+const ORDINARY_COMPRESSION_RATIO: u64 = 8;
 
 pub(in crate::command) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply, Stop> {
     if !restore.replace && state.meta(&restore.key)?.is_some() {
@@ -52,7 +54,8 @@ fn check_large_elements(restore: &Restore, state: &State<'_>) -> Result<(), Stop
         return Ok(());
     };
     if is_0_3(state) {
-        let max_bytes = state.memory_limit() / ELEMENT_COPIES;
+        let max_bytes = (state.memory_limit() / ELEMENT_COPIES)
+            .max(restore.payload.len() as u64 * ORDINARY_COMPRESSION_RATIO);
         pieces = pieces.with_max_element_bytes(max_bytes.min(VALUE_BYTES_MAX as u64) as usize);
     }
     match measure(pieces) {
