@@ -12,7 +12,7 @@
 use std::fmt;
 use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
@@ -64,7 +64,11 @@ impl std::error::Error for Lost {}
 impl DataDir {
     /// Opens a directory without locking it.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
-        let path = std::path::absolute(path)?;
+        let mut path = std::path::absolute(path)?;
+        // `../data` stays where it is when the working directory is removed.
+        if path.components().any(|part| part == Component::ParentDir) {
+            path = path.canonicalize()?;
+        }
         Ok(Self {
             dir: OpenDir::open(&path)?,
             path,

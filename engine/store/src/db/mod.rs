@@ -144,7 +144,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// Returns the value of `key`, or `None` if the key does not exist or has expired.
     ///
     /// # Errors
-    /// `Corrupt` if a checksum does not match, or the storage's error if a read fails.
+    /// `Corrupt` if a checksum does not match, `Lost` if the store's data was removed, or the storage's error if a read
+    /// fails.
     #[inline]
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let mut value = Vec::new();
@@ -165,8 +166,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # Errors
     /// See [`Db::get`].
     pub async fn get_with_deadline(&self, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
-        let core = self.core();
-        let found = core.tree.get_latest(key, &mut ()).await?;
+        let tree = self.core().tree.readable()?;
+        let found = tree.get_latest(key, &mut ()).await?;
         Ok(found.filter(|&(_, deadline_ms)| self.is_alive(deadline_ms)))
     }
 
@@ -178,8 +179,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # Errors
     /// See [`Db::get`].
     pub async fn deadline(&self, key: &[u8]) -> Result<Option<u64>> {
-        let core = self.core();
-        let found = core.tree.find_latest(key, &mut ()).await?;
+        let tree = self.core().tree.readable()?;
+        let found = tree.find_latest(key, &mut ()).await?;
         Ok(found
             .map(|found| found.deadline_ms)
             .filter(|&deadline_ms| self.is_alive(deadline_ms)))
@@ -201,9 +202,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// See [`Db::get`].
     #[inline]
     pub fn get_now(&self, key: &[u8], out: &mut Vec<u8>) -> Result<Option<bool>> {
-        let core = self.core();
-        core.tree
-            .get_now(key, out, |meta| Some(self.is_alive(meta.deadline_ms)))
+        let tree = self.core().tree.readable()?;
+        tree.get_now(key, out, |meta| Some(self.is_alive(meta.deadline_ms)))
     }
 
     /// Returns the values of `keys`, in the same order.
@@ -230,13 +230,13 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # }).unwrap();
     /// ```
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Bytes>>> {
-        let core = self.core();
+        let tree = self.core().tree.readable()?;
         let mut values = vec![None; keys.len()];
         let mut known = vec![false; keys.len()];
         {
             let keys = keys.iter().map(AsRef::as_ref);
             let hashed: Vec<_> = keys.map(|key| (hash_key(key), key)).collect();
-            core.tree.known_of_batch(&hashed, |i, found| {
+            tree.known_of_batch(&hashed, |i, found| {
                 known[i] = true;
                 values[i] = found
                     .filter(|&(_, deadline_ms)| self.is_alive(deadline_ms))
@@ -327,7 +327,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     pub async fn explain_steps(&self, key: &[u8]) -> Result<(Explanation, Vec<u64>)> {
         let core = self.core();
         let mut steps = Timed::new(&core.context.runtime);
-        let found = core.tree.get_latest(key, &mut steps).await?;
+        let found = core.tree.readable()?.get_latest(key, &mut steps).await?;
         let (mut explanation, after_ns) = steps.finish();
         let alive = found.filter(|&(_, deadline_ms)| self.is_alive(deadline_ms));
         explanation.found = alive.is_some();

@@ -20,8 +20,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         if let Err(error) = &owned
             && !self.context.is_stopping()
         {
-            tracing::error!(%error, "store has lost its storage; rejecting writes");
-            self.context.health.fail(error.clone());
+            tracing::error!(%error, "store has lost its storage; rejecting reads and writes");
+            self.context.health.lose(error.clone());
             self.request_stop();
         }
         owned

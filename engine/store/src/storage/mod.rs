@@ -185,7 +185,7 @@ pub trait Storage: Clone + MaybeSend + MaybeSync + 'static {
     /// notice the loss.
     ///
     /// # Errors
-    /// `Lost` if the data was removed or has another owner. The store then rejects all writes.
+    /// `Lost` if the data was removed or has another owner. The store then rejects all reads and writes.
     fn check_owner(&self) -> impl Future<Output = Result<()>> + MaybeSend {
         std::future::ready(Ok(()))
     }

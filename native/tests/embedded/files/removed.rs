@@ -83,12 +83,13 @@ fn no_operation_of_a_former_owner_reaches_its_successor() {
 }
 
 #[test]
-fn an_idle_store_notices_the_loss_and_rejects_writes() {
+fn an_idle_store_notices_the_loss_and_rejects_reads_and_writes() {
     for remove in REMOVALS {
         let root = tempfile::tempdir().unwrap();
         let data = root.path().join("data");
         let old = open(&data).unwrap();
         old.put(b"old", b"1").unwrap();
+        let (snapshot, mut scan) = (old.snapshot(), old.scan(trilith::Range::all()).unwrap());
         remove(&data);
         let new = open(&data).unwrap();
         new.put(b"new", b"1").unwrap();
@@ -99,11 +100,30 @@ fn an_idle_store_notices_the_loss_and_rejects_writes() {
             std::thread::sleep(Duration::from_millis(10));
         }
         assert_lost(old.put(b"late", b"1"));
+        assert_lost(old.get_many(&["old"]));
+        assert_lost(snapshot.get(b"old"));
+        assert_lost(scan.next_pair());
         assert_lost(old.close());
+        assert_lost(old.get(b"old"));
         new.close().unwrap();
         drop((old, new));
         let pairs = open(&data).unwrap().scan(trilith::Range::all()).unwrap();
         let keys: Vec<_> = pairs.map(|pair| pair.unwrap().0).collect();
         assert_eq!(keys, ["new"]);
+    }
+}
+
+#[test]
+fn a_directory_that_stays_is_not_lost_however_it_was_named() {
+    let root = tempfile::tempdir().unwrap();
+    let at = |name| root.path().join(name);
+    for name in ["release", "target"] {
+        fs::create_dir(at(name)).unwrap();
+    }
+    std::os::unix::fs::symlink(at("target"), at("link")).unwrap();
+    let storages = ["link", "release/../data"].map(|name| loaded(&at(name)).0);
+    fs::remove_dir(at("release")).unwrap();
+    for storage in storages {
+        block_on(storage.check_owner()).unwrap();
     }
 }

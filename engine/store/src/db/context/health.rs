@@ -1,5 +1,6 @@
 //! What a store can still do. Background work reports here; writers ask before they append.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use parking_lot::Mutex;
@@ -12,7 +13,7 @@ const READ_ONLY: u8 = 2;
 const FAILED: u8 = 3;
 const CLOSED: u8 = 4;
 
-/// Which writes a store currently accepts. Reads are always allowed.
+/// Which writes a store currently accepts. Reads are allowed unless the storage is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// All writes are accepted.
@@ -37,6 +38,8 @@ pub enum Effect {
 pub(crate) struct Health {
     state: AtomicU8,
     reasons: Mutex<Reasons>,
+    /// Why the storage is no longer the store's. Closing the store does not change that.
+    lost: OnceLock<Error>,
 }
 
 #[derive(Debug, Default)]
@@ -48,6 +51,12 @@ struct Reasons {
 }
 
 impl Health {
+    /// Fails once the storage is lost, as the values in memory may have been deleted with it.
+    #[inline]
+    pub(crate) fn check_readable(&self) -> Result<()> {
+        self.lost.get().map_or(Ok(()), |error| Err(error.clone()))
+    }
+
     /// Whether a write may be appended.
     pub(crate) fn check_writable(&self) -> Result<()> {
         match self.state.load(Ordering::Acquire) {
@@ -141,6 +150,12 @@ impl Health {
     /// Nothing is applied any more until the store is opened again.
     pub(crate) fn fail(&self, because: Error) {
         self.raise(FAILED, because);
+    }
+
+    /// As [`Health::fail`], and nothing is read any more either.
+    pub(crate) fn lose(&self, because: Error) {
+        self.lost.get_or_init(|| because.clone());
+        self.fail(because);
     }
 
     /// The store has been closed.

@@ -150,6 +150,12 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         &self.cache
     }
 
+    /// The tree, for a read by the store's user.
+    #[inline]
+    pub(crate) fn readable(&self) -> Result<&Self> {
+        self.context.health.check_readable().map(|()| self)
+    }
+
     pub(crate) fn corruption(&self) -> Corruption {
         let view = self.view();
         let is_in_use = |file| view.tables.contains(file) || view.values.contains_key(&file);

@@ -191,6 +191,7 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
     /// False at the end.
     #[inline]
     async fn advance(&mut self, stops_at_dead: bool) -> Result<bool> {
+        self.pin.tree().readable()?;
         if self.until_look == 0 {
             self.look_for_newer_view()?;
         }

@@ -214,7 +214,8 @@ impl<S: Storage, R: Runtime, L> Snapshot<S, R, L> {
     /// # Errors
     /// See [`Db::get`](crate::Db::get).
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let found = self.pin.tree.get(key, self.pin.seq, &mut ()).await?;
+        let tree = self.pin.tree.readable()?;
+        let found = tree.get(key, self.pin.seq, &mut ()).await?;
         let alive =
             found.filter(|&(_, deadline_ms)| deadline_ms == 0 || deadline_ms > self.pin.now_ms);
         Ok(alive.map(|(value, _)| value))
