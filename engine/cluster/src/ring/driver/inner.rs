@@ -23,6 +23,7 @@ use super::scripts::Scripts;
 use super::service::Service;
 use super::shard::{Outbox, Shard};
 use super::slack::Slack;
+use super::sweep::MAX_REMOVALS_BY_READS;
 use super::view::View;
 use super::watches::Watches;
 use super::written_keys::KeyRecorder;
@@ -82,6 +83,8 @@ pub(super) struct Inner<S: Storage, R: Runtime> {
     pub(super) keeps_expired: AtomicBool,
     /// A sweep for expired keys is in progress.
     pub(super) is_sweeping: AtomicBool,
+    /// Limits the removals of expired fields that reads have submitted.
+    pub(super) removals_by_reads: async_lock::Semaphore,
     /// Ranges whose clocks are being stepped back.
     pub(super) stepping_back: Mutex<SortedSet<RangeId>>,
     /// A proposal to join, or to complete an upgrade, is in progress.
@@ -139,6 +142,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             serving: AtomicUsize::new(0),
             keeps_expired: AtomicBool::new(false),
             is_sweeping: AtomicBool::new(false),
+            removals_by_reads: async_lock::Semaphore::new(MAX_REMOVALS_BY_READS),
             stepping_back: Mutex::default(),
             is_updating_map: AtomicBool::new(false),
             looked_ms: AtomicU64::new(0),

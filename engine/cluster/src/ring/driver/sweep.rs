@@ -18,6 +18,9 @@ use trilith_store::{Runtime, Storage};
 /// A full compaction waits so long for the sweep, which may never end while clients keep deleting.
 const MAX_SWEEP_WAIT_MS: u64 = 30_000;
 
+/// Reads do not wait for the removals that they submit, so without a limit these would pile up while the log is stalled.
+pub(super) const MAX_REMOVALS_BY_READS: usize = 256;
+
 impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Logs an entry that is no client's command.
     pub(crate) async fn log_payload(&self, range: RangeId, payload: Bytes) -> Reply {
@@ -121,8 +124,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let payload = expire_fields_payload(self.store.limits(), database, &due);
             let this = Arc::clone(self);
             self.run(async move {
-                // If it fails, the sweep removes them.
-                this.log_upkeep(range, vec![payload]).await;
+                // Otherwise, or if it fails, the sweep removes them.
+                if let Some(_permit) = this.removals_by_reads.try_acquire() {
+                    this.log_upkeep(range, vec![payload]).await;
+                }
             });
         }
     }

@@ -4,6 +4,7 @@ use trilith_redis::command::testing::show;
 
 use super::builds::each;
 use super::*;
+use crate::ring::driver::sweep::MAX_REMOVALS_BY_READS;
 
 /// A standalone cluster whose sweep is off.
 fn unswept(nodes: usize) -> Cluster {
@@ -116,6 +117,27 @@ fn a_field_that_is_read_after_its_expiry_and_then_set_counts_as_expired() {
             assert_eq!(node.store().commands().expired_fields(), nodes as u64);
         }
     }
+}
+
+#[test]
+fn many_reads_of_an_expired_field_log_a_bounded_number_of_removals() {
+    let cluster = unswept(3);
+    let leader = cluster.leader_of(0);
+    cluster.run(leader, &["HSET h keep 1", "HSETEX h PX 5 FIELDS 1 f v"]);
+    cluster.pass(100);
+    cluster.ask(leader, "SET k v");
+    let applied = || {
+        let status = cluster.node(leader).store().ranges().status(0);
+        status.unwrap().applied.index
+    };
+    let before = applied();
+    cluster.run(leader, &["HGET h f"; 8 * MAX_REMOVALS_BY_READS]);
+    cluster.pass(1_000);
+    let entries = (applied() - before) as usize;
+    assert!(
+        (1..2 * MAX_REMOVALS_BY_READS).contains(&entries),
+        "{entries}"
+    );
 }
 
 #[test]
