@@ -101,7 +101,7 @@ impl Client {
             self.hub.log_denial(
                 "toplevel",
                 "auth",
-                "AUTH".to_owned(),
+                command.to_ascii_uppercase(),
                 &text(name),
                 &self.entry,
                 command,

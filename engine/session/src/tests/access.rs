@@ -125,4 +125,5 @@ fn the_acl_log_describes_a_client_by_the_rejected_command() {
         let entry = admin.send("ACL LOG 1");
         assert!(entry.contains(&format!(" cmd={command} ")), "{entry}");
     }
+    assert!(admin.send("ACL LOG 1").contains("HELLO"));
 }
