@@ -79,9 +79,11 @@ impl<H: Host> Connection<H> {
         tracing::info!(replica = %entry.origin, "starting a full synchronization");
         let backlog = subscription.as_ref().map(Subscription::<H>::backlog);
         let sending = async {
-            self.send_snapshot(&transfer, snapshot).await?;
+            let mut warning = FieldTtlWarning::new(&transfer.handshake);
+            self.send_snapshot(&transfer, snapshot, &mut warning)
+                .await?;
             match subscription {
-                Some(subscription) => self.send_stream(&transfer, subscription).await,
+                Some(subscription) => self.send_stream(&transfer, subscription, warning).await,
                 None => Ok(()),
             }
         };
@@ -145,6 +147,7 @@ impl<H: Host> Connection<H> {
         &mut self,
         transfer: &Transfer,
         snapshot: Snapshot<H>,
+        warning: &mut FieldTtlWarning,
     ) -> io::Result<()> {
         let handshake = &transfer.handshake;
         let version = match self.shared.live.get(Setting::ReplRdbVersion) {
@@ -173,6 +176,9 @@ impl<H: Host> Connection<H> {
             .await
             .map_err(io::Error::other)?
         {
+            if reader.has_field_deadlines() {
+                warning.warn(&self.client.entry.origin);
+            }
             self.send_part(transfer).await?;
         }
         self.wire.out.extend(delimiter.unwrap_or_default().bytes());
@@ -207,6 +213,7 @@ impl<H: Host> Connection<H> {
         &mut self,
         transfer: &Transfer,
         mut subscription: Subscription<H>,
+        mut warning: FieldTtlWarning,
     ) -> io::Result<()> {
         // A replica recognizes the delimiter only at the end of a read, so nothing may follow until it says that it has.
         while transfer.handshake.accepts_delimiter && !self.take_acknowledgements(transfer)? {
@@ -216,8 +223,6 @@ impl<H: Host> Connection<H> {
         transfer.replica.is_online.store(true, Relaxed);
         self.shared.replicas.acknowledgements.notify();
         let backlog = subscription.backlog();
-        // Only Redis 8 and Valkey 9 reveal a version, and both support TTLs on fields.
-        let mut warning = FieldTtlWarning::new(transfer.handshake.rdb_version.is_some());
         loop {
             subscription
                 .read(&mut self.wire.out, PART_BYTES)

@@ -29,6 +29,8 @@ pub struct RdbItems<S: Storage, R: Runtime> {
     now_ms: u64,
     /// How many were.
     pub expired: u64,
+    /// Whether a hash so far had a field with a deadline.
+    pub has_field_deadlines: bool,
     strings: Strings,
     version: u16,
     database: u8,
@@ -45,6 +47,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             walk,
             now_ms,
             expired: 0,
+            has_field_deadlines: false,
             strings,
             version: EncodeOptions::default().version,
             database: 0,
@@ -126,6 +129,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             strings.put(out, record.value);
             return Ok(true);
         }
+        self.has_field_deadlines |= Type::has_field_deadlines(record.of);
         let context = Context {
             home: record.home,
             ..Context::default()

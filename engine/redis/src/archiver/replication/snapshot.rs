@@ -85,6 +85,11 @@ pub struct SnapshotReader<'a, S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> SnapshotReader<'_, S, R> {
+    /// Whether a hash that was read so far has a field with a deadline.
+    pub fn has_field_deadlines(&self) -> bool {
+        (self.items.as_ref()).is_some_and(|items| items.has_field_deadlines)
+    }
+
     /// Appends about `bytes` of the file. False if nothing was left.
     pub async fn read(&mut self, out: &mut Vec<u8>, bytes: usize) -> Result<bool> {
         let Some(mut encoder) = self.encoder.take() else {

@@ -233,3 +233,27 @@ fn a_field_ttl_for_a_replica_of_unknown_version_is_logged_once() -> io::Result<(
     }
     Ok(())
 }
+
+#[test]
+fn a_field_ttl_in_the_snapshot_for_a_replica_of_unknown_version_is_logged() -> io::Result<()> {
+    for (write, handshake, warnings) in [
+        ("PING", "PING", 1),
+        ("HPERSIST h FIELDS 1 f", "PING", 0),
+        ("PING", "REPLCONF rdb-only 1", 0),
+        ("PING", "REPLCONF capa rdb-channel-repl", 0),
+    ] {
+        let root = tempfile::tempdir()?;
+        let server = in_mode("standalone").start(root.path())?;
+        let mut client = server.connect()?;
+        send(&mut client, "HSETEX h EX 99 FIELDS 1 f v")?;
+        send(&mut client, write)?;
+        let _listener = Listener::attach(server.address(), handshake)?;
+        // The log is in order, so this line follows any warning.
+        send(&mut client, "DEBUG LOG attached")?;
+        let output = || Some(server.output()).filter(|output| output.contains("attached"));
+        let output = await_some("the log", LIMIT, output)?;
+        let count = output.matches("replica of unknown version").count();
+        assert_eq!(count, warnings, "{write}; {handshake}");
+    }
+    Ok(())
+}
