@@ -153,3 +153,69 @@ export const an_idle_owner_that_is_replaced_stops_serving_reads = inEach(IN_PAGE
   await until(async () => (await loser.get('key')) === 'lost takeover');
   assert.equal(await successor.get('key'), 'new');
 });
+
+/** As in a machine that is suspended. */
+const stopMonotonicClock = () => {
+  delete Navigator.prototype.locks;
+  delete window.BroadcastChannel;
+  performance.now = () => 1;
+};
+
+export const a_lease_expires_while_the_monotonic_clock_stands_still = inEach(IN_PAGE, async (browser, mode) => {
+  const loser = await openTab(browser, mode, stopMonotonicClock);
+  for (const key of ['a', 'b', 'c']) await loser.put(key);
+  const successor = await openTab(browser, mode, withoutLocksOrMessages);
+  assert.match(await loser.put('late'), /takeover$/);
+  await reopen(successor);
+  assert.deepEqual(await successor.keys(), ['a', 'b', 'c']);
+});
+
+export const fake_timers_neither_block_opening_nor_extend_a_lease = inEach(IN_PAGE, async (browser, mode) => {
+  const fakeTimers = async () => {
+    await Promise.all([import('/web/dist/index.js'), import('/web/dist/redis.js')]);
+    delete Navigator.prototype.locks;
+    delete window.BroadcastChannel;
+    Date.now = performance.now = window.setTimeout = () => 1;
+  };
+  const loser = await openTab(browser, mode, fakeTimers);
+  for (const key of ['a', 'b', 'c']) await loser.put(key);
+  const successor = await openTab(browser, mode, fakeTimers);
+  assert.match(await loser.put('late'), /takeover$/);
+  assert.deepEqual(await successor.keys(), ['a', 'b', 'c']);
+});
+
+export const a_closed_store_leaves_no_lease_to_wait_for = inEach(IN_PAGE, async (browser, mode) => {
+  const tab = await openTab(browser, mode);
+  const keys = await tab.page.evaluate(async (name) => {
+    for (const key of ['a', 'b', 'c']) await handle.put(key);
+    await handle.close();
+    const resultOf = (request) => new Promise((resolve) => (request.onsuccess = () => resolve(request.result)));
+    return resultOf((await resultOf(indexedDB.open(name))).transaction('store').objectStore('store').getAllKeys());
+  }, mode.name);
+  assert.deepEqual(keys, ['identity', 'meta', 'owner', 'sync']);
+});
+
+/** The data is cleared after the call was admitted, and the write is stalled for as long as a new store needs to open. */
+export const a_write_that_outlasts_the_lease_on_deleted_files_is_not_acknowledged = inEach(IN_FILES, async (browser, { kind, name, ...options }) => {
+  const inWorker = async (origin, kind, name, options) => {
+    const { handleOf, outcomeOf } = await import(`${origin}/page/handle.js`);
+    const handle = await handleOf(kind, `${origin}/web/dist`, name, { ...options, worker: false, shared: false });
+    const { prototype } = FileSystemSyncAccessHandle;
+    const { write } = prototype;
+    prototype.write = function (bytes, to) {
+      if (new TextDecoder().decode(bytes).includes('late')) {
+        const request = new XMLHttpRequest();
+        request.open('GET', `${origin}/logout`, false);
+        request.send();
+        for (const endMs = performance.now() + 100; performance.now() < endMs; );
+      }
+      return write.call(this, bytes, to);
+    };
+    postMessage([await outcomeOf(handle.put('old')), await outcomeOf(handle.put('late')), await outcomeOf(handle.close())]);
+  };
+  const page = await browser.tab();
+  const outcomes = await page.evaluate((source) => new Promise((resolve) => {
+    new Worker(URL.createObjectURL(new Blob([source], { type: 'text/javascript' })), { type: 'module' }).onmessage = ({ data }) => resolve(data);
+  }), `(${inWorker})(...${JSON.stringify([browser.origin, kind, name, options])})`);
+  assert.deepEqual(outcomes, ['ok', DELETED, 'ok']);
+});

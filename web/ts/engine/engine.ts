@@ -234,23 +234,27 @@ export class Engine {
       // It panicked within this very call: nobody can tell how far a write had come.
       throw failure.code === 'poisoned' && isWrite ? failure.as('unknown') : failure;
     }
-    return result instanceof Promise ? this.#tracked(isWrite, result) : result;
+    if (result instanceof Promise) return this.#tracked(isWrite, result);
+    return isWrite && this.ownership.isInDoubt ? this.#tracked(isWrite, Promise.resolve(result)) : result;
   }
 
   #tracked<T>(isWrite: boolean, result: Promise<T>): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       const waiting: Waiting = { isWrite, reject };
       this.#waiting.add(waiting);
-      result.then(
-        (value) => {
-          this.#end(waiting);
-          resolve(value);
-        },
-        (error: unknown) => {
-          this.#end(waiting);
-          reject(this.#failureOf(error, isWrite));
-        },
-      );
+      const succeed = (value: T): void => {
+        this.#end(waiting);
+        resolve(value);
+      };
+      const fail = (error: unknown): void => {
+        this.#end(waiting);
+        reject(this.#failureOf(error, isWrite));
+      };
+      const { ownership } = this;
+      result.then((value) => {
+        if (!isWrite || !ownership.isInDoubt) succeed(value);
+        else ownership.whenCertain(() => { if (ownership.error) fail(ownership.error); else succeed(value); });
+      }, fail);
     });
   }
 

@@ -1,7 +1,8 @@
 // Whether an engine still owns its storage, which can be deleted or taken over at any time.
 //
 // The storage rejects the writes of an engine that has lost it, but the engine would go on serving reads from memory. So
-// the storage also reports here. Calls are held back while it is in doubt, and the engine stops once it is lost.
+// the storage also reports here. Calls and acknowledgements are held back while it is in doubt, and the engine stops once
+// it is lost.
 import { queueMicrotask } from '../platform/timers.js';
 import type { TrilithError } from '../store/errors.js';
 
@@ -25,6 +26,11 @@ export class Ownership {
   /** Why the storage is lost, if it is. */
   get error(): TrilithError | undefined {
     return this.#error;
+  }
+
+  /** Whether something holds calls back. No write may be acknowledged meanwhile. */
+  get isInDoubt(): boolean {
+    return this.#holds.size > 0;
   }
 
   /** Reports the loss of the storage. Safe to call while the module is on the stack. */
@@ -55,6 +61,13 @@ export class Ownership {
   inOrder(call: () => void): void {
     if (this.#holds.size > 0) this.#held.push(call);
     else call();
+  }
+
+  /** Runs `reply`, which must not throw, once no write is in doubt. The storage may be lost by then. */
+  whenCertain(reply: () => void): void {
+    // A held call that runs first may raise a new doubt.
+    if (this.isInDoubt) this.#held.push(() => { this.whenCertain(reply); });
+    else reply();
   }
 
   /** Like `inOrder`, for a call that reads or writes data. */

@@ -1,7 +1,7 @@
 // The part of owning an IndexedDB database that involves other tabs. The module's owner token is what keeps two stores from
 // writing (src/storage/indexed_db/owner.rs). The messages here only make them find out sooner.
 import type { Ownership } from '../engine/ownership.js';
-import { sleep } from '../platform/timers.js';
+import { elapsedMs, sleep } from '../platform/timers.js';
 import { TrilithError } from '../store/errors.js';
 import type { DatabaseObserver } from '../wasm/types.js';
 
@@ -27,6 +27,8 @@ export const isOpenWithoutLock = async (name: string): Promise<boolean> => {
 };
 
 export class DatabaseOwner implements DatabaseObserver {
+  readonly elapsedMs = elapsedMs;
+  readonly sleep = sleep;
   readonly #name: string;
   readonly #ownership: Ownership;
   #channel: BroadcastChannel | undefined;

@@ -5,6 +5,7 @@
 // next store of that name. So each store has an empty file with a random name, and its owner looks that file up.
 //
 // A lookup takes longer than a write. It precedes the first call after a pause, and runs in the background in a burst.
+// A write that ends outside the lease may have missed a new store, so replies then wait for a lookup as well.
 import type { Ownership } from '../engine/ownership.js';
 import { clearInterval, elapsedMs, setInterval, sleep } from '../platform/timers.js';
 import { TrilithError } from '../store/errors.js';
@@ -46,7 +47,9 @@ export class OpfsGuard {
   readonly #timer;
   #leaseStartMs = -Infinity;
   #activeAtMs = -Infinity;
+  #writtenAtMs = -Infinity;
   #isRenewing = false;
+  #isConfirming = false;
 
   /** `lookUp` rejects with `NotFoundError` once the directory `name` is gone. */
   constructor(name: string, lookUp: () => Promise<unknown>, ownership: Ownership) {
@@ -72,6 +75,12 @@ export class OpfsGuard {
     this.#activeAtMs = elapsedMs();
   }
 
+  /** To be called after each write, before it is acknowledged. */
+  noteWrite(): void {
+    this.#writtenAtMs = elapsedMs();
+    if (!this.#isConfirming && !this.#areWritesCovered()) void this.#confirmWrites();
+  }
+
   release(): void {
     this.#ownership.beforeCall = undefined;
     clearInterval(this.#timer);
@@ -88,6 +97,22 @@ export class OpfsGuard {
       });
     } else if (leaseAgeMs > LEASE_MS / 2 && !this.#isRenewing) void this.#renew();
     this.#activeAtMs = nowMs;
+  }
+
+  #areWritesCovered(): boolean {
+    return this.#writtenAtMs - this.#leaseStartMs <= LEASE_MS;
+  }
+
+  async #confirmWrites(): Promise<void> {
+    const resume = this.#ownership.hold();
+    this.#isConfirming = true;
+    try {
+      while (!this.#areWritesCovered()) await this.check();
+    } catch {
+      // A loss has been reported. After any other error, the next write tries again.
+    }
+    this.#isConfirming = false;
+    resume();
   }
 
   async #renew(): Promise<void> {

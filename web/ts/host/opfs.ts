@@ -283,6 +283,7 @@ export class OpfsFiles implements FileHost {
   write(handle: AccessHandle, offset: number, bytes: Uint8Array): void {
     const written = this.#counted(guarded('writing', () => handle.write(bytes, { at: offset })));
     if (written !== bytes.length) throw coded('ENOSPC', 'no space left (short write)');
+    this.#guard?.noteWrite();
   }
 
   truncate(handle: AccessHandle, length: number): void {

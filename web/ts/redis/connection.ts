@@ -202,7 +202,8 @@ export class Connection {
   /** Rejects the calls of the first `sent` writes. Returns whether the others mean the same on a new connection. */
   #interrupt(why: string, sent: number): boolean {
     while (this.#first && this.#first.write < sent) {
-      this.#settle(new TrilithError('unknown', `${this.#first.name.toUpperCase()} got no reply: ${why}`));
+      const what = `${this.#first.name.toUpperCase()} got no reply: ${why}`;
+      this.#settle(new TrilithError('unknown', what, { reason: this.#loss?.reason }));
     }
     this.#parser = this.#newParser();
     return this.#firstStatefulWrite >= sent;

@@ -10,6 +10,7 @@ import { makeInstance } from '../wasm-redis/instance.js';
 import type { Pipe, Server } from '../wasm-redis/types.js';
 import type { Backend, Link, LinkEvents, Peer } from './backend.js';
 import { Clock, elapsedMs, nextTurn, queueMicrotask, setTimeout } from './clock.js';
+import { ReplyGate } from './reply-gate.js';
 
 /** The browser takes a moment to release the locks of a page or worker that has ended. */
 const LOCK_TIMEOUT_MS = 5_000;
@@ -35,7 +36,11 @@ export class Engine implements Backend {
     this.#server = server;
     this.#clock = clock;
     this.closed = ended.then(
-      () => { this.#disconnectAll(); },
+      async () => {
+        // The last replies may be held back.
+        await new Promise<void>((resolve) => { ownership.whenCertain(resolve); });
+        this.#disconnectAll(ownership.error);
+      },
       async (error: unknown) => {
         // A storage that is lost may still be releasing its files.
         if (ownership.error) await ownership.confirm();
@@ -117,15 +122,17 @@ export class Engine implements Backend {
         pipe.free();
       });
     };
+    const resume = (): void => { withPipe((pipe) => { pipe.resume(); }); };
+    const replies = new ReplyGate(this.ownership, events, resume);
     const close = (): void => {
-      // Otherwise it is about to be closed with the cause.
-      if (this.ownership.error) return;
-      destroy();
-      if (this.#pipes.delete(events)) events.close();
+      replies.afterLast(() => {
+        destroy();
+        if (this.#pipes.delete(events)) events.close();
+      });
     };
     const data = (bytes: Uint8Array): boolean => {
       this.#idleTurns = 0;
-      return !this.ownership.error && events.data(bytes);
+      return replies.send(bytes);
     };
     // After a loss the instance has ended, and the connection is closed with the others.
     const server = this.ownership.error ? undefined : this.#server;
@@ -134,7 +141,7 @@ export class Engine implements Backend {
     return {
       write: (bytes) => { this.ownership.afterCheck(() => { withPipe((pipe) => { pipe.write(bytes); }); }); },
       end: () => { this.ownership.inOrder(() => { withPipe((pipe) => { pipe.end(); }); }); },
-      resume: () => { withPipe((pipe) => { pipe.resume(); }); },
+      resume,
       destroy: () => { this.ownership.inOrder(destroy); },
     };
   }

@@ -1,11 +1,14 @@
 //! Reports to the package's TypeScript who owns the database, so that it can stop serving from memory.
 
-use js_sys::{Array, Function, Reflect};
-use trilith::Error;
+use std::time::Duration;
+
+use js_sys::{Array, Function, Promise, Reflect};
+use trilith::{Error, Runtime as _};
 use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::JsFuture;
 use web_sys::IdbTransaction;
 
-use crate::host::property;
+use crate::host::{WebRuntime, property};
 
 #[wasm_bindgen(typescript_custom_section)]
 const TYPES: &str = r#"
@@ -22,6 +25,9 @@ export interface DatabaseObserver {
   reconnected(): void;
   /** The database was deleted or has another owner. */
   lost(error: Error): void;
+  /** The monotonic clock and the timer for the owner's lease, which an application's fake timers must not stop. */
+  elapsedMs(): number;
+  sleep(ms: number): Promise<void>;
 }
 "#;
 
@@ -54,9 +60,22 @@ impl Observer {
         self.call("lost", &[crate::error::to_js(error)]);
     }
 
-    fn call(&self, method: &str, arguments: &[JsValue]) {
-        if let Some(method) = property(&self.0, method).dyn_ref::<Function>() {
-            let _ = Reflect::apply(method, &self.0, &arguments.iter().collect::<Array>());
+    pub(super) fn monotonic(&self) -> Duration {
+        match self.call("elapsedMs", &[]).and_then(|ms| ms.as_f64()) {
+            Some(ms) => Duration::from_micros((ms * 1000.0) as u64),
+            None => WebRuntime.monotonic(),
         }
+    }
+
+    pub(super) async fn sleep(&self, time: Duration) {
+        match self.call("sleep", &[(time.as_millis() as f64).into()]) {
+            Some(slept) => drop(JsFuture::from(slept.unchecked_into::<Promise>()).await),
+            None => WebRuntime.sleep(time).await,
+        }
+    }
+
+    fn call(&self, method: &str, arguments: &[JsValue]) -> Option<JsValue> {
+        let method = property(&self.0, method).dyn_into::<Function>().ok()?;
+        Reflect::apply(&method, &self.0, &arguments.iter().collect::<Array>()).ok()
     }
 }

@@ -14,7 +14,7 @@ use wasm_bindgen::prelude::*;
 
 use super::connection::Connection;
 use super::failure::{Failure, doing};
-use super::transaction::{Mode, STORE, Transaction, result_of};
+use super::transaction::{Mode, Transaction, result_of};
 use crate::host::WebRuntime;
 
 /// The key of the owner's token.
@@ -26,14 +26,32 @@ const LEASE_USE: Duration = Duration::from_millis(100);
 /// A successor reads nothing for this long after the start of a lease.
 const LEASE_EXPIRY: Duration = Duration::from_millis(200);
 
+/// What a write transaction contains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteKind {
+    /// Only deletions. Nothing is added to them, as they have to succeed when the quota is exhausted.
+    Deletion,
+    /// The manifest. It is always checked and ends the lease, so a store that was closed can be opened without waiting.
+    Manifest,
+    Data,
+}
+
+/// A successor measures a lease by the wall clock, and waits for the rest by the monotonic one. The owner has to obey
+/// both: the wall clock can be set, and the monotonic clock stops while the machine is suspended.
+#[derive(Clone, Copy)]
+struct Timestamp {
+    monotonic: Duration,
+    wall: Duration,
+}
+
 /// A store's claim to its database.
 pub(super) struct Owner {
     connection: Rc<Connection>,
     token: String,
     /// False while the quota leaves no space for the token. The database then has none.
     is_stored: Cell<bool>,
-    lease_start: Cell<Option<Duration>>,
-    last_check: Cell<Option<Duration>>,
+    lease_start: Cell<Option<Timestamp>>,
+    last_check: Cell<Option<Timestamp>>,
 }
 
 impl Owner {
@@ -49,7 +67,7 @@ impl Owner {
 
     /// Takes the database over. Once this returns, the previous owner writes nothing more.
     pub(super) async fn claim(&self) -> Result<(), Failure> {
-        let (previous, lease_start_ms) = match self.replace_token(true).await {
+        let (previous, lease_start) = match self.replace_token(true).await {
             // A full store must still open, and a deletion needs no space.
             Err(Failure::Quota) => self.replace_token(false).await?,
             replaced => replaced?,
@@ -57,44 +75,43 @@ impl Owner {
         let identity = self.connection.identity().unwrap_or_default();
         let observer = &self.connection.observer;
         observer.claimed(identity, &self.token, previous);
-        let age = Duration::from_millis(WebRuntime.wall_ms().saturating_sub(lease_start_ms));
-        if let Some(rest) = LEASE_EXPIRY.checked_sub(age) {
-            WebRuntime.sleep(rest).await;
+        let age = lease_start.map(|start| self.now().wall.saturating_sub(start));
+        if let Some(rest) = age.and_then(|age| LEASE_EXPIRY.checked_sub(age)) {
+            observer.sleep(rest).await;
         }
         Ok(())
     }
 
     /// Returns the previous token and the start of the last lease.
-    async fn replace_token(&self, has_space: bool) -> Result<(JsValue, u64), Failure> {
+    async fn replace_token(&self, has_space: bool) -> Result<(JsValue, Option<Duration>), Failure> {
         let transaction = self.connection.begin(Mode::Relaxed)?;
         let (previous, lease) = (transaction.get(OWNER)?, transaction.get(LEASE)?);
         if has_space {
             transaction.put(OWNER, &self.token.as_str().into())?;
         } else {
-            let deleted = transaction.store(STORE)?.delete(&OWNER.into());
-            deleted.map_err(|error| Failure::of(&error))?;
+            transaction.delete(OWNER)?;
         }
         transaction.end().await?;
         self.is_stored.set(has_space);
-        let lease_start_ms = result_of(&lease)?.as_f64().unwrap_or_default();
-        Ok((result_of(&previous)?, lease_start_ms as u64))
+        let lease_start_ms = result_of(&lease)?.as_f64();
+        let lease_start = lease_start_ms.map(|ms| Duration::from_millis(ms as u64));
+        Ok((result_of(&previous)?, lease_start))
     }
 
-    /// Commits the requests that `issue` makes, unless the database has another owner. Nothing is added to a
-    /// transaction that `only_deletes`, which has to succeed when the quota is exhausted.
+    /// Commits the requests that `issue` makes, unless the database has another owner.
     pub(super) async fn write(
         &self,
         mode: Mode,
-        only_deletes: bool,
+        kind: WriteKind,
         issue: &dyn Fn(&Transaction) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let transaction = self.connection.begin(mode)?;
-        // The clock is read only now that the transaction has its place in the order.
-        let Some(lease_start) = within(self.lease_start.get(), LEASE_USE) else {
-            return self.write_checked(transaction, only_deletes, issue).await;
-        };
+        // The clocks are read only now that the transaction has its place in the order.
+        if kind == WriteKind::Manifest || !self.is_within(self.lease_start.get(), LEASE_USE) {
+            return self.write_checked(transaction, kind, issue).await;
+        }
         transaction.commit_with(issue).await?;
-        if within(Some(lease_start), LEASE_EXPIRY).is_none() {
+        if !self.is_within(self.lease_start.get(), LEASE_EXPIRY) {
             // It took so long that a successor may have missed it.
             self.check(&self.connection.begin(Mode::Read)?).await?;
         }
@@ -104,28 +121,32 @@ impl Owner {
     async fn write_checked(
         &self,
         transaction: Transaction,
-        only_deletes: bool,
+        kind: WriteKind,
         issue: &dyn Fn(&Transaction) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        self.lease_start.set(None);
         self.connection.observer.checking(transaction.as_ref());
         self.check(&transaction).await?;
-        if only_deletes {
+        if kind == WriteKind::Deletion {
             return transaction.commit_with(issue).await;
         }
-        let now = WebRuntime.monotonic();
-        let is_burst = within(self.last_check.replace(Some(now)), LEASE_EXPIRY).is_some();
+        let now = self.now();
+        let is_burst = self.is_within(self.last_check.replace(Some(now)), LEASE_EXPIRY);
+        let lease_start = (is_burst && kind == WriteKind::Data).then_some(now);
         let issue_all = |transaction: &Transaction| {
             if !self.is_stored.get() {
                 transaction.put(OWNER, &self.token.as_str().into())?;
             }
-            if is_burst {
-                transaction.put(LEASE, &(WebRuntime.wall_ms() as f64).into())?;
+            if let Some(start) = lease_start {
+                transaction.put(LEASE, &(start.wall.as_millis() as f64).into())?;
+            } else if kind == WriteKind::Manifest {
+                transaction.delete(LEASE)?;
             }
             issue(transaction)
         };
         transaction.commit_with(&issue_all).await?;
         self.is_stored.set(true);
-        self.lease_start.set(is_burst.then_some(now));
+        self.lease_start.set(lease_start);
         Ok(())
     }
 
@@ -142,9 +163,19 @@ impl Owner {
         self.connection.lose(&error);
         Err(Failure::Gone(error))
     }
-}
 
-/// Returns `start` if less than `span` has passed since.
-fn within(start: Option<Duration>, span: Duration) -> Option<Duration> {
-    start.filter(|&start| WebRuntime.monotonic() < start + span)
+    fn now(&self) -> Timestamp {
+        Timestamp {
+            monotonic: self.connection.observer.monotonic(),
+            wall: Duration::from_millis(WebRuntime.wall_ms()),
+        }
+    }
+
+    /// Whether less than `span` has passed since `start`, by both clocks.
+    fn is_within(&self, start: Option<Timestamp>, span: Duration) -> bool {
+        let now = self.now();
+        start.is_some_and(|start| {
+            now.monotonic < start.monotonic + span && now.wall < start.wall + span
+        })
+    }
 }

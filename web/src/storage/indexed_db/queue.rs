@@ -12,7 +12,7 @@ use wasm_bindgen::prelude::*;
 
 use super::connection::Connection;
 use super::failure::Failure;
-use super::owner::Owner;
+use super::owner::{Owner, WriteKind};
 use super::rows::ROW_BYTES;
 use super::transaction::{Mode, OBJECTS, ROWS, STORE, Transaction, row_key, row_range};
 
@@ -143,11 +143,21 @@ impl Queue {
     }
 
     async fn try_to_write(&self, requests: &[Request], mode: Mode) -> Result<(), Failure> {
-        let only_deletes = requests.iter().all(Request::is_delete);
         let issue = |transaction: &Transaction| issue_all(requests, transaction);
-        self.owner.write(mode, only_deletes, &issue).await?;
+        self.owner.write(mode, kind_of(requests), &issue).await?;
         self.committed.set(self.committed.get() + 1);
         Ok(())
+    }
+}
+
+fn kind_of(requests: &[Request]) -> WriteKind {
+    let is_manifest = |request| matches!(request, &Request::PutMeta(_));
+    if requests.iter().all(Request::is_delete) {
+        WriteKind::Deletion
+    } else if requests.iter().any(is_manifest) {
+        WriteKind::Manifest
+    } else {
+        WriteKind::Data
     }
 }
 

@@ -101,6 +101,12 @@ impl Transaction {
         request.map(drop).map_err(|error| Failure::of(&error))
     }
 
+    /// Deletes a small value.
+    pub(super) fn delete(&self, key: &str) -> Result<(), Failure> {
+        let request = self.store(STORE)?.delete(&key.into());
+        request.map(drop).map_err(|error| Failure::of(&error))
+    }
+
     /// Commits all the requests that `issue` makes, or none if it fails.
     pub(super) async fn commit_with(
         self,
