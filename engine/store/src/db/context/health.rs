@@ -174,9 +174,11 @@ impl Health {
 
     fn refusal(&self) -> Error {
         match self.trouble() {
-            Some(error) => match error.kind() {
-                ErrorKind::Full | ErrorKind::Closed | ErrorKind::Lost => error,
-                _ => error.into_kind(ErrorKind::ReadOnly),
+            Some(error) if matches!(error.kind(), ErrorKind::Full | ErrorKind::Closed) => error,
+            // Any other `Lost` is a connection to the storage, which a repair may bring back.
+            Some(error) => match self.lost.get() {
+                Some(lost) => lost.clone(),
+                None => error.into_kind(ErrorKind::ReadOnly),
             },
             // It recovered between the two checks.
             None => Error::new(
