@@ -7,7 +7,7 @@ use std::time::Duration;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-pub const VERSION: u16 = 4;
+pub const VERSION: u16 = 5;
 
 /// Reasons for a refusal.
 pub const OTHER_VERSION: u8 = 1;
