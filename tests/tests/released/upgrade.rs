@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use trilith::command::SEMANTICS;
+use trilith::command::{METERED_SINCE, SEMANTICS};
 use trilith::ring::meta::OLDEST_SEMANTICS;
 use trilith_tests::cluster::await_some;
 use trilith_tests::source::root;
@@ -171,8 +171,13 @@ fn assert_understood(cluster: &Cluster) {
 }
 
 fn upgrade(cluster: &mut Cluster, node: usize) -> io::Result<()> {
-    // This node is still old, so none may accept what it could not apply.
-    for other in cluster.running() {
+    // This node is still old, so none may accept what it could not apply. Semantics 5 brought no new commands.
+    let knows_all_commands = semantics(&mut cluster.connect(node)?)? >= METERED_SINCE;
+    for other in cluster
+        .running()
+        .into_iter()
+        .filter(|_| !knows_all_commands)
+    {
         let lines = "HSETEX @ EX 99 FIELDS 1 f v; SET @ v IFNE w; BITOP ONE @ @; XADD @ ACKED MAXLEN 1 * f v; \
                      EVAL return(redis.call('HSETEX',KEYS[1],'EX',99,'FIELDS',1,'f','v')) 1 @";
         let replies = run(&mut cluster.connect(other)?, lines, "too-new")?;
@@ -241,7 +246,10 @@ fn upgrade_cluster(program: &Path) -> io::Result<()> {
     cluster.set_server(old);
     let refused = cluster.add().unwrap_err().to_string();
     // Each version of the bus's protocol has the number of its semantics.
-    let versions = format!("it speaks version {SEMANTICS}, and this node {before}");
+    let versions = match before >= METERED_SINCE {
+        true => format!("the peer uses version {SEMANTICS}, this node version {before}"),
+        false => format!("it speaks version {SEMANTICS}, and this node {before}"),
+    };
     assert!(refused.contains(&versions), "{refused}");
     cluster.stop(1)?;
     let refused = cluster.restart(1).unwrap_err().to_string();
