@@ -195,27 +195,58 @@ export const a_closed_store_leaves_no_lease_to_wait_for = inEach(IN_PAGE, async 
   assert.deepEqual(keys, ['identity', 'meta', 'owner', 'sync']);
 });
 
-/** The data is cleared after the call was admitted, and the write is stalled for as long as a new store needs to open. */
-export const a_write_that_outlasts_the_lease_on_deleted_files_is_not_acknowledged = inEach(IN_FILES, async (browser, { kind, name, ...options }) => {
-  const inWorker = async (origin, kind, name, options) => {
+/** Runs `script` in a worker that has the store to itself. It gets the handle, and a function that clears the data and stalls. */
+const inOwnWorker = async (browser, { kind, name, ...options }, script) => {
+  const main = async (script, origin, kind, name, options) => {
     const { handleOf, outcomeOf } = await import(`${origin}/page/handle.js`);
+    const clearAndStall = () => {
+      const request = new XMLHttpRequest();
+      request.open('GET', `${origin}/logout`, false);
+      request.send();
+      for (const endMs = performance.now() + 100; performance.now() < endMs; );
+    };
     const handle = await handleOf(kind, `${origin}/web/dist`, name, { ...options, worker: false, shared: false });
+    postMessage(await script({ handle, outcomeOf, clearAndStall }));
+  };
+  const page = await browser.tab();
+  return page.evaluate((source) => new Promise((resolve) => {
+    new Worker(URL.createObjectURL(new Blob([source], { type: 'text/javascript' })), { type: 'module' }).onmessage = ({ data }) => resolve(data);
+  }), `(${main})(${script}, ...${JSON.stringify([browser.origin, kind, name, options])})`);
+};
+
+/** The data is cleared after the call was admitted, and the write is stalled for as long as a new store needs to open. */
+export const a_write_that_outlasts_the_lease_on_deleted_files_is_not_acknowledged = inEach(IN_FILES, async (browser, mode) => {
+  const outcomes = await inOwnWorker(browser, mode, async ({ handle, outcomeOf, clearAndStall }) => {
     const { prototype } = FileSystemSyncAccessHandle;
     const { write } = prototype;
     prototype.write = function (bytes, to) {
-      if (new TextDecoder().decode(bytes).includes('late')) {
-        const request = new XMLHttpRequest();
-        request.open('GET', `${origin}/logout`, false);
-        request.send();
-        for (const endMs = performance.now() + 100; performance.now() < endMs; );
-      }
+      if (new TextDecoder().decode(bytes).includes('late')) clearAndStall();
       return write.call(this, bytes, to);
     };
-    postMessage([await outcomeOf(handle.put('old')), await outcomeOf(handle.put('late')), await outcomeOf(handle.close())]);
-  };
-  const page = await browser.tab();
-  const outcomes = await page.evaluate((source) => new Promise((resolve) => {
-    new Worker(URL.createObjectURL(new Blob([source], { type: 'text/javascript' })), { type: 'module' }).onmessage = ({ data }) => resolve(data);
-  }), `(${inWorker})(...${JSON.stringify([browser.origin, kind, name, options])})`);
+    return [await outcomeOf(handle.put('old')), await outcomeOf(handle.put('late')), await outcomeOf(handle.close())];
+  });
   assert.deepEqual(outcomes, ['ok', DELETED, 'ok']);
+});
+
+/** Closing a deleted file would hang the worker. A large value makes the store write and close a file of its reserve. */
+export const an_outdated_lookup_does_not_allow_closing_a_file = inEach(IN_FILES, async (browser, mode) => {
+  const outcomes = await inOwnWorker(browser, mode, async ({ handle, outcomeOf, clearAndStall }) => {
+    const [files, directories] = [FileSystemSyncAccessHandle.prototype, FileSystemDirectoryHandle.prototype];
+    const [{ write }, { getFileHandle }] = [files, directories];
+    const cleared = Promise.withResolvers();
+    const lookUpAndClear = async function (name) {
+      directories.getFileHandle = getFileHandle;
+      const file = await this.getFileHandle(name);
+      cleared.resolve(clearAndStall());
+      return file;
+    };
+    files.write = function (bytes, to) {
+      if (bytes.length === 256 << 10) directories.getFileHandle = lookUpAndClear;
+      return write.call(this, bytes, to);
+    };
+    void outcomeOf(handle.put('large', 'x'.repeat(300_000)));
+    await cleared.promise;
+    return [await outcomeOf(handle.put('late')), await outcomeOf(handle.close())];
+  });
+  assert.deepEqual(outcomes, [DELETED, 'ok']);
 });

@@ -17,6 +17,8 @@ const PAUSE_MS = 3;
 /** A burst continues for this long after the start of a successful lookup, and a new store waits as long before it opens. */
 const LEASE_MS = 60;
 const IDLE_CHECK_INTERVAL_MS = 500;
+/** Bounds a check on a machine where every lookup takes longer than the lease. */
+const MAX_LOOKUPS = 4;
 
 export const isNotFound = (error: unknown): boolean => (error as Error | undefined)?.name === 'NotFoundError';
 
@@ -62,12 +64,16 @@ export class OpfsGuard {
 
   /** Rejects if the directory is gone. To be awaited before each use of a directory handle. */
   async check(): Promise<void> {
+    for (let lookups = 0; lookups < MAX_LOOKUPS && !this.#ownership.error; lookups++) {
+      const startMs = elapsedMs();
+      await this.#lookUp().catch((error: unknown) => {
+        throw isNotFound(error) ? reportDeleted(this.#name, this.#ownership) : error;
+      });
+      this.#leaseStartMs = Math.max(this.#leaseStartMs, startMs);
+      // A result that has waited behind other work of this thread may be outdated.
+      if (elapsedMs() - this.#leaseStartMs <= LEASE_MS) break;
+    }
     if (this.#ownership.error) throw this.#ownership.error;
-    const startMs = elapsedMs();
-    await this.#lookUp().catch((error: unknown) => {
-      throw isNotFound(error) ? reportDeleted(this.#name, this.#ownership) : error;
-    });
-    this.#leaseStartMs = Math.max(this.#leaseStartMs, startMs);
   }
 
   /** Keeps the time that the store itself has just spent from counting as a pause. */
