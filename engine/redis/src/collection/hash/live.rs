@@ -107,7 +107,19 @@ impl LiveFields {
     ) -> Result<Vec<Field>, Halt> {
         let mut next = *pager;
         let pairs = self.page_of(nodes, &mut next, keeps_all)?;
-        let fields = self.hash.with_deadlines(&Transient(nodes), pairs)?;
+        let fields = match &self.access {
+            // Looking the deadlines up by name would take another random read for each field.
+            Access::Ranked(persistent) => {
+                let ranked = self.ranked(nodes, persistent, pager.bucket..next.bucket)?;
+                let field = |((deadline_ms, _), (name, value))| Field {
+                    name,
+                    value,
+                    deadline_ms,
+                };
+                ranked.into_iter().zip(pairs).map(field).collect()
+            }
+            _ => self.hash.with_deadlines(&Transient(nodes), pairs)?,
+        };
         *pager = next;
         Ok(fields)
     }
@@ -209,20 +221,30 @@ impl LiveFields {
         }
     }
 
-    /// The names at `ranks`, or only the first of them.
+    /// The deadlines and names of the fields at `ranks`, or only of the first of them.
+    fn ranked(
+        &self,
+        nodes: &dyn Nodes,
+        persistent: &[Bytes],
+        ranks: Range<u64>,
+    ) -> Result<Vec<(u64, Bytes)>, Halt> {
+        let (hash, listed) = (&self.hash, persistent.len() as u64);
+        if ranks.start < listed {
+            let names = &persistent[ranks.start as usize..ranks.end.min(listed) as usize];
+            return Ok(names.iter().map(|name| (0, name.clone())).collect());
+        }
+        let ranks = hash.expired + (ranks.start - listed)..hash.expired + (ranks.end - listed);
+        let deadlines = hash.deadlines.as_ref().ok_or(Damaged)?;
+        deadlines.in_order(&Transient(nodes), &hash.map.buffer, ranks)
+    }
+
     fn names_at(
         &self,
         nodes: &dyn Nodes,
         persistent: &[Bytes],
         ranks: Range<u64>,
     ) -> Result<Vec<Bytes>, Halt> {
-        let (hash, listed) = (&self.hash, persistent.len() as u64);
-        if ranks.start < listed {
-            return Ok(persistent[ranks.start as usize..ranks.end.min(listed) as usize].to_vec());
-        }
-        let ranks = hash.expired + (ranks.start - listed)..hash.expired + (ranks.end - listed);
-        let deadlines = hash.deadlines.as_ref().ok_or(Damaged)?;
-        let fields = deadlines.in_order(&Transient(nodes), &hash.map.buffer, ranks)?;
+        let fields = self.ranked(nodes, persistent, ranks)?;
         Ok(fields.into_iter().map(|(_, name)| name).collect())
     }
 
