@@ -51,11 +51,17 @@ fn hash_tag(key: &[u8]) -> &[u8] {
 
 /// `TABLES[n]` has the effect of a byte on a checksum that has `n` bytes behind it: so eight bytes are looked up at
 /// once, and not each after the one before.
-static TABLES: [[u16; 256]; STRIDE] = tables();
+#[cfg(not(target_family = "wasm"))]
+static TABLES: Tables = tables();
+/// Computed at first use, because a page would have to download 4 KiB that do not compress.
+#[cfg(target_family = "wasm")]
+static TABLES: std::sync::LazyLock<Box<Tables>> = std::sync::LazyLock::new(|| Box::new(tables()));
+
+type Tables = [[u16; 256]; STRIDE];
 
 const STRIDE: usize = 8;
 
-const fn tables() -> [[u16; 256]; STRIDE] {
+const fn tables() -> Tables {
     let mut tables = [[0; 256]; STRIDE];
     let mut byte = 0;
     while byte < 256 {
@@ -93,7 +99,7 @@ fn strides(bytes: &[u8]) -> (u64, impl Iterator<Item = u64>) {
 fn crc16(bytes: &[u8]) -> u16 {
     let add = |crc: u16, word: u64| {
         let stride = (word ^ u64::from(crc) << 48).to_le_bytes();
-        let places = stride.iter().zip(&TABLES);
+        let places = stride.iter().zip(TABLES.iter());
         places.fold(0, |crc, (&byte, table)| crc ^ table[usize::from(byte)])
     };
     // Leading zeroes do not change this checksum.

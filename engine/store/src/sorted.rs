@@ -24,7 +24,7 @@ mod sort;
 mod tests;
 
 pub use queue::Queue;
-pub use sort::{sort_cold, sort_cold_by_key, sort_long, sort_short};
+pub use sort::{sort_cold, sort_cold_by_key, sort_first, sort_long, sort_short, sort_unstable};
 
 /// A set in ascending order. It is read as the slice that it is.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

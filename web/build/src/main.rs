@@ -16,6 +16,7 @@ mod functions;
 mod locals;
 mod order;
 mod outline;
+mod resumed;
 mod similarity;
 
 use std::error::Error;
@@ -46,9 +47,15 @@ const WASM_OPT: [&str; 11] = [
 ];
 
 /// More of them for `--small`.
-const SMALL_WASM_OPT: [&str; 4] = [
+const SMALL_WASM_OPT: [&str; 9] = [
     // The first kilobyte is the far end of the stack. Small additions can then become the offsets of loads and stores.
     "--low-memory-unused",
+    // Finds constants across functions and rebuilds the control flow, for two more rounds.
+    "--gufa",
+    "--flatten",
+    "--rereloop",
+    "-Oz",
+    "-Oz",
     // These remove repetitions, at a higher price than gzip does.
     "--skip-pass=merge-similar-functions",
     "--skip-pass=local-cse",
@@ -56,13 +63,15 @@ const SMALL_WASM_OPT: [&str; 4] = [
 ];
 
 /// rustc's flags for `--small`.
-const SMALL_RUSTFLAGS: [&str; 5] = [
+const SMALL_RUSTFLAGS: [&str; 6] = [
     // Moves stay `memory.copy`, for `outline`. Expanded, they are a run of offsets that never repeats.
     "-Cllvm-args=-max-store-memcpy=1",
     // LLVM's costs, scaled up until its fixed bonus for a function's only caller is worth about 20 instructions.
     "-Cllvm-args=-inline-instr-cost=700",
     "-Cllvm-args=-inline-call-penalty=3000",
     "-Cllvm-args=-inline-threshold=700",
+    // The data follows the stack. Below 1 MiB, each of its addresses takes a byte less.
+    "-Clink-arg=-zstack-size=786432",
     "--cfg=trilith_without_command_docs",
 ];
 
@@ -88,6 +97,7 @@ fn main() -> Result<()> {
     let mut loaded = load(&compiled)?;
     if args.small {
         outline::outline_copies(&mut loaded)?;
+        resumed::remove_panics(&mut loaded)?;
     }
     Bindgen::new()
         .input_module(&args.name, loaded)

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 const GRAM_BYTES: usize = 6;
 /// A substring of more functions than this is in every window anyway.
 const MAX_SHARERS: usize = 300;
-/// Half of gzip's window, because near matches take fewer bits.
-const WINDOW_BYTES: usize = 16_000;
+/// Somewhat less than gzip's window, because near matches take fewer bits.
+const WINDOW_BYTES: usize = 28_000;
 
 /// The indexes of `bodies`, chosen greedily.
 pub fn order(bodies: &[&[u8]]) -> Vec<usize> {

@@ -221,10 +221,10 @@ fn step(step: &Step) -> JsValue {
         Step::Block(read) => filling
             .set("layer", "block")
             .count("table", read.table)
-            .set("kind", format!("{:?}", read.kind).to_lowercase())
+            .set("kind", format!("{:?}", read.kind).to_ascii_lowercase())
             .count("offset", read.offset)
             .count("bytes", read.bytes as u64)
-            .set("source", format!("{:?}", read.source).to_lowercase()),
+            .set("source", format!("{:?}", read.source).to_ascii_lowercase()),
     };
     filling.0.into()
 }

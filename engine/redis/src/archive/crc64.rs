@@ -1,11 +1,13 @@
 //! The checksum of RDB files and DUMP payloads.
 
+use std::sync::LazyLock;
+
 use crc::{CRC_64_REDIS, Crc, Table};
 
-/// Bytes per step. Each costs 2 KiB of incompressible tables, which a WebAssembly module has to download.
-const STRIDE: usize = if cfg!(target_family = "wasm") { 1 } else { 16 };
+type Tables = Crc<u64, Table<16>>;
 
-static CRC: Crc<u64, Table<STRIDE>> = Crc::<u64, Table<STRIDE>>::new(&CRC_64_REDIS);
+/// Computed at first use, because a page would have to download 32 KiB that do not compress.
+static CRC: LazyLock<Box<Tables>> = LazyLock::new(|| Box::new(Tables::new(&CRC_64_REDIS)));
 
 /// The checksum of `bytes` that follow bytes with the checksum `crc` (0 for none).
 pub(crate) fn update(crc: u64, bytes: &[u8]) -> u64 {

@@ -210,7 +210,7 @@ pub fn subcommand(words: &[Bytes]) -> Result<&'static Subcommand, Reply> {
     };
     let Some(row) = spec.subcommand(name) else {
         let shown = String::from_utf8_lossy(&name[..name.len().min(SHOWN)]);
-        let command = spec.name.to_uppercase();
+        let command = spec.name.to_ascii_uppercase();
         return Err(Reply::Error(
             format!("ERR unknown subcommand '{shown}'. Try {command} HELP.").into(),
         ));
@@ -234,13 +234,13 @@ impl Subcommand {
 
     /// Both names and the arguments, as they are typed.
     pub fn usage(&self) -> String {
-        let names = format!("{} {}", self.of, self.name).to_uppercase();
+        let names = format!("{} {}", self.of, self.name).to_ascii_uppercase();
         format!("{names} {}", self.arguments).trim_end().to_owned()
     }
 
     /// The reply to the HELP of its command.
     pub fn help(&self) -> Reply {
-        let title = format!("{} subcommands:", self.of.to_uppercase());
+        let title = format!("{} subcommands:", self.of.to_ascii_uppercase());
         let rows = SUBCOMMANDS
             .iter()
             .filter(|row| row.of == self.of)

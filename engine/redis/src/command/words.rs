@@ -73,7 +73,7 @@ impl Command {
     fn add_words(&self, out: &mut Vec<Bytes>) {
         let (_, command) = self.unwrapped();
         out.push(match command {
-            Self::Call(call) => Bytes::from(call.name().to_uppercase()),
+            Self::Call(call) => Bytes::from(call.name().to_ascii_uppercase()),
             command => fixed(command.name()),
         });
         match command {

@@ -1,4 +1,4 @@
-//! Stable sorts that generate little code. Each call of a standard sort compiles to several kilobytes.
+//! Sorts that generate little code. Each call of a standard sort compiles to several kilobytes.
 //! So does collecting into a `BTreeMap` or `BTreeSet`, which sorts first; `extend` does not.
 
 use std::cmp::Ordering;
@@ -17,7 +17,13 @@ pub fn sort_short<T, K: Ord>(list: &mut [T], key: impl Fn(&T) -> K) {
 /// Sorts a list of any length, outside hot paths. All callers share one instance of the standard sort, at the cost of an
 /// allocation and an indirect call for each comparison.
 pub fn sort_cold<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
-    let mut sources = sorted_indexes(list.len(), &|a, b| compare(&list[a], &list[b]));
+    let sources = sorted_indexes(list.len(), &|a, b| compare(&list[a], &list[b]));
+    permute(sources, &mut |a, b| list.swap(a, b));
+}
+
+/// Moves the item at `sources[i]` to position `i`.
+#[inline(never)]
+fn permute(mut sources: Vec<usize>, swap: &mut dyn FnMut(usize, usize)) {
     for start in 0..sources.len() {
         // Rotates one cycle of the permutation. A position that is done becomes its own source.
         let mut at = start;
@@ -26,7 +32,7 @@ pub fn sort_cold<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
             if source == start {
                 break;
             }
-            list.swap(at, source);
+            swap(at, source);
             at = source;
         }
     }
@@ -44,6 +50,25 @@ pub fn sort_long<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
     } else {
         list.sort_by(compare);
     }
+}
+
+/// Like [`sort_long`], but without allocating on native targets. The order of equal items differs between targets.
+pub fn sort_unstable<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
+    if cfg!(target_family = "wasm") {
+        sort_cold(list, compare);
+    } else {
+        list.sort_unstable_by(compare);
+    }
+}
+
+/// Like [`sort_unstable`], for a caller that needs only the first `len` items in order.
+pub fn sort_first<T>(list: &mut [T], len: usize, compare: impl Fn(&T, &T) -> Ordering) {
+    let mut end = list.len();
+    if len < end && cfg!(not(target_family = "wasm")) {
+        list.select_nth_unstable_by(len, &compare);
+        end = len;
+    }
+    sort_unstable(&mut list[..end], compare);
 }
 
 /// Empty if the list is sorted already.

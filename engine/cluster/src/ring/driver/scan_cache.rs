@@ -4,7 +4,7 @@
 //! each scan first runs before that. When it is repeated, only the keys that it found and those that were
 //! [written since](WrittenKeys) can be in its reply.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use trilith_redis::command::{
     Command, KeyRange, KeySnapshot, Reply, ReplyQuota, internal_key, pattern,
 };
+use trilith_store::sorted::sort_long;
 use trilith_store::{Result, Runtime, Storage};
 
 use super::inner::Inner;
@@ -159,8 +160,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             // `State::scanned` drops those that no longer exist.
             (_, Command::Keys(glob)) => {
                 written.retain(|key| pattern::matches(glob, key));
-                let keys: BTreeSet<Bytes> = found.into_iter().chain(written).collect();
-                Ok(Some(bulks(keys.into_iter().collect())))
+                Ok(Some(bulks(sorted_union(found, written))))
             }
             (database, Command::ScanRange(range)) if found.len() <= MAX_CHECKED_KEYS => Ok(self
                 .range_among(database, range, found, written)
@@ -200,7 +200,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         written.retain(|key| {
             range.contains(key) && !last.as_ref().is_some_and(|last| is_beyond(key, last))
         });
-        let mut keys = Vec::from_iter(BTreeSet::from_iter(found.into_iter().chain(written)));
+        let mut keys = sorted_union(found, written);
         if range.is_reversed {
             keys.reverse();
         }
@@ -223,4 +223,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         Ok(existing)
     }
+}
+
+fn sorted_union(mut keys: Vec<Bytes>, mut more: Vec<Bytes>) -> Vec<Bytes> {
+    keys.append(&mut more);
+    sort_long(&mut keys, Ord::cmp);
+    keys.dedup();
+    keys
 }

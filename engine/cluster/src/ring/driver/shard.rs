@@ -17,7 +17,7 @@ use crate::ring::meta::Map;
 use crate::ring::node::{Call, Node, NodeEffect, NodeInput, Packet};
 use crate::ring::store::RangeStore;
 use crate::ring::trace::Event;
-use trilith_store::sorted::{Queue, SortedMap};
+use trilith_store::sorted::{Queue, SortedMap, sort_unstable};
 use trilith_store::{Error, Result, Runtime, Storage};
 
 /// The effects of a step, to be carried out without the lock.
@@ -153,7 +153,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             self.sort_out(effect, out);
         }
         self.effects = effects;
-        self.touched.sort_unstable();
+        sort_unstable(&mut self.touched, Ord::cmp);
         self.touched.dedup();
         let mut touched = std::mem::take(&mut self.touched);
         for range in touched.drain(..) {

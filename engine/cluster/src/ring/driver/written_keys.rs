@@ -16,7 +16,8 @@ const KEY_BYTES: usize = 64;
 /// The keys that have received a value since a recording began. Removals are not recorded.
 #[derive(Debug, Default)]
 pub(super) struct WrittenKeys {
-    keys: BTreeSet<(u8, Bytes)>,
+    /// Each begins with the number of its database.
+    keys: BTreeSet<Bytes>,
     bytes: usize,
     has_gaps: bool,
 }
@@ -24,12 +25,12 @@ pub(super) struct WrittenKeys {
 impl WrittenKeys {
     /// Those of a database. `None` if some may be missing.
     pub(super) fn in_database(&self, database: u8) -> Option<Vec<Bytes>> {
-        let keys = self.keys.iter().filter(|(of, _)| *of == database);
-        (!self.has_gaps).then(|| keys.map(|(_, key)| key.clone()).collect())
+        let keys = self.keys.iter().filter(|key| key[0] == database);
+        (!self.has_gaps).then(|| keys.map(|key| key.slice(1..)).collect())
     }
 
     fn add(&mut self, database: u8, key: &[u8]) {
-        if self.keys.insert((database, Bytes::copy_from_slice(key))) {
+        if self.keys.insert([&[database], key].concat().into()) {
             self.bytes += KEY_BYTES + key.len();
         }
         if self.bytes > MAX_RECORDED_BYTES {

@@ -23,7 +23,7 @@ use super::membership::Member;
 use super::message::{Body, Message};
 use super::replica::{Options, Recovered, Replica};
 use trilith_store::random::Random;
-use trilith_store::sorted::{SortedMap, SortedSet};
+use trilith_store::sorted::{SortedMap, SortedSet, sort_unstable};
 
 use forward::{Forwards, Sent};
 use pace::Pace;
@@ -275,7 +275,7 @@ impl Node {
 
     /// Hands out what the steps since the last flush have gathered.
     pub fn flush(&mut self, now: Now, out: &mut Vec<NodeEffect>) {
-        self.touched.sort_unstable();
+        sort_unstable(&mut self.touched, Ord::cmp);
         self.touched.dedup();
         self.fill_throttle(now);
         let mut touched = std::mem::take(&mut self.touched);

@@ -248,7 +248,7 @@ pub fn markdown() -> String {
          descriptions.\n\n",
     );
     let links = Group::ALL.map(|group| {
-        let anchor = title(group).to_lowercase().replace(' ', "-");
+        let anchor = title(group).to_ascii_lowercase().replace(' ', "-");
         format!("[{}](#{})", title(group), anchor.replace('/', ""))
     });
     page += &format!("{}\n", links.join(" ·\n"));
@@ -284,7 +284,7 @@ fn title(group: Group) -> &'static str {
 }
 
 fn entry(spec: &Spec) -> String {
-    let name = spec.name.to_uppercase();
+    let name = spec.name.to_ascii_uppercase();
     let usage = format!("{name} {}", spec.arguments);
     let mut notes = vec![
         format!("Complexity: {}.", spec.complexity),

@@ -11,7 +11,7 @@ use crate::command::elements::{HANDLE_BYTES, NO_KEYS, Operator, bulks, bytes_to_
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop, parse_integer};
 use trilith_store::halt::Halt;
-use trilith_store::sorted::sort_cold_by_key;
+use trilith_store::sorted::{sort_cold_by_key, sort_long};
 
 pub(in crate::command) fn read_keys<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
     Ok(args.words())
@@ -124,10 +124,11 @@ fn difference(sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Halt> {
 }
 
 fn union(sets: &[Set], state: &State<'_>) -> Result<Vec<Bytes>, Halt> {
-    let mut members = Vec::from_iter(members_of(sets, state)?);
+    let members = members_of(sets, state)?.into_iter();
     // Redis answers a small union of integers in numeric order.
-    members.sort_by_cached_key(|member| parse_integer(member));
-    Ok(members)
+    let mut members = Vec::from_iter(members.map(|member| (parse_integer(&member), member)));
+    sort_long(&mut members, |(a, _), (b, _)| a.cmp(b));
+    Ok(members.into_iter().map(|(_, member)| member).collect())
 }
 
 /// The set of the first key, and those of the distinct others. The arity guarantees at least one.

@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use bytes::Bytes;
+use trilith_store::sorted::sort_first;
 
 use super::args::{Args, is};
 use super::build::{ListOrder, SortBy};
@@ -234,10 +235,7 @@ impl Options<'_> {
         let window = self.window(elements.len() as u64);
         let (start, end) = (window.start as usize, window.end as usize);
         let mut order: Vec<usize> = (0..elements.len()).collect();
-        if end < order.len() {
-            order.select_nth_unstable_by(end, compare);
-        }
-        order[..end].sort_unstable_by(compare);
+        sort_first(&mut order, end, compare);
         order[start..end]
             .iter()
             .map(|&at| elements[at].clone())

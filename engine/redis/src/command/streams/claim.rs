@@ -83,7 +83,7 @@ impl Options {
 
 fn integer(args: &mut Args<'_>, what: &str) -> Result<i64, Reply> {
     parse_integer(args.word()).ok_or_else(|| {
-        let command = args.command().to_uppercase();
+        let command = args.command().to_ascii_uppercase();
         Reply::Error(format!("ERR Invalid {what} argument for {command}").into())
     })
 }

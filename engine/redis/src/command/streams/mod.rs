@@ -70,7 +70,7 @@ pub(super) fn read_subcall<'a>(args: &mut Args<'a>) -> Result<Subcall<'a>, Reply
 
 impl Subcall<'_> {
     fn syntax_error(&self) -> Reply {
-        let (name, command) = (shown(self.spelled), self.command.to_uppercase());
+        let (name, command) = (shown(self.spelled), self.command.to_ascii_uppercase());
         let text = format!(
             "ERR unknown subcommand or wrong number of arguments for '{name}'. Try {command} HELP."
         );

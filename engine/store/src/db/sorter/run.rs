@@ -2,6 +2,7 @@
 
 use crate::codec::{Decoder, put_varint};
 use crate::prefetch::prefetch_all;
+use crate::sorted::sort_unstable;
 
 #[derive(Default)]
 pub(super) struct Run {
@@ -70,12 +71,12 @@ fn prefix_of(key: &[u8]) -> u64 {
 fn sort(records: &[u8], index: &mut [(u64, usize)], depth: usize) {
     let key = |offset: usize| Decoder::new(&records[offset..]).bytes().unwrap_or_default();
     if index.len() < 8 || depth > 64 {
-        return index.sort_unstable_by_key(|&(_, offset)| (key(offset), offset));
+        return sort_unstable(index, |&(_, a), &(_, b)| (key(a), a).cmp(&(key(b), b)));
     }
     for (prefix, offset) in &mut *index {
         *prefix = prefix_of(key(*offset).get(depth..).unwrap_or_default());
     }
-    index.sort_unstable_by_key(|&(prefix, _)| prefix);
+    sort_unstable(index, |(a, _), (b, _)| a.cmp(b));
     for group in index.chunk_by_mut(|one, other| one.0 == other.0) {
         sort(records, group, depth + 8);
     }

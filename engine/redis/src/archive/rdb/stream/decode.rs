@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::super::piece::{PIECE_BYTES, PieceSize};
 use super::super::scan::{Scan, Stop};
@@ -224,7 +224,7 @@ impl Decoder {
             _ => i64::try_from(scan.number()?).ok(),
         };
         let next = Next::Pending(scan.number()?);
-        if !self.group_names.insert(xxh3_128(&name)) {
+        if !self.group_names.insert(xxh3_128_with_seed(&name, 0)) {
             return Err(Stop::Damage("duplicate consumer group name"));
         }
         self.groups_left -= 1;
