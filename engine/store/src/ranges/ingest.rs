@@ -199,7 +199,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     /// Ends the open table before `next_key` if it is full, and records it in the manifest.
     async fn stage_if_full(&self, ingest: &mut Ingest<S, R>, next_key: &[u8]) -> Result<()> {
-        let max_bytes = self.core.context.options.compaction().table_bytes;
+        let max_bytes = self.core.context.compaction_options().table_bytes;
         let is_due = |(outputs, progress): &mut (Outputs<S, R>, Progress)| {
             outputs.table_bytes() + outputs.values_bytes() >= max_bytes
                 && progress.next_key[..] <= *next_key

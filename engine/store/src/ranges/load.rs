@@ -24,7 +24,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         Load {
             db: self.clone(),
             outputs: self.covering(&[], 0),
-            table_bytes: self.core.context.options.compaction().table_bytes,
+            table_bytes: self.core.context.compaction_options().table_bytes,
             values_bytes: 0,
         }
     }

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
+use crate::lsm::compaction::CompactionOptions;
 use crate::lsm::manifest::Manifest;
 use crate::random::Random;
 use crate::signal::Signal;
@@ -132,6 +133,11 @@ impl<S: Storage, R: Runtime> Context<S, R> {
     #[inline]
     pub fn options(&self) -> &Options {
         &self.options
+    }
+
+    /// How tables are merged while there is enough space.
+    pub(crate) fn compaction_options(&self) -> CompactionOptions {
+        self.options.compaction(self.storage.keeps_reserve())
     }
 
     /// Allocates the number of a new object.

@@ -95,11 +95,14 @@ pub(crate) struct Budget {
 }
 
 impl Options {
-    /// How tables are merged.
-    pub(crate) fn compaction(&self) -> CompactionOptions {
-        self.compaction.clone().unwrap_or_else(|| {
-            CompactionOptions::for_memtables_of(self.budget().memtable_bytes as u64)
-        })
+    /// How tables are merged. Storage that `keeps_reserve` may have no space for merges that are large for their memtables.
+    pub(super) fn compaction(&self, keeps_reserve: bool) -> CompactionOptions {
+        let derived = CompactionOptions::for_memtables_of(self.budget().memtable_bytes as u64);
+        match &self.compaction {
+            Some(given) => given.clone(),
+            None if keeps_reserve || self.memtable_bytes.is_some() => derived,
+            None => derived.with_min_sizes(),
+        }
     }
 
     /// Memtables get at most a fifth of the arena each, so that one active, two frozen and the pending entries leave
@@ -129,5 +132,21 @@ impl Options {
                 .max(4096),
             pending_bytes: (arena_bytes / 16).max(64 << 10),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_budget_makes_tiny_tables_only_under_a_quota() {
+        let of = |memory_bytes| Options {
+            memory_bytes,
+            ..Options::default()
+        };
+        assert_eq!(of(1 << 20).compaction(false).table_bytes, 1 << 20);
+        assert!(of(1 << 20).compaction(true).table_bytes < 64 << 10);
+        assert_eq!(of(1 << 30).compaction(false), of(1 << 30).compaction(true));
     }
 }

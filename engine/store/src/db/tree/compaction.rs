@@ -10,7 +10,7 @@ use super::outputs::{KeptDeletes, LargeValues, Outputs};
 use super::sources::Source;
 use super::{Tree, View};
 use crate::db::Access;
-use crate::db::context::{Options, Policy};
+use crate::db::context::Policy;
 use crate::lsm::compaction::below::Below;
 use crate::lsm::compaction::cut::Cutter;
 use crate::lsm::compaction::filter::{Retain, Rules, Verdict};
@@ -51,8 +51,7 @@ struct Manual {
 }
 
 impl Compactions {
-    pub(super) fn new(options: &Options, policy: Policy) -> Self {
-        let mut options = options.compaction();
+    pub(super) fn new(mut options: CompactionOptions, policy: Policy) -> Self {
         // Otherwise a table that is chosen for its expired records would be rewritten for ever.
         options.expire &= policy.drops_expired;
         Self {

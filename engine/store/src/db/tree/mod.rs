@@ -117,7 +117,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             flush_wanted: Signal::default(),
             manifest: Lock::new(manifest),
             garbage: Mutex::default(),
-            compactions: compaction::Compactions::new(&context.options, context.policy),
+            compactions: compaction::Compactions::new(context.compaction_options(), context.policy),
             pressure: Default::default(),
             estimates: Mutex::default(),
             context,

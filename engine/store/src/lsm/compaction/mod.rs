@@ -19,6 +19,9 @@ use crate::sorted::{SortedSet, sort_short};
 pub use manual::manual;
 pub use targets::{Debt, Targets, debt, targets};
 
+const MIN_TABLE_BYTES: u64 = 1 << 20;
+const MIN_BASE_BYTES: u64 = 8 << 20;
+
 /// The parameters of a strategy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactionOptions {
@@ -72,6 +75,16 @@ impl CompactionOptions {
             full_garbage_percent: 5,
             max_rewritten_bytes: u64::MAX,
             expire: true,
+        }
+    }
+
+    /// These options for a small memory budget. Each output costs an fsync, and with tiny tables a merge of level 0 has so many
+    /// that writers wait seconds for it.
+    #[must_use]
+    pub fn with_min_sizes(self) -> Self {
+        Self {
+            base_bytes: self.base_bytes.max(MIN_BASE_BYTES),
+            ..Self::for_memtables_of(2 * self.table_bytes.max(MIN_TABLE_BYTES))
         }
     }
 
