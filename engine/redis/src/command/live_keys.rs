@@ -1,19 +1,26 @@
 //! Scans the keys of a database, for the commands that list them. A scan lets other tasks run, however many dead keys it
 //! passes, and loads no value of a string.
 
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
 use bytes::Bytes;
 use trilith_store::db::{Pin, Range, Scan};
 use trilith_store::ranges::{RangeDb, Records};
+use trilith_store::task::yield_now;
 use trilith_store::{Result, Runtime, Storage};
 
 use super::keyspace::PREFIX_BYTES;
 use super::{Commands, Value, is_alive};
 use crate::collection::{Home, Type, first_field_deadline};
 
+/// The scans and lookups of one snapshot together examine so many records before other tasks run.
+const RECORDS_PER_TURN: u32 = 2048;
+
 /// The keys of a node at one moment.
 pub struct KeySnapshot<'a, S: Storage, R: Runtime> {
     ranges: &'a RangeDb<S, R, Commands>,
     pin: Pin<S, R>,
+    examined: AtomicU32,
 }
 
 /// A scan of some keys of one database in one range.
@@ -27,8 +34,16 @@ pub struct KeyScan<'a, S: Storage, R: Runtime> {
 impl<'a, S: Storage, R: Runtime> KeySnapshot<'a, S, R> {
     /// Pins the present state.
     pub fn new(ranges: &'a RangeDb<S, R, Commands>) -> Self {
-        let pin = ranges.pin();
-        Self { ranges, pin }
+        Self {
+            ranges,
+            pin: ranges.pin(),
+            examined: AtomicU32::new(0),
+        }
+    }
+
+    /// Counts a record, and returns whether to yield. Each scan yields by itself, but merged ones all do so at about the same key.
+    fn is_turn_over(&self) -> bool {
+        self.examined.fetch_add(1, Relaxed) % RECORDS_PER_TURN == RECORDS_PER_TURN - 1
     }
 
     /// Begins a scan of these internal keys, which lie in `home`, at a time.
@@ -43,6 +58,9 @@ impl<'a, S: Storage, R: Runtime> KeySnapshot<'a, S, R> {
 
     /// Whether the key with this internal key exists at a time.
     pub async fn contains(&self, (home, now_ms): (Home, u64), place: &[u8]) -> Result<bool> {
+        if self.is_turn_over() {
+            yield_now(self.ranges.context().runtime()).await;
+        }
         let mut lookups = self.ranges.lookups(self.pin.seq());
         let exists = lookups.run(|records| {
             let found = records.meta(place)?;
@@ -64,6 +82,9 @@ impl<'a, S: Storage, R: Runtime> KeySnapshot<'a, S, R> {
 impl<S: Storage, R: Runtime> KeyScan<'_, S, R> {
     /// The next key, with its type unless it is deleted or has expired.
     pub async fn next(&mut self) -> Result<Option<(&[u8], Option<Type>)>> {
+        if self.snapshot.is_turn_over() {
+            yield_now(self.snapshot.ranges.context().runtime()).await;
+        }
         let Some((_, exists)) = self.records.next_key().await? else {
             return Ok(None);
         };

@@ -138,6 +138,11 @@ pub(super) fn max_whole_bytes(state: &State<'_>) -> u64 {
     }
 }
 
+/// Whether a reply has many elements, and the caller accepts pages.
+pub(super) fn may_page(state: &State<'_>, len: u64) -> bool {
+    state.scope.paging != Paging::Never && len > WHOLE_MAX
+}
+
 /// As [`reply`], without reading any page now. The scope has to allow paging.
 pub(super) fn paged(
     state: &mut State<'_>,

@@ -105,7 +105,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         };
         let prepared = Prepared::default();
         if self.is_all()
-            && let Err(reply) = self.scans_of(command, &prepared.scans).await
+            && let Err(reply) = self.prepare_scans(command, &prepared.scans).await
         {
             return reply;
         }

@@ -99,6 +99,22 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         Ok(replies)
     }
 
+    /// Runs the scans of a command before other writes are held back. Loads the keys that they find, because running the
+    /// command looks each one up.
+    pub(super) async fn prepare_scans(
+        self: &Arc<Self>,
+        command: &Command,
+        cache: &Mutex<ScanCache>,
+    ) -> Result<(), Reply> {
+        self.scans_of(command, cache).await?;
+        let scans = cache.lock().used.clone();
+        for (scan, mut keys) in scans {
+            keys.truncate(MAX_CHECKED_KEYS);
+            self.existing(scan.unwrapped().0, keys, usize::MAX).await?;
+        }
+        Ok(())
+    }
+
     /// Scans the keys as they are here. Whatever commits the overlay confirms that they were the newest.
     pub(super) async fn scan_for_overlay(
         self: &Arc<Self>,

@@ -89,7 +89,7 @@ impl LiveFields {
     }
 
     /// Whether reads avoid expired fields. Otherwise they equal those of the hash.
-    fn skips_expired(&self) -> bool {
+    pub fn skips_expired(&self) -> bool {
         !matches!(self.access, Access::Direct)
     }
 

@@ -191,8 +191,8 @@ fn whole(
     if let Some(reply) = encoded? {
         return Ok(reply);
     }
-    let mut pager = Pager::default();
-    long::reply(state, shape, hash.len(), move |nodes: &dyn Nodes| {
+    let (len, is_scattered, mut pager) = (hash.len(), fields.skips_expired(), Pager::default());
+    let read = move |nodes: &dyn Nodes| {
         let chosen = |pair| {
             <[Bytes; 2]>::from(pair)
                 .into_iter()
@@ -201,7 +201,12 @@ fn whole(
         };
         let page = fields.page(nodes, &mut pager)?;
         Ok(page.into_iter().flat_map(chosen).map(Reply::Bulk).collect())
-    })
+    };
+    // Among expired fields each live one costs a lookup, which a transaction should not make while writes wait.
+    match is_scattered && long::may_page(state, len) {
+        true => long::paged(state, shape, len, read),
+        false => long::reply(state, shape, len, read),
+    }
 }
 
 pub(super) fn read_hrandfield<'a>(

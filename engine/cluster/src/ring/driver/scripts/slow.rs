@@ -78,7 +78,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         // A script's scans are not known in advance. It makes them in its speculative run.
         if job.commands[0].first_script().is_none() {
             // The run reports any error again.
-            let _scans = self.scans_of(&job.commands[0], &job.prepared.scans).await;
+            let _scans = self
+                .prepare_scans(&job.commands[0], &job.prepared.scans)
+                .await;
         }
         let mut hold: Option<Hold<'_, S, R>> = None;
         loop {
