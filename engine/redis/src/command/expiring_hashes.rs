@@ -57,14 +57,18 @@ impl CountChange {
         let mut expires_after = BTreeMap::<&[u8], _>::new();
         for (place, action) in changes.writes() {
             if let Action::DeleteUpto(end) = action {
-                expires_after.retain(|key, _| !(place..&end[..]).contains(key));
+                for (key, after) in &mut expires_after {
+                    Option::take_if(after, |_| (place..&end[..]).contains(key));
+                }
             } else if let Some(hash) = split_key(place).filter(|hash| hashes.contains(hash)) {
                 let expires = matches!(action, Action::Put(_, meta) if has_field_deadlines(meta));
-                expires_after.insert(place, (usize::from(hash.0), expires));
+                expires_after.insert(place, Some((usize::from(hash.0), expires)));
             }
         }
-        below.prefetch_metas(&mut expires_after.keys().copied().map(Bytes::copy_from_slice))?;
-        for (place, (database, after)) in expires_after {
+        let written =
+            || (expires_after.iter()).filter_map(|(&place, &after)| Some((place, after?)));
+        below.prefetch_metas(&mut written().map(|(place, _)| Bytes::copy_from_slice(place)))?;
+        for (place, (database, after)) in written() {
             let before = !change.is_cleared[database]
                 && below.meta(place)?.as_ref().is_some_and(has_field_deadlines);
             change.added[database] += i64::from(after) - i64::from(before);

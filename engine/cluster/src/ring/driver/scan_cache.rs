@@ -108,8 +108,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Result<(), Reply> {
         self.scans_of(command, cache).await?;
         let scans = cache.lock().used.clone();
-        for (scan, mut keys) in scans {
-            keys.truncate(MAX_CHECKED_KEYS);
+        // A full block cache admits a block at its second read.
+        for (scan, keys) in scans.iter().chain(&scans) {
+            let keys = keys[..keys.len().min(MAX_CHECKED_KEYS)].to_vec();
             self.existing(scan.unwrapped().0, keys, usize::MAX).await?;
         }
         Ok(())

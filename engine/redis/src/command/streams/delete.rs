@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use trilith_store::sorted::SortedSet;
 
 use super::super::args::{Args, is};
 use super::super::state::{Open, Stop};
@@ -135,10 +136,10 @@ pub(in crate::command) fn xackdel(
     let pending: Vec<Id> = pending.iter().map(|pending| pending.delivery.id).collect();
     stream.acknowledge(state, &mut group, &pending)?;
     let referenced = references.release(&mut stream, &pending, state)?;
-    let (mut unanswered, mut replies) = (BTreeSet::new(), Vec::new());
-    unanswered.extend(pending);
+    let (pending, mut answered) = (SortedSet::of(pending), BTreeSet::new());
+    let mut replies = Vec::new();
     for id in ids {
-        replies.push(if !unanswered.remove(&id) {
+        replies.push(if !pending.contains(&id) || !answered.insert(id) {
             NOT_FOUND
         } else if referenced.contains(&id) {
             STILL_REFERENCED

@@ -19,7 +19,8 @@ pub(super) struct UnownedEntries {
     encoded: Vec<u8>,
     encoded_len: usize,
     last: Option<Delivery>,
-    unordered: BTreeMap<Id, Delivery>,
+    /// `None` once removed.
+    unordered: BTreeMap<Id, Option<Delivery>>,
     len: usize,
 }
 
@@ -42,7 +43,7 @@ impl UnownedEntries {
         self.len += 1;
         if self.last.is_some_and(|last| delivery.id <= last.id) {
             return self.find(delivery.id).is_none()
-                && self.unordered.insert(delivery.id, delivery).is_none();
+                && self.unordered.insert(delivery.id, Some(delivery)).is_none();
         }
         let place = self.encoded_len % BLOCK_LEN;
         let before = self.last.filter(|_| place > 0).unwrap_or(delivery);
@@ -71,7 +72,7 @@ impl UnownedEntries {
                 self.blocks[block].present &= !(1 << place);
                 delivery
             }
-            None => self.unordered.remove(&id)?,
+            None => self.unordered.get_mut(&id)?.take()?,
         };
         self.len -= 1;
         Some(delivery)
