@@ -70,6 +70,61 @@ fn a_hash_expires_with_its_last_field() {
 }
 
 #[test]
+fn a_second_write_does_not_read_the_new_nodes_with_the_old_record() {
+    assert_after_expiry(
+        "HSETEX h EX 9 FIELDS 3 a 1 b 2 c 3; HSETEX h PX 1 FIELDS 1 f 5",
+        &[
+            ("HDEL h a; HDEL h b", "[:1 :1]", "hdel hdel"),
+            ("HGETDEL h FIELDS 2 f a", "[$-1 $1]", "hexpired hdel"),
+        ],
+    );
+}
+
+/// Each reads or changes the hash `h`, whose fields `a` and `b` may be live, and whose fields `x` and `y` have expired.
+const HASH_COMMANDS: &str = "HSET h a 9, HSET h x 9, HSET h new 9, HSETNX h x 9, HINCRBY h x 1, HINCRBY h a 1, HDEL h a, \
+    HDEL h b x, HDEL h a b, HGETDEL h FIELDS 2 x a, HGETEX h PERSIST FIELDS 2 y b, HGETEX h EX 99 FIELDS 2 x a, \
+    HSETEX h FNX EX 99 FIELDS 1 x 9, HSETEX h EX 1 FIELDS 2 a 9 b 9, HEXPIRE h 0 FIELDS 1 b, HPERSIST h FIELDS 2 x a, \
+    HLEN h, HGET h a, EXISTS h, EXPIRE h 99, DEL h, RENAME h other, RENAME other h, COPY h other, COPY other h REPLACE, \
+    SET h 1 NX, RPUSH h 1";
+
+#[test]
+fn a_transaction_over_expired_fields_equals_its_commands_one_by_one() {
+    let expired = "HSETEX h PX 1 FIELDS 2 x 1 y 2; HSETEX other PX 1 FIELDS 1 x 1";
+    let lives = [
+        "HSETEX h EX 9 FIELDS 2 a 1 b 2; HSETEX other EX 9 FIELDS 2 a 3 b 4",
+        "HSETEX h EX 9 FIELDS 1 a 1; HSET h b 2",
+        "SET unrelated 1",
+    ];
+    let commands = || HASH_COMMANDS.split(", ");
+    let pairs = || commands().flat_map(|first| commands().map(move |second| (first, second)));
+    for (limits, live) in [Limits::default(), TINY]
+        .into_iter()
+        .flat_map(|limits| lives.map(|live| (limits, live)))
+    {
+        let outcome = |run: &dyn Fn(&mut Store) -> String| {
+            let mut store = Store::at(1_000_000).with_limits(limits);
+            store.run(&format!("{live}; {expired}"));
+            store.now_ms += 1;
+            let replies = run(&mut store);
+            let left = ["h", "other"].map(|key| {
+                let fields = "FIELDS 5 a b x y new";
+                store.run(&format!(
+                    "TTL {key}; HLEN {key}; HTTL {key} {fields}; HMGET {key} a b x y new"
+                ))
+            });
+            (replies, left)
+        };
+        for (first, second) in pairs() {
+            assert_eq!(
+                outcome(&|store| store.run(&format!("{first}; {second}"))),
+                outcome(&|store| format!("[{} {}]", store.run(first), store.run(second))),
+                "{live}; {first}; {second}"
+            );
+        }
+    }
+}
+
+#[test]
 fn the_aof_removes_an_expired_hash_before_its_key_is_used_again() {
     for (line, journal) in [
         ("HSET h g 1", "DEL h; HSET h g 1"),

@@ -172,7 +172,7 @@ impl State<'_> {
         let old = match read {
             Some(read) if self.changes.written(&place).is_none() => Some(read),
             _ if is_blind => None,
-            _ => self.replaced(home, &place)?,
+            _ => self.replaced(home, &place, read.is_some())?,
         };
         let old_ms = old.map(|old| old.deadline_ms);
         if old_ms.is_some_and(|old_ms| !is_alive(old_ms, self.scope.now_ms)) {
@@ -208,8 +208,14 @@ impl State<'_> {
         Ok(old)
     }
 
+    /// The record at `place`. A collection that `was_opened` has not expired, and its nodes may be newer than that record.
     #[inline]
-    fn replaced(&self, home: Home, place: &[u8]) -> Result<Option<Replaced>, Halt> {
+    fn replaced(
+        &self,
+        home: Home,
+        place: &[u8],
+        was_opened: bool,
+    ) -> Result<Option<Replaced>, Halt> {
         let Some(meta) = self.record_meta(place)? else {
             return Ok(None);
         };
@@ -219,7 +225,10 @@ impl State<'_> {
         {
             let value = Value::stored(bytes, meta)?;
             return Ok(Some(Replaced {
-                expired_fields: self.fields_expired_with(home, &value)?,
+                expired_fields: match was_opened {
+                    true => 0,
+                    false => self.fields_expired_with(home, &value)?,
+                },
                 ..Replaced::of(&value)
             }));
         }
