@@ -112,7 +112,8 @@ pub struct SimArgs {
     #[arg(long, default_value = "always", value_parser = parse_sync)]
     pub sync: Sync,
 
-    /// Inject a known protocol bug, such as `elect-by-majority`, to test that the checkers detect it.
+    /// Inject a known protocol bug, such as `elect-by-majority`, to test that the checkers detect it. Requires a
+    /// build with the Cargo feature `mutations`, which releases lack.
     #[arg(long, value_name = "NAME", value_parser = parse_mutation)]
     pub mutation: Option<Mutation>,
 
@@ -215,6 +216,7 @@ pub fn run(args: &SimArgs) -> Result<bool, String> {
     let mut total = Report::default();
     for seed in args.seed..args.seed.saturating_add(args.seeds) {
         let setup = args.setup(seed)?;
+        setup.check()?;
         let report = run_one(&setup);
         if args.json {
             let line = serde_json::to_string(&report).map_err(|error| error.to_string())?;

@@ -191,6 +191,26 @@ fn the_safest_writes_wait_for_a_replica_that_is_away() {
     }
 }
 
+/// `tests/all` passes the binary of the workspace's test build, which has the mutations. Otherwise cargo builds the
+/// server alone, as for a release, and that binary must reject the option.
+#[test]
+fn a_mutation_is_detected_by_a_test_build_and_rejected_by_any_other() {
+    let output = Command::new(binary().expect("the binary builds"))
+        .args("sim --mutation apply-uncommitted --faults none --seconds 2".split(' '))
+        .output()
+        .unwrap();
+    assert!(!output.status.success(), "{output:?}");
+    let is_rejected = String::from_utf8_lossy(&output.stderr).contains("--features mutations");
+    if std::env::var_os("TRILITH_BIN").is_none() {
+        assert!(is_rejected && output.stdout.is_empty(), "{output:?}");
+    } else if is_rejected {
+        trilith_tests::skip("TRILITH_BIN was built without the feature `mutations`");
+    } else {
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains("VIOLATION"), "{output:?}");
+    }
+}
+
 #[test]
 fn a_seed_gives_the_same_run_in_another_process() {
     let args = ["--seed", "11", "--seeds", "2", "--seconds", "20"];

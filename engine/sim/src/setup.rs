@@ -43,7 +43,7 @@ pub struct Setup {
     pub schedule: Option<Vec<Fault>>,
     /// When an entry counts as durable.
     pub sync: Sync,
-    /// A rule to break.
+    /// A rule to break. It requires the feature `mutations`.
     pub mutation: Option<Mutation>,
     /// Clients, each with one request open at a time.
     pub clients: u32,
@@ -92,6 +92,21 @@ impl Default for Setup {
 }
 
 impl Setup {
+    /// Checks that this build can run the setup. A run that ignored its mutation would pass for a failure of the checkers.
+    ///
+    /// # Errors
+    /// A message, if the setup has a mutation and the build lacks the feature `mutations`.
+    pub fn check(&self) -> Result<(), String> {
+        match self.mutation {
+            Some(mutation) if !cfg!(feature = "mutations") => Err(format!(
+                "cannot inject the mutation {}: this build has no mutations; build from source with \
+                 `cargo build --release --features mutations`",
+                mutation_name(mutation)
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether the quorums' promises hold under the faults to come: no acknowledged write is lost, and reads are
     /// linearizable.
     pub fn promises(&self) -> bool {

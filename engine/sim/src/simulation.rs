@@ -114,6 +114,7 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
             message_bytes: 4 << 10,
             inflight: 8,
             trace: true,
+            #[cfg(feature = "mutations")]
             mutation: setup.mutation,
             ..replica::Options::default()
         },
@@ -128,7 +129,13 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
 
 impl Simulation {
     /// A cluster that is about to start.
+    ///
+    /// # Panics
+    /// If the setup fails its [check](Setup::check).
     pub fn new(setup: Setup) -> Self {
+        if let Err(message) = setup.check() {
+            panic!("{message}");
+        }
         let options = driver_options(&setup);
         Self::with_options(setup, options)
     }

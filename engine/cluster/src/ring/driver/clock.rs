@@ -136,7 +136,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let Some(first) = self.hold_of(range) else {
             return Ok(());
         };
-        let skips = self.options.ring.mutation == Some(Mutation::StepBackUnswept);
+        let skips = self.options.ring.breaks(Mutation::StepBackUnswept);
         let is_same = |hold: &Hold| hold.time_ms == first.time_ms;
         let mut cursor = SweepCursor::from_deadline(0);
         let mut is_whole_scan = true;

@@ -31,6 +31,7 @@ mod job;
 mod lane;
 mod local;
 mod map;
+#[cfg(any(test, feature = "mutations"))]
 mod mutants;
 mod news;
 mod notices;
@@ -75,7 +76,7 @@ use bytes::Bytes;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::meta::{Map, Proposal};
 use crate::ring::node::Packet;
-use crate::ring::replica::{Mutation, Replica};
+use crate::ring::replica::Replica;
 use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Encoder, Reply, Watch, Watcher};
@@ -260,9 +261,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Runs commands and answers each, wherever its range is led. Commands about one range take effect in their order.
     /// A command that fails is answered with an error; one whose range has no leader waits for one for five seconds.
     pub async fn execute(&self, batch: Vec<Command>, how: Consistency) -> Vec<Reply> {
-        if let Some(Mutation::SplitTransactions | Mutation::IgnoreWatches) =
-            self.inner.options.ring.mutation
-        {
+        #[cfg(any(test, feature = "mutations"))]
+        if self.inner.mutates_transactions() {
             return Box::pin(self.inner.execute_mutated(batch, how)).await;
         }
         self.inner.execute(batch, how).await
@@ -271,6 +271,11 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// As [`execute`](Self::execute), but may end early once the replies take much memory. At least the first command
     /// is answered. The others stay in `batch`, to be passed again before any other command of the client.
     pub async fn execute_some(&self, batch: &mut Batch, how: Consistency) -> Vec<Reply> {
+        #[cfg(any(test, feature = "mutations"))]
+        if self.inner.mutates_transactions() {
+            let commands = std::mem::take(&mut batch.commands);
+            return Box::pin(self.inner.execute_mutated(commands, how)).await;
+        }
         let backlog = backlog::Backlog::new(true);
         let replies = self.inner.execute_within(batch, how, backlog).await;
         batch.commands.drain(..replies.len());

@@ -10,13 +10,19 @@ use trilith_redis::command::{Command, Reply, Transaction};
 use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
+    /// Whether batches have to go through [`execute_mutated`](Self::execute_mutated).
+    pub(super) fn mutates_transactions(&self) -> bool {
+        let ring = &self.options.ring;
+        ring.breaks(Mutation::SplitTransactions) || ring.breaks(Mutation::IgnoreWatches)
+    }
+
     /// Executes a batch with [`Mutation::SplitTransactions`] or [`Mutation::IgnoreWatches`].
     pub(super) async fn execute_mutated(
         self: &Arc<Self>,
         batch: Vec<Command>,
         how: Consistency,
     ) -> Vec<Reply> {
-        let splits = self.options.ring.mutation == Some(Mutation::SplitTransactions);
+        let splits = self.options.ring.breaks(Mutation::SplitTransactions);
         let mut replies = Vec::new();
         for command in batch {
             let is_split = splits && !command.has_watches() && command.first_script().is_none();

@@ -210,7 +210,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
         runtime, store, transport, options, counters, shards,
     ));
     inner.store.commands().watch(inner.key_recorder.clone());
-    if ring.mutation != Some(Mutation::SkipWakeUp) {
+    if !ring.breaks(Mutation::SkipWakeUp) {
         inner.store.commands().watch(inner.waiters.clone());
         inner.store.commands().watch(inner.watches.watcher());
     }

@@ -85,7 +85,7 @@ impl Node {
             scanned.batch = None;
         }
         scanned.last = last.index;
-        let ignores = self.options.mutation == Some(Mutation::IgnoreReceipts);
+        let ignores = self.options.breaks(Mutation::IgnoreReceipts);
         if self.forwards.sent.is_empty() || ignores {
             return;
         }

@@ -426,8 +426,9 @@ impl Replica {
 
     // Shared by all parts.
 
+    #[inline(always)]
     fn breaks(&self, mutation: Mutation) -> bool {
-        self.options.mutation == Some(mutation)
+        self.options.breaks(mutation)
     }
 
     /// Appends an entry to the local log. Followers get it with the next flush.

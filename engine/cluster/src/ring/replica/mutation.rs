@@ -1,6 +1,6 @@
 //! Switches that break one rule each, to show that the tests notice.
 
-/// A rule that is broken on purpose. Only tests and the simulator set one.
+/// A rule that is broken on purpose. Only tests and the simulator set one, and only with the feature `mutations`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mutation {
     /// Rule 1: votes and reports are sent, and entries count, before they are durable.

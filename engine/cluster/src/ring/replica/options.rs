@@ -37,10 +37,22 @@ pub struct Options {
     /// Whether all events are traced, and not only those that operators have to see.
     pub trace: bool,
     /// A rule to break, in tests.
+    #[cfg(any(test, feature = "mutations"))]
     pub mutation: Option<Mutation>,
 }
 
 impl Options {
+    /// Whether this mutation is enabled. Constant false without the feature `mutations`, so that the compiler removes
+    /// the code that depends on it.
+    #[inline(always)]
+    pub fn breaks(&self, mutation: Mutation) -> bool {
+        #[cfg(any(test, feature = "mutations"))]
+        let enabled = self.mutation;
+        #[cfg(not(any(test, feature = "mutations")))]
+        let enabled = None;
+        enabled == Some(mutation)
+    }
+
     /// The time that a message of this size is allowed beyond that of a small one.
     pub fn transfer_ms(&self, bytes: u64) -> u64 {
         (bytes / BYTES_PER_HEARTBEAT as u64).saturating_mul(self.heartbeat_ms)
@@ -62,6 +74,7 @@ impl Default for Options {
             inflight: 64,
             skew_ms: 500,
             trace: false,
+            #[cfg(any(test, feature = "mutations"))]
             mutation: None,
         }
     }
