@@ -17,6 +17,8 @@ use super::wire::{Node, Output, Outputs, Wire};
 use trilith_cluster::ring::driver::{Driver, DriverOptions, Opened, Start};
 use trilith_cluster::ring::meta::{Map, Proposal};
 use trilith_cluster::ring::placement::Table;
+#[cfg(not(target_os = "unknown"))]
+use trilith_cluster::ring::replica::{InvariantChecks, Violations};
 use trilith_cluster::ring::{NodeId, Quorum};
 use trilith_redis::Mode;
 use trilith_store::random::Random;
@@ -57,6 +59,10 @@ pub(super) trait Controller: Sized {
     fn run_until_idle(&mut self) {
         loop {
             self.cluster().runtime.run_until_idle();
+            #[cfg(not(target_os = "unknown"))]
+            for violation in self.cluster().broken_invariants.take() {
+                self.cluster().invariants.violate(violation);
+            }
             let outputs = self.cluster().outputs.take();
             if outputs.is_empty() {
                 return;
@@ -84,6 +90,9 @@ pub(super) struct Cluster<C: Controller> {
     pub(super) digest: Digest,
     pub(super) invariants: Invariants,
     pub(super) proposals: Proposals,
+    /// What the replicas' own checks have found. Browsers do not get these checks.
+    #[cfg(not(target_os = "unknown"))]
+    broken_invariants: Violations,
     runtime: TestRuntime,
     /// The options that all nodes have in common.
     options: DriverOptions,
@@ -106,6 +115,8 @@ impl<C: Controller> Cluster<C> {
             now_us: 0,
             digest: Digest::default(),
             proposals: Proposals::default(),
+            #[cfg(not(target_os = "unknown"))]
+            broken_invariants: Violations::default(),
             outputs: Arc::new(Outputs::new(C::OBSERVES_REPLICAS)),
             queue: VecDeque::new(),
         }
@@ -148,6 +159,11 @@ impl<C: Controller> Cluster<C> {
             address: self.machines[index].address(),
             start: self.machines[index].start.clone(),
             observer: Some(Arc::new(self.wire(index))),
+            #[cfg(not(target_os = "unknown"))]
+            ring: trilith_cluster::ring::replica::Options {
+                checks: InvariantChecks::Report(self.broken_invariants.clone()),
+                ..self.options.ring.clone()
+            },
             ..self.options.clone()
         }
     }

@@ -170,6 +170,16 @@ impl Invariants {
                     ));
                 }
             }
+            // A replica cannot check this itself: it does not know whether the run's faults may lose commits.
+            #[cfg(not(target_os = "unknown"))]
+            Event::Truncated { from } => {
+                let commit = facts.copies.get(&node).map_or(0, |copy| copy.commit);
+                if promises && from <= commit {
+                    self.violate(format!(
+                        "range {range}: {node} truncated its log from {from}, but had committed up to {commit}"
+                    ));
+                }
+            }
             Event::SnapshotInstalled { at } => {
                 self.snapshots += 1;
                 let chain = chain_at(&facts.applied, at);

@@ -189,6 +189,16 @@ pub struct Append {
     pub terms: Vec<LogId>,
 }
 
+impl Append {
+    /// Whether the indexes of the entries continue that of `before` without a gap.
+    pub(super) fn is_consecutive(&self) -> bool {
+        let mut index = self.before.index;
+        self.entries.iter().all(|entry| {
+            std::mem::replace(&mut index, entry.index).checked_add(1) == Some(entry.index)
+        })
+    }
+}
+
 /// What a follower holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {

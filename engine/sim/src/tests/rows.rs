@@ -122,6 +122,16 @@ fn a_cluster_that_is_stepped_is_the_one_that_is_run() {
 }
 
 #[test]
+fn a_replica_that_violates_its_own_invariants_fails_the_run() {
+    let report = run(Setup {
+        mutation: mutation_named("apply-uncommitted"),
+        ..setup(1, (3, 2, 2), &[])
+    });
+    let is_own = |what: &String| what.contains("violates the invariant");
+    assert!(report.violations.iter().any(is_own), "{report:#?}");
+}
+
+#[test]
 fn a_failing_run_is_made_small() {
     let broken = Setup {
         mutation: mutation_named("elect-by-majority"),

@@ -65,6 +65,10 @@ impl Replica {
     /// [taken back](Self::reclaim) the replica must get no input but ticks, reads, flushes and changes in the state of
     /// its storage.
     pub fn grant(&mut self, now: Now) -> Option<Ownership> {
+        self.checked(|replica| replica.try_grant(now))
+    }
+
+    fn try_grant(&mut self, now: Now) -> Option<Ownership> {
         if !self.may_read_alone() || !self.log.configuration().learners.is_empty() {
             return None;
         }
@@ -77,6 +81,7 @@ impl Replica {
         let is_at_rest = self.records.is_empty()
             && self.undecided.is_empty()
             && self.applied == last
+            && self.commit == last.index
             && self.appends.stored() == last.index
             && self.appends.outstanding_since_ms().is_none();
         (goes_on && is_at_rest && !self.is_clock_ahead(now)).then(|| Ownership {
@@ -89,6 +94,10 @@ impl Replica {
 
     /// Takes the ownership back: everything up to its last entry is applied.
     pub fn reclaim(&mut self, ownership: &Ownership) {
+        self.checked(|replica| replica.continue_after(ownership));
+    }
+
+    fn continue_after(&mut self, ownership: &Ownership) {
         // Reads may have moved the replica's own clock meanwhile.
         let later = (self.clock).filter(|clock| clock.time_ms > ownership.clock.time_ms);
         self.clock = later.or(Some(ownership.clock));
@@ -97,7 +106,7 @@ impl Replica {
         }
         self.log.go_on_after(ownership.last, ownership.last_time_ms);
         self.appends.replace(ownership.last.index);
-        self.commit = ownership.last.index;
+        self.raise_commit(ownership.last.index);
         self.applying = ownership.last.index;
         self.applied = ownership.last;
         self.applied_time_ms = ownership.last_time_ms;

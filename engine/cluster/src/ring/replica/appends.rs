@@ -71,6 +71,16 @@ impl Appends {
         self.stored
     }
 
+    /// Whether the outstanding appends are in order, end within a log of this length, and hold back only messages that
+    /// still have to wait.
+    #[cfg(not(target_os = "unknown"))]
+    pub(super) fn is_consistent(&self, last: Index) -> bool {
+        let numbers = self.waiting.iter().map(|waiting| waiting.append);
+        numbers.eq(self.settled + 1..self.next)
+            && self.waiting.iter().all(|waiting| waiting.last <= last)
+            && (self.held.iter()).all(|&(append, _)| self.settled < append && append <= self.next)
+    }
+
     /// Keeps a message back until the append of this number is durable.
     pub(super) fn hold(&mut self, append: u64, message: Message) {
         self.held.push_back((append, message));

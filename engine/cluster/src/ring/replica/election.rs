@@ -14,8 +14,8 @@ const TURNS_EVERY: u64 = 8;
 /// The votes that a candidate has received.
 pub(super) struct Ballots {
     /// Whether these answer a pre-vote.
-    pre: bool,
-    term: Term,
+    pub pre: bool,
+    pub term: Term,
     /// The nodes that granted their vote, and whether that vote is flagged.
     granted: SortedMap<NodeId, bool>,
 }
@@ -97,8 +97,7 @@ impl Replica {
             Body::PreVote { last }
         } else {
             self.trace(|| Event::Campaign { term });
-            self.state.term = term;
-            self.state.vote = Some(self.me.node);
+            self.set_vote(term, Some(self.me.node));
             // What was verified and confirmed in the last term says nothing in this one, whichever replica wins it.
             self.following.begin_term();
             self.record_state();
@@ -187,7 +186,7 @@ impl Replica {
         let free = self.state.vote.is_none_or(|vote| vote == message.from.node);
         let granted = free && may_win && !self.is_leader();
         if granted && self.state.vote.is_none() {
-            self.state.vote = Some(message.from.node);
+            self.set_vote(asked, Some(message.from.node));
             self.record_state();
             self.await_leader();
             self.trace(|| Event::Voted {
@@ -285,8 +284,7 @@ impl Replica {
     pub(super) fn enter_term(&mut self, term: Term) {
         debug_assert!(term > self.state.term);
         self.resign("a newer term has begun");
-        self.state.term = term;
-        self.state.vote = None;
+        self.set_vote(term, None);
         self.record_state();
         self.role = Role::Follower;
         self.following.begin_term();

@@ -16,10 +16,10 @@ const MAX_WAIT_MS: u64 = 1_000;
 
 pub(super) struct Fence {
     /// The request that has raised it, until the log is applied up to that index.
-    draining: Option<(RequestId, Index)>,
+    pub draining: Option<(RequestId, Index)>,
     /// Inputs that would append an entry, in order.
-    waiting: Vec<Input>,
-    waiting_bytes: usize,
+    pub waiting: Vec<Input>,
+    pub waiting_bytes: usize,
     /// When the oldest of these requests arrived.
     since_ms: u64,
 }

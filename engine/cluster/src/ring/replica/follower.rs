@@ -31,9 +31,9 @@ pub(super) struct Following {
     /// The leader's commit index, as last heard.
     pub leader_commit: Index,
     /// A random number that a leader has to answer before this replica counts again.
-    nonce: Option<u64>,
+    pub nonce: Option<u64>,
     /// The index up to which entries have to be stored, once the leader has answered.
-    remembers_at: Option<Index>,
+    pub remembers_at: Option<Index>,
     pub incoming: Option<Incoming>,
 }
 
@@ -116,6 +116,10 @@ impl Replica {
     pub(super) fn take_append(&mut self, from: Member, append: Append) {
         if self.is_leader() {
             // Two leaders in one term: nothing that this replica could repair.
+            return;
+        }
+        if !append.is_consecutive() {
+            // Only a faulty peer sends this. The log must never have a gap.
             return;
         }
         self.follow(from);
@@ -217,13 +221,12 @@ impl Replica {
             self.diverge(behind, from);
             return false;
         }
+        self.revoke_commit(from);
         let cut = self.truncate(from);
         if !self.log.configuration().writes_survive() {
             // These entries may have been acknowledged by a leader that was alone.
             self.write_lost(cut, behind);
         }
-        self.commit = self.commit.min(from - 1);
-        self.applying = self.applying.min(from - 1);
         true
     }
 
@@ -303,7 +306,7 @@ impl Replica {
 
     pub(super) fn commit_upto(&mut self, upto: Index) {
         if upto > self.commit {
-            self.commit = upto;
+            self.raise_commit(upto);
             if let Some(upto) = self.log.id_at(upto) {
                 self.trace(|| Event::Committed { upto });
             }

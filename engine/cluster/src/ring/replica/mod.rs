@@ -3,7 +3,8 @@
 //! A replica follows, campaigns or is the leader. Each file holds one concern of it: `election`, `follower`,
 //! `leadership`, `replication` and `catch_up` (the leader's side), `writes`, `fence`, `reads`, `snapshots` and `incoming`,
 //! `change`, `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`; `alone` grants a driver exclusive ownership of a
-//! range with a single replica.
+//! range with a single replica. `assertions` guards the commit index and the vote in every build, and `invariants` checks
+//! the whole state in tests and the simulator.
 //!
 //! The replica is stepped with inputs and gathers log records; [`Replica::flush`] hands them out after a batch of inputs,
 //! so that many writes are one append and one message to each follower.
@@ -11,6 +12,7 @@
 mod alone;
 mod appends;
 mod apply;
+mod assertions;
 mod catch_up;
 mod change;
 mod clock;
@@ -19,6 +21,9 @@ mod fence;
 mod follower;
 mod handover;
 mod incoming;
+// The browser's modules have a size budget.
+#[cfg(not(target_os = "unknown"))]
+mod invariants;
 mod leadership;
 mod log;
 mod mutation;
@@ -61,6 +66,8 @@ use scrub::Scrubs;
 use undecided::Undecided;
 
 pub use alone::Ownership;
+#[cfg(not(target_os = "unknown"))]
+pub use invariants::{InvariantChecks, Violations};
 pub use mutation::Mutation;
 pub use options::Options;
 
@@ -261,8 +268,9 @@ impl Replica {
             replica.unsecured_from = replica.log.before().index + 1;
         }
         if replica.breaks(Mutation::RunAhead) {
-            replica.commit = last;
+            replica.raise_commit(last);
         }
+        replica.checked(|_| ());
         replica
     }
 
@@ -291,8 +299,15 @@ impl Replica {
             self.watch_own_clock(before);
             self.advance_clock(now);
         }
-        act(self);
+        self.checked(act);
         std::mem::swap(&mut self.out, out);
+    }
+
+    /// Replaces the method in `invariants`, which browsers do not get.
+    #[cfg(target_os = "unknown")]
+    #[inline(always)]
+    fn checked<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
+        act(self)
     }
 
     fn take(&mut self, input: Input) {
@@ -447,6 +462,7 @@ impl Replica {
 
     /// Truncates the log from `from` on, and returns the entries that were cut off.
     fn truncate(&mut self, from: Index) -> Vec<Arc<Entry>> {
+        assert!(from > self.commit, "committed entry truncated");
         let configured = self.log.configured_at();
         let cut = self.log.truncate(from);
         self.appends.truncate(from);

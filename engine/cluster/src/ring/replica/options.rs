@@ -36,6 +36,9 @@ pub struct Options {
     pub skew_ms: u64,
     /// Whether all events are traced, and not only those that operators have to see.
     pub trace: bool,
+    /// Whether each replica checks its invariants after every change. By default, only this crate's tests do.
+    #[cfg(not(target_os = "unknown"))]
+    pub checks: super::InvariantChecks,
     /// A rule to break, in tests.
     #[cfg(any(test, feature = "mutations"))]
     pub mutation: Option<Mutation>,
@@ -74,6 +77,8 @@ impl Default for Options {
             inflight: 64,
             skew_ms: 500,
             trace: false,
+            #[cfg(not(target_os = "unknown"))]
+            checks: super::InvariantChecks::default(),
             #[cfg(any(test, feature = "mutations"))]
             mutation: None,
         }

@@ -72,6 +72,12 @@ impl Reads {
         }
     }
 
+    /// Whether any read waits for entries to be applied, and whether any waits for the leader's reply.
+    #[cfg(not(target_os = "unknown"))]
+    pub(super) fn are_pending(&self) -> (bool, bool) {
+        (!self.waiting.is_empty(), !self.asked.is_empty())
+    }
+
     /// Answers the reads whose index has been reached.
     pub(super) fn applied(&mut self, applied: Index, out: &mut Vec<Effect>) {
         while let Some((&index, _)) = self.waiting.first_key_value()
@@ -135,6 +141,14 @@ impl Rounds {
             Asker::Replica(member, token) => Some((member, token)),
         });
         replicas.collect()
+    }
+
+    /// Whether the reads are in order, each with a committed index and a round that has begun or is due.
+    #[cfg(not(target_os = "unknown"))]
+    pub(super) fn is_consistent(&self, commit: Index) -> bool {
+        let max_round = self.newest + u64::from(self.wanted);
+        self.open.iter().is_sorted_by_key(|open| open.round)
+            && (self.open.iter()).all(|open| open.round <= max_round && open.index <= Some(commit))
     }
 
     /// Whether reads wait for a round to be answered.

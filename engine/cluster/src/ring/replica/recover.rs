@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{Following, Replica};
-use crate::ring::effect::{HardState, Outcome, Refusal};
+use crate::ring::effect::{Outcome, Refusal};
 use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{RequestId, Term};
 use crate::ring::membership::{Configuration, Voters};
@@ -28,12 +28,8 @@ impl Replica {
         let behind = self.log.last();
         self.trace(|| Event::Recovered { behind });
         let passed = TERMS_PASSED + self.random.below(TERMS_PASSED);
-        self.state = HardState {
-            term: self.state.term + passed,
-            vote: Some(self.me.node),
-            amnesiac: false,
-            void: false,
-        };
+        self.set_vote(self.state.term + passed, Some(self.me.node));
+        (self.state.amnesiac, self.state.void) = (false, false);
         self.record_state();
         // The entry is in the same append as the vote, and takes effect before it: no other node is asked for a vote.
         self.push(Arc::new(Entry {

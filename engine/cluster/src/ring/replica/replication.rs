@@ -391,7 +391,7 @@ impl Replica {
         };
         let of_this_term = self.log.term_at(upto) == Some(self.state.term);
         if upto > self.commit && (of_this_term || self.breaks(Mutation::CommitOlderTerms)) {
-            self.commit = upto;
+            self.raise_commit(upto);
             if let Some(upto) = self.log.id_at(upto) {
                 self.trace(|| Event::Committed { upto });
             }

@@ -15,7 +15,7 @@ const PATIENCE: u64 = 5;
 
 /// A batch of writes whose entries may or may not be committed.
 pub(super) struct Undecided {
-    pending: Pending,
+    pub pending: Pending,
     until_ms: u64,
 }
 

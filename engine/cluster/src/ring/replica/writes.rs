@@ -18,15 +18,15 @@ use trilith_redis::command::{Reply, removes_expired};
 /// Batches of writes that clients wait for, in the order of their entries.
 #[derive(Default)]
 pub(super) struct Writes {
-    pending: VecDeque<Pending>,
+    pub pending: VecDeque<Pending>,
     /// Bytes of the entries that are pending, about.
-    bytes: usize,
+    pub bytes: usize,
 }
 
 pub(super) struct Pending {
     pub request: RequestId,
     pub at_least: u8,
-    bytes: usize,
+    pub bytes: usize,
     since_ms: u64,
     /// Those of the entries that are applied.
     pub replies: BatchReplies,

@@ -14,7 +14,7 @@ use crate::ring::ids::{Index, LogId, NodeId, RequestId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::message::{Body, Message};
 use crate::ring::quorum::Quorum;
-use crate::ring::replica::{Mutation, Options, Replica};
+use crate::ring::replica::{InvariantChecks, Mutation, Options, Replica, Violations};
 use crate::ring::trace::Event;
 
 /// A machine and the replica that it holds, if any.
@@ -59,6 +59,8 @@ pub(in crate::ring::replica) struct Cluster {
     pub(super) retains_log: bool,
     /// Whether replicas use the messages of semantics 4.
     pub(super) is_upgraded: bool,
+    /// What the replicas' own checks have found since the last step.
+    broken_invariants: Violations,
     effects: Vec<Effect>,
     seed: u64,
 }
@@ -86,13 +88,18 @@ impl Cluster {
     pub(in crate::ring::replica) fn with(
         row: (u8, u8, u8),
         machines: u64,
-        options: Options,
+        mut options: Options,
         policy: Policy,
         seed: u64,
     ) -> Self {
         let quorum = Quorum::new(row.0, row.1, row.2).unwrap();
         let founders: Vec<_> = (1..=u64::from(row.0)).map(NodeId).collect();
         let founding = Configuration::founding(&founders, quorum);
+        let broken_invariants = Violations::default();
+        // Not every test inspects the violations, so without a mutation they cause a panic.
+        if options.mutation.is_some() {
+            options.checks = InvariantChecks::Report(broken_invariants.clone());
+        }
         let mut cluster = Self {
             options,
             policy,
@@ -107,6 +114,7 @@ impl Cluster {
             records_events: false,
             retains_log: false,
             is_upgraded: false,
+            broken_invariants,
             effects: Vec::new(),
             seed,
         };
@@ -193,6 +201,13 @@ impl Cluster {
         }
         self.effects = effects;
         self.look_at(id);
+        // They repeat at every step, and would crowd out other findings.
+        let is_known = |what: &String| what.starts_with("invariant");
+        if let Some(first) = self.broken_invariants.take().first()
+            && !self.violations().iter().any(is_known)
+        {
+            self.checks.violate("invariant", first);
+        }
     }
 
     fn look_at(&mut self, id: NodeId) {

@@ -304,6 +304,11 @@ impl Cluster {
         }
     }
 
+    /// Removes a node's replica from the bench, for a test that manipulates it directly.
+    pub(in crate::ring::replica) fn take_replica(&mut self, node: u64) -> Replica {
+        self.at(NodeId(node)).range.take().unwrap()
+    }
+
     /// Keeps events from now on.
     pub(in crate::ring::replica) fn watch(&mut self) {
         self.records_events = true;

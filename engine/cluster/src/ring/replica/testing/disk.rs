@@ -293,6 +293,12 @@ impl Disk {
         &mut self,
         mut applied: impl FnMut(&Entry, &State, Option<&Reply>),
     ) -> Option<Input> {
+        // Like a driver, it reports a snapshot before it applies more. The leader could otherwise forget the
+        // configuration at the snapshot's index.
+        let is_opened = |answer: &Input| matches!(answer, Input::SnapshotOpened { .. });
+        if self.answers.iter().any(is_opened) {
+            return None;
+        }
         let entries = match self.work.front()? {
             Work::Apply(entries) => entries.clone(),
             Work::Digest(at) => {

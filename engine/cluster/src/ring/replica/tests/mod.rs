@@ -3,6 +3,7 @@
 mod agreement;
 mod handover;
 mod heartbeats;
+mod invariants;
 mod membership;
 mod mutants;
 mod read_only;

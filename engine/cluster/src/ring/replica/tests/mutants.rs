@@ -161,3 +161,47 @@ fn committing_older_terms_by_counting_is_noticed() {
 fn carries_after(message: &Message, index: Index) -> bool {
     matches!(&message.body, Body::Append(append) if append.entries.iter().any(|entry| entry.index > index))
 }
+
+#[test]
+fn counting_entries_that_are_not_durable_is_noticed() {
+    for (broken, name) in [
+        (Mutation::CountUnsynced, "stored first"),
+        (Mutation::ApplyUncommitted, "invariant"),
+    ] {
+        assert_noticed(broken, name, |mutation| {
+            let mut cluster = cluster((3, 2, 2), 3, mutation);
+            (1..=3).for_each(|node| cluster.hold_settles(node));
+            cluster.push(1);
+            cluster.run(200);
+            cluster
+        });
+    }
+}
+
+#[test]
+fn counting_the_report_of_another_incarnation_is_noticed() {
+    assert_noticed(
+        Mutation::IgnoreIncarnation,
+        "leader completeness",
+        |mutation| {
+            let mut cluster = cluster((3, 2, 2), 3, mutation);
+            let is_report = |message: &Message| matches!(message.body, Body::Report(_));
+            while cluster.copy(is_report).is_empty() {
+                cluster.pass(10);
+                cluster.deliver(|message| !is_report(message));
+            }
+            let mut message = cluster.copy(is_report).remove(0);
+            cluster.isolate(1);
+            cluster.push(1);
+            cluster.settle();
+            let last = cluster.range(1).last();
+            message.from.incarnation = last;
+            if let Body::Report(report) = &mut message.body {
+                report.stored = last.index;
+            }
+            cluster.replay(vec![message]);
+            cluster.run(3_000);
+            cluster
+        },
+    );
+}

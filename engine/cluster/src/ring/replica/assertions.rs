@@ -1,0 +1,36 @@
+//! The changes of the commit index and the vote, with the assertions that every build keeps.
+//!
+//! A failure aborts the server, which is better than a replica that continues with wrong data. Each assertion therefore
+//! depends only on a condition that its callers test locally, never on the good behaviour of a peer.
+
+use super::{Mutation, Replica};
+use crate::ring::ids::{Index, NodeId, Term};
+
+impl Replica {
+    /// Sets the commit index. It decreases only in [`revoke_commit`](Self::revoke_commit), and when a snapshot replaces
+    /// the whole log.
+    pub(super) fn raise_commit(&mut self, upto: Index) {
+        assert!(upto >= self.commit, "commit index decreased");
+        self.commit = upto;
+    }
+
+    /// Marks the entries from `from` on as uncommitted, because the leader has different ones.
+    ///
+    /// A leader can lack committed entries if W + E <= N, after an election by flagged replicas, and after `recover`. A
+    /// follower cannot tell these cases from a bug. It can give up such entries only until it starts to apply them, and
+    /// must become void after that (rule 10).
+    pub(super) fn revoke_commit(&mut self, from: Index) {
+        if self.breaks(Mutation::KeepDiverged) {
+            self.applying = self.applying.min(from - 1);
+        }
+        assert!(from > self.applying, "applied entry revoked");
+        self.commit = self.commit.min(from - 1);
+    }
+
+    /// Sets the term and the vote. The caller records them.
+    pub(super) fn set_vote(&mut self, term: Term, vote: Option<NodeId>) {
+        let is_free = term != self.state.term || self.state.vote.is_none();
+        assert!(is_free, "second vote in a term");
+        (self.state.term, self.state.vote) = (term, vote);
+    }
+}

@@ -1,0 +1,263 @@
+//! The invariants of a replica's state between two inputs.
+
+use super::super::leadership::{Follower, Leadership, Pace};
+use super::super::{Replica, Role};
+use super::{Check, require};
+use crate::ring::effect::Input;
+use crate::ring::entry::EntryExt as _;
+use crate::ring::ids::LogId;
+
+/// A log of up to this many entries is checked in full. Of a longer one only the new entries are, as the checks would
+/// otherwise take quadratic time.
+const MAX_RESCANNED_ENTRIES: u64 = 16;
+
+/// Checks a replica whose log ended with `checked` at the previous check.
+pub(super) fn check(replica: &Replica, checked: LogId) -> Check {
+    check_indexes(replica)?;
+    check_log(replica, checked)?;
+    check_flags(replica)?;
+    check_requests(replica)?;
+    let (state, me) = (replica.state, replica.me.node);
+    match &replica.role {
+        Role::Follower => require(
+            replica.following.leader() != Some(me),
+            "a follower does not follow itself",
+        ),
+        Role::Candidate(ballots) => {
+            require(
+                ballots.term == state.term + u64::from(ballots.pre),
+                "a candidate counts the votes of its term, or the pre-votes of the next",
+            )?;
+            require(
+                ballots.pre || state.vote == Some(me),
+                "a candidate has voted for itself",
+            )?;
+            require(
+                replica.following.leader().is_none(),
+                "a candidate follows no leader",
+            )
+        }
+        Role::Leader(leadership) => {
+            check_leader(replica, leadership)?;
+            check_writes(replica, leadership)?;
+            check_fence(replica, leadership)?;
+            let mut followers = leadership.followers.values();
+            followers.try_for_each(|follower| check_progress(replica, leadership, follower))
+        }
+    }
+}
+
+fn check_indexes(replica: &Replica) -> Check {
+    let (log, applied) = (&replica.log, replica.applied);
+    let (last, stored) = (log.last().index, replica.appends.stored());
+    require(
+        [applied.index, replica.applying, replica.commit, last].is_sorted(),
+        "applied <= applying <= committed <= last",
+    )?;
+    require(
+        [replica.applying, stored, last].is_sorted(),
+        "applying <= durable <= last",
+    )?;
+    require(
+        log.id_at(applied.index) == Some(applied),
+        "the log continues from the applied entry",
+    )?;
+    require(
+        replica.following.verified <= last,
+        "only entries of the log are verified",
+    )?;
+    require(
+        replica.appends.is_consistent(last) && replica.state_append < replica.appends.next(),
+        "outstanding appends are in order and within the log",
+    )
+}
+
+fn check_log(replica: &Replica, checked: LogId) -> Check {
+    let log = &replica.log;
+    let (before, last) = (log.before(), log.last());
+    let is_long = last.index.saturating_sub(before.index) > MAX_RESCANNED_ENTRIES;
+    let is_extended = log.id_at(checked.index) == Some(checked);
+    let start = if is_long && is_extended {
+        checked
+    } else {
+        before
+    };
+    let (mut term, mut bytes) = (start.term, 0);
+    for index in start.index + 1..=last.index {
+        let entry = log.entry(index).filter(|entry| entry.index == index);
+        let entry = entry.ok_or("the log has no gaps")?;
+        require(entry.term >= term, "terms never decrease in the log")?;
+        (term, bytes) = (entry.term, bytes + entry.bytes());
+    }
+    require(
+        start != before || bytes == log.bytes(),
+        "the log's size is that of its entries",
+    )?;
+    require(
+        last.term <= replica.state.term,
+        "no entry is from a future term",
+    )?;
+    let ascends = |one: &LogId, next: &LogId| one.term < next.term && one.index < next.index;
+    let ends_with_last = |began: &LogId| began.term == last.term && began.index <= last.index;
+    require(
+        log.terms().is_sorted_by(ascends) && log.terms().last().is_some_and(ends_with_last),
+        "the list of terms matches the log",
+    )?;
+    require(
+        log.configured_at() <= last.index,
+        "the configuration is that of an entry in the log",
+    )
+}
+
+fn check_flags(replica: &Replica) -> Check {
+    let (state, following) = (replica.state, &replica.following);
+    require(
+        state.amnesiac == following.nonce.is_some(),
+        "a replica has a nonce exactly while it is flagged",
+    )?;
+    require(
+        state.amnesiac || following.remembers_at.is_none(),
+        "only a flagged replica waits to clear its flag",
+    )?;
+    require(
+        !state.void || following.verified == 0,
+        "a void replica has verified no entry",
+    )
+}
+
+/// A request that waits in the wrong state would never get a reply.
+fn check_requests(replica: &Replica) -> Check {
+    let (awaits_apply, awaits_leader) = replica.reads.are_pending();
+    let has_requests = awaits_apply || awaits_leader || !replica.undecided.is_empty();
+    require(
+        !replica.ended || (!has_requests && !replica.is_leader()),
+        "a replica that has ended has no requests and does not lead",
+    )?;
+    require(
+        !replica.is_read_only || (!awaits_apply && replica.unproven.is_none()),
+        "nothing waits for a read-only store",
+    )?;
+    require(
+        !replica.is_leader() || (!awaits_leader && replica.recovering.is_none()),
+        "nothing waits for another leader at a leader",
+    )?;
+    let max_term = replica.state.term - u64::from(replica.is_leader());
+    let mut undecided = replica.undecided.iter();
+    require(
+        undecided.all(|write| write.pending.replies.next().term <= max_term),
+        "undecided writes are from a leadership that has ended",
+    )
+}
+
+fn check_leader(replica: &Replica, leadership: &Leadership) -> Check {
+    let (state, log, me) = (replica.state, &replica.log, replica.me.node);
+    require(state.vote == Some(me), "a leader has voted for itself")?;
+    require(
+        !state.amnesiac && !state.void,
+        "a leader is neither flagged nor void",
+    )?;
+    require(
+        replica.following.leader().is_none() && replica.following.incoming.is_none(),
+        "a leader follows no other",
+    )?;
+    require(
+        (log.terms().last())
+            .is_some_and(|first| first.term == state.term && first.index <= leadership.began_at)
+            && leadership.began_at <= log.last().index,
+        "a leader's log ends with the entries of its term",
+    )?;
+    require(
+        replica.commit <= replica.appends.stored(),
+        "a leader has stored what it has committed",
+    )?;
+    let members = log.configuration().members();
+    let others = members.iter().filter(|member| member.node != me);
+    let followers = leadership.followers.values();
+    require(
+        others.eq(followers.map(|follower| &follower.member)),
+        "a leader tracks exactly the other members",
+    )?;
+    require(
+        (leadership.change).is_none_or(|(index, _)| index == log.configured_at()),
+        "a pending change waits for the newest configuration",
+    )?;
+    require(
+        leadership.rounds.is_consistent(replica.commit),
+        "pending reads have a round and a committed index",
+    )
+}
+
+fn check_writes(replica: &Replica, leadership: &Leadership) -> Check {
+    let writes = &leadership.writes;
+    let (mut previous, mut bytes) = (leadership.began_at, 0);
+    for pending in &writes.pending {
+        let (next, last) = (pending.replies.next(), pending.replies.last_index());
+        require(
+            next.term == replica.state.term && previous < next.index && previous < last,
+            "pending writes are of this term and in log order",
+        )?;
+        (previous, bytes) = (last, bytes + pending.bytes);
+    }
+    require(
+        previous <= replica.log.last().index,
+        "pending writes are in the log",
+    )?;
+    require(
+        bytes == writes.bytes,
+        "the size of the pending writes is their sum",
+    )?;
+    require(
+        writes.is_empty() || (!replica.is_read_only && replica.asked_successor().is_none()),
+        "no write is pending on a read-only store, or once a successor campaigns",
+    )
+}
+
+fn check_fence(replica: &Replica, leadership: &Leadership) -> Check {
+    let Some(fence) = &leadership.fence else {
+        return Ok(());
+    };
+    let unapplied = replica.applied.index + 1..=replica.log.last().index;
+    require(
+        (fence.draining).is_none_or(|(_, index)| unapplied.contains(&index)),
+        "a fence waits only for entries that are yet to be applied",
+    )?;
+    let bytes_of = |input: &Input| match input {
+        Input::Propose { payloads, .. } => Some(payloads.iter().map(|payload| payload.len()).sum()),
+        Input::Elapse { .. } => Some(0),
+        _ => None,
+    };
+    require(
+        fence.waiting.iter().map(bytes_of).sum::<Option<usize>>() == Some(fence.waiting_bytes),
+        "only writes wait at a fence, and their size is their sum",
+    )
+}
+
+/// `next` may lie beyond the log, if the follower has entries that this leader has lost.
+fn check_progress(replica: &Replica, leadership: &Leadership, follower: &Follower) -> Check {
+    let last = replica.log.last().index;
+    require(
+        follower.stored <= last && follower.stored < follower.next,
+        "a follower has stored only entries of the log, and is sent later ones",
+    )?;
+    let inflight = &follower.inflight;
+    let max_inflight = match follower.pace {
+        Pace::Stream => replica.options.inflight,
+        Pace::Probe { .. } | Pace::Snapshot(_) => 0,
+    };
+    let is_unanswered =
+        |&upto: &u64| follower.stored < upto && upto < follower.next && upto <= last;
+    require(
+        inflight.len() <= max_inflight
+            && inflight.iter().is_sorted()
+            && inflight.iter().all(is_unanswered),
+        "appends in flight are bounded, in order and unacknowledged",
+    )?;
+    require(
+        follower.told_commit <= replica.commit,
+        "a follower is told only of commits that have happened",
+    )?;
+    require(
+        follower.round <= leadership.rounds.newest(),
+        "a follower has confirmed only rounds that have begun",
+    )
+}

@@ -1,0 +1,157 @@
+//! The invariants that relate a replica's state after an input to its state before.
+
+use super::super::{Replica, Role};
+use super::{Check, require};
+use crate::ring::effect::{HardState, Record};
+use crate::ring::entry::EntryExt as _;
+use crate::ring::ids::{Index, LogId};
+
+/// The part of a replica's state that the next one is compared with.
+#[derive(Debug)]
+pub(super) struct Summary {
+    state: HardState,
+    state_append: u64,
+    pub(super) last: LogId,
+    stored: Index,
+    commit: LogId,
+    applying: LogId,
+    applied: LogId,
+    configured_at: Index,
+    is_leader: bool,
+    is_candidate: bool,
+    is_fenced: bool,
+    has_asked_successor: bool,
+    is_installing: bool,
+    has_ended: bool,
+}
+
+impl Summary {
+    pub(super) fn of(replica: &Replica) -> Self {
+        let log = &replica.log;
+        let id_at = |index| log.id_at(index).unwrap_or(LogId { term: 0, index });
+        Self {
+            state: replica.state,
+            state_append: replica.state_append,
+            last: log.last(),
+            stored: replica.appends.stored(),
+            commit: id_at(replica.commit),
+            applying: id_at(replica.applying),
+            applied: replica.applied,
+            configured_at: log.configured_at(),
+            is_leader: replica.is_leader(),
+            is_candidate: replica.is_candidate(),
+            is_fenced: replica.is_fenced(),
+            has_asked_successor: replica.asked_successor().is_some(),
+            is_installing: replica.following.is_installing(),
+            has_ended: replica.ended,
+        }
+    }
+}
+
+pub(super) fn check(before: &Summary, replica: &Replica) -> Check {
+    let (old, new) = (before.state, replica.state);
+    require(new.term >= old.term, "the term never decreases")?;
+    require(
+        new.term > old.term || old.vote.is_none() || old.vote == new.vote,
+        "a vote stands for its term",
+    )?;
+    require(
+        replica.ended || !before.has_ended,
+        "a replica that has ended stays so",
+    )?;
+    if before.is_installing && !replica.following.is_installing() {
+        // A snapshot has replaced the log and the state, possibly by older ones (rule 13).
+        return Ok(());
+    }
+    require(
+        new == old || replica.ended || is_state_recorded(before, replica),
+        "a change of the term, the vote or a flag is logged",
+    )?;
+    require(
+        new.void || !old.void || replica.recovering.is_some(),
+        "only a snapshot or a recovery repairs a void replica",
+    )?;
+    check_log(before, replica)?;
+    check_leader(before, replica)
+}
+
+fn is_state_recorded(before: &Summary, replica: &Replica) -> bool {
+    let gathered = replica
+        .records
+        .iter()
+        .rev()
+        .find_map(|record| match record {
+            Record::HardState(state) => Some(*state),
+            _ => None,
+        });
+    match gathered {
+        Some(state) => state == replica.state,
+        None => replica.state_append > before.state_append,
+    }
+}
+
+/// Whether an entry is still in the log, or was trimmed after it was applied.
+fn is_kept(replica: &Replica, id: LogId) -> bool {
+    id.index < replica.log.before().index || replica.log.id_at(id.index) == Some(id)
+}
+
+fn check_log(before: &Summary, replica: &Replica) -> Check {
+    require(
+        replica.applied.index >= before.applied.index
+            && replica.applying >= before.applying.index
+            && is_kept(replica, before.applying),
+        "applied entries are never undone",
+    )?;
+    let is_extended = is_kept(replica, before.last);
+    require(
+        is_extended || replica.following.leader().is_some(),
+        "only a leader's entries truncate a log",
+    )?;
+    require(
+        !is_extended || replica.appends.stored() >= before.stored,
+        "durable entries stay durable",
+    )?;
+    // See `revoke_commit`. The leader of an entry's own term always has it.
+    let holds = match is_kept(replica, before.commit) {
+        true => replica.commit >= before.commit.index,
+        false => before.commit.term < replica.state.term,
+    };
+    require(holds, "only a later leader's entries revoke a commit")
+}
+
+fn check_leader(before: &Summary, replica: &Replica) -> Check {
+    let Role::Leader(leadership) = &replica.role else {
+        return Ok(());
+    };
+    require(
+        (before.is_leader || before.is_candidate) && before.state.term == replica.state.term,
+        "a leader was a candidate in its term",
+    )?;
+    let (log, last) = (&replica.log, replica.log.last());
+    require(
+        !before.has_asked_successor || replica.asked_successor().is_none() || last == before.last,
+        "a leader appends nothing while its successor campaigns",
+    )?;
+    // Entries that the driver has logged under exclusive ownership are not held, and are commands.
+    let may_be_command = |index| log.entry(index).is_none_or(|entry| entry.is_command());
+    let stays_fenced = before.is_fenced && replica.is_fenced();
+    require(
+        !stays_fenced || !(before.last.index + 1..=last.index).any(may_be_command),
+        "no write passes a fence",
+    )?;
+    if replica.commit == before.commit.index {
+        return Ok(());
+    }
+    // A sole member that cannot store its election commits its older entries: see `note_read_only`.
+    require(
+        log.term_at(replica.commit) == Some(replica.state.term)
+            || (replica.is_read_only && replica.votes_alone()),
+        "a leader commits only up to an entry of its own term",
+    )?;
+    let stored = |member| replica.stored_by(leadership, member, replica.appends.stored());
+    require(
+        log.configured_at() != before.configured_at
+            || replica.commit <= log.configuration().committed(stored),
+        "a leader commits only what a quorum has stored",
+    )
+}
