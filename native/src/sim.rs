@@ -38,7 +38,8 @@ pub struct SimArgs {
     #[arg(long, default_value_t = 20.0)]
     pub seconds: f64,
 
-    /// Number of nodes.
+    /// Number of nodes; `storm` raises it to the replication factor. A single node needs `--n 1 --w 1 --r 1`, and
+    /// `--ranges 256` or `--mode standalone` to run scripts.
     #[arg(long, default_value_t = 5)]
     pub nodes: usize,
 

@@ -157,6 +157,19 @@ fn what_asynchronous_ranges_lose_is_found_and_named() {
     assert!(total("unnamed") < total("lost"));
 }
 
+/// A single node takes the driver's local path, and runs transactions across ranges.
+#[test]
+fn a_single_node_is_linearizable_in_either_mode() {
+    for (seed, mode) in (first_seed()..).zip(["--mode standalone", "--ranges 256"]) {
+        let args = format!("--nodes 1 --n 1 --w 1 --r 1 {mode} --seconds 20 --seed {seed}");
+        let report = simulate(&Vec::from_iter(args.split(' '))).remove(0);
+        let line = format!("trilith sim {args}");
+        assert_eq!(report["violations"], Value::Array(Vec::new()), "{line}");
+        assert_eq!(report["linearizable"], Value::Bool(true), "{line}");
+        assert!(count(&report["transactions"], "scripts") > 0, "{line}");
+    }
+}
+
 /// The price of fast writes: what a leader that was cut off acknowledged alone is lost with its disk.
 #[test]
 fn what_fast_writes_lose_with_a_leaders_disk_is_found() {

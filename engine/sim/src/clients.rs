@@ -4,6 +4,7 @@
 use super::checkers::{History, OpId, Outcome};
 use super::cluster::Cluster;
 use super::digest::hash_reply;
+use super::dispatch;
 use super::keys::Keys;
 use super::requests::{Requests, classify};
 use super::setup::{Scenario, Setup};
@@ -236,7 +237,7 @@ impl Clients {
                 Ask::Command(command) => {
                     let carrier = rides.then(|| carrier_of(&command)).flatten();
                     let batch = carrier.into_iter().chain([command]).collect();
-                    node.execute(batch, how).await.pop()
+                    dispatch::execute(&node, batch, how).await.pop()
                 }
                 Ask::Scan => Some(scan(&node, range).await.unwrap_or(NOT_HERE)),
             };

@@ -32,6 +32,7 @@ mod clock_steps;
 mod cluster;
 mod digest;
 mod disk;
+mod dispatch;
 mod eviction;
 mod faults;
 mod growth;

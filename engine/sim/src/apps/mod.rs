@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::TestRuntime;
 use super::cluster::Cluster;
+use super::dispatch;
 use super::judge::read_replicas;
 use super::keys::Keys;
 use super::requests::{is_unknown, range_of};
@@ -231,9 +232,7 @@ impl Client {
                     .load(Relaxed)
                     .then_some(Reply::NullArray)
             });
-            let reply = node
-                .execute_blocking(command, Consistency::default(), cancel)
-                .await;
+            let reply = dispatch::execute_one(&node, command, Consistency::default(), cancel).await;
             *shared.reply.lock() = Some(reply);
         });
         Some(Request {

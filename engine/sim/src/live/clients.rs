@@ -12,6 +12,7 @@ use super::record::Part;
 use super::ring::{Due, Ring};
 use crate::checkers::Outcome;
 use crate::digest::hash_reply;
+use crate::dispatch;
 use crate::requests::{Request, Requests, classify, range_of};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::{Consistency, Imported, Service};
@@ -202,8 +203,7 @@ impl Ring {
         self.clients
             .requests
             .send(cluster, request, |node| async move {
-                let never = std::future::pending();
-                node.execute_blocking(command, how, never).await
+                dispatch::execute_unencoded(&node, command, how).await
             });
         id
     }

@@ -6,6 +6,7 @@ mod eviction;
 mod grow;
 mod regressions;
 mod rows;
+mod single_node;
 mod standalone;
 mod transactions;
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::TestRuntime;
+use crate::dispatch;
 use crate::scripts::from_words;
 use crate::wire::Node;
 use trilith_cluster::ring::driver::Consistency;
@@ -180,7 +181,7 @@ impl Connection {
         if std::mem::replace(&mut self.has_watched, self.client.has_watches()) {
             how = how.strong();
         }
-        let replies = self.node.execute(batch, how).await;
+        let replies = dispatch::execute(&self.node, batch, how).await;
         let mut replies = replies.into_iter();
         for slot in take(&mut self.slots) {
             let mut next = || replies.next().unwrap_or(NO_REPLY);

@@ -9,15 +9,13 @@ use super::contents::difference;
 use super::findings::SharedFindings;
 use super::templates::{Keys, TYPES};
 use crate::TestRuntime;
+use crate::dispatch::{decode, execute_observed};
 use crate::scripts::{Course, KILLED, Program, from_words, to_words};
 use crate::wire::Node;
 use crate::workload::{parse_line, split_line};
-use trilith_cluster::ring::driver::{Batch, Consistency};
+use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::testing::show;
-use trilith_redis::command::{
-    Command, Encoder, Parsed, Protocol, Reply, ReplyStream, Transaction, Volatile, parse,
-};
-use trilith_redis::resp::read_reply;
+use trilith_redis::command::{Command, Parsed, Reply, Transaction, Volatile, parse};
 use trilith_store::Runtime;
 use trilith_store::random::Random;
 
@@ -162,20 +160,11 @@ impl Client {
 
     /// Sends a pipeline as the server's connections do, so that replies may come in pages.
     async fn send(&self, commands: Vec<Command>) -> Vec<Reply> {
-        let how = Consistency {
-            streams: true,
-            ..Consistency::default()
+        let count = |reply: &Reply| {
+            let mut findings = self.findings.lock();
+            findings.count("paged reply", reply.has_long().into());
         };
-        let (mut batch, mut replies) = (Batch::from_iter(commands), Vec::new());
-        while !batch.is_empty() {
-            for reply in self.node.execute_some(&mut batch, how).await {
-                self.findings
-                    .lock()
-                    .count("paged reply", reply.has_long().into());
-                replies.push(receive(reply).await);
-            }
-        }
-        replies
+        execute_observed(&self.node, commands, Consistency::default(), count).await
     }
 
     fn record(&self, request: &Request, reply: &Reply) {
@@ -233,24 +222,6 @@ fn summary(lines: &[String]) -> String {
     let mut lines = Vec::from_iter(lines.iter().map(|line| format!("{line:.60}")));
     lines.dedup_by(|one, other| one.starts_with("XADD") && other.starts_with("XADD"));
     lines.join("; ")
-}
-
-/// A reply as a RESP2 client receives it.
-async fn receive(reply: Reply) -> Reply {
-    let (mut stream, mut bytes) = (ReplyStream::new(reply), Vec::new());
-    while !stream.is_done() {
-        let mut encoder = Encoder::new(&mut bytes, Protocol::Resp2);
-        if let Err(error) = stream.write_some(&mut encoder).await {
-            return Reply::Error(format!("UNKNOWN connection closed: {error}").into());
-        }
-    }
-    decode(&bytes)
-}
-
-fn decode(bytes: &[u8]) -> Reply {
-    let (reply, len) = read_reply(bytes).unwrap().expect("the reply is complete");
-    assert_eq!(len, bytes.len(), "bytes follow the reply");
-    reply
 }
 
 fn describe(reply: &Reply, is_unordered: bool) -> String {
