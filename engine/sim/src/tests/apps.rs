@@ -25,12 +25,14 @@ fn packed_and_large_queues_deliver_while_their_ranges_move() {
 #[test]
 fn a_broken_wake_up_is_noticed() {
     keeps_its_promise(only_queues(1, &[]));
-    let report = run(Setup {
-        mutation: mutation_named("skip-wake-up"),
-        ..only_queues(1, &[])
-    });
+    let broken = |seed| {
+        run(Setup {
+            mutation: mutation_named("skip-wake-up"),
+            ..only_queues(seed, &[])
+        })
+    };
     let is_stuck = |what: &String| what.ends_with("although an element is available");
-    assert!(report.violations.iter().any(is_stuck), "{report:#?}");
+    assert!((1..=10).any(|seed| broken(seed).violations.iter().any(is_stuck)));
 }
 
 #[test]

@@ -74,16 +74,6 @@ fn a_cluster_of_one_grows_to_five() {
 }
 
 #[test]
-fn a_read_does_not_wait_for_an_answer_that_came_during_a_snapshot() {
-    let report = run(Setup {
-        nodes: 1,
-        arcs: 8,
-        ..growing(57, &[])
-    });
-    assert!(report.is_clean(), "{report:#?}");
-}
-
-#[test]
 fn growing_goes_on_through_crashes_and_loss() {
     for seed in 1..4 {
         let setup = Setup {

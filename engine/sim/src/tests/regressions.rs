@@ -1,6 +1,7 @@
-//! Runs that have failed once, each with its cause.
+//! Situations in which the simulator itself was once wrong. Each test forces its situation, and asserts that it occurred.
 
 use super::*;
+use crate::replicas::ReplicaStatus;
 use trilith_store::Work;
 use trilith_store::storage::faulty::{Fault as DiskFault, OpKind, Plan, When};
 
@@ -14,58 +15,20 @@ fn setup(seed: u64, row: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
     }
 }
 
-fn with(schedule: &str, setup: Setup) -> Setup {
-    let faults = schedule
-        .split(',')
-        .map(|fault| fault.parse().unwrap())
-        .collect();
-    Setup {
-        schedule: Some(faults),
-        ..setup
-    }
-}
-
-/// The network duplicated a forwarded INCR, and the leader proposed it twice.
-#[test]
-fn a_forwarded_write_that_arrives_twice_counts_once() {
-    for seed in 1..5 {
-        let setup = Setup {
-            think_ms: 10,
-            ..setup(seed, (3, 2, 2), &[])
-        };
-        keeps_its_promise(with(
-            "duplicate@700+4000:87b1a6a2,duplicate@900+4000:87b1a6a3",
-            setup,
-        ));
-    }
-}
-
-/// A leader lost writes that it had applied alone and no longer held in memory, without listing them.
-#[test]
-fn what_a_lone_leader_loses_is_named() {
-    let mut lost = 0;
-    for seed in 1..13 {
-        let setup = Setup {
-            millis: 2_560,
-            ..setup(seed, (3, 1, 1), &[])
-        };
-        let setup = with("crash@1487+586:592e9b60,partition@1768+500:dbeba33", setup);
-        let report = run(setup);
-        assert!(report.is_clean() && report.unnamed == 0, "{report:#?}");
-        lost += report.lost;
-    }
-    assert!(lost > 0);
-}
-
 /// A leader had committed a write that no replica had applied yet: the replicas were equal, clients were idle, and the
 /// judge called the write lost.
 #[test]
 fn a_range_has_not_settled_before_its_last_write_can_be_read() {
     let mut simulation = Simulation::new(setup(3, (3, 2, 2), &[]));
-    let mut settled = 0;
+    let (mut settled, mut unapplied) = (0, 0);
     for now_ms in 1_000..2_000 {
         simulation.run_to(now_ms);
         for range in simulation.ranges() {
+            let replicas = simulation.cluster.replicas(range);
+            let applied = replicas[0].applied;
+            let are_equal = replicas.iter().all(|replica| replica.applied == applied);
+            let is_ahead = |replica: &ReplicaStatus| replica.is_leader && replica.last != applied;
+            unapplied += u32::from(are_equal && replicas.iter().any(is_ahead));
             if simulation.has_settled(range).is_ok() {
                 let leader = simulation.cluster.leader_of(range).unwrap();
                 assert_eq!(leader.applied, leader.last, "range {range} at {now_ms} ms");
@@ -73,7 +36,7 @@ fn a_range_has_not_settled_before_its_last_write_can_be_read() {
             }
         }
     }
-    assert!(settled > 1_000, "{settled}");
+    assert!(settled > 1_000 && unapplied > 10, "{settled} {unapplied}");
 }
 
 /// A client heard both a reply and the loss of its connection, retried twice, and took the second reply for that of its
@@ -89,6 +52,9 @@ fn a_client_retries_once_when_its_connection_breaks() {
                 .disconnect(place, &mut simulation.cluster);
         }
     }
+    let failures = &simulation.clients.failures;
+    let broken = failures.iter().filter(|failure| failure.contains("Gone"));
+    assert!(broken.count() > 5, "{failures:#?}");
     let report = simulation.conclude();
     assert!(report.is_clean(), "{report:#?}");
 }
@@ -111,13 +77,30 @@ fn a_log_under_repair_counts_as_a_fault() {
     assert!(simulation.is_whole());
 }
 
+/// After a dead node is removed from three, each range has one voter until its replacement has caught up. No quorum
+/// survives the loss of that disk, so the simulator must inject no such fault.
 #[test]
-fn three_nodes_lose_no_second_disk_while_they_have_one_voter() {
-    for seed in 1..=3 {
-        keeps_its_promise(Setup {
-            nodes: 3,
-            millis: 10_000,
-            ..setup(seed, (3, 2, 2), &[FaultKind::DiskSwap, FaultKind::Crash])
-        });
+fn a_range_with_one_voter_counts_as_a_fault() {
+    let mut simulation = Simulation::new(Setup {
+        nodes: 3,
+        clients: 2,
+        ..setup(1, (3, 2, 2), &[])
+    });
+    simulation.run_to(1_000);
+    simulation.swap_disk(2, 4_000);
+    let mut exposed_ms = 0;
+    for now_ms in 5_000..8_000 {
+        simulation.run_to(now_ms);
+        let cluster = &simulation.cluster;
+        let is_replaced = cluster.nodes().count() == 3 && simulation.steward.dead.is_empty();
+        let ranges = simulation.ranges().into_iter();
+        let mut leaders = ranges.filter_map(|range| cluster.leader_of(range));
+        if is_replaced && leaders.any(|leader| leader.configuration.voters.members.len() == 1) {
+            assert!(!simulation.is_whole(), "at {now_ms} ms");
+            exposed_ms += 1;
+        }
     }
+    assert!(exposed_ms > 0);
+    let report = simulation.conclude();
+    assert!(report.is_clean(), "{report:#?}");
 }

@@ -43,16 +43,3 @@ fn a_cluster_of_one_grows_to_five() {
         ..standalone(1, (3, 2, 2), &[])
     });
 }
-
-/// With these seeds, a pipeline waits for a replica that is then removed, or gets a snapshot.
-#[test]
-fn a_pipeline_does_not_wait_for_an_entry_that_its_node_will_not_apply() {
-    for seed in [3, 8, 29] {
-        keeps_its_promise(Setup {
-            scenario: Scenario::Grow,
-            nodes: 1,
-            millis: 4_000,
-            ..standalone(seed, (3, 2, 2), &[])
-        });
-    }
-}

@@ -6,6 +6,7 @@ mod backup;
 mod blocking;
 mod builds;
 mod builds_model;
+mod call_encoding;
 mod catch_up;
 mod clock;
 mod cluster;
@@ -16,6 +17,8 @@ mod failures;
 mod field_expiry;
 mod forwarding;
 mod full_disk;
+mod gate;
+mod joins;
 mod large_values;
 mod load;
 mod map;
@@ -31,6 +34,7 @@ mod script_host;
 mod scripts;
 mod short_way;
 mod standalone;
+mod tampering;
 mod watches;
 
 use std::collections::BTreeMap;
@@ -48,7 +52,7 @@ use trilith_redis::Mode;
 use trilith_redis::command::{Command, Parsed, Reply, Transaction, parse};
 use trilith_store::sim::TestRuntime;
 use trilith_store::storage::faulty::CrashMode;
-use trilith_store::{FaultyStorage, Runtime, Work, db};
+use trilith_store::{FaultyStorage, MaybeSend, Runtime, Work, db};
 
 type Node = Driver<FaultyStorage, TestRuntime>;
 
@@ -57,10 +61,19 @@ type Node = Driver<FaultyStorage, TestRuntime>;
 struct Wire {
     queues: Arc<Mutex<BTreeMap<NodeId, Vec<Vec<u8>>>>>,
     sent_bytes: Arc<Mutex<BTreeMap<NodeId, usize>>>,
+    tap: Arc<Mutex<Option<Box<dyn Tap>>>>,
 }
 
+/// Inspects or changes each packet as it is sent.
+trait Tap: FnMut(&mut Packet) + MaybeSend {}
+
+impl<F: FnMut(&mut Packet) + MaybeSend> Tap for F {}
+
 impl Transport for Wire {
-    fn send(&self, packet: Packet) {
+    fn send(&self, mut packet: Packet) {
+        if let Some(tap) = &mut *self.tap.lock() {
+            tap(&mut packet);
+        }
         if let Some(queue) = self.queues.lock().get_mut(&packet.to) {
             let packet_bytes = postcard::to_allocvec(&packet).unwrap();
             *self.sent_bytes.lock().entry(packet.to).or_default() += packet_bytes.len();
@@ -76,6 +89,11 @@ impl Transport for Wire {
 }
 
 impl Wire {
+    /// Replaces the tap.
+    fn set_tap(&self, tap: impl FnMut(&mut Packet) + MaybeSend + 'static) {
+        *self.tap.lock() = Some(Box::new(tap));
+    }
+
     /// Bytes sent to a node by all others.
     fn sent_bytes(&self, to: NodeId) -> usize {
         self.sent_bytes.lock().get(&to).copied().unwrap_or(0)

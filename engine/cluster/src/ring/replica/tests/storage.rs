@@ -193,3 +193,70 @@ fn a_snapshot_replaces_the_state_and_merges_nothing() {
         cluster
     });
 }
+
+/// A leader must keep in memory what only it has stored, or it could not list these writes when it loses them.
+#[test]
+fn a_lone_leader_names_more_lost_writes_than_it_normally_keeps() {
+    let options = Options {
+        keep_bytes: 200,
+        ..Options::default()
+    };
+    let mut cluster = Cluster::with((3, 1, 1), 3, options, Policy::Always, 1);
+    cluster.elect(1);
+    cluster.run(200);
+    cluster.isolate(1);
+    for _ in 0..20 {
+        let write = cluster.push(1);
+        cluster.settle();
+        assert!(cluster.is_done(write));
+    }
+    cluster.run(3_000);
+    // It trims its log once more, now as a follower.
+    assert!(!cluster.range(1).is_leader());
+    cluster.flush(1, 0);
+    cluster.push(cluster.leader().unwrap());
+    cluster.heal();
+    assert!(cluster.run_until(3_000, Cluster::agrees));
+    let named = cluster.disk(1).lost().iter().map(|(lost, _)| lost.len());
+    assert_eq!(named.sum::<usize>(), 20);
+    cluster.check_acknowledged();
+    assert_sound(&cluster);
+}
+
+/// A replica drops messages while it installs a snapshot, so it has to ask again afterwards.
+#[test]
+fn a_read_does_not_wait_for_a_reply_that_came_during_a_snapshot() {
+    let options = Options {
+        keep_bytes: 0,
+        ..Options::default()
+    };
+    let mut cluster = Cluster::with((3, 2, 2), 3, options, Policy::Always, 1);
+    cluster.elect(1);
+    cluster.crash(3);
+    for _ in 0..5 {
+        cluster.push(1);
+        cluster.run(20);
+    }
+    cluster.restart(3);
+    cluster.hold_settles(3);
+    assert!(cluster.run_until(500, |cluster| cluster.range(3).leader().is_some()));
+
+    let read = cluster.read(3, STRONG);
+    let is_reply = |message: &Message| matches!(message.body, Body::ReadIndex { .. });
+    let is_installing = |cluster: &Cluster| cluster.range(3).following.is_installing();
+    for _ in 0..100 {
+        cluster.pass(10);
+        cluster.deliver(|message| !is_reply(message));
+        cluster.settle_disks();
+        if !is_installing(&cluster) {
+            cluster.settle_held(3);
+        } else if cluster.deliver(is_reply) > 0 {
+            assert_eq!(cluster.outcome(read), None);
+            cluster.release(3);
+            cluster.run(200);
+            assert!(cluster.is_done(read), "{:?}", cluster.outcome(read));
+            return assert_sound(&cluster);
+        }
+    }
+    panic!("no reply came during a snapshot: {}", cluster.describe());
+}

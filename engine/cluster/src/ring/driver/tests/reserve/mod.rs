@@ -3,6 +3,7 @@
 mod crashes;
 mod deletes;
 mod refills;
+mod voided;
 
 use trilith_redis::command::STORAGE_FULL;
 use trilith_store::db::Access;
