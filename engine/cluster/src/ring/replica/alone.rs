@@ -78,7 +78,9 @@ impl Replica {
         let goes_on =
             leadership.handover.is_none() && leadership.change.is_none() && !self.is_read_only;
         let last = self.log.last();
+        // The owner's writes would not wait at a fence.
         let is_at_rest = self.records.is_empty()
+            && leadership.fence.is_none()
             && self.undecided.is_empty()
             && self.applied == last
             && self.commit == last.index

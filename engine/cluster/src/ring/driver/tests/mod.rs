@@ -14,6 +14,7 @@ mod dead_data;
 mod eviction;
 mod explain;
 mod failures;
+mod fence;
 mod field_expiry;
 mod forwarding;
 mod full_disk;
