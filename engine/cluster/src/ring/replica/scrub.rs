@@ -207,6 +207,8 @@ impl Replica {
         let told = self.scrubs.told.take_if(|id| id.index == at);
         let is_of_term = told.is_some_and(|id| id.term == self.state.term);
         if is_of_term && !self.is_leader() && !self.state.void {
+            // It may have begun to campaign since it sent its digest, and a void replica must not lead.
+            self.role = Role::Follower;
             self.distrust();
         }
     }

@@ -145,3 +145,30 @@ fn a_word_to_replace_that_comes_again_does_no_harm() {
     cluster.replay(kept);
     assert!(!cluster.range(2).state().void);
 }
+
+/// A void leader could apply nothing, and no replica would send it a snapshot.
+#[test]
+fn a_candidate_that_learns_that_it_differs_stops_campaigning() {
+    let mut cluster = watched((3, 2, 2));
+    cluster.rot(2);
+    cluster.scrub(1);
+    let is_verdict = |message: &Message| matches!(message.body, Body::Replace { .. });
+    while cluster.copy(is_verdict).is_empty() {
+        cluster.pass(10);
+        cluster.deliver(|_| true);
+        cluster.settle_disks();
+    }
+    let verdict = cluster.copy(is_verdict);
+    cluster.drop_messages(|_| true);
+    // The leader restarts, so that both other replicas grant their votes.
+    cluster.crash(1);
+    cluster.restart(1);
+    while !cluster.range(2).is_candidate() {
+        cluster.tick(2, 20);
+    }
+    cluster.replay(verdict);
+    assert!(cluster.range(2).state().void);
+    cluster.settle();
+    assert!(!cluster.range(2).is_leader());
+    assert!(cluster.run_until(5_000, Cluster::agrees));
+}
