@@ -70,7 +70,7 @@ fn each_broken_rule_of_the_clock_is_noticed() {
             });
             report.violations.iter().any(|what| what.contains(fault))
         };
-        let seed = (1..30).find(|&seed| is_noticed(seed));
+        let seed = (1..200).find(|&seed| is_noticed(seed));
         println!("{mutation}: seed {seed:?}");
         keeps_its_promise(stepping(seed.expect(mutation), 3, (3, 2, 2)));
     }

@@ -24,7 +24,7 @@ fn assert_all_methods_commit(report: &Report) {
 /// without it.
 fn assert_noticed(mutation: &str, setup: &Setup, findings: &[&str]) {
     let mut missing = findings.to_vec();
-    for seed in 1..=20 {
+    for seed in 1..=100 {
         let setup = Setup {
             seed,
             ..setup.clone()

@@ -24,6 +24,7 @@ mod large_values;
 mod load;
 mod map;
 mod memory;
+mod mutants;
 mod pages;
 mod pipelines;
 mod readiness;
