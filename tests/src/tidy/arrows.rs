@@ -2,7 +2,7 @@
 
 use crate::source::SourceFile;
 
-use super::code::{code_outside_tests, is_test, test_modules};
+use super::paths::Crate;
 use super::{Breach, hold, made_up};
 
 /// What every module may use: the words of the language that they speak to each other.
@@ -39,85 +39,13 @@ const MAY_USE: [(&str, &[&str]); 14] = [
     ("restore", &["ring"]),
 ];
 
-/// The modules at the crate's top that `line` names, seen from a file whose own module path is `depth`
-/// names long.
-fn modules_named(line: &str, depth: usize) -> Vec<String> {
-    let mut found = Vec::new();
-    for (at, _) in line.match_indices("crate::") {
-        let partial = line[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_' || c == '$');
-        if !partial {
-            heads(&line[at + "crate::".len()..], &mut found);
-        }
-    }
-    // As many `super::` as there are names leave the room.
-    let climb = "super::".repeat(depth);
-    if depth > 0
-        && let Some(at) = line.find(&climb)
-    {
-        heads(&line[at + climb.len()..], &mut found);
-    }
-    found
-}
-
-/// The first name of a path, or of each path of a group: `a::b` is a, `{a, b::{c, d}}` is a and b.
-fn heads(rest: &str, found: &mut Vec<String>) {
-    let Some(group) = rest.strip_prefix('{') else {
-        let end = rest
-            .find(|c: char| !c.is_alphanumeric() && c != '_')
-            .unwrap_or(rest.len());
-        found.push(rest[..end].to_owned());
-        return;
-    };
-    let mut level = 0;
-    let mut start = 0;
-    for (at, c) in group.char_indices() {
-        match c {
-            '{' => level += 1,
-            '}' if level > 0 => level -= 1,
-            ',' | '}' if level == 0 => {
-                heads(group[start..at].trim(), found);
-                start = at + 1;
-                if c == '}' {
-                    return;
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-/// The statements of a file, each `use` in one piece and with the line that it begins on.
-fn statements(file: &SourceFile) -> Vec<(usize, String)> {
-    let mut out: Vec<(usize, String)> = Vec::new();
-    let mut open = false;
-    for (number, line) in code_outside_tests(file).into_iter().enumerate() {
-        let line = line.trim();
-        match out.last_mut() {
-            Some((_, statement)) if open => statement.push_str(line),
-            _ => out.push((number + 1, line.to_owned())),
-        }
-        let begins =
-            line.starts_with("use ") || line.starts_with("pub use ") || line.starts_with("pub(");
-        open = (open || (begins && line.contains("use "))) && !line.ends_with(';');
-    }
-    out
-}
-
 fn forbidden_arrows(files: &[SourceFile]) -> Vec<Breach> {
     let mut breaches = Vec::new();
-    let tests = test_modules(files);
-    for file in files {
-        let Some(inside) = (LAYERED.iter())
-            .find_map(|root| file.path.strip_prefix(root))
-            .and_then(|p| p.strip_suffix(".rs"))
-        else {
+    let crates = LAYERED.map(|root| Crate::containing(root, files));
+    for module in crates.iter().flat_map(Crate::modules) {
+        let (file, Some(&room)) = (module.file, module.path.get(1)) else {
             continue;
         };
-        if inside == "lib" || is_test(&file.path, &tests) {
-            continue;
-        }
-        let path: Vec<&str> = inside.split('/').filter(|name| *name != "mod").collect();
-        let room = path[0];
         let Some(may_use) = allowed(room) else {
             breaches.push(Breach::new(
                 file,
@@ -126,19 +54,19 @@ fn forbidden_arrows(files: &[SourceFile]) -> Vec<Breach> {
             ));
             continue;
         };
-        for (line, statement) in statements(file) {
-            for other in modules_named(&statement, path.len()) {
-                let is_room = MAY_USE.iter().any(|(name, _)| *name == other);
-                if is_room && other != room && !may_use.contains(&other.as_str()) {
-                    breaches.push(Breach::new(
-                        file,
-                        line,
-                        format!("{room} must not know {other}"),
-                    ));
-                }
+        for mention in &module.mentions {
+            let ["crate", other, ..] = mention.path[..] else {
+                continue;
+            };
+            let is_room = MAY_USE.iter().any(|(name, _)| *name == other);
+            if is_room && other != room && !may_use.contains(&other) {
+                let what = format!("{room} must not know {other}");
+                breaches.push(Breach::new(file, mention.line, what));
             }
         }
     }
+    // A group of imports is one breach.
+    breaches.dedup();
     breaches
 }
 

@@ -8,7 +8,7 @@ use super::{Breach, hold, made_up};
 
 /// The code of a file without comments and without what is compiled for tests only. What is left out is
 /// blank, so that line numbers stay.
-pub(super) fn code_outside_tests(file: &SourceFile) -> Vec<String> {
+fn code_outside_tests(file: &SourceFile) -> Vec<String> {
     let mut lines: Vec<String> = file
         .text
         .lines()
@@ -23,7 +23,7 @@ pub(super) fn code_outside_tests(file: &SourceFile) -> Vec<String> {
 }
 
 /// The lines of each item under `#[cfg(test)]`. rustfmt has put the brace that ends an item under its start.
-fn test_items(text: &str) -> Vec<Range<usize>> {
+pub(super) fn test_items(text: &str) -> Vec<Range<usize>> {
     let lines: Vec<&str> = text.lines().collect();
     let mut items = Vec::new();
     let mut at = 0;
@@ -36,7 +36,8 @@ fn test_items(text: &str) -> Vec<Range<usize>> {
         let end_of_block = format!("{}}}", &line[..line.len() - line.trim_start().len()]);
         let is_item = |line: &&str| !line.trim_start().starts_with('#');
         let first = at + lines[at..].iter().take_while(|line| !is_item(line)).count();
-        let ends_at_once = lines.get(first).is_none_or(|line| line.ends_with(';'));
+        // A field or variant ends with a comma.
+        let ends_at_once = (lines.get(first)).is_none_or(|line| line.ends_with([';', ',', '}']));
         let rest = lines[first.min(lines.len())..].iter();
         let last = match ends_at_once {
             true => first,

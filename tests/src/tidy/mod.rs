@@ -5,10 +5,17 @@
 
 mod arrows;
 mod code;
+mod cycles;
 mod links;
+mod paths;
 mod text;
+mod tokens;
+mod types;
 
 use crate::source::{self, SourceFile};
+
+/// The driver's directory, which has stricter rules than the rest.
+const DRIVER: &str = "engine/cluster/src/ring/driver";
 
 /// A place that breaks a rule: path, line (from 1), and what is wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
