@@ -43,9 +43,9 @@ fn imports_within<'c, 'a>(library: &'c Crate<'a>, parent: &[&str]) -> Vec<Import
 }
 
 /// Reports the cycles of more than `limit` modules. Each file counts as its ancestor whose path has `depth` segments.
-fn cycles(imports: &[Import], depth: usize, limit: usize) -> Vec<Breach> {
-    let name = |module: &Module| module.path[..depth.min(module.path.len())].join("::");
-    let mut edges: BTreeMap<String, BTreeMap<String, &Import>> = BTreeMap::new();
+fn cycles(imports: &[Import<'_, '_>], depth: usize, limit: usize) -> Vec<Breach> {
+    let name = |module: &Module<'_>| module.path[..depth.min(module.path.len())].join("::");
+    let mut edges: BTreeMap<String, BTreeMap<String, &Import<'_, '_>>> = BTreeMap::new();
     for import in imports {
         let (from, to) = (name(import.from), name(import.to));
         if from != to {
@@ -80,7 +80,7 @@ fn cycles(imports: &[Import], depth: usize, limit: usize) -> Vec<Breach> {
             names.len(),
             names.join(", ")
         );
-        let closing: Vec<&Import> = (members.iter())
+        let closing: Vec<&Import<'_, '_>> = (members.iter())
             .flat_map(|member| &edges[*member])
             .filter_map(|(to, import)| members.contains(&to).then_some(*import))
             .collect();
@@ -106,7 +106,7 @@ fn cycles(imports: &[Import], depth: usize, limit: usize) -> Vec<Breach> {
 }
 
 /// Checks the children of `parent`. A folder counts as one module, and the parent's own file as another.
-fn sibling_cycles(library: &Crate, parent: &[&str], limit: usize) -> Vec<Breach> {
+fn sibling_cycles(library: &Crate<'_>, parent: &[&str], limit: usize) -> Vec<Breach> {
     cycles(&imports_within(library, parent), parent.len() + 1, limit)
 }
 
@@ -184,6 +184,7 @@ fn every_form_of_import_closes_a_cycle() {
         "/// See [`super::a::A`].",
         "const S: &str = \"super::a::A\";",
         "use other::a::A;",
+        "use super::a::{self};",
         "#[cfg(test)]\nmod tests {\n    use super::super::a::A;\n}",
     ] {
         assert_eq!(closed_by(text), [""; 0], "{text}");

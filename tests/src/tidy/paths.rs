@@ -15,7 +15,7 @@ const DEFINING: [&str; 8] = [
 /// A longer chain of imports is a loop, as two glob imports can form.
 const MAX_HOPS: usize = 8;
 
-/// The segments of a path.
+/// The segments of a path. A final `*` means that the segment before it is a module.
 pub(super) type Path<'a> = Vec<&'a str>;
 
 /// A path in a `use` statement or in other code.
@@ -141,10 +141,14 @@ impl<'a> Module<'a> {
             return after;
         }
         let path = anchored(&path, scope);
-        self.mention(at - 1, path.clone(), is_reexport);
+        // These two forms name a module, even if a function has the same name.
+        let glob = [&path[..], &["*"]].concat();
+        let is_module = self.text(at) == "*" || self.text(at - 1) == "self";
+        let mentioned = if is_module { &glob } else { &path };
+        self.mention(at - 1, mentioned.clone(), is_reexport);
         let (name, after) = match self.text(at) {
             "*" => {
-                self.globs.push([&path[..], &["*"]].concat());
+                self.globs.push(glob);
                 return at + 1;
             }
             "as" => (self.text(at + 1), at + 2),
@@ -263,7 +267,8 @@ impl<'a> Crate<'a> {
             return Some(Target::Item(module, name));
         }
         if let Some(path) = module.imported.get(name) {
-            return self.follow(module, path, hops);
+            let glob = if is_last { &[][..] } else { &["*"] };
+            return self.follow(module, &[path, glob].concat(), hops);
         }
         let through_glob = |glob: &Path<'a>| match self.follow(module, glob, hops)? {
             Target::Module(source) => self.look_up(source, name, is_last, hops.checked_sub(1)?),

@@ -46,7 +46,7 @@ pub(super) fn is_name(text: &str) -> bool {
 /// The index after the token at `start` or, if that opens a bracket, after the closing one.
 ///
 /// Only use this on `<` in a type, where it cannot be an operator.
-pub(super) fn skip_group(tokens: &[Token], start: usize) -> usize {
+pub(super) fn skip_group(tokens: &[Token<'_>], start: usize) -> usize {
     let open = text_at(tokens, start);
     let close = match open {
         "(" => ")",

@@ -12,7 +12,7 @@ const MAX_FIELDS: usize = 15;
 const MAX_IMPL_FILES: usize = 8;
 
 /// The index of the first of `wanted` from `at` on that is not inside brackets.
-fn find_outside_brackets(tokens: &[Token], mut at: usize, wanted: &[&str]) -> usize {
+fn find_outside_brackets(tokens: &[Token<'_>], mut at: usize, wanted: &[&str]) -> usize {
     while at < tokens.len() && !wanted.contains(&tokens[at].text) {
         at = skip_group(tokens, at);
     }
@@ -32,7 +32,7 @@ fn elements<'t, 'a>(tokens: &'t [Token<'a>], start: usize) -> Vec<&'t [Token<'a>
 }
 
 /// The number of fields of the struct or variant whose name is the token `name`.
-fn field_count(tokens: &[Token], name: usize) -> usize {
+fn field_count(tokens: &[Token<'_>], name: usize) -> usize {
     let mut body = find_outside_brackets(tokens, name, &["(", "{", ";", "=", "where"]);
     if text_at(tokens, body) == "where" {
         body = find_outside_brackets(tokens, body, &["{", ";"]);
