@@ -1,14 +1,12 @@
-//! Requests that a node sends to all others.
+//! Requests that a node sends to all others. [`peers`](crate::peers) carries them out.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use trilith_redis::command::Reply;
 use trilith_session::pubsub::Announcement;
 
-use crate::Host;
-use crate::replication::fence;
-use crate::scripting::{Kind, SentBy};
-use crate::{Shared, announcements, consistency, live, stats};
+use crate::Platform;
+use crate::script_state::Kind;
 
 /// A command that every other node carries out too.
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,39 +49,15 @@ struct AnnouncementFields {
 
 impl Broadcast {
     /// Returns the replies of the nodes that are reachable.
-    pub async fn send<H: Host>(&self, host: &H) -> Vec<Reply> {
+    pub async fn send<H: Platform>(&self, host: &H) -> Vec<Reply> {
         let request = postcard::to_allocvec(self).unwrap_or_default();
         host.ask_hosts(request.into()).await
     }
 
     /// Sends it if the nodes act as one server.
-    pub async fn send_if_standalone<H: Host>(&self, host: &H) {
+    pub async fn send_if_standalone<H: Platform>(&self, host: &H) {
         if host.is_standalone_cluster() {
             self.send(host).await;
         }
-    }
-
-    /// Carries it out on this node.
-    pub async fn answer<H: Host>(self, shared: &Shared<H>, host: &H) -> Reply {
-        match self {
-            Self::Kill(kind) => return shared.scripts.running.kill(kind),
-            Self::LoadScript(body) => {
-                if let Err(reply) = shared.scripts.cache.load::<H>(&body, SentBy::Load).await {
-                    return reply;
-                }
-            }
-            Self::FlushScripts => shared.scripts.cache.flush(),
-            Self::KeyspaceEvents(bits) => live::set_keyspace_events(bits, shared, host).await,
-            Self::Subscribers {
-                node,
-                process,
-                announcement,
-            } => return announcements::receive(node, process, announcement, shared),
-            Self::CountKeys => return stats::answer_count_keys(host).await,
-            Self::Host(request) => return host.answer_peer(&request, shared),
-            Self::Fence(wanted) => return fence::set_here(wanted, shared, host).await,
-            Self::Fsync => return consistency::fsync_here(host).await,
-        }
-        Reply::OK
     }
 }

@@ -29,9 +29,9 @@ use trilith_session::clients::{Entry, REST_AFTER_S};
 use trilith_session::{Cause, Client, CommandId};
 use trilith_store::Runtime as _;
 
+use super::fence::FENCED;
 use super::live::Setting;
-use super::replication::Handshake;
-use super::replication::fence::FENCED;
+use super::replicas::Handshake;
 use super::scripting::{Caller, Invocation};
 use super::shared::Shared;
 use super::watch::Round;

@@ -1,25 +1,21 @@
 //! What the front end needs from the program that it runs in.
 
-use std::fmt;
 use std::io;
-use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
-use trilith_cluster::ring::driver::{Driver, View};
+use trilith_cluster::ring::driver::View;
 use trilith_redis::command::table::unknown_command;
 use trilith_redis::command::{Command, Reply, Session, Task};
 use trilith_redis::resp::Foreign;
 use trilith_session::access::Users;
 use trilith_session::clients::Origin;
 use trilith_session::pubsub::Published;
-use trilith_store::{MaybeSend, MaybeSync, Runtime, Storage};
 
-use crate::Shared;
-use crate::info::{ClusterInfo, Lines, Process};
-use crate::stats::Stats;
+use crate::stats::{ClusterInfo, Lines, Process, Stats};
+use crate::{Platform, Shared};
 
 /// What a publisher has to wait for before it publishes again, if anything.
 pub type Backpressure = Option<Pin<Box<dyn Task>>>;
@@ -50,55 +46,16 @@ pub trait Stream {
     }
 }
 
-/// A handle to a running node and its platform. The defaults suit a single node with one thread and no configuration files.
+/// The hooks by which a program extends the front end. The defaults suit a single node without configuration files.
 #[expect(
     async_fn_in_trait,
     reason = "hosts spawn the tasks, and know their concrete types"
 )]
-pub trait Host:
-    Deref<Target = Driver<Self::Storage, Self::Runtime>>
-    + Clone
-    + fmt::Debug
-    + MaybeSend
-    + MaybeSync
-    + 'static
-{
-    /// The node's storage.
-    type Storage: Storage;
-    /// The node's runtime.
-    type Runtime: Runtime;
+pub trait Host: Platform {
     /// The transport of a connection.
     type Stream: Stream;
-    /// The host's own part of [`Shared`].
-    type Extension: fmt::Debug + MaybeSend + MaybeSync;
     /// The host's own part of a connection's state.
     type ClusterSession;
-
-    /// The highest `maxmemory` that CONFIG SET accepts.
-    const MAX_MEMORY_BYTES: u64 = u64::MAX;
-    /// How to get a server with other flags. Errors append them, as in "restart the node with --save".
-    const RESTART_ADVICE: &'static str = "restart the node";
-
-    // Scheduling
-
-    /// Lets the event loop poll for I/O.
-    async fn yield_now();
-
-    /// A clock in milliseconds that is cheap to read, and may be off by a few.
-    fn coarse_ms() -> u64;
-
-    /// Runs work that may take too long for a thread that serves clients.
-    async fn off_thread<T: Send + 'static>(
-        work: impl FnOnce() -> Result<T, Reply> + Send + 'static,
-    ) -> Result<T, Reply> {
-        work()
-    }
-
-    /// Runs the task of a slow script.
-    fn spawn_slow(&self, task: Pin<Box<dyn Task>>);
-
-    /// Completes a future from within such a task. `None` if it would have to wait, and the host cannot block.
-    fn block_on<T>(future: impl Future<Output = T>) -> Option<T>;
 
     // The cluster
 
@@ -200,7 +157,4 @@ pub trait Host:
 
     /// Called when a connection is closed because it spoke another protocol.
     fn report_foreign(_shared: &Shared<Self>, _origin: &Origin, _spoke: Foreign) {}
-
-    /// Called for the first CROSSSLOT error.
-    fn report_crossslot() {}
 }

@@ -2,7 +2,6 @@
 
 mod counters;
 mod process;
-mod samples;
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -12,31 +11,24 @@ use trilith_session::pubsub::Topic;
 
 use crate::Host;
 use crate::live::Setting;
-use crate::stats::{self, Figure, Stats};
-use crate::{Shared, archive, replication};
+use crate::stats::{self, Samples, Stats};
+use crate::{Shared, replication};
 
-pub(crate) use counters::{Baseline, reset};
-pub use process::Process;
+pub use crate::stats::{ClusterInfo, Lines, Process};
+pub use crate::units::human;
+pub(crate) use counters::reset;
 use process::{processor, server};
-pub(crate) use samples::{Samples, sample};
 
-/// Names and their values.
-pub type Lines = Vec<(&'static str, String)>;
-
-/// What INFO reports about the cluster.
-#[derive(Debug, Default)]
-pub struct ClusterInfo {
-    /// Fields of the section Replication.
-    pub replication: Lines,
-    /// Fields of the section Cluster.
-    pub cluster: Lines,
-    /// The metrics among them, for CONFIG RESETSTAT.
-    pub metrics: Vec<Figure>,
+/// Collects the statistics of the driver and of the host.
+pub(crate) async fn collect_stats<H: Host>(host: &H) -> Stats {
+    let mut stats = stats::of_driver(host);
+    host.complete_stats(&mut stats).await;
+    stats
 }
 
 /// INFO's text. Without sections: all of them.
 pub async fn text<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -> String {
-    let stats = &stats::collect(host).await;
+    let stats = &collect_stats(host).await;
     let databases = match is_wanted(sections, "Keyspace") {
         true => stats::databases(host).await,
         false => None,
@@ -258,7 +250,7 @@ fn persistence(settings: Lines, stats: &Stats) -> Lines {
     let fsync = settings
         .into_iter()
         .find(|(name, _)| *name == "appendfsync");
-    let mut lines = archive::persistence(&stats.archive);
+    let mut lines = stats::persistence(&stats.archive);
     lines.extend([
         (
             "rdb_saves_consecutive_failures",
@@ -351,20 +343,4 @@ fn keyspace(keyspace: &stats::Keyspace) -> String {
         format!("db{number}:keys={keys},expires={expires},avg_ttl=0{subexpiry}\r\n")
     })
     .collect()
-}
-
-/// Formats a size as Redis does in `INFO`, for example `512.00M`.
-pub fn human(bytes: u64) -> String {
-    let mut value = bytes as f64;
-    for unit in ["B", "K", "M", "G"] {
-        if value < 1024.0 {
-            return if unit == "B" {
-                format!("{bytes}B")
-            } else {
-                format!("{value:.2}{unit}")
-            };
-        }
-        value /= 1024.0;
-    }
-    format!("{value:.2}T")
 }

@@ -1,7 +1,8 @@
 //! The Redis front end of a node: it turns a client's bytes into commands for the driver, and the replies into bytes.
 //!
-//! The native server and the npm package both serve their clients with this crate. Each implements [`Host`], creates one
-//! [`Shared`], and runs a [`Connection`] for every client. Nothing here opens a socket or starts a task.
+//! The native server and the npm package both serve their clients with this crate. Each implements [`Platform`] and
+//! [`Host`], creates one [`Shared`], starts its [`lifecycle`], and runs a [`Connection`] for every client. Nothing here
+//! opens a socket or starts a task.
 #![cfg_attr(
     target_family = "wasm",
     allow(clippy::arc_with_non_send_sync, reason = "nothing is `Send` there")
@@ -11,18 +12,26 @@ pub mod access;
 pub mod announcements;
 pub mod archive;
 pub mod broadcast;
+mod config;
 mod connection;
 pub mod consistency;
 mod debug;
 pub mod eviction;
+mod fence;
 mod host;
 pub mod info;
 pub mod leaderless;
+pub mod lifecycle;
 pub mod live;
 mod lolwut;
 mod memory;
 mod messages;
+pub mod peers;
+mod platform;
+mod protection;
+mod replicas;
 mod replication;
+mod script_state;
 pub mod scripting;
 mod shared;
 pub mod stale_ranges;
@@ -32,8 +41,9 @@ mod wait;
 pub mod watch;
 
 #[doc(hidden)]
-pub use replication::{Handshake, acknowledged_offset};
+pub use replicas::{Handshake, acknowledged_offset};
 
 pub use connection::Connection;
 pub use host::{Backpressure, Host, Stream};
+pub use platform::Platform;
 pub use shared::{Registration, Shared};

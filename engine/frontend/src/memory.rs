@@ -8,7 +8,8 @@ use trilith_redis::command::{Reply, memory_usage, parse_integer, subcommand};
 
 use crate::Host;
 use crate::Shared;
-use crate::stats::{self, Stats};
+use crate::info::collect_stats;
+use crate::stats::Stats;
 
 /// What a record takes besides its key and value: its head, and its place in the hash table and in the memtable.
 const RECORD_BYTES: i64 = 64;
@@ -28,9 +29,9 @@ pub async fn answer<H: Host>(words: &[Bytes], database: u8, shared: &Shared<H>, 
                 None => Reply::NOT_AN_INTEGER,
             }
         }
-        ("stats", _) => stats(&stats::collect(host).await, shared),
+        ("stats", _) => stats(&collect_stats(host).await, shared),
         ("doctor", _) => Reply::Verbatim(diagnosis(
-            &stats::collect(host).await,
+            &collect_stats(host).await,
             shared.live.memory(),
             shared.counters.commands.load(Relaxed),
         )),

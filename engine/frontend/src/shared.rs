@@ -5,24 +5,21 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
-use futures_lite::future::zip;
 use parking_lot::Mutex;
-use trilith_cluster::ring::Mode;
 use trilith_redis::command::Reply;
 use trilith_session::Hub;
 use trilith_session::clients::{Entry, Loss, Origin};
 use trilith_session::pubsub::KeyEvents;
 use trilith_store::turns::Turns;
 
-use crate::Host;
-use crate::access::{DENIED, STARTING};
-use crate::info::{Baseline, Samples};
+use crate::Platform;
+use crate::fence::Fence;
 use crate::live::{Live, Setting};
-use crate::replication::Replicas;
-use crate::replication::fence::Fence;
-use crate::scripting::Scripts;
+use crate::protection::{DENIED, STARTING};
+use crate::replicas::Replicas;
+use crate::script_state::Scripts;
 use crate::stale_ranges::StaleRanges;
-use crate::stats::{Figure, figures};
+use crate::stats::{Baseline, Figure, Samples, figures};
 use crate::wait::{Latch, timeout};
 use crate::watch::{Calls, Errors, Latency, SlowLog};
 
@@ -32,7 +29,7 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Shared by all connections.
 #[derive(Debug)]
-pub struct Shared<H: Host> {
+pub struct Shared<H: Platform> {
     /// What the host adds.
     pub extension: H::Extension,
     /// Users, clients, subscriptions, and tracked keys.
@@ -103,7 +100,7 @@ impl Counters {
     }
 }
 
-impl<H: Host> Shared<H> {
+impl<H: Platform> Shared<H> {
     /// For a server that starts now. `default_rules` are those of the user `default` until a command changes them.
     pub fn new(
         clocks: Box<dyn trilith_session::Host>,
@@ -136,23 +133,6 @@ impl<H: Host> Shared<H> {
             leaving: Latch::default(),
             stopping: Latch::default(),
         }
-    }
-
-    /// Subscribes to the changes of a node's keys, and applies the settings.
-    pub fn attach(&self, host: &H) {
-        let driver = host.clone();
-        let publishes = move |range| match driver.mode() {
-            Mode::Cluster => driver.leads(range),
-            Mode::Standalone => !driver.store().is_replaying(),
-        };
-        let (events, notifier) = KeyEvents::new(&self.hub, host.mode(), publishes);
-        host.watch(notifier);
-        if self.key_events.set(events).is_err() {
-            tracing::error!(
-                "server is already attached to a node; ignoring keyspace events from the second"
-            );
-        }
-        self.heed_settings();
     }
 
     /// Checks protected mode and `maxclients` for a new connection. The error is to be sent to the client.
@@ -282,31 +262,6 @@ impl<H: Host> Shared<H> {
         };
         if timeout(host, DRAIN_TIMEOUT, drained).await.is_none() {
             tracing::warn!("timed out draining client connections; closing them");
-        }
-    }
-
-    /// The periodic work that every server needs. Runs until the server stops.
-    pub async fn maintain(self: Arc<Self>, host: H) {
-        let sampling = crate::info::sample(&host, &self);
-        let pinging = crate::replication::keep_alive(&host, &self);
-        zip(self.measure(&host), zip(sampling, pinging)).await;
-    }
-
-    /// Each second: measures commands, and ends connections that are idle or stuck.
-    async fn measure(&self, host: &H) {
-        let mut before = 0;
-        while self.sleep(host, Duration::from_secs(1)).await {
-            let now = self.counters.commands.load(Relaxed);
-            self.counters
-                .commands_per_second
-                .store(now.saturating_sub(before), Relaxed);
-            before = now;
-            let limit_s = |setting| u64::try_from(self.live.get(setting)).unwrap_or(0);
-            let (idle_s, stuck_s) = (limit_s(Setting::Timeout), limit_s(Setting::WriteTimeout));
-            self.hub
-                .clients
-                .tick(self.uptime().as_secs(), idle_s, stuck_s);
-            self.hub.evict_tracked_keys();
         }
     }
 }

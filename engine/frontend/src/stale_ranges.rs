@@ -3,19 +3,14 @@
 //! Invalidations come from applying the log. A follower with a full disk, or without a leader, applies nothing although
 //! its keys may change elsewhere. Its tracked keys are invalidated when that begins, and none is tracked until it ends.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::time::Duration;
 
 use trilith_cluster::ring::RangeId;
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_session::Hub;
 
-use super::shared::Shared;
-use crate::Host;
+use crate::Platform;
 use crate::stats::Trouble;
-
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// For each range, whether its replica was stale at the last check.
 #[derive(Debug)]
@@ -29,12 +24,12 @@ impl Default for StaleRanges {
 
 impl StaleRanges {
     /// Whether this node sees the changes of a range, so that its keys can be tracked.
-    pub fn is_current<H: Host>(&self, range: RangeId, host: &H, hub: &Hub) -> bool {
+    pub fn is_current<H: Platform>(&self, range: RangeId, host: &H, hub: &Hub) -> bool {
         host.holds(range) && (!self.0[range as usize].load(SeqCst) || self.check(range, host, hub))
     }
 
     /// Updates the flag of a range, and returns whether its replica is current.
-    fn check<H: Host>(&self, range: RangeId, host: &H, hub: &Hub) -> bool {
+    pub(crate) fn check<H: Platform>(&self, range: RangeId, host: &H, hub: &Hub) -> bool {
         let (view, index) = (host.view(), range as usize);
         let has_leader = view.led.get(index) == Some(&true)
             && (view.routes.get(index)).is_some_and(|leader| !view.silent.contains(leader));
@@ -44,16 +39,5 @@ impl StaleRanges {
             hub.invalidate_range(host.mode(), range);
         }
         is_current
-    }
-}
-
-/// Checks the replicas while any client tracks keys, until the server stops.
-pub async fn follow<H: Host>(host: H, shared: Arc<Shared<H>>) {
-    while shared.sleep(&host, CHECK_INTERVAL).await {
-        if shared.hub.tracked_keys.clients() > 0 {
-            for range in host.mode().ranges().filter(|&range| host.holds(range)) {
-                shared.stale_ranges.check(range, &host, &shared.hub);
-            }
-        }
     }
 }

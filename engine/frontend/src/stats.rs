@@ -1,13 +1,21 @@
 //! The statistics of a node, for INFO and the metrics.
 
+mod archive;
+mod baseline;
 mod keys;
+mod report;
+mod samples;
 mod store;
 mod trouble;
 
 use trilith_redis::archive::ArchiveStats;
 
+pub(crate) use archive::persistence;
+pub(crate) use baseline::Baseline;
 pub(crate) use keys::{Keyspace, answer_count_keys, databases};
-pub use store::collect;
+pub use report::{ClusterInfo, Lines, Process};
+pub(crate) use samples::Samples;
+pub use store::of_driver;
 pub(crate) use store::stats_of;
 pub use trouble::{Trouble, brief, describe_corruption};
 

@@ -154,6 +154,22 @@ pub fn parse_rdb_version(text: &str) -> Result<u16, String> {
         .ok_or_else(|| format!("expected one of the RDB versions {versions:?}"))
 }
 
+/// Formats a size as Redis does in `INFO`, for example `512.00M`.
+pub fn human(bytes: u64) -> String {
+    let mut value = bytes as f64;
+    for unit in ["B", "K", "M", "G"] {
+        if value < 1024.0 {
+            return if unit == "B" {
+                format!("{bytes}B")
+            } else {
+                format!("{value:.2}{unit}")
+            };
+        }
+        value /= 1024.0;
+    }
+    format!("{value:.2}T")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

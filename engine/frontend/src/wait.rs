@@ -7,9 +7,9 @@ use event_listener::Event;
 use futures_lite::future::or;
 use trilith_store::Runtime as _;
 
-use crate::Host;
+use crate::Platform;
 
-pub async fn sleep(host: &impl Host, time: Duration) {
+pub async fn sleep(host: &impl Platform, time: Duration) {
     host.store().db().runtime().sleep(time).await;
 }
 
@@ -24,7 +24,7 @@ pub async fn unless<T>(interrupt: impl Future, work: impl Future<Output = T>) ->
 
 /// The output of `work`, or `None` if it takes longer than `limit`.
 pub async fn timeout<T>(
-    host: &impl Host,
+    host: &impl Platform,
     limit: Duration,
     work: impl Future<Output = T>,
 ) -> Option<T> {

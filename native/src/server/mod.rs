@@ -82,7 +82,7 @@ use notify::{Notice, notify};
 use shared::Shared;
 use tls::ClientTls;
 use trilith_frontend::live::Setting;
-use trilith_frontend::{Connection, announcements, leaderless, stale_ranges};
+use trilith_frontend::{Connection, announcements, leaderless, lifecycle};
 
 /// Ports that are tried where the system chooses one.
 const PAIRS_MOST: usize = 64;
@@ -204,7 +204,7 @@ impl Server {
             users,
         )));
         tokio::spawn(boxed(standing::follow(member.clone(), Arc::clone(&shared))));
-        tokio::spawn(boxed(stale_ranges::follow(
+        tokio::spawn(boxed(lifecycle::follow_stale_ranges(
             member.clone(),
             Arc::clone(&shared),
         )));
@@ -218,7 +218,10 @@ impl Server {
             Arc::clone(&shared),
         )));
         tokio::spawn(boxed(sentinel::follow(member.clone(), Arc::clone(&shared))));
-        tokio::spawn(boxed(Arc::clone(&shared).maintain(member.clone())));
+        tokio::spawn(boxed(lifecycle::maintain(
+            member.clone(),
+            Arc::clone(&shared),
+        )));
         if let Some(listener) = http {
             tokio::spawn(boxed(http::serve(
                 listener,

@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use trilith::command::{Reply, Task};
 use trilith::ring::driver::{Imported, Service};
 use trilith_frontend::broadcast::Broadcast;
-use trilith_frontend::scripting;
+use trilith_frontend::{peers, scripting};
 
 use super::shared::Shared;
 use crate::block_on;
@@ -85,7 +85,9 @@ impl Service for Peers {
                 .as_ref()
                 .and_then(|it| Some((it, it.extension.member.get()?)));
             match (node, postcard::from_bytes::<Broadcast>(&request)) {
-                (Some((shared, member)), Ok(broadcast)) => broadcast.answer(shared, member).await,
+                (Some((shared, member)), Ok(broadcast)) => {
+                    peers::answer(broadcast, shared, member).await
+                }
                 _ => Reply::Null,
             }
         })

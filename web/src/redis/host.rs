@@ -10,7 +10,7 @@ use trilith::command::{Reply, Session, Task};
 use trilith::ring::driver::Driver;
 use trilith::{Runtime as _, Sync};
 use trilith_frontend::info::{Lines, Process};
-use trilith_frontend::{Host, Shared};
+use trilith_frontend::{Host, Platform, Shared};
 use trilith_session::clients::Origin;
 
 use super::allocator::memory_bytes;
@@ -44,12 +44,10 @@ impl fmt::Debug for WebHost {
     }
 }
 
-impl Host for WebHost {
+impl Platform for WebHost {
     type Storage = WebStorage;
     type Runtime = ServerRuntime;
-    type Stream = PipeStream;
     type Extension = Extension;
-    type ClusterSession = ();
 
     /// As for the option `memoryBytes`.
     const MAX_MEMORY_BYTES: u64 = 1 << 30;
@@ -70,6 +68,11 @@ impl Host for WebHost {
     fn block_on<T>(future: impl Future<Output = T>) -> Option<T> {
         run_now(future)
     }
+}
+
+impl Host for WebHost {
+    type Stream = PipeStream;
+    type ClusterSession = ();
 
     fn cluster_session(_: &Shared<Self>, _: &Origin) {}
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use js_sys::Promise;
 use trilith::command::Reply;
-use trilith_frontend::{Connection, Shared, access};
+use trilith_frontend::{Connection, Shared, access, lifecycle};
 use trilith_session::access::UserEdit;
 use trilith_session::clients::Origin;
 use wasm_bindgen::prelude::*;
@@ -49,7 +49,7 @@ impl Server {
         let (host, shared) = open::open(name, &options)
             .await
             .map_err(|error| to_js(&error))?;
-        spawn_local(Arc::clone(&shared).maintain(host.clone()));
+        spawn_local(lifecycle::maintain(host.clone(), Arc::clone(&shared)));
         Ok(Self { host, shared })
     }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use trilith::ring::driver::{Driver, DriverOptions, NoPeers, Opened, Start};
 use trilith::ring::{Mode, Quorum};
 use trilith::{Error, ErrorKind, Result, Runtime as _};
-use trilith_frontend::Shared;
 use trilith_frontend::access::take_users;
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live::{Live, OutputLimits, Setting};
+use trilith_frontend::{Shared, lifecycle};
 use trilith_session::access::{UsersStatus, rules_of_default};
 use wasm_bindgen::JsValue;
 
@@ -44,7 +44,7 @@ pub(super) async fn open(name: String, given: &JsValue) -> Result<(WebHost, Arc<
         let _closed = host.close().await;
         return Err(error);
     }
-    shared.attach(&host);
+    lifecycle::attach(&shared, &host);
     take_users(&host, &shared, UsersStatus::Current);
     Ok((host, shared))
 }

@@ -1,6 +1,5 @@
 //! Stores changes to users: in the cluster's map, and in the ACL file.
 
-mod protection;
 mod upgrade;
 
 use std::time::Duration;
@@ -12,7 +11,7 @@ use trilith_session::access::{Identity, UserEdit, UsersStatus};
 use trilith_store::ErrorKind;
 use trilith_store::sorted::SortedMap;
 
-pub use protection::{DENIED, STARTING};
+pub use crate::protection::{DENIED, STARTING};
 pub use upgrade::too_new;
 
 use crate::Host;

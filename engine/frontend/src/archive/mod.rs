@@ -1,14 +1,12 @@
-//! The archive as the server shows it: its commands and its figures.
+//! The archive as the server shows it: its commands and its save points.
 
-mod figures;
 mod save_points;
 
 use trilith_redis::command::Reply;
 use trilith_store::archive::{Began, Busy};
 
-use crate::Host;
+use crate::Platform;
 
-pub use figures::{figures, persistence};
 pub use save_points::SavePoints;
 
 /// A client command that operates on the archive.
@@ -30,7 +28,7 @@ pub enum Asked {
 }
 
 /// Carries it out, and answers as Redis does.
-pub async fn answer<H: Host>(host: &H, asked: Asked) -> Reply {
+pub async fn answer<H: Platform>(host: &H, asked: Asked) -> Reply {
     let (archiver, restart) = (host.store().archiver(), H::RESTART_ADVICE);
     match asked {
         Asked::Save => match archiver.save().await {

@@ -14,6 +14,7 @@ use trilith_session::Cause;
 use super::{Connection, Slow};
 use crate::Host;
 use crate::live::Setting;
+use crate::scripting::declared_flags;
 use crate::shared::Shared;
 use crate::wait::sleep;
 use crate::watch::SlowLogLimits;
@@ -84,7 +85,7 @@ impl<H: Host> Connection<H> {
         let scripts = &self.shared.scripts;
         let libraries = scripts.libraries.current(&self.host).await;
         let class = self.client.pause_class(words, &|words| {
-            Some(!scripts.declared_flags(words, &libraries)?.no_writes)
+            Some(!declared_flags(words, scripts, &libraries)?.no_writes)
         });
         let Some(class) = class.filter(|&class| hub.pause_left(class).is_some()) else {
             return Ok(true);

@@ -48,7 +48,7 @@ impl<H: Host> Connection<H> {
     /// Runs commands from the front of a batch, until their replies take much memory.
     async fn run_some(&mut self, batch: &mut Batch) -> Vec<Reply> {
         let limit = self.shared.slow_from();
-        let watch = Stopwatch::start(limit, &self.shared);
+        let watch = Stopwatch::start::<H>(limit, &self.shared.hub);
         let mut how = Consistency {
             streams: true,
             author: self.client.author(),
@@ -59,7 +59,7 @@ impl<H: Host> Connection<H> {
         }
         let mut replies = self.host.execute_some(batch, how).await;
         if let Some(limit) = limit {
-            let took = watch.elapsed(&self.shared);
+            let took = watch.elapsed::<H>(&self.shared.hub);
             if took >= limit {
                 self.slow.push(Slow {
                     took,

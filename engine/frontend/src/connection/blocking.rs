@@ -18,8 +18,8 @@ use trilith_session::access::{Identity, Refusal};
 use super::Connection;
 use crate::Host;
 use crate::access::refresh_users;
+use crate::fence::FENCED;
 use crate::live::Setting;
-use crate::replication::fence::FENCED;
 use crate::shared::Shared;
 
 /// Cancels the wait of a connection that ends. It is not sent: clients connect anew, and wait again.

@@ -11,7 +11,7 @@ use trilith_session::{Answer, waits_for_replies};
 
 use super::{Connection, Slot};
 use crate::Host;
-use crate::replication::fence::FENCED;
+use crate::fence::FENCED;
 use crate::scripting::{self, Invocation};
 
 /// A transaction that waits for the store's reply.

@@ -12,10 +12,9 @@ use super::{Connection, Slot, Slow};
 use crate::Host;
 use crate::archive::{self, Asked};
 use crate::consistency::{self, Quorums};
-use crate::live::{self, Setting};
-use crate::replication::{self, fence};
+use crate::live::Setting;
 use crate::watch::Stopwatch;
-use crate::{access, debug, info, lolwut, memory, messages, scripting};
+use crate::{access, config, debug, fence, info, lolwut, memory, messages, replication, scripting};
 
 impl<H: Host> Connection<H> {
     /// Answers a command about the connection or the server.
@@ -53,7 +52,7 @@ impl<H: Host> Connection<H> {
             return Ok(());
         }
         let limit = self.shared.slow_from();
-        let watch = Stopwatch::start(limit, &self.shared);
+        let watch = Stopwatch::start::<H>(limit, &self.shared.hub);
         let reply = match self.client.answer(session, words) {
             Answer::Nothing => return Ok(()),
             Answer::Host if session == Session::Eval => {
@@ -105,7 +104,7 @@ impl<H: Host> Connection<H> {
                 None => return Ok(()),
             },
         };
-        let took = watch.elapsed(&self.shared);
+        let took = watch.elapsed::<H>(&self.shared.hub);
         if limit.is_some_and(|limit| took >= limit) {
             self.slow.push(Slow {
                 took,
@@ -156,10 +155,16 @@ impl<H: Host> Connection<H> {
             Session::ReplConf => return Box::pin(self.replconf(&words[1..])).await,
             Session::Role => replication::role(shared, host),
             Session::Ring if words[1].eq_ignore_ascii_case(b"fence") => {
-                Box::pin(fence::answer(&words[2..], shared, host)).await
+                Box::pin(fence::answer(&words[2..], &shared.fence, &shared.hub, host)).await
             }
             Session::Config => {
-                Box::pin(live::answer(words, &mut self.client.identity, shared, host)).await
+                Box::pin(config::answer(
+                    words,
+                    &mut self.client.identity,
+                    shared,
+                    host,
+                ))
+                .await
             }
             Session::Memory => memory::answer(words, self.client.database(), shared, host).await,
             Session::Function => Box::pin(scripting::answer_function(words, shared, host))

@@ -14,16 +14,17 @@ use trilith_redis::command::{Reply, parse_integer};
 use trilith_redis::resp::Requests;
 
 use super::{BATCH_MAX, Connection};
-use crate::Host;
 use crate::live::Setting;
+use crate::replicas::{Handshake, Replica, acknowledged_offset};
 use crate::replication::{
-    FieldTtlWarning, Handshake, NOT_CURRENT, Replica, acknowledged_offset, await_current,
-    exact_position, max_backlog_bytes, replication_id, supervise,
+    FieldTtlWarning, NOT_CURRENT, await_current, exact_position, max_backlog_bytes, replication_id,
+    supervise,
 };
 use crate::wait::unless;
+use crate::{Host, Platform};
 
-type Snapshot<H> = archiver::ReplicaSnapshot<<H as Host>::Storage, <H as Host>::Runtime>;
-type Subscription<H> = archiver::Subscription<<H as Host>::Storage, <H as Host>::Runtime>;
+type Snapshot<H> = archiver::ReplicaSnapshot<<H as Platform>::Storage, <H as Platform>::Runtime>;
+type Subscription<H> = archiver::Subscription<<H as Platform>::Storage, <H as Platform>::Runtime>;
 
 /// How much is encoded and sent before other connections get their turn.
 const PART_BYTES: usize = 64 << 10;

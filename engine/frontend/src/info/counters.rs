@@ -5,13 +5,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use parking_lot::Mutex;
-use trilith_store::sorted::SortedMap;
-
-use super::Lines;
+use super::collect_stats;
 use crate::Host;
 use crate::shared::Shared;
-use crate::stats::{self, Stats};
+use crate::stats::Stats;
 
 /// The counters of the section Stats.
 pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'static str, u64)> {
@@ -53,28 +50,9 @@ pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'stati
     all
 }
 
-/// The values of the counters at the last reset, by their names in INFO.
-#[derive(Debug, Default)]
-pub struct Baseline(Mutex<SortedMap<&'static str, u64>>);
-
-impl Baseline {
-    /// Makes the counters among these fields relative to the last reset.
-    pub(super) fn subtract(&self, mut lines: Lines) -> Lines {
-        let baseline = self.0.lock();
-        for (name, text) in &mut lines {
-            if let Some(&before) = baseline.get(name)
-                && let Ok(now) = text.parse::<u64>()
-            {
-                *text = now.saturating_sub(before).to_string();
-            }
-        }
-        lines
-    }
-}
-
 /// Runs CONFIG RESETSTAT.
 pub async fn reset<H: Host>(shared: &Shared<H>, host: &H) {
-    let (stats, cluster) = (stats::collect(host).await, host.cluster_info().metrics);
+    let (stats, cluster) = (collect_stats(host).await, host.cluster_info().metrics);
     let mut baseline = shared.baseline.0.lock();
     shared.reset_counts();
     baseline.extend(totals(shared, &stats));

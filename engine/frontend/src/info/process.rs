@@ -2,42 +2,11 @@
 
 use trilith_redis::resp::REDIS_VERSION;
 
-use super::Lines;
+use crate::stats::{Lines, Process};
 use crate::{Host, Shared};
 
 /// Redis's LRU clock counts seconds in 24 bits.
 const LRU_CLOCK_MASK: u64 = (1 << 24) - 1;
-
-/// What INFO reports about the process. Numbers that the platform does not provide are 0.
-#[derive(Debug, Default)]
-pub struct Process {
-    /// The operating system and the architecture.
-    pub os: String,
-    /// The process ID.
-    pub id: u32,
-    /// The port for clients.
-    pub port: u16,
-    /// The sockets that accept clients, each as in `name=tcp,bind=127.0.0.1,port=6379`.
-    pub listeners: Vec<String>,
-    /// Whether systemd expects notifications from it.
-    pub is_supervised: bool,
-    /// The name of the event loop.
-    pub event_loop: &'static str,
-    /// Whether several threads serve clients.
-    pub is_threaded: bool,
-    /// The path of the program.
-    pub executable: String,
-    /// The path of the configuration file.
-    pub config_file: String,
-    /// The name of the memory allocator.
-    pub allocator: &'static str,
-    /// The resident set size.
-    pub resident_bytes: u64,
-    /// The memory of the machine.
-    pub system_bytes: u64,
-    /// User and system CPU time.
-    pub cpu_seconds: Option<(f64, f64)>,
-}
 
 pub(super) fn server<H: Host>(shared: &Shared<H>, mode: &str, process: &Process) -> Lines {
     let uptime_s = shared.uptime().as_secs();

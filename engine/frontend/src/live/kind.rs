@@ -19,7 +19,7 @@ pub(super) const NOTICE: i64 = 2;
 
 /// What the values of a setting are.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Number(i64, i64),
     /// Of bytes, in Redis's units.
     Size(i64, i64),
@@ -50,7 +50,7 @@ impl Kind {
     }
 
     /// Reads a value; the error says what is wrong with it, as Redis does.
-    pub(super) fn read(self, text: &str) -> Result<i64, String> {
+    pub(crate) fn read(self, text: &str) -> Result<i64, String> {
         let within = |value: i64, least: i64, most: i64| match (least..=most).contains(&value) {
             true => Ok(value),
             false => Err(format!(

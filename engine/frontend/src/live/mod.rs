@@ -1,6 +1,5 @@
 //! Settings that may change while the node runs: one table drives their checks, CONFIG GET and CONFIG SET.
 
-mod command;
 mod defaults;
 #[doc(hidden)]
 pub mod fuzz;
@@ -15,8 +14,6 @@ use parking_lot::Mutex;
 use trilith_cluster::ring::driver::EvictionPolicy;
 use trilith_session::pubsub::Events;
 
-pub use command::{PASSWORD, is_quoted};
-pub(crate) use command::{answer, set_keyspace_events};
 pub use ignored::{IGNORED, IgnoredSetting};
 use kind::Kind;
 pub use kind::parse_repl_rdb_version;
@@ -66,8 +63,11 @@ const WORD_BYTES_MIN: i64 = 1 << 20;
 /// When snapshots are written. Like [`OUTPUT_LIMITS`], it is not a number.
 pub const SAVE: &str = "save";
 
+/// The default user's password: it belongs to the cluster and not to the node.
+pub const PASSWORD: &str = "requirepass";
+
 /// All others, by the names that Redis has for them where it has any.
-const TABLE: [(Setting, &str, Kind); 26] = [
+pub(crate) const TABLE: [(Setting, &str, Kind); 26] = [
     (
         Setting::AclLogMaxLen,
         "acllog-max-len",
@@ -176,11 +176,11 @@ pub struct Live {
     /// In the order of [`IGNORED`].
     ignored: Box<[AtomicI64]>,
     percentiles: Mutex<Percentiles>,
-    save: Mutex<SavePoints>,
+    pub(crate) save: Mutex<SavePoints>,
     output_limits: Mutex<OutputLimits>,
-    initial_memory: u64,
+    pub(crate) initial_memory: u64,
     /// Held while settings are copied to the sessions, so that the last copy is the newest.
-    copying: Mutex<()>,
+    pub(crate) copying: Mutex<()>,
 }
 
 impl Live {
@@ -295,6 +295,16 @@ pub const ALIASES: [(&str, &str); 12] = [
 pub fn canonical(name: &str) -> &str {
     let known = ALIASES.iter().find(|(alias, _)| *alias == name);
     known.map_or(name, |(_, present)| present)
+}
+
+/// Whether a file has the value of a setting in quotes.
+pub fn is_quoted(name: &str) -> bool {
+    let row = TABLE.iter().find(|(_, known, _)| *known == name);
+    let ignored = || Some(IGNORED[IgnoredSetting::position(name)?].kind);
+    !matches!(
+        row.map(|(.., kind)| *kind).or_else(ignored),
+        Some(Kind::Number(..))
+    )
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ impl Live {
     }
 
     /// Replaces the limits of the classes that `text` names.
-    pub(super) fn set_output_limits(&self, text: &str) -> Result<(), &'static str> {
+    pub(crate) fn set_output_limits(&self, text: &str) -> Result<(), &'static str> {
         // Concurrent changes of different classes must both take effect.
         let _changing = self.copying.lock();
         let limits = self.output_limits().with(text)?;

@@ -6,7 +6,7 @@
 use memchr::memmem::Finder;
 use trilith_session::clients::Origin;
 
-use super::Handshake;
+use crate::replicas::Handshake;
 
 /// Checks what is sent to one replica until it has warned.
 pub struct FieldTtlWarning(Option<Finder<'static>>);

@@ -5,10 +5,7 @@
 //! `connection::replica` sends them.
 
 mod acknowledge;
-pub mod fence;
 mod field_ttls;
-mod handshake;
-mod registry;
 mod supervise;
 
 use trilith_cluster::ring::Mode;
@@ -19,12 +16,10 @@ use super::leaderless::misses_messages;
 use super::shared::Shared;
 use crate::Host;
 use crate::access::confirm_map;
-use crate::info::Lines;
+use crate::stats::Lines;
 
 pub use acknowledge::{await_acknowledgements, offset_of_writes};
 pub use field_ttls::FieldTtlWarning;
-pub use handshake::{Handshake, acknowledged_offset};
-pub use registry::{Replica, Replicas};
 pub use supervise::{keep_alive, max_backlog_bytes, supervise};
 
 const SHARDED: Reply = Reply::error(

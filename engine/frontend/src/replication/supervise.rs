@@ -7,8 +7,9 @@ use futures_lite::future::or;
 use trilith_redis::archiver::{Backlog, Ended};
 use trilith_session::clients::{Entry, Loss};
 
-use super::{Replica, check_source};
+use super::check_source;
 use crate::Host;
+use crate::replicas::Replica;
 use crate::shared::Shared;
 use crate::wait::{sleep, timeout, unless};
 

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use trilith_lua::{Flags, Library, Program};
 use trilith_redis::command::{Reply, parse_integer};
 
-use super::cache::SentBy;
 use super::invocation::HEAD_WORDS;
-use super::libraries::Loaded;
-use super::running::Kind;
-use super::{Scripts, failed};
 use crate::Host;
+use crate::script_state::cache::SentBy;
+use crate::script_state::libraries::Loaded;
+use crate::script_state::running::Kind;
+use crate::script_state::{Scripts, failed};
 use crate::shared::Shared;
 
 pub(super) const FUNCTION_NOT_FOUND: Reply = Reply::error("ERR Function not found");
@@ -88,17 +88,15 @@ impl Code {
     }
 }
 
-impl Scripts {
-    /// The flags of the code that EVAL, EVALSHA or FCALL would run, without compiling it. `None` if it is unknown or
-    /// invalid, or has no shebang.
-    pub fn declared_flags(&self, words: &[Bytes], libraries: &Loaded) -> Option<Flags> {
-        if is_command(words, "fcall") {
-            Code::function_in(libraries, &words[1], None).ok()?.flags()
-        } else if is_command(words, "evalsha") {
-            self.cache.get(&words[1])?.flags()
-        } else {
-            trilith_lua::script_flags(&words[1]).ok()?
-        }
+/// The flags of the code that EVAL, EVALSHA or FCALL would run, without compiling it. `None` if it is unknown or
+/// invalid, or has no shebang.
+pub fn declared_flags(words: &[Bytes], scripts: &Scripts, libraries: &Loaded) -> Option<Flags> {
+    if is_command(words, "fcall") {
+        Code::function_in(libraries, &words[1], None).ok()?.flags()
+    } else if is_command(words, "evalsha") {
+        scripts.cache.get(&words[1])?.flags()
+    } else {
+        trilith_lua::script_flags(&words[1]).ok()?
     }
 }
 

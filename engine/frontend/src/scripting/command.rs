@@ -8,13 +8,13 @@ use trilith_redis::archive::rdb::{NotRestored, dump_libraries, read_libraries};
 use trilith_redis::command::{Reply, Session, pattern, subcommand};
 use trilith_session::Hub;
 
-use super::cache::SentBy;
-use super::libraries::{self, Loaded, Removes};
-use super::running::{Kind, NOT_BUSY};
-use super::{Scripts, failed};
 use crate::Host;
 use crate::Shared;
 use crate::broadcast::Broadcast;
+use crate::script_state::cache::SentBy;
+use crate::script_state::libraries::{self, Loaded, Removes};
+use crate::script_state::running::{Kind, NOT_BUSY};
+use crate::script_state::{Scripts, failed};
 
 const ENGINE: &str = "LUA";
 

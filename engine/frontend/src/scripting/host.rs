@@ -12,10 +12,11 @@ use trilith_session::access::Refusal;
 use trilith_session::databases;
 use trilith_session::pubsub::{self, Published};
 
+use super::Invocation;
 use super::deferred::{Deferred, Effect};
-use super::{Invocation, failed};
 use crate::Host;
 use crate::eviction::OOM;
+use crate::script_state::failed;
 use crate::{info, memory};
 
 const UNKNOWN: Reply = Reply::error("ERR Unknown Redis command called from script");

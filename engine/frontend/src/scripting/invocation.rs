@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -21,11 +21,12 @@ use trilith_store::MaybeSend;
 use super::code::Code;
 use super::deferred::Deferred;
 use super::host::ScriptHost;
-use super::libraries::Loaded;
 use super::reads::ReadKeys;
-use super::running::{Listed, Run, duration};
-use super::{failed, remote};
+use super::remote;
 use crate::Host;
+use crate::script_state::failed;
+use crate::script_state::libraries::Loaded;
+use crate::script_state::running::{Listed, Run, duration};
 
 use crate::eviction::OOM;
 
@@ -179,7 +180,11 @@ impl<H: Host> Invocation<H> {
                 is_killed: AtomicBool::new(false),
             })
         });
-        Listed::new(run, &self.caller.shared)
+        let shared = &self.caller.shared;
+        let listed = Listed::new(run, &shared.scripts.running, &shared.live, &shared.hub);
+        // In this order, either the run sees that the server stops, or the server finds the run and kills it.
+        run.is_killed.fetch_or(shared.is_stopping(), SeqCst);
+        listed
     }
 
     /// Does what the script has left to do outside the store, now that it has this reply.

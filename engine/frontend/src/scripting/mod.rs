@@ -1,9 +1,8 @@
-//! Lua scripts and functions as clients see them: the cache, the libraries, and what a script may call.
+//! Lua scripts and functions as clients see them: their commands, and what a script may call.
 //!
 //! [`trilith_lua`] is the interpreter, and the engine makes a run atomic. A script may run several times before one
 //! run counts, so nothing that it does outside the store happens before it is answered.
 
-mod cache;
 mod code;
 mod command;
 mod deferred;
@@ -11,31 +10,11 @@ mod deferred;
 pub mod fuzz;
 mod host;
 mod invocation;
-mod libraries;
 mod reads;
 mod remote;
-mod running;
 
-use trilith_redis::command::Reply;
-
-pub use cache::SentBy;
+pub use crate::script_state::{Kind, Loaded, SentBy};
+pub(crate) use code::declared_flags;
 pub use command::{answer_function, answer_script, stage};
 pub use invocation::{Caller, Invocation};
-pub use libraries::Loaded;
 pub use remote::import;
-pub use running::Kind;
-
-/// What the scripts of all connections share.
-#[derive(Debug, Default)]
-pub struct Scripts {
-    /// The scripts that EVALSHA can name.
-    pub cache: cache::Cache,
-    /// The libraries of the cluster's map, loaded.
-    pub libraries: libraries::Libraries,
-    /// The scripts that run on threads of their own.
-    pub running: running::Running,
-}
-
-fn failed(what: impl std::fmt::Display) -> Reply {
-    Reply::Error(format!("ERR {what}").into())
-}

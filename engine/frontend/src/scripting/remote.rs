@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 use trilith_cluster::ring::driver::Imported;
 use trilith_redis::command::Reply;
 
-use super::cache::SentBy;
 use super::code::{Code, FUNCTION_NOT_FOUND};
 use super::invocation::{Context, HEAD_WORDS};
-use super::{Caller, Invocation, libraries};
+use super::{Caller, Invocation};
 use crate::Host;
 use crate::live::Setting;
+use crate::script_state::cache::SentBy;
+use crate::script_state::libraries;
 use crate::shared::Shared;
 
 /// A script up to this length is always sent with its text, which costs less than being asked for it.

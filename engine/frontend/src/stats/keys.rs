@@ -5,7 +5,7 @@ use std::time::Duration;
 use trilith_cluster::ring::{Mode, RangeId};
 use trilith_redis::command::{Databases, HashCounts, Reply};
 
-use crate::Host;
+use crate::Platform;
 use crate::broadcast::Broadcast;
 use crate::wait::timeout;
 
@@ -23,7 +23,7 @@ pub struct Keyspace {
 }
 
 /// Key counts per database, or `None` if they are not available yet, as can happen shortly after a crash.
-pub async fn databases<H: Host>(host: &H) -> Option<Keyspace> {
+pub async fn databases<H: Platform>(host: &H) -> Option<Keyspace> {
     if host.mode() == Mode::Standalone {
         if !host.holds(0) {
             let replies = Broadcast::CountKeys.send(host).await;
@@ -37,7 +37,7 @@ pub async fn databases<H: Host>(host: &H) -> Option<Keyspace> {
 
 /// Answers `Broadcast::CountKeys` with two numbers for each database, and then the expiring hashes of each if they are
 /// counted. The reply is nil if the keys are not known here.
-pub async fn answer_count_keys<H: Host>(host: &H) -> Reply {
+pub async fn answer_count_keys<H: Platform>(host: &H) -> Reply {
     // A replica that is still being filled has only some of the keys.
     let is_current = timeout(host, READ_TIMEOUT, host.await_applied(0));
     if !host.holds(0) || is_current.await != Some(true) {
@@ -53,7 +53,7 @@ pub async fn answer_count_keys<H: Host>(host: &H) -> Reply {
     })
 }
 
-async fn databases_here<H: Host>(host: &H) -> Option<Keyspace> {
+async fn databases_here<H: Platform>(host: &H) -> Option<Keyspace> {
     let ranges: Vec<RangeId> = host.mode().ranges().collect();
     let counted = host.store().databases(&ranges);
     let databases = timeout(host, COUNT_TIMEOUT, counted).await?.ok()?;

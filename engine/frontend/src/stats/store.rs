@@ -1,26 +1,25 @@
 //! Collects the statistics of a node's store.
 
-use trilith_cluster::ring::driver::StoreStats;
+use trilith_cluster::ring::driver::{Driver, StoreStats};
 use trilith_redis::archive::ArchiveStats;
+use trilith_store::{Runtime, Storage};
 
-use super::{Figure, Space, Stats, Trouble, describe_corruption, figures};
-use crate::Host;
-use crate::archive;
+use super::{Figure, Space, Stats, Trouble, archive, describe_corruption, figures};
 
-/// Collects the statistics reported by INFO and the metrics.
-pub async fn collect<H: Host>(host: &H) -> Stats {
-    let driven = host.stats();
+/// Collects the statistics that do not depend on the driver.
+pub fn of_driver<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> Stats {
+    let driven = driver.stats();
     let mut stats = stats_of(&driven.store);
-    let commands = host.store().commands();
+    let commands = driver.store().commands();
     (stats.expired_fields, stats.evicted) = (commands.expired_fields(), commands.evicted());
-    (stats.data_bytes, stats.is_measuring) = (host.data_bytes(), host.is_measuring());
-    stats.archive = host.store().archiver().stats();
+    (stats.data_bytes, stats.is_measuring) = (driver.data_bytes(), driver.is_measuring());
+    stats.archive = driver.store().archiver().stats();
     stats.more.extend(archive::figures(&stats.archive));
-    if let Some(trouble) = Trouble::of_node(host) {
+    if let Some(trouble) = Trouble::of_node(driver) {
         stats.disk_full = trouble.full;
         stats.read_only = Some(trouble.to_string());
     }
-    let corruption = host.store().db().corruption();
+    let corruption = driver.store().db().corruption();
     stats.corruption = describe_corruption(&corruption);
     stats.more.extend(figures! {
         /// Reads that found corrupt or missing data, including those of compactions.
@@ -28,9 +27,8 @@ pub async fn collect<H: Host>(host: &H) -> Stats {
         /// SSTables and values files in use that are known to be corrupt. INFO persistence shows the error.
         gauge corrupt_files = corruption.files.len() as u64,
     });
-    let ranges = host.store().ranges();
+    let ranges = driver.store().ranges();
     stats.space = Space::of(ranges.stored_bytes(), ranges.dead_bytes());
-    host.complete_stats(&mut stats).await;
     stats
 }
 

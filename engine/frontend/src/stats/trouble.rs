@@ -1,10 +1,9 @@
 //! Describes the failures of a node's storage.
 
 use serde::Serialize;
+use trilith_cluster::ring::driver::Driver;
 use trilith_store::db::Corruption;
-use trilith_store::{Error, ErrorKind};
-
-use crate::Host;
+use trilith_store::{Error, ErrorKind, Runtime, Storage};
 
 /// What keeps a node from taking writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -19,10 +18,10 @@ pub struct Trouble {
 
 impl Trouble {
     /// The storage error that makes a node reject writes, if any.
-    pub fn of_node<H: Host>(host: &H) -> Option<Self> {
-        let failure = host.failure();
+    pub fn of_node<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> Option<Self> {
+        let failure = driver.failure();
         let stopped = failure.is_some();
-        let error = failure.or_else(|| host.trouble());
+        let error = failure.or_else(|| driver.trouble());
         error.map(|error| Trouble::of(&error, stopped))
     }
 

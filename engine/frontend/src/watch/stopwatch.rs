@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use crate::Host;
-use crate::Shared;
+use trilith_session::Hub;
+
+use crate::Platform;
 
 /// From this limit on a coarse clock is good enough.
 const COARSE_FROM: Duration = Duration::from_millis(10);
@@ -22,22 +23,22 @@ pub enum Stopwatch {
 
 impl Stopwatch {
     /// Starts one to find all that takes `limit` or longer.
-    pub fn start<H: Host>(limit: Option<Duration>, shared: &Shared<H>) -> Self {
+    pub fn start<H: Platform>(limit: Option<Duration>, hub: &Hub) -> Self {
         match limit {
             None => Self::Off,
             Some(limit) if limit >= COARSE_FROM => Self::Coarse(H::coarse_ms()),
-            Some(_) => Self::Fine(shared.now()),
+            Some(_) => Self::Fine(hub.host().monotonic()),
         }
     }
 
     /// The time since.
-    pub fn elapsed<H: Host>(self, shared: &Shared<H>) -> Duration {
+    pub fn elapsed<H: Platform>(self, hub: &Hub) -> Duration {
         match self {
             Self::Off => Duration::ZERO,
             Self::Coarse(began_ms) => {
                 Duration::from_millis(H::coarse_ms().saturating_sub(began_ms))
             }
-            Self::Fine(began) => shared.now().saturating_sub(began),
+            Self::Fine(began) => hub.host().monotonic().saturating_sub(began),
         }
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use trilith::command::{Command, Reply, Session, Task};
 use trilith::ring::driver::View;
 use trilith_frontend::info::{ClusterInfo, Lines, Process};
-use trilith_frontend::{Backpressure, Host};
+use trilith_frontend::{Backpressure, Host, Platform};
 use trilith_session::access::Users;
 use trilith_session::clients::Origin;
 
@@ -24,12 +24,10 @@ use crate::server::{Stats, live, mode, notify, peers, sentinel};
 use crate::stream::Stream;
 use crate::{FileStorage, NativeRuntime};
 
-impl Host for Member {
+impl Platform for Member {
     type Storage = FileStorage;
     type Runtime = NativeRuntime;
-    type Stream = Stream;
     type Extension = Extension;
-    type ClusterSession = ClusterSession;
 
     async fn yield_now() {
         tokio::task::yield_now().await;
@@ -53,6 +51,15 @@ impl Host for Member {
     fn block_on<T>(future: impl Future<Output = T>) -> Option<T> {
         Some(crate::block_on(future))
     }
+
+    fn report_crossslot() {
+        mode::explain_crossslot();
+    }
+}
+
+impl Host for Member {
+    type Stream = Stream;
+    type ClusterSession = ClusterSession;
 
     fn cluster_session(shared: &Shared, origin: &Origin) -> ClusterSession {
         ClusterSession::new(shared.extension.reached(origin))
@@ -190,10 +197,6 @@ impl Host for Member {
 
     fn report_foreign(shared: &Shared, origin: &Origin, spoke: Foreign) {
         shared.extension.foreign.note(origin, spoke);
-    }
-
-    fn report_crossslot() {
-        mode::explain_crossslot();
     }
 }
 

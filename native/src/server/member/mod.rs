@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use trilith::Result;
 use trilith::ring::Quorum;
 use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
-use trilith_frontend::eviction;
+use trilith_frontend::{eviction, lifecycle};
 
 use super::cluster::Backups;
 use super::config::Config;
@@ -230,7 +230,7 @@ impl Member {
     /// Connects a server: its clients receive keyspace events, and the messages that other nodes publish, and it
     /// runs their scripts.
     pub(super) fn serve(&self, shared: &Arc<Shared>) {
-        shared.attach(self);
+        lifecycle::attach(shared, self);
         shared.extension.member.get_or_init(|| self.clone());
         self.driver.set_service(Arc::new(Peers::new(shared)));
         super::messages::receive_from(&self.bus, &shared.hub);

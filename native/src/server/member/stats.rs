@@ -11,7 +11,9 @@ use crate::server::{Figure, Stats, standing, surroundings};
 impl Member {
     /// Collects the statistics reported by `INFO` and `/metrics`.
     pub async fn stats(&self) -> Stats {
-        trilith_frontend::stats::collect(self).await
+        let mut stats = trilith_frontend::stats::of_driver(&self.driver);
+        self.add_stats(&mut stats).await;
+        stats
     }
 
     /// Adds those of the file system and the cluster.
@@ -70,7 +72,7 @@ impl Member {
 
     /// The storage error that makes this node reject writes, if any.
     pub fn trouble(&self) -> Option<Trouble> {
-        Trouble::of_node(self)
+        Trouble::of_node(&self.driver)
     }
 
     /// The corruption that reads have found in this node's files, with advice.

@@ -9,20 +9,17 @@ use trilith_session::Cause;
 use trilith_session::access::{Identity, UserEdit};
 use trilith_store::sorted::sort_cold;
 
-use super::{
-    ALIASES, IGNORED, IgnoredSetting, Kind, OUTPUT_LIMITS, OutputLimits, PERCENTILES, Percentiles,
-    SAVE, Setting, TABLE, canonical,
-};
 use crate::Host;
 use crate::archive::{self, Asked, SavePoints};
 use crate::broadcast::Broadcast;
 use crate::consistency::catch_up_briefly;
-use crate::info::human;
+use crate::live::{
+    ALIASES, IGNORED, IgnoredSetting, OUTPUT_LIMITS, OutputLimits, PASSWORD, PERCENTILES,
+    Percentiles, SAVE, Setting, TABLE, canonical,
+};
 use crate::shared::Shared;
+use crate::units::human;
 use crate::{access, eviction, info};
-
-/// The default user's password: it belongs to the cluster and not to the node.
-pub const PASSWORD: &str = "requirepass";
 
 /// What is shown of a password that is set.
 const HIDDEN: &str = "(hidden)";
@@ -233,7 +230,7 @@ async fn set<H: Host>(
             &host.store().ranges().context().options().archive,
         ));
     }
-    shared.heed_settings();
+    apply_settings(shared);
     Ok(Reply::OK)
 }
 
@@ -241,39 +238,29 @@ async fn set<H: Host>(
 pub async fn set_keyspace_events<H: Host>(bits: i64, shared: &Shared<H>, host: &H) {
     catch_up_briefly(host).await;
     shared.live.set(Setting::NotifyKeyspaceEvents, bits);
-    shared.heed_settings();
+    apply_settings(shared);
 }
 
-impl<H: Host> Shared<H> {
-    /// Applies settings that are not read where they matter.
-    pub fn heed_settings(&self) {
-        let copying = self.live.copying.lock();
-        self.hub.configure(self.live.for_sessions());
-        let limits = self.live.output_limits();
-        self.hub
-            .clients
-            .set_output_limits(limits.normal, limits.pubsub);
-        self.hub
-            .clients
-            .set_memory_limit(self.live.clients_memory());
-        (self.hub.tracked_keys).set_max_keys(self.live.size(Setting::TrackingTableMaxKeys));
-        self.hub.evict_tracked_keys();
-        (self.calls).track_latency(self.live.get(Setting::LatencyTracking) != 0);
-        H::apply_settings(self);
-        drop(copying);
-        let notes_all = self.live.get(Setting::SlowLogLogSlowerThan) == 0;
-        self.hub.attention.set(Cause::SlowLog, notes_all);
-    }
-}
-
-/// Whether a file has the value of a setting in quotes.
-pub fn is_quoted(name: &str) -> bool {
-    let row = TABLE.iter().find(|(_, known, _)| *known == name);
-    let ignored = || Some(IGNORED[IgnoredSetting::position(name)?].kind);
-    !matches!(
-        row.map(|(.., kind)| *kind).or_else(ignored),
-        Some(Kind::Number(..))
-    )
+/// Applies settings that are not read where they matter.
+pub fn apply_settings<H: Host>(shared: &Shared<H>) {
+    let copying = shared.live.copying.lock();
+    shared.hub.configure(shared.live.for_sessions());
+    let limits = shared.live.output_limits();
+    shared
+        .hub
+        .clients
+        .set_output_limits(limits.normal, limits.pubsub);
+    shared
+        .hub
+        .clients
+        .set_memory_limit(shared.live.clients_memory());
+    (shared.hub.tracked_keys).set_max_keys(shared.live.size(Setting::TrackingTableMaxKeys));
+    shared.hub.evict_tracked_keys();
+    (shared.calls).track_latency(shared.live.get(Setting::LatencyTracking) != 0);
+    H::apply_settings(shared);
+    drop(copying);
+    let notes_all = shared.live.get(Setting::SlowLogLogSlowerThan) == 0;
+    shared.hub.attention.set(Cause::SlowLog, notes_all);
 }
 
 /// Changes the memory budget at run time. Resizing the hash table, or growing memtables beyond their startup size,

@@ -2,7 +2,7 @@
 
 use trilith_redis::archive::{ArchiveStats, JobStats};
 
-use crate::stats::{Figure, figures};
+use super::{Figure, figures};
 
 /// The fields of INFO that are Redis's, and some more.
 pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {

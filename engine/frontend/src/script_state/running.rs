@@ -10,11 +10,9 @@ use serde::{Deserialize, Serialize};
 use trilith_redis::command::Reply;
 use trilith_session::{Cause, Hub};
 
-use crate::Host;
 use crate::live::{Live, Setting};
-use crate::shared::Shared;
 
-pub(super) const NOT_BUSY: Reply = Reply::error("NOTBUSY No scripts in execution right now.");
+pub(crate) const NOT_BUSY: Reply = Reply::error("NOTBUSY No scripts in execution right now.");
 
 /// What a client runs. Each has a KILL of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +25,7 @@ pub enum Kind {
 
 impl Kind {
     /// The command that has its KILL.
-    pub(super) fn command(self) -> &'static str {
+    pub(crate) fn command(self) -> &'static str {
         match self {
             Self::Script => "SCRIPT",
             Self::Function => "FUNCTION",
@@ -45,15 +43,15 @@ impl Kind {
 
 /// A script on a thread of its own, here or on a leader that runs it for this node, over all its attempts.
 #[derive(Debug)]
-pub(super) struct Run {
-    pub(super) kind: Kind,
-    pub(super) words: Vec<Bytes>,
-    pub(super) began: Duration,
-    pub(super) is_killed: AtomicBool,
+pub(crate) struct Run {
+    pub(crate) kind: Kind,
+    pub(crate) words: Vec<Bytes>,
+    pub(crate) began: Duration,
+    pub(crate) is_killed: AtomicBool,
 }
 
 impl Run {
-    pub(super) fn elapsed(&self, hub: &Hub) -> Duration {
+    pub(crate) fn elapsed(&self, hub: &Hub) -> Duration {
         hub.host().monotonic().saturating_sub(self.began)
     }
 }
@@ -63,25 +61,21 @@ impl Run {
 pub struct Running(Arc<Mutex<Vec<Arc<Run>>>>);
 
 /// Keeps a run listed until it is dropped.
-pub(super) struct Listed {
-    pub(super) run: Arc<Run>,
+pub(crate) struct Listed {
+    pub(crate) run: Arc<Run>,
     running: Running,
     hub: Arc<Hub>,
 }
 
 impl Listed {
-    pub(super) fn new<H: Host>(run: &Arc<Run>, shared: &Arc<Shared<H>>) -> Self {
-        let mut runs = shared.scripts.running.0.lock();
+    pub(crate) fn new(run: &Arc<Run>, running: &Running, live: &Live, hub: &Arc<Hub>) -> Self {
+        let mut runs = running.0.lock();
         runs.push(Arc::clone(run));
-        run.is_killed.fetch_or(shared.is_stopping(), SeqCst);
-        shared
-            .hub
-            .attention
-            .set(Cause::Script, busy_after(&shared.live).is_some());
+        hub.attention.set(Cause::Script, busy_after(live).is_some());
         Self {
             run: Arc::clone(run),
-            running: shared.scripts.running.clone(),
-            hub: Arc::clone(&shared.hub),
+            running: running.clone(),
+            hub: Arc::clone(hub),
         }
     }
 }
@@ -103,7 +97,7 @@ fn busy_after(live: &Live) -> Option<Duration> {
 }
 
 /// A setting in milliseconds, of which 0 stands for never.
-pub(super) fn duration(live: &Live, setting: Setting) -> Duration {
+pub(crate) fn duration(live: &Live, setting: Setting) -> Duration {
     Duration::from_millis(match live.get(setting) {
         0 => u32::MAX.into(),
         time_ms => time_ms.unsigned_abs(),
@@ -121,7 +115,7 @@ impl Running {
         late.map(|run| run.kind.busy())
     }
 
-    pub(super) fn oldest(&self, kind: Kind) -> Option<Arc<Run>> {
+    pub(crate) fn oldest(&self, kind: Kind) -> Option<Arc<Run>> {
         self.0.lock().iter().find(|run| run.kind == kind).cloned()
     }
 

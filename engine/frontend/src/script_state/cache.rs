@@ -9,7 +9,7 @@ use trilith_redis::command::Reply;
 
 use trilith_lua::{self as script, Program};
 
-use crate::Host;
+use crate::Platform;
 
 /// The length of a SHA-1 digest in hexadecimal.
 const DIGEST_BYTES: usize = 40;
@@ -45,14 +45,14 @@ struct Programs {
 
 impl Cache {
     /// The script of a digest in any letter case.
-    pub(super) fn get(&self, digest: &[u8]) -> Option<Arc<Program>> {
+    pub(crate) fn get(&self, digest: &[u8]) -> Option<Arc<Program>> {
         let mut digest: [u8; DIGEST_BYTES] = digest.try_into().ok()?;
         digest.make_ascii_lowercase();
         self.0.read().by_digest.get(&digest[..]).cloned()
     }
 
     /// The script of a text, which is compiled and cached if it is new.
-    pub async fn load<H: Host>(&self, body: &Bytes, by: SentBy) -> Result<Arc<Program>, Reply> {
+    pub async fn load<H: Platform>(&self, body: &Bytes, by: SentBy) -> Result<Arc<Program>, Reply> {
         let program = if body.len() > INLINE_BYTES_MAX {
             let body = body.clone();
             H::off_thread(move || Program::compile(&body)).await?

@@ -14,7 +14,7 @@ use trilith_store::turns::Turns;
 use trilith_store::{ErrorKind, Runtime as _};
 
 use super::failed;
-use crate::Host;
+use crate::Platform;
 use crate::wait::sleep;
 
 /// The code of all libraries, at most: the map is written and sent whole with each change.
@@ -38,17 +38,17 @@ pub struct Libraries {
 /// The libraries of one version of the map.
 #[derive(Debug, Default)]
 pub struct Loaded {
-    pub(super) version: u64,
+    pub(crate) version: u64,
     retry_at: Option<Duration>,
-    pub(super) codes: Codes,
-    pub(super) by_name: BTreeMap<String, Arc<Library>>,
+    pub(crate) codes: Codes,
+    pub(crate) by_name: BTreeMap<String, Arc<Library>>,
     /// The library and the index of each function, by its name in lower case.
     functions: BTreeMap<Vec<u8>, (Arc<Library>, usize)>,
 }
 
 /// Which of the present libraries a change removes.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Removes<'a> {
+pub(crate) enum Removes<'a> {
     Nothing,
     /// Those with the names of new ones.
     Replaced,
@@ -58,7 +58,7 @@ pub(super) enum Removes<'a> {
 
 impl Libraries {
     /// Those of the newest map that is known here.
-    pub async fn current<H: Host>(&self, host: &H) -> Arc<Loaded> {
+    pub async fn current<H: Platform>(&self, host: &H) -> Arc<Loaded> {
         let now = || host.store().db().runtime().monotonic();
         let last = || Arc::clone(&self.loaded.read());
         let view = host.view();
@@ -81,7 +81,7 @@ impl Libraries {
     }
 
     /// Removes and adds libraries, on all nodes: all of that or nothing.
-    pub(super) async fn change<H: Host>(
+    pub(crate) async fn change<H: Platform>(
         &self,
         removes: Removes<'_>,
         added: &[Library],
@@ -115,12 +115,12 @@ impl Loaded {
         self.codes.values().map(Bytes::len).sum()
     }
 
-    pub(super) fn function(&self, name: &[u8]) -> Option<(Arc<Library>, usize)> {
+    pub(crate) fn function(&self, name: &[u8]) -> Option<(Arc<Library>, usize)> {
         self.functions.get(&name.to_ascii_lowercase()).cloned()
     }
 
     /// The libraries as they would be after a change, which is not made.
-    pub(super) async fn preview<H: Host>(
+    pub(crate) async fn preview<H: Platform>(
         self: Arc<Self>,
         removes: Removes<'_>,
         added: &[Library],
@@ -204,7 +204,7 @@ impl Loaded {
 }
 
 /// Runs the code of new libraries, to learn their names and functions.
-pub(super) async fn load<H: Host>(codes: Vec<Bytes>) -> Result<Vec<Library>, Reply> {
+pub(crate) async fn load<H: Platform>(codes: Vec<Bytes>) -> Result<Vec<Library>, Reply> {
     check_size(codes.iter())?;
     H::off_thread(move || codes.iter().map(|code| Library::load(code)).collect()).await
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_lite::future::zip;
 use trilith_redis::command::Reply;
+use trilith_session::Hub;
 
-use crate::Host;
+use crate::Platform;
 use crate::broadcast::Broadcast;
-use crate::shared::Shared;
 use crate::wait::{sleep, timeout};
 
 /// How long a node waits for the writes that it has admitted.
@@ -59,7 +59,7 @@ impl Fence {
 }
 
 /// Answers RING FENCE, given the words after those two.
-pub async fn answer<H: Host>(arguments: &[Bytes], shared: &Shared<H>, host: &H) -> Reply {
+pub async fn answer<H: Platform>(arguments: &[Bytes], fence: &Fence, hub: &Hub, host: &H) -> Reply {
     let wanted = match arguments {
         [] => None,
         [word] if word.eq_ignore_ascii_case(b"on") => Some(true),
@@ -67,7 +67,7 @@ pub async fn answer<H: Host>(arguments: &[Bytes], shared: &Shared<H>, host: &H) 
         _ => return Reply::SYNTAX,
     };
     let request = Broadcast::Fence(wanted);
-    let (own, mut replies) = zip(set_here(wanted, shared, host), request.send(host)).await;
+    let (own, mut replies) = zip(set_here(wanted, fence, hub, host), request.send(host)).await;
     replies.push(own);
     replies.retain(|reply| matches!(reply, Reply::Int(_)));
     if (host.view().map.as_ref()).is_none_or(|map| replies.len() < map.members.len()) {
@@ -80,14 +80,18 @@ pub async fn answer<H: Host>(arguments: &[Bytes], shared: &Shared<H>, host: &H) 
 }
 
 /// Raises or lifts this node's fence, or with `None` leaves it. Returns whether it is up, once that has taken effect.
-pub async fn set_here<H: Host>(wanted: Option<bool>, shared: &Shared<H>, host: &H) -> Reply {
-    let fence = &shared.fence;
+pub async fn set_here<H: Platform>(
+    wanted: Option<bool>,
+    fence: &Fence,
+    hub: &Hub,
+    host: &H,
+) -> Reply {
     if let Some(is_up) = wanted
         && fence.is_up.swap(is_up, SeqCst) != is_up
     {
         tracing::warn!(writes_blocked = is_up, "RING FENCE changed");
         // Clients that wait in a blocking pop are writers, and give up when they notice.
-        shared.hub.clients.wake_all();
+        hub.clients.wake_all();
     }
     let drained = async {
         while fence.is_up() && fence.writers.load(SeqCst) > 0 {

@@ -1,5 +1,7 @@
 //! The replicas that are connected to this node, for INFO, ROLE and WAIT.
 
+mod handshake;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
@@ -8,7 +10,7 @@ use parking_lot::Mutex;
 use trilith_redis::command::Reply;
 use trilith_session::clients::Origin;
 
-use super::Handshake;
+pub use handshake::{Handshake, acknowledged_offset};
 
 /// INFO's field for each replica. Their number is limited, as each holds buffers and pins a snapshot.
 const FIELDS: [&str; 16] = [
@@ -49,7 +51,7 @@ pub struct Acknowledgements {
 
 impl Acknowledgements {
     /// Whether the caller has to request the acknowledgement of `offset`, because no other client has.
-    pub(super) fn claim_request(&self, offset: u64) -> bool {
+    pub(crate) fn claim_request(&self, offset: u64) -> bool {
         self.requested.fetch_max(offset, Relaxed) < offset
     }
 
@@ -58,7 +60,7 @@ impl Acknowledgements {
         self.changed.notify(usize::MAX);
     }
 
-    pub(super) async fn wait_until(&self, is_done: impl Fn() -> bool) {
+    pub(crate) async fn wait_until(&self, is_done: impl Fn() -> bool) {
         loop {
             let listener = self.changed.listen();
             if is_done() {
@@ -108,7 +110,7 @@ impl Replicas {
         Ok(replica)
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<Replica>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Replica>> {
         self.connected
             .lock()
             .iter()
@@ -130,11 +132,11 @@ impl Replicas {
     }
 
     /// Whether `wanted` replicas are at `offset`, or all of them.
-    pub(super) fn are_enough_at(&self, offset: u64, wanted: usize) -> bool {
+    pub(crate) fn are_enough_at(&self, offset: u64, wanted: usize) -> bool {
         self.count_at(offset) >= wanted.min(self.all().len())
     }
 
-    pub(super) fn for_info(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn for_info(&self) -> Vec<(&'static str, String)> {
         let describe = |replica: Arc<Replica>| {
             let state = if replica.is_online.load(Relaxed) {
                 "online"
@@ -153,7 +155,7 @@ impl Replicas {
             .collect()
     }
 
-    pub(super) fn for_role(&self) -> Vec<Reply> {
+    pub(crate) fn for_role(&self) -> Vec<Reply> {
         let describe = |replica: Arc<Replica>| {
             let fields = [
                 replica.host.clone(),
