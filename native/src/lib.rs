@@ -43,6 +43,8 @@
 #[cfg(feature = "server")]
 pub mod allocator;
 #[cfg(feature = "server")]
+mod alone;
+#[cfg(feature = "operate")]
 pub mod archive;
 #[cfg(feature = "bench")]
 pub mod bench;
@@ -50,7 +52,11 @@ pub mod blocking;
 #[cfg(feature = "server")]
 pub mod bus;
 #[cfg(feature = "server")]
+pub mod cli;
+#[cfg(feature = "server")]
 mod credentials;
+#[cfg(feature = "server")]
+mod failure;
 pub mod files;
 #[cfg(feature = "operate")]
 pub mod follow;
@@ -76,6 +82,8 @@ mod sys;
 #[cfg(feature = "server")]
 mod task;
 mod threads;
+#[cfg(feature = "server")]
+pub mod timestamp;
 mod workers;
 
 pub use blocking::block_on;

@@ -7,9 +7,10 @@ use std::process::ExitCode;
 use trilith_server::allocator::Allocator;
 use trilith_server::archive;
 use trilith_server::bench::{command::run as bench, open_trilith};
+use trilith_server::cli::{Action, Cli, completions, man};
 use trilith_server::maintain;
 use trilith_server::operate::Problem;
-use trilith_server::server::{Action, Cli, Failure, LogFormat, completions, man, serve, template};
+use trilith_server::server::{Failure, LogFormat, serve, template};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use trilith::ring::Mode;
 
-use super::time::parse_moment;
 use crate::server::parse_size;
+use crate::timestamp::parse_moment;
 
 const BACKUP_NOTES: &str = "\
     The backup contains every write acknowledged before it started. Each range is a consistent\n\
@@ -163,7 +163,7 @@ pub enum Take {
 #[derive(Clone, Debug, clap::Args)]
 pub struct LoadingArgs {
     /// Mode of the data directory to create. Defaults to the mode of the source, and to `cluster` for Redis's files.
-    #[arg(long, value_name = "MODE", value_parser = crate::server::mode::parser(), conflicts_with_all = SERVER)]
+    #[arg(long, value_name = "MODE", value_parser = crate::server::mode_parser(), conflicts_with_all = SERVER)]
     pub mode: Option<Mode>,
 
     /// Skip unsupported data, such as module types, and list it in the report instead of failing.
@@ -277,7 +277,7 @@ impl ImportArgs {
 mod tests {
     use clap::Parser;
 
-    use crate::server::{Action, Cli};
+    use crate::cli::{Action, Cli};
 
     fn address(words: &str) -> Result<String, String> {
         let words = ["trilith"].into_iter().chain(words.split(' '));

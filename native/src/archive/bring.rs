@@ -8,8 +8,9 @@ use super::args::CarriedArgs;
 use super::destination::{Destination, Installed, Where};
 use super::restore::{Wanted, load};
 use super::source::Source;
-use super::{backup, libraries, part, show, time};
+use super::{backup, libraries, part, show};
 use crate::operate::{Problem, put_out};
+use crate::timestamp;
 
 /// What is brought, and how.
 pub struct Bringing<'a> {
@@ -85,7 +86,7 @@ impl Bringing<'_> {
             text.push_str(&line);
             text.push('\n');
         }
-        let moment = self.wanted.to.map(time::show);
+        let moment = self.wanted.to.map(timestamp::show);
         let missing = match source {
             Source::Backup(_) => Default::default(),
             _ => report.missing(mode),

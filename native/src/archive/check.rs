@@ -10,12 +10,12 @@ use trilith::{ErrorKind, Object, Reader as _, Result, Storage};
 
 use super::args::CheckArchiveArgs;
 use super::backup;
-use super::folder::Folder;
 use super::progress::Bar;
 use super::restore::failed;
 use super::show;
 use super::source::Source;
 use crate::block_on;
+use crate::files::folder::Folder;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
 use crate::operate::{Problem, count, put_out};
 use crate::server::human;

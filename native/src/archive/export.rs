@@ -11,10 +11,10 @@ use trilith::ring::replica::Replica;
 use trilith::{Durability, Error, Object, Result, Runtime, Storage, Writer};
 
 use super::args::ExportArgs;
-use super::folder::Folder;
 use super::node::{Draft, Node};
 use super::progress::Bar;
 use super::reading::Reading;
+use crate::files::folder::Folder;
 use crate::last_map;
 use crate::operate::{Problem, count, put_out};
 use crate::server::human;

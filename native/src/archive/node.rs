@@ -7,12 +7,13 @@ use trilith::ring::driver::{DriverOptions, Start};
 use trilith::ring::{Mode, Quorum};
 use trilith::{ErrorKind, Options};
 
-pub use super::alone::Node;
-use super::alone::{self, to_be_loaded};
 use super::backup::parent_of;
 use crate::FileStorage;
+pub use crate::alone::Node;
+use crate::alone::{self, to_be_loaded};
+use crate::failure::Failure;
 use crate::operate::Problem;
-use crate::server::{Failure, processors};
+use crate::server::processors;
 use crate::sys;
 
 /// What a node that is restored tells others until it is served: serving it tells its real address.

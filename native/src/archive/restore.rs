@@ -14,8 +14,9 @@ use super::libraries::NOT_RECORDED;
 use super::part::{Origin, other_ways};
 use super::progress::Bar;
 use super::source::Source;
-use super::{backup, cluster, show, time};
+use super::{backup, cluster, show};
 use crate::operate::{Problem, put_out};
+use crate::timestamp;
 use crate::{NativeRuntime, block_on};
 
 /// Runs `trilith restore` and prints the report.
@@ -110,7 +111,7 @@ pub async fn load<K: Sink>(
             format!(
                 "cannot restore {} to {}: point-in-time restore requires an AOF manifest",
                 path.display(),
-                time::show(to)
+                timestamp::show(to)
             ),
             "specify a directory with an AOF manifest (*.manifest), or omit --to",
         ));
@@ -160,7 +161,7 @@ fn has_newest(survey: &Survey) -> bool {
 
 fn not_covered(from: &Path, source: &Source, to: Option<u64>, survey: &Survey) -> Problem {
     let lacks = match to {
-        Some(to) => format!("to {}", time::show(to)),
+        Some(to) => format!("to {}", timestamp::show(to)),
         None => "to the latest state because the AOF has a gap".to_owned(),
     };
     let covered = show::covered(&survey.covered());

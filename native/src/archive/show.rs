@@ -9,11 +9,11 @@ use trilith::restore::{FileReport, Loaded, Report, Survey, describe_skipped};
 use trilith::ring::Mode;
 
 use super::source::Source;
-use super::time;
 use crate::NativeRuntime;
 use crate::operate::count;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
 use crate::server::human;
+use crate::timestamp;
 
 /// An archive may come from another machine, whose clock differs a little.
 const CLOCK_SKEW_SECONDS: u64 = 60;
@@ -32,7 +32,7 @@ pub fn warn_of_future_timestamps(source: &Source, survey: &Survey) {
          send the node COMPACT, stop it, move its archive directory elsewhere, and start the node. Keep the old \
          archive for restores to earlier times.",
         source.path().display(),
-        time::show(last)
+        timestamp::show(last)
     );
 }
 
@@ -40,7 +40,13 @@ pub fn warn_of_future_timestamps(source: &Source, survey: &Survey) {
 pub fn covered(all: &[Covered]) -> String {
     let each = all.iter();
     let each: Vec<String> = each
-        .map(|covered| format!("{} to {}", time::show(covered.from), time::show(covered.to)))
+        .map(|covered| {
+            format!(
+                "{} to {}",
+                timestamp::show(covered.from),
+                timestamp::show(covered.to)
+            )
+        })
         .collect();
     each.join(", and ")
 }
@@ -59,7 +65,7 @@ pub fn report(source: &Source, report: &Report, keys: u64, where_to: &str) -> St
         count(keys, "key")
     );
     if let Some(last) = report.last {
-        text.push_str(&format!("Last write: {}.\n", time::show(last)));
+        text.push_str(&format!("Last write: {}.\n", timestamp::show(last)));
     }
     if !report.covered.is_empty() {
         text.push_str(&format!(
@@ -109,7 +115,7 @@ pub fn report(source: &Source, report: &Report, keys: u64, where_to: &str) -> St
 /// A time from and one to, if they are known.
 pub fn moments(times: Option<(u64, u64)>) -> (String, String) {
     times.map_or_else(Default::default, |(from, to)| {
-        (time::show(from), time::show(to))
+        (timestamp::show(from), timestamp::show(to))
     })
 }
 

@@ -10,7 +10,7 @@ use trilith::ring::Mode;
 use trilith::sorted::sort_cold;
 
 use super::backup::{self, is_backup};
-use super::folder::Folder;
+use crate::files::folder::Folder;
 use crate::operate::Problem;
 
 /// Where files of the archive are looked for in a directory: as in a node's, as in Redis's, and in itself.

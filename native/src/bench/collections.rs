@@ -13,7 +13,7 @@ use super::command::{empty, parse_bytes, scratch};
 use super::keys::mix;
 use super::reopen::{node_options, text};
 use super::report::bytes;
-use crate::archive::alone::{Node, open};
+use crate::alone::{Node, open};
 use crate::block_on;
 use crate::output::try_println;
 

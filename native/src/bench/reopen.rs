@@ -22,7 +22,7 @@ use super::keys::{Permutation, Random, mix, write_key};
 use super::process::{disk_bytes, peak_resident_bytes_of};
 use super::report::bytes;
 use super::values::Values;
-use crate::archive::alone::{Node, open_in};
+use crate::alone::{Node, open_in};
 use crate::output::try_println;
 use crate::{FileStorage, NativeRuntime, block_on};
 

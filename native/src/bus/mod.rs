@@ -50,7 +50,7 @@ use trilith::ring::{Mode, NodeId};
 use trilith::sorted::sort_cold;
 use trilith::{Error, ErrorKind, Result};
 
-use crate::server::Failure;
+use crate::failure::Failure;
 
 pub use address::{PORT_OFFSET, bus_address};
 pub(crate) use address::{names_host, without_any};

@@ -12,7 +12,7 @@ use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use crate::credentials::{Content, Kept, warn_if_open_to_others};
-use crate::server::Failure;
+use crate::failure::Failure;
 
 /// Shorter ones could be guessed from a recorded handshake.
 const BYTES_LEAST: usize = 16;

@@ -23,7 +23,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::handshake::linger;
 use super::refusal::{Broken, Refusal};
 use crate::credentials::{Content, Kept, Purpose, warn_if_open_to_others};
-use crate::server::Failure;
+use crate::failure::Failure;
 use crate::stream::Stream;
 
 /// What TLS begins with: a record of a handshake. The bus's protocol in the clear begins with its magic.

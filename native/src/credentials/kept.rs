@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use crate::server::Failure;
+use crate::failure::Failure;
 
 /// How often files are looked at, at most: connections that arrive must not keep the disk busy.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::kept::Content;
-use crate::server::Failure;
+use crate::failure::Failure;
 
 /// What files are for: the error about wrong ones says so.
 #[derive(Clone, Copy, Debug)]

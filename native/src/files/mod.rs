@@ -11,6 +11,8 @@ mod data_dir;
 mod directory;
 mod exchange;
 mod failure;
+#[cfg(feature = "server")]
+pub(crate) mod folder;
 #[doc(hidden)]
 pub mod fuzz;
 mod group_sync;

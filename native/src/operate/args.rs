@@ -111,7 +111,7 @@ pub struct StartArgs {
     pub base_port: u16,
 
     /// Mode of a new cluster; `cluster` if not set. An existing cluster keeps its mode.
-    #[arg(long, value_name = "MODE", value_parser = crate::server::mode::parser())]
+    #[arg(long, value_name = "MODE", value_parser = crate::server::mode_parser())]
     pub mode: Option<trilith::ring::Mode>,
 
     /// Replication factor for a new cluster.
@@ -352,7 +352,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::server::{Action, Cli};
+    use crate::cli::{Action, Cli};
 
     fn parse(words: &str) -> Result<ClusterAction, String> {
         let words = ["trilith", "cluster"].into_iter().chain(words.split(' '));

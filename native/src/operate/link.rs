@@ -16,8 +16,8 @@ use trilith::command::Reply;
 
 use super::pin::Pinned;
 use crate::credentials::{Content, Purpose};
+use crate::failure::Failure;
 use crate::resp::read_reply;
-use crate::server::Failure;
 
 /// The variables with the password: the second is redis-cli's.
 const PASSWORD: [&str; 2] = ["TRILITH_PASSWORD", "REDISCLI_AUTH"];

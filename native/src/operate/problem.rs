@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::server::Failure;
+use crate::failure::Failure;
 
 /// What went wrong and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,17 +2,20 @@
 
 use std::sync::LazyLock;
 
-use clap::{Arg, CommandFactory};
+use clap::Arg;
 use trilith::ring::driver::fuzz::round_trip;
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::units;
 
-use super::{Cli, access, config_file, sentinel};
+use super::{Config, access, config_file, sentinel};
 
 /// Whether a text is a configuration file, in our form or in Redis's, with a valid value for each of its settings.
 pub fn config_file(text: &str) -> bool {
-    static SETTINGS: LazyLock<Vec<Arg>> =
-        LazyLock::new(|| config_file::settings_of(&Cli::command()).cloned().collect());
+    static SETTINGS: LazyLock<Vec<Arg>> = LazyLock::new(|| {
+        config_file::settings_of(&Config::command())
+            .cloned()
+            .collect()
+    });
     config_file::read(text).is_ok_and(|content| {
         (content.entries.iter()).all(|entry| config_file::check(entry, &SETTINGS).is_ok())
     })

@@ -6,10 +6,9 @@ use trilith::ErrorKind;
 use trilith::ring::driver::Start;
 use trilith::ring::{Mode, NodeId};
 
-use super::archive::Switch;
-use super::failure::Failure;
-use super::membership::Membership;
+use super::config::{Membership, Switch};
 use crate::bus::{Bus, Found, PORT_OFFSET, bus_address};
+use crate::failure::Failure;
 
 /// How often, and how long after each other, a node that joins asks contacts that do not answer before it gives up.
 const ATTEMPTS: u32 = 20;

@@ -4,8 +4,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use trilith_frontend::stats::{Figure, Stats, figures};
 
-use crate::server::cluster::Figures;
-use crate::server::shared::{Shared, resident_bytes};
+use crate::server::member::Figures;
+use crate::server::process::resident_bytes;
+use crate::server::shared::Shared;
 
 /// All figures in Prometheus's text format.
 pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {

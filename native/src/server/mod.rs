@@ -4,35 +4,35 @@
 //! connections, and [`Member`] is the cluster node that executes their commands.
 
 mod access;
-mod archive;
+mod backups;
 mod clocks;
 mod cluster;
 mod config;
-mod config_file;
+pub(crate) mod config_file;
+mod config_rewrite;
 mod descriptors;
-mod eviction;
-mod failure;
 mod foreign;
 #[doc(hidden)]
 pub mod fuzz;
 mod hint;
+mod host;
 mod http;
 mod joining;
 mod launch;
 mod listen;
 mod live;
-mod manual;
 mod member;
-mod membership;
 mod messages;
 mod metrics;
 pub(crate) mod mode;
 mod notify;
 mod peers;
+mod process;
 mod recovery;
 mod room;
 mod sensible;
 mod sentinel;
+mod sentinel_state;
 mod shared;
 mod signal;
 mod standing;
@@ -49,24 +49,24 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-pub use access::AccessSettings;
+pub use crate::failure::Failure;
 #[cfg(feature = "operate")]
 pub(crate) use access::request_password;
 pub(crate) use access::{read_users, write_users};
-pub use archive::ArchiveSettings;
 #[cfg(feature = "operate")]
 pub(crate) use clocks::{APART_MS as CLOCKS_APART_MS, of_clock};
+pub(crate) use config::describe;
+pub use config::{
+    AccessSettings, AppendFsync, ArchiveSettings, Config, LogFormat, LogLevel, Membership,
+    RecoverWhen,
+};
 #[cfg(feature = "operate")]
-pub(crate) use config::processors;
-pub use config::{Action, AppendFsync, Cli, Config, LogFormat, LogLevel, RecoverWhen};
+pub(crate) use config::{mode_parser, processors};
 pub use config_file::template;
-pub use failure::Failure;
 pub use hint::Hint;
 pub use launch::serve;
 pub(crate) use live::defaults;
-pub use manual::{completions, man};
 pub use member::Member;
-pub use membership::Membership;
 pub use signal::signalled;
 pub use trilith_frontend::archive::Asked;
 pub use trilith_frontend::info::human;
@@ -196,7 +196,7 @@ impl Server {
             users,
             ..
         } = self;
-        member.serve(&shared);
+        host::attach(&member, &shared);
 
         let following = tokio::spawn(boxed(access::follow(
             member.clone(),

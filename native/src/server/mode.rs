@@ -2,31 +2,10 @@
 
 use std::path::Path;
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use trilith::ring::Mode;
 
-use super::archive::Switch;
-use super::failure::Failure;
-use super::membership::Membership;
-
-/// Parses the value of `--mode`.
-pub(crate) fn parser() -> impl TypedValueParser<Value = Mode> {
-    let values = Mode::ALL.map(|mode| PossibleValue::new(mode.name()).help(meaning(mode)));
-    PossibleValuesParser::new(values).map(|name| Mode::named(name.as_bytes()).unwrap_or_default())
-}
-
-/// What a mode means for clients.
-fn meaning(mode: Mode) -> &'static str {
-    match mode {
-        Mode::Cluster => {
-            "Keys are sharded over the nodes, as in Redis Cluster. With several nodes, the keys of a transaction or \
-             script must share a hash slot"
-        }
-        Mode::Standalone => {
-            "Every node holds all keys and acts as one standalone Redis server. Any command may use any keys"
-        }
-    }
-}
+use super::config::Membership;
+use crate::failure::Failure;
 
 /// The mode and its consequence, in one line.
 pub(crate) fn summary(mode: Mode) -> &'static str {
@@ -58,16 +37,6 @@ pub(super) fn explain_crossslot() {
          give the keys a common hash tag, or use standalone mode; {}",
         how_to_change(Mode::Standalone)
     );
-}
-
-impl Membership {
-    /// The mode of a cluster that this node founds.
-    pub fn founding_mode(&self) -> Mode {
-        self.mode.unwrap_or(match self.cluster_enabled {
-            Some(Switch::No) => Mode::Standalone,
-            Some(Switch::Yes) | None => Mode::Cluster,
-        })
-    }
 }
 
 /// The mode of a node: that of the store in `data` or of the cluster that it joins, if there is one.

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use trilith::ErrorKind;
+use trilith::archive::ArchiveStats;
+use trilith_frontend::info::human;
+use trilith_frontend::stats::brief;
 
 use crate::files::DataDir;
-use trilith_frontend::info::human;
 
 /// From one look to the next.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -52,6 +55,16 @@ impl Room {
         }
         *last = warning;
     }
+}
+
+/// That the archive found no room on the disk, if so: writes are taken yet, as the log has set some aside.
+pub fn of_archive(archive: &ArchiveStats) -> Option<String> {
+    let trouble = archive.aof.trouble.as_ref();
+    let trouble = trouble.filter(|error| error.kind() == ErrorKind::Full)?;
+    Some(format!(
+        "disk full: free some space before writes are rejected ({})",
+        brief(trouble)
+    ))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use trilith_frontend::info::human;
 
 use super::config::Config;
-use super::failure::Failure;
+use crate::failure::Failure;
 
 /// A budget below it is most likely a number whose unit was forgotten.
 const MEMORY_USUAL_MIN: u64 = 1 << 20;
@@ -13,7 +13,7 @@ impl Config {
     ///
     /// # Errors
     /// With them a node would not work, or not as they say.
-    pub(super) fn check(&self) -> Result<Vec<String>, Failure> {
+    pub(crate) fn check(&self) -> Result<Vec<String>, Failure> {
         let membership = &self.membership;
         let files = [
             &membership.bus_tls_cert,
@@ -60,7 +60,7 @@ impl Config {
     }
 
     /// Beside a TLS port, port 0 means what it does in Redis: no plain connections, instead of any free port.
-    pub(super) fn close_plain_port(&mut self) {
+    pub(crate) fn close_plain_port(&mut self) {
         if let (0, Some(tls_port)) = (self.port, self.tls.tls_port) {
             self.port = tls_port;
         }

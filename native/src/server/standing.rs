@@ -3,13 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use trilith::ErrorKind;
-use trilith::archive::ArchiveStats;
 use trilith::ring::driver::View;
 
 use super::shared::Shared;
 use super::{Member, Stats};
-use trilith_frontend::stats::brief;
 
 /// How often is looked whether it was removed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -18,16 +15,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 fn was_removed(view: &View) -> bool {
     let map = view.map.as_ref();
     map.is_some_and(|map| map.removed.contains(&view.me))
-}
-
-/// That the archive found no room on the disk, if so: writes are taken yet, as the log has set some aside.
-pub fn of_archive(archive: &ArchiveStats) -> Option<String> {
-    let trouble = archive.aof.trouble.as_ref();
-    let trouble = trouble.filter(|error| error.kind() == ErrorKind::Full)?;
-    Some(format!(
-        "disk full: free some space before writes are rejected ({})",
-        brief(trouble)
-    ))
 }
 
 /// Why a node is not to be sent clients, if it is not.

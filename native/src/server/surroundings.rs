@@ -1,8 +1,6 @@
 //! What a node depends on and does not manage itself: room on the disk, and certificates that expire. For Prometheus.
 
 use std::fmt::Write;
-use std::fs::Metadata;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,46 +23,6 @@ pub async fn metrics(shared: &Arc<Shared>) -> String {
         Ok(Ok(page)) => page,
         _ => String::new(),
     }
-}
-
-/// Bytes that the files of a directory take on the disk.
-pub async fn taken_bytes(data: &Path) -> Option<u64> {
-    let data = data.to_owned();
-    let counted = tokio::task::spawn_blocking(move || taken(&data));
-    tokio::time::timeout(PATIENCE, counted)
-        .await
-        .ok()?
-        .ok()?
-        .ok()
-}
-
-/// A file that goes while it is counted counts as none.
-fn taken(folder: &Path) -> io::Result<u64> {
-    let mut bytes = 0;
-    for entry in std::fs::read_dir(folder)?.flatten() {
-        // Links are not followed.
-        let Ok(metadata) = entry.metadata() else {
-            continue;
-        };
-        bytes += match metadata.is_dir() {
-            true => taken(&entry.path()).unwrap_or(0),
-            false => size_of(&metadata),
-        };
-    }
-    Ok(bytes)
-}
-
-/// What a file takes, including room that was set aside for it.
-#[cfg(unix)]
-fn size_of(metadata: &Metadata) -> u64 {
-    /// The unit of `blocks`, whatever the file system's is.
-    const BLOCK_BYTES: u64 = 512;
-    std::os::unix::fs::MetadataExt::blocks(metadata) * BLOCK_BYTES
-}
-
-#[cfg(not(unix))]
-fn size_of(metadata: &Metadata) -> u64 {
-    metadata.len()
 }
 
 fn page(shared: &Shared) -> String {
@@ -172,21 +130,6 @@ mod tests {
             assert_eq!(not_after(&der), Some(Duration::from_secs(expiry_s)));
             assert_eq!(not_after(&der[..der.len() - 1]), None);
         }
-    }
-
-    #[test]
-    fn files_in_folders_count_as_taken() {
-        let directory = tempfile::tempdir().unwrap();
-        let folder = directory.path().join("archive");
-        std::fs::create_dir(&folder).unwrap();
-        for path in [directory.path().join("1.log"), folder.join("1.aof")] {
-            let mut file = std::fs::File::create(path).unwrap();
-            io::Write::write_all(&mut file, &[1; 1 << 20]).unwrap();
-            file.sync_all().unwrap();
-        }
-        let bytes = taken(directory.path()).unwrap();
-        assert!((2 << 20..3 << 20).contains(&bytes), "{bytes}");
-        assert!(taken(&directory.path().join("missing")).is_err());
     }
 
     #[test]

@@ -10,6 +10,7 @@ use trilith::command::{Command, Reply};
 use trilith_session::access::UsersStatus;
 
 use super::*;
+use crate::cli::Cli;
 use crate::resp::read_reply;
 
 const PATIENCE: Duration = Duration::from_secs(20);

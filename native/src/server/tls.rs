@@ -12,8 +12,8 @@ use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
-use super::failure::Failure;
 use crate::credentials::{Content, Kept, Purpose, warn_if_open_to_others};
+use crate::failure::Failure;
 use crate::stream::Stream;
 
 /// A handshake takes no longer.

@@ -13,6 +13,9 @@ use super::{Breach, DRIVER, hold, made_up};
 /// The most modules that a cycle in the driver may have.
 const MAX_DRIVER_CYCLE: usize = 3;
 
+/// The directories whose children may form no cycle at all.
+const LAYERED: [&str; 3] = ["engine/frontend/src", "native/src", "native/src/server"];
+
 /// A use of an item that another file defines.
 struct Import<'c, 'a> {
     from: &'c Module<'a>,
@@ -127,6 +130,17 @@ fn driver_cycles(files: &[SourceFile]) -> Vec<Breach> {
     breaches
 }
 
+fn top_level_cycles(files: &[SourceFile]) -> Vec<Breach> {
+    let check = |directory| {
+        sibling_cycles(
+            &Crate::containing(directory, files),
+            &module_path(directory),
+            1,
+        )
+    };
+    LAYERED.into_iter().flat_map(check).collect()
+}
+
 /// The first line of each message for a driver with these files.
 fn driver_with(files: &[(&str, &str)]) -> Vec<String> {
     let file = |(name, text): &(&str, &str)| made_up(&format!("{DRIVER}/{name}"), text);
@@ -141,6 +155,28 @@ fn driver_with(files: &[(&str, &str)]) -> Vec<String> {
 #[test]
 fn the_driver_has_no_long_cycle() {
     hold(driver_cycles);
+}
+
+#[test]
+fn the_front_end_and_the_server_have_no_cycle_at_the_top() {
+    hold(top_level_cycles);
+    for directory in LAYERED {
+        let file = |name: &str, text| made_up(&format!("{directory}/{name}"), text);
+        let files = [
+            file("a.rs", "pub struct A(super::b::B);"),
+            file("b/mod.rs", "pub struct B(c::C);"),
+            file(
+                "b/c.rs",
+                "pub struct C(super::B);\nfn f(_: super::super::a::A) {}",
+            ),
+        ];
+        assert_eq!(top_level_cycles(&files[1..]), [], "{directory}");
+        let [breach] = &top_level_cycles(&files)[..] else {
+            panic!("not one cycle in {directory}");
+        };
+        let import = format!("{directory}/b/c.rs:2 uses crate::");
+        assert!(breach.what.contains(&import), "{}", breach.what);
+    }
 }
 
 #[test]

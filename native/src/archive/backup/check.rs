@@ -8,11 +8,11 @@ use trilith::sorted::SortedMap;
 use super::load::{Checked, check_files};
 use super::manifest::Manifest;
 use super::settings::{self, without_passwords};
-use crate::archive::time;
 use crate::block_on;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
 use crate::operate::{Problem, count, put_out};
 use crate::server::human;
+use crate::timestamp;
 
 /// Says whether every range is there and sound.
 ///
@@ -59,8 +59,8 @@ fn text_of(
         manifest.count_files(manifest.ranges.len() as u64),
         count(manifest.keys(), "key"),
         human(manifest.bytes()),
-        time::show(manifest.begun_ms / 1000),
-        time::show(manifest.ended_ms / 1000),
+        timestamp::show(manifest.begun_ms / 1000),
+        timestamp::show(manifest.ended_ms / 1000),
     );
     let mut table = Table::new(&["#range", "file", "#index", "#keys", "#bytes", "status"]);
     let mut any = false;

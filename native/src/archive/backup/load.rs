@@ -8,12 +8,12 @@ use trilith::{Object, Reader as _, Runtime, Storage};
 use super::manifest::{Manifest, RANGES, RangeFile};
 use super::target::ending;
 use crate::NativeRuntime;
-use crate::archive::folder::Folder;
 use crate::archive::progress::Bar;
 use crate::archive::restore::{Wanted, failed};
 use crate::archive::source::Source;
-use crate::archive::time;
+use crate::files::folder::Folder;
 use crate::operate::Problem;
+use crate::timestamp;
 
 /// What was found in a range's file.
 pub struct Checked<'a> {
@@ -78,7 +78,7 @@ pub async fn load<K: Sink>(folder: &Path, wanted: Wanted, sink: &mut K) -> Resul
             format!(
                 "cannot restore {} to {}: a backup has no history",
                 folder.display(),
-                time::show(to)
+                timestamp::show(to)
             ),
             "omit --to; point-in-time restore requires the archives in the nodes' data directories",
         ));

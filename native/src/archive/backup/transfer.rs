@@ -11,8 +11,8 @@ use trilith::ring::Mode;
 
 use super::manifest::{Changed, RANGES, RangeFile, Span};
 use super::target::{cannot_write, ending};
-use crate::archive::folder::Folder;
 use crate::block_on;
+use crate::files::folder::Folder;
 use crate::operate::{Client, Problem, in_words};
 
 /// Why a range could not be had.

@@ -16,14 +16,15 @@ use trilith::restore::{
 use trilith::ring::Mode;
 use trilith::{Error, Runtime};
 
-use super::folder::Folder;
 use super::part::Origin;
 use super::progress::Bar;
 use super::restore::{Wanted, failed};
+use super::show as words;
 use super::source::Source;
-use super::{show as words, time};
 use crate::NativeRuntime;
+use crate::files::folder::Folder;
 use crate::operate::{Problem, name_ranges};
+use crate::timestamp;
 
 pub use find::directories;
 pub use show::{json, text};
@@ -236,7 +237,7 @@ fn not_covered(to: u64, archives: &[Archive]) -> Problem {
     Problem::failed(
         format!(
             "cannot restore to {}: all archives end before that time",
-            time::show(to)
+            timestamp::show(to)
         ),
         remedy,
     )
@@ -244,7 +245,7 @@ fn not_covered(to: u64, archives: &[Archive]) -> Problem {
 
 fn missing(ranges: &str, to: Option<u64>, archives: &[Archive]) -> Problem {
     let moment = to.map_or("at the latest state".to_owned(), |to| {
-        format!("at {}", time::show(to))
+        format!("at {}", timestamp::show(to))
     });
     let (covered, text) = covered(archives);
     let other = match covered.is_empty() {

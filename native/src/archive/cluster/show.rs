@@ -3,26 +3,27 @@
 use serde_json::{Value, json};
 use trilith::restore::Report;
 
-use super::super::time;
 use super::{Archive, Plan};
 use crate::operate::count;
 use crate::operate::table::{Paint, Table, plain};
+use crate::timestamp;
 
 /// For people. `where_to` is said behind "restored".
 pub fn text(plan: &Plan, report: &Report, keys: u64, where_to: &str) -> String {
     let moment = match plan.wanted.to {
-        Some(to) => format!("as of {}", time::show(to)),
+        Some(to) => format!("as of {}", timestamp::show(to)),
         None => "at its latest state".to_owned(),
     };
     let keys = count(keys, "key");
     let mut text = format!("Restored the cluster {moment} {where_to}: {keys}.\n");
     if let Some(last) = report.last {
-        text.push_str(&format!("Last write: {}.\n", time::show(last)));
+        text.push_str(&format!("Last write: {}.\n", timestamp::show(last)));
     }
     let mut table = Table::new(&["archive", "node", "#ranges", "covers from", "to"]);
     for (archive, ranges) in plan.archives.iter().zip(&plan.gathered.from) {
         let (from, to) = times(archive);
-        let or_blank = |second: Option<u64>| plain(second.map_or_else(String::new, time::show));
+        let or_blank =
+            |second: Option<u64>| plain(second.map_or_else(String::new, timestamp::show));
         table.row(vec![
             plain(archive.directory.display()),
             plain(node(archive)),

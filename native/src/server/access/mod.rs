@@ -7,7 +7,6 @@ pub(super) mod file;
 mod follow;
 
 mod reset;
-mod settings;
 mod startup;
 
 pub(crate) use file::{read as read_users, write as write_users};
@@ -15,5 +14,4 @@ pub use follow::{await_users, follow};
 
 #[cfg(feature = "operate")]
 pub(crate) use reset::request_password;
-pub use settings::{AccessSettings, Password};
 pub use startup::StartupUsers;

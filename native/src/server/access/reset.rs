@@ -15,7 +15,8 @@ use trilith_session::access::{DEFAULT, UsersStatus, random_password, rules_of_de
 
 use super::file;
 use crate::server::Member;
-use crate::server::shared::{Shared, SystemHost};
+use crate::server::process::SystemHost;
+use crate::server::shared::Shared;
 use crate::sys;
 
 /// The file's name, which no object of a store has.

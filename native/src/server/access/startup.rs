@@ -9,8 +9,8 @@ use std::path::Path;
 use trilith_session::access::{DEFAULT, InitialUsers, RULES_BYTES_MAX, User, Users, rules_bytes};
 
 use super::file;
-use super::settings::AccessSettings;
-use crate::server::failure::Failure;
+use crate::failure::Failure;
+use crate::server::config::AccessSettings;
 
 /// See the module.
 #[derive(Clone, Debug)]

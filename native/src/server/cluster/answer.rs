@@ -12,7 +12,7 @@ use super::topology::Run;
 use super::{ClusterSession, Topology, long_id, operate, parse_id};
 use crate::bus::{Link, LinkState};
 use crate::server::Member;
-use crate::server::shared::unix_time_us;
+use crate::server::process::unix_time_us;
 
 /// The bus of a node listens this far above its port for clients.
 const BUS_PORT_ABOVE: u32 = 10_000;

@@ -7,8 +7,6 @@
 
 mod answer;
 mod backup;
-mod figures;
-
 mod operate;
 mod reached;
 mod redirect;
@@ -21,9 +19,9 @@ mod topology;
 
 use trilith::ring::NodeId;
 
+use super::backups::{OpenBackup, PinnedRanges};
+
 pub use answer::answer;
-pub use backup::{Backups, OpenBackup, PinnedRanges};
-pub use figures::Figures;
 pub use reached::Reached;
 pub use redirect::redirect;
 pub use topology::{Endpoint, Topology};

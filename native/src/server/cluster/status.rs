@@ -7,7 +7,7 @@ use trilith::ring::placement::State;
 use trilith::ring::{Mode, NodeId, Quorum, RangeId};
 
 use super::{Topology, Trouble, short_id};
-use crate::server::shared::unix_time_us;
+use crate::server::process::unix_time_us;
 
 #[derive(Serialize)]
 struct Status {

@@ -14,8 +14,9 @@ use super::redirect::moved;
 use super::testing::{
     A, ADDRESS, B, C, cluster, copy, error, in_blocks, interleaved, replicas, resp2, text,
 };
-use super::{Figures, Reached, Topology};
+use super::{Reached, Topology};
 use crate::bus::{Link, LinkState};
+use crate::server::member::Figures;
 use crate::server::tests::{ask, config, expect, send, start};
 use crate::server::{Stats, metrics};
 

@@ -10,19 +10,18 @@ mod template;
 mod text;
 
 use std::error::Error;
-use std::ffi::OsString;
 use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStr, Resettable};
 use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, Command, CommandFactory, FromArgMatches, Id};
+use clap::{Arg, Command, Id};
 
-use super::config::{Action, Cli, Config};
-use super::failure::Failure;
-use super::manual::with_compact_help;
+use super::config::Config;
+use crate::failure::Failure;
 
+pub use security::{check_password_is_kept, check_variables};
 pub use template::template;
 pub use text::Text;
 
@@ -30,7 +29,7 @@ pub use text::Text;
 const NOT_IN_FILE: [&str; 3] = ["config", "help", "version"];
 
 /// Where CONFIG REWRITE writes if the file of settings cannot be written: services often may only read it.
-pub(super) fn rewritten_in(data: &Path) -> PathBuf {
+pub fn rewritten_in(data: &Path) -> PathBuf {
     data.join("settings.toml")
 }
 
@@ -84,63 +83,8 @@ impl fmt::Display for Wrong {
     }
 }
 
-impl Cli {
-    /// Parses the command line, the environment and the configuration file. Exits the process on a usage error, and
-    /// after printing help or the version.
-    ///
-    /// # Errors
-    /// The configuration file is unreadable or invalid, or settings conflict.
-    pub fn read() -> Result<Self, Failure> {
-        let words: Vec<OsString> = std::env::args_os().collect();
-        let command = in_any_case(with_compact_help(Self::command()));
-        let mut cli = parse(command.clone(), &words);
-        let mut notes = Vec::new();
-        if let Some(path) = cli.served().and_then(|config| config.config.clone()) {
-            let (command, left_out) = with_file(command, &path)?;
-            notes = left_out;
-            cli = parse(command.clone(), &words);
-            if let Some(config) = cli.served() {
-                security::check_password_is_kept(&command, config, &path)?;
-            }
-            let rewritten = cli.served().map(|config| rewritten_in(&config.data));
-            if let Some(path) = rewritten.filter(|path| path.exists()) {
-                let (command, left_out) = with_file(command, &path)?;
-                notes.extend(left_out);
-                cli = parse(command, &words);
-            }
-        }
-        if let Some(config) = cli.served() {
-            security::check_variables(std::env::vars_os().map(|(name, _)| name), config)?;
-            config.close_plain_port();
-            notes.extend(config.check()?);
-            config.notes = notes;
-        }
-        Ok(cli)
-    }
-
-    /// How the node runs that is to be started.
-    fn served(&mut self) -> Option<&mut Config> {
-        match &mut self.action {
-            None => Some(&mut self.serve),
-            Some(Action::Serve(config)) => Some(config),
-            Some(_) => None,
-        }
-    }
-}
-
-fn parse(command: Command, words: &[OsString]) -> Cli {
-    let matches = command.get_matches_from(words);
-    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
-}
-
-/// The command with words such as `YES` taken for `yes`.
-fn in_any_case(command: Command) -> Command {
-    let relaxed = |command: Command| command.mut_args(|arg| arg.ignore_case(true));
-    relaxed(command).mut_subcommand("serve", relaxed)
-}
-
 /// The command with a file's settings as its defaults, and what is to be said of the file.
-fn with_file(command: Command, path: &Path) -> Result<(Command, Vec<String>), Failure> {
+pub fn with_file(command: Command, path: &Path) -> Result<(Command, Vec<String>), Failure> {
     let text = Text::read(path).map_err(|error| {
         Failure::new(
             format!("cannot read configuration file {}: {error}", path.display()),
@@ -180,7 +124,7 @@ fn with_file(command: Command, path: &Path) -> Result<(Command, Vec<String>), Fa
 pub fn read(text: &str) -> Result<Content, Wrong> {
     let text = &with_known_line_ends(text);
     if redis_form::is_used(text) {
-        let command = Cli::command();
+        let command = Config::command();
         let known: Vec<&str> = settings_of(&command).filter_map(Arg::get_long).collect();
         let counterparts::Translated {
             entries, left_out, ..
@@ -292,8 +236,11 @@ pub(super) fn settings_of(command: &Command) -> impl Iterator<Item = &Arg> {
 
 #[cfg(test)]
 mod tests {
+    use clap::{CommandFactory, FromArgMatches};
+
     use super::*;
-    use crate::server::archive::Switch;
+    use crate::cli::{Cli, in_any_case};
+    use crate::server::config::Switch;
 
     pub(super) fn served(text: &str, words: &[&str]) -> Result<Config, String> {
         let directory = tempfile::tempdir().unwrap();

@@ -7,8 +7,8 @@ use clap::Command;
 
 use super::plain_name;
 use super::redis_form::Directive;
+use crate::failure::Failure;
 use crate::server::config::Config;
-use crate::server::failure::Failure;
 
 /// An unknown directive with one of these words in its name is probably meant to protect the node.
 const KEYWORDS: &str = "acl auth bind cert pass protected secret ssl tls user users";
@@ -60,7 +60,7 @@ pub(super) fn refusal(directive: &Directive, all: &[Directive], known: &[&str]) 
 }
 
 /// Checks that an empty flag or variable does not cancel the password in the file, which is a default of `command`.
-pub(super) fn check_password_is_kept(
+pub fn check_password_is_kept(
     command: &Command,
     config: &Config,
     path: &Path,
@@ -85,7 +85,7 @@ pub(super) fn check_password_is_kept(
 }
 
 /// Checks that no variable of the environment is a misspelling of one that would protect the node.
-pub(super) fn check_variables(
+pub fn check_variables(
     names: impl Iterator<Item = OsString>,
     config: &Config,
 ) -> Result<(), Failure> {

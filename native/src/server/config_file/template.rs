@@ -2,11 +2,11 @@
 
 use std::fmt::Write;
 
-use clap::{Arg, Command, CommandFactory};
+use clap::{Arg, Command};
 
 use super::settings_of;
-use crate::server::config::Cli;
-use crate::server::manual::{description, value_lines, value_list, wrap};
+use crate::server::config::Config;
+use crate::server::config::describe::{description, value_lines, value_list, wrap};
 
 /// Comments are wrapped so that lines have no more columns.
 const COLUMNS: usize = 100;
@@ -24,10 +24,9 @@ pub fn template() -> String {
         # variables override this file. CONFIG SET changes some settings at runtime, and CONFIG REWRITE\n\
         # saves those changes here.\n"
         .to_owned();
-    let command = Cli::command();
-    let serve = command.find_subcommand("serve");
+    let serve = Config::command();
     let mut heading = Some("");
-    for arg in serve.into_iter().flat_map(listed_settings) {
+    for arg in listed_settings(&serve) {
         let name = arg.get_long().unwrap_or_default();
         if arg.get_help_heading() != heading {
             heading = arg.get_help_heading();
@@ -56,9 +55,11 @@ pub fn template() -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::super::tests::served;
     use super::*;
-    use crate::server::Config;
+    use crate::cli::Cli;
 
     #[test]
     fn the_file_has_every_setting_and_its_default() {

@@ -148,7 +148,7 @@ mod tests {
     fn a_full_disk_is_reported_before_writes_are_rejected() {
         let mut stats = Stats::default();
         stats.archive.aof.trouble = Some(Error::new(ErrorKind::Full, "appending", "no space"));
-        stats.warning = standing::of_archive(&stats.archive);
+        stats.warning = crate::server::room::of_archive(&stats.archive);
         let why = obstacle(&interleaved(), &stats, true, true);
         assert!(why.starts_with("disk full: "), "{why}");
         assert!(why.contains("no space"), "{why}");

@@ -1,23 +1,15 @@
-//! Connects the settings that CONFIG SET can change to the flags, the configuration file and the process.
+//! Connects the settings that CONFIG SET can change to the flags and to the process.
 
-mod ignored;
 mod log;
-mod options;
 #[cfg(test)]
 #[cfg(unix)] // Some settings exist only on Unix.
 mod reference;
-mod rewrite;
 
 use trilith::sorted::SortedMap;
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live::{Live, OutputLimits, Setting};
 
-pub use ignored::IgnoredSettings;
-pub use options::{LimitSettings, WatchSettings};
-pub(crate) use rewrite::{Rewrites, rewrite};
-
-use super::archive::Switch;
-use super::config::Config;
+use super::config::{Config, Switch};
 use super::descriptors::make_room;
 
 /// The settings as the node was started.
@@ -80,7 +72,7 @@ pub fn apply(live: &Live) {
 }
 
 /// The option of `serve` that sets what CONFIG knows by a name.
-fn option_of(name: &str) -> &str {
+pub fn option_of(name: &str) -> &str {
     match name {
         "maxmemory" => "memory",
         "loglevel" => "log-level",

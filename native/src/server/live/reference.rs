@@ -6,8 +6,8 @@ use clap::{Arg, CommandFactory};
 use trilith_frontend::live::{ALIASES, IGNORED, PASSWORD};
 
 use super::{defaults, option_of};
-use crate::server::config::Cli;
-use crate::server::manual::{default_of, described_values, description, value_list};
+use crate::cli::Cli;
+use crate::server::config::describe::{default_of, described_values, description, value_list};
 
 const INTRODUCTION: &str = r#"# Settings
 

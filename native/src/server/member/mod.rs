@@ -1,6 +1,7 @@
 //! A node of a cluster behind a server: the ring's driver over files and the bus.
 
-mod host;
+mod disk_usage;
+mod figures;
 mod stats;
 
 use std::fmt;
@@ -12,24 +13,23 @@ use tokio::runtime::Handle;
 use trilith::Result;
 use trilith::ring::Quorum;
 use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
-use trilith_frontend::{eviction, lifecycle};
+use trilith_frontend::eviction;
 
-use super::cluster::Backups;
+use super::backups::Backups;
 use super::config::Config;
-use super::failure::Failure;
-
-use super::peers::Peers;
 use super::recovery::{self, Ready};
 use super::room::Room;
-use super::shared::Shared;
 use super::store::store_options;
 use super::{joining, mode};
-use crate::archive::alone::Node;
+use crate::alone::Node;
 use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
+use crate::failure::Failure;
 use crate::files::DataDir;
 use crate::last_map::LastMap;
 use crate::task::boxed;
 use crate::{FileStorage, NativeRuntime};
+
+pub use figures::Figures;
 
 /// A running cluster node: its store, its replicas and its cluster bus. Clones share the same node.
 #[derive(Clone)]
@@ -227,15 +227,6 @@ impl Member {
         self.remembers_map
     }
 
-    /// Connects a server: its clients receive keyspace events, and the messages that other nodes publish, and it
-    /// runs their scripts.
-    pub(super) fn serve(&self, shared: &Arc<Shared>) {
-        lifecycle::attach(shared, self);
-        shared.extension.member.get_or_init(|| self.clone());
-        self.driver.set_service(Arc::new(Peers::new(shared)));
-        super::messages::receive_from(&self.bus, &shared.hub);
-    }
-
     /// Syncs and closes the store, then closes the cluster bus.
     ///
     /// # Errors
@@ -302,7 +293,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::server::Cli;
+    use crate::cli::Cli;
 
     fn bus_of(options: &str) -> String {
         let words = ["trilith"].into_iter().chain(options.split_whitespace());

@@ -1,12 +1,10 @@
 //! Collects the statistics of a node.
 
 use trilith::ring::driver::DriverStats;
-use trilith_frontend::stats::{describe_corruption, figures};
+use trilith_frontend::stats::{Figure, Stats, Trouble, describe_corruption, figures};
 
-use super::Member;
-use crate::server::cluster::{Figures, Trouble};
-
-use crate::server::{Figure, Stats, standing, surroundings};
+use super::{Figures, Member, disk_usage};
+use crate::server::room;
 
 impl Member {
     /// Collects the statistics reported by `INFO` and `/metrics`.
@@ -17,14 +15,14 @@ impl Member {
     }
 
     /// Adds those of the file system and the cluster.
-    pub(super) async fn add_stats(&self, stats: &mut Stats) {
+    pub(in crate::server) async fn add_stats(&self, stats: &mut Stats) {
         stats.warning = self.warning();
         stats.disk_full |= stats.warning.is_some();
         // With the log and the archive, where the file system tells.
-        if let Some(bytes) = surroundings::taken_bytes(self.dir.path()).await {
+        if let Some(bytes) = disk_usage::taken_bytes(self.dir.path()).await {
             stats.disk_bytes = bytes;
         }
-        stats.space.archived = surroundings::taken_bytes(&self.dir.path().join("archive"))
+        stats.space.archived = disk_usage::taken_bytes(&self.dir.path().join("archive"))
             .await
             .unwrap_or(0);
         stats.more.extend(self.metrics(&self.driver.stats()));
@@ -82,7 +80,7 @@ impl Member {
 
     /// A warning that this node will soon reject writes unless disk space is freed.
     pub fn warning(&self) -> Option<String> {
-        let of_archive = || standing::of_archive(&self.driver.store().archiver().stats());
+        let of_archive = || room::of_archive(&self.driver.store().archiver().stats());
         self.room.warning().or_else(of_archive)
     }
 }

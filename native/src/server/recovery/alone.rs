@@ -11,7 +11,7 @@ use trilith::ring::Named;
 use trilith::ring::meta::Map;
 
 use super::super::config::Config;
-use super::super::failure::Failure;
+use crate::failure::Failure;
 use crate::last_map;
 
 /// Why a node is not taken to be alone.

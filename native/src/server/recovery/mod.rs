@@ -15,12 +15,12 @@ use trilith::ring::meta::{Map, Proposal, UserChange};
 use trilith::{Error, ErrorKind, Object, Options, Reader as _, Runtime, Storage as _};
 
 use super::config::{Config, RecoverWhen};
-use super::failure::{CHECK_DISK, Failure, diagnose};
-use crate::archive::alone::{self as node, to_be_loaded};
-use crate::archive::folder::Folder;
-use crate::archive::time;
+use crate::alone::{self as node, to_be_loaded};
+use crate::failure::{CHECK_DISK, Failure, diagnose};
+use crate::files::folder::Folder;
 use crate::files::{DataDir, Exchange, go_on};
 use crate::last_map;
+use crate::timestamp;
 use crate::{FileStorage, NativeRuntime};
 
 /// Where a store's archive lies in its directory.
@@ -173,7 +173,7 @@ impl Lost<'_> {
         match self.look().await {
             Ok(recovery) => {
                 let until = match recovery.until() {
-                    Some(second) => format!("is complete up to {}", time::show(second)),
+                    Some(second) => format!("is complete up to {}", timestamp::show(second)),
                     None => "does not record how recent it is".to_owned(),
                 };
                 Failure::new(
@@ -316,7 +316,7 @@ async fn load(
 
 /// A name for what is laid aside that nothing has yet.
 fn aside_in(data: &Path) -> String {
-    let moment = time::show(NativeRuntime::new().wall_ms() / 1000);
+    let moment = timestamp::show(NativeRuntime::new().wall_ms() / 1000);
     let moment: String = moment.chars().filter(char::is_ascii_alphanumeric).collect();
     let mut name = format!("{ASIDE}-{moment}");
     let mut count = 1;

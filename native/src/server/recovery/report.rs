@@ -5,8 +5,8 @@ use std::path::Path;
 use trilith::restore::{FileReport, Loaded, Recovery, Report};
 use trilith::{Error, Object};
 
-use crate::archive::folder::Folder;
-use crate::archive::time;
+use crate::files::folder::Folder;
+use crate::timestamp;
 
 /// A recovery that is about to be complete.
 pub(super) struct Recovered<'a> {
@@ -27,7 +27,7 @@ pub(super) struct Recovered<'a> {
 /// In lines; the first one says the most.
 pub(super) fn text(of: &Recovered<'_>) -> String {
     let until = match of.recovery.until() {
-        Some(second) => format!("as of {}", time::show(second)),
+        Some(second) => format!("as of {}", timestamp::show(second)),
         None => "as of an unknown time".to_owned(),
     };
     let data = of.data.display();
@@ -98,8 +98,12 @@ fn came_from(file: &FileReport) -> String {
         Loaded::Aof => ("commands", ""),
     };
     let times = match file.times {
-        Some((from, to)) if from == to => format!(", at {}", time::show(to)),
-        Some((from, to)) => format!(", from {} to {}", time::show(from), time::show(to)),
+        Some((from, to)) if from == to => format!(", at {}", timestamp::show(to)),
+        Some((from, to)) => format!(
+            ", from {} to {}",
+            timestamp::show(from),
+            timestamp::show(to)
+        ),
         None => String::new(),
     };
     format!(

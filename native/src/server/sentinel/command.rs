@@ -9,9 +9,10 @@ use trilith::ring::driver::View;
 use trilith_frontend::info;
 use trilith_frontend::leaderless::leader;
 
-use super::{Leadership, failover};
+use super::failover;
 use crate::server::Member;
 use crate::server::cluster::{Endpoint, Reached, Topology, long_id};
+use crate::server::sentinel_state::Leadership;
 use crate::server::shared::Shared;
 
 /// How long after the loss of a leader requests wait for the next one. An election takes less, and a client that is

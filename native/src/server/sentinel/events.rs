@@ -7,9 +7,9 @@ use trilith::ring::driver::View;
 use trilith::sorted::SortedSet;
 use trilith_frontend::leaderless::leader;
 
-use super::Leadership;
 use crate::server::Member;
 use crate::server::cluster::{Endpoint, Topology};
+use crate::server::sentinel_state::Leadership;
 use crate::server::shared::Shared;
 
 /// As often as the driver can publish a new view.

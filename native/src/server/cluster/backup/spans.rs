@@ -3,60 +3,11 @@
 //! All spans must come from one state, or a key that is renamed meanwhile could be in none of them. So the state of a
 //! backup that has completed a span outlives its connection for some minutes. A node keeps one such state.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use bytes::Bytes;
-use parking_lot::Mutex;
-use tokio::time::{Instant, sleep_until};
 use trilith::command::Reply;
-use trilith::ring::RangeId;
-use trilith::ring::store::{Position, RangeBackup};
 
 use super::{ClusterSession, NOT_OPEN, range, refused};
 use crate::server::Member;
-use crate::task::boxed;
-use crate::{FileStorage, NativeRuntime};
-
-/// How long a state is kept after its last span. Meanwhile compaction cannot free what was overwritten.
-const KEPT_FOR: Duration = Duration::from_secs(600);
-
-type Backup = RangeBackup<FileStorage, NativeRuntime>;
-
-/// The state that a backup can be resumed from. Clones share it.
-#[derive(Clone, Default)]
-pub struct Kept(Arc<Mutex<Option<State>>>);
-
-struct State {
-    range: RangeId,
-    backup: Backup,
-    until: Instant,
-}
-
-impl Kept {
-    fn keep(&self, range: RangeId, backup: Backup) {
-        let until = Instant::now() + KEPT_FOR;
-        *self.0.lock() = Some(State {
-            range,
-            backup,
-            until,
-        });
-        let kept = Arc::downgrade(&self.0);
-        tokio::spawn(boxed(async move {
-            sleep_until(until).await;
-            if let Some(kept) = kept.upgrade() {
-                kept.lock().take_if(|state| state.until <= until);
-            }
-        }));
-    }
-
-    /// Releases the state at this position, whose backup is complete.
-    pub(super) fn release(&self, position: Position) {
-        self.0
-            .lock()
-            .take_if(|state| state.backup.position() == position);
-    }
-}
 
 /// Ends a span, and replies with the boundary at which the next begins; null if no span can end here.
 pub(super) fn split(session: &mut ClusterSession, member: &Member) -> Reply {
@@ -98,15 +49,12 @@ pub(super) fn open_kept(name: &Bytes, session: &mut ClusterSession, member: &Mem
         Ok(range) => range,
         Err(reply) => return reply,
     };
-    let kept = member.backups.kept.0.lock();
-    let Some(state) = kept.as_ref().filter(|state| state.range == range) else {
+    let Some(backup) = member.backups.kept.of(range) else {
         return refused("this node keeps no unfinished backup of the range; open it without KEPT");
     };
     match member.backups.permit() {
         Ok(permit) => {
-            let open = member
-                .backups
-                .open(permit, range, state.backup.starting_at(&[]));
+            let open = member.backups.open(permit, range, backup);
             session.backup.insert(open).head()
         }
         Err(error) => refused(error.to_string()),

@@ -1,12 +1,16 @@
 //! The limits of RING BACKUP, and its errors.
 
 use std::sync::Arc;
+use std::time::Duration;
+
 use trilith::ring::Quorum;
 use trilith::ring::driver::{Driver, DriverOptions, NoPeers, Start};
 
 use super::super::testing::error;
 use super::*;
+use crate::server::backups::{Backups, OPEN_MOST};
 use crate::server::tests::{ask, start};
+use crate::{FileStorage, NativeRuntime};
 
 #[tokio::test]
 async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
@@ -17,10 +21,7 @@ async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
     let driver = Driver::open(storage, NativeRuntime::new(), Arc::new(NoPeers), options);
     let driver = driver.await.unwrap();
     driver.catch_up().await;
-    let backups = Backups {
-        idle: Duration::from_millis(10),
-        ..Backups::default()
-    };
+    let backups = Backups::with_idle_timeout(Duration::from_millis(10));
     let mut stances = Vec::new();
     for range in 0..OPEN_MOST as u32 {
         let permit = backups.permit().unwrap();

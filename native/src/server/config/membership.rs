@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use trilith::ring::Mode;
 
 use super::archive::Switch;
@@ -22,7 +23,7 @@ pub struct Membership {
     pub founder: Switch,
     /// Mode of a new cluster; `cluster` if not set. An existing store keeps its mode, and a node that joins takes the
     /// cluster's. If this flag names the other one, the node does not start.
-    #[arg(long, value_name = "MODE", value_parser = super::mode::parser(), env = "TRILITH_MODE")]
+    #[arg(long, value_name = "MODE", value_parser = mode_parser(), env = "TRILITH_MODE")]
     pub mode: Option<Mode>,
     /// Redis's name for the mode of a new cluster: `no` selects standalone mode. Ignored if --mode is set, the store
     /// exists, or the node joins a cluster.
@@ -103,7 +104,34 @@ pub struct Membership {
     pub bus_tls_ca: Option<PathBuf>,
 }
 
+/// Parses the value of `--mode`.
+pub(crate) fn mode_parser() -> impl TypedValueParser<Value = Mode> {
+    let values = Mode::ALL.map(|mode| PossibleValue::new(mode.name()).help(meaning(mode)));
+    PossibleValuesParser::new(values).map(|name| Mode::named(name.as_bytes()).unwrap_or_default())
+}
+
+/// What a mode means for clients.
+fn meaning(mode: Mode) -> &'static str {
+    match mode {
+        Mode::Cluster => {
+            "Keys are sharded over the nodes, as in Redis Cluster. With several nodes, the keys of a transaction or \
+             script must share a hash slot"
+        }
+        Mode::Standalone => {
+            "Every node holds all keys and acts as one standalone Redis server. Any command may use any keys"
+        }
+    }
+}
+
 impl Membership {
+    /// The mode of a cluster that this node founds.
+    pub fn founding_mode(&self) -> Mode {
+        self.mode.unwrap_or(match self.cluster_enabled {
+            Some(Switch::No) => Mode::Standalone,
+            Some(Switch::Yes) | None => Mode::Cluster,
+        })
+    }
+
     /// The addresses given with `--join`.
     pub fn contacts(&self) -> Vec<String> {
         let named = self.join.iter().flat_map(|named| named.split(','));

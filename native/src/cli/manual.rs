@@ -2,11 +2,11 @@
 
 use std::io::{self, Write};
 
-use clap::{Arg, Args, Command, CommandFactory};
-use clap_complete::Shell;
+use clap::{Arg, Command, CommandFactory};
 use trilith_frontend::live::IGNORED;
 
-use super::config::Cli;
+use super::args::{Cli, CompletionsArgs};
+use crate::server::describe::{default_of, description, value_lines, value_list, wrap};
 
 /// Width of an option's description in `--help`. clap indents it by 10, which makes 80 columns.
 const HELP_WIDTH: usize = 70;
@@ -24,13 +24,6 @@ TRILITH_HTTP_PORT) or in the configuration file (http-port = 6380). Flags
 override environment variables, which override the file.
 
 Sizes accept a unit (64mb, 1.5gb), and so do durations (500ms, 30s, 5m, 24h).";
-
-/// Print a shell completion script.
-#[derive(Args, Clone, Debug)]
-pub struct CompletionsArgs {
-    /// Shell to generate completions for.
-    pub shell: Shell,
-}
 
 /// Generates the completion script for a shell.
 pub fn completions(args: &CompletionsArgs) -> Vec<u8> {
@@ -125,73 +118,10 @@ fn compact(arg: Arg) -> Arg {
         .hide_possible_values(takes_value)
 }
 
-/// An option's help text, with the final full stop that clap removes.
-pub(super) fn description(arg: &Arg) -> String {
-    let help = arg.get_help().map(ToString::to_string);
-    format!("{}.", help.unwrap_or_default())
-}
-
-/// An option's default value, with `""` for an empty one.
-pub(super) fn default_of(arg: &Arg) -> Option<String> {
-    let default = arg.get_default_values().first()?.to_string_lossy();
-    Some(match default.is_empty() {
-        true => "\"\"".to_owned(),
-        false => default.into_owned(),
-    })
-}
-
-/// An option's possible values, separated by commas, unless they have descriptions or are just yes and no.
-pub(super) fn value_list(arg: &Arg) -> Option<String> {
-    let values = arg.get_possible_values();
-    let names: Vec<&str> = values.iter().map(|value| value.get_name()).collect();
-    let is_evident = matches!(names[..], [] | ["yes", "no"] | ["true", "false"]);
-    (!is_evident && described_values(arg).is_empty()).then(|| names.join(", "))
-}
-
-/// The possible values of an option that have a description, each with that description.
-pub(super) fn described_values(arg: &Arg) -> Vec<(String, String)> {
-    let values = arg.get_possible_values();
-    values
-        .iter()
-        .filter_map(|value| {
-            let help = value.get_help()?;
-            Some((value.get_name().to_owned(), format!("{help}.")))
-        })
-        .collect()
-}
-
-/// [`described_values`] as an indented table of at most `width` columns.
-pub(super) fn value_lines(arg: &Arg, width: usize) -> Vec<String> {
-    let values = described_values(arg);
-    let longest = values.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    let mut lines = Vec::new();
-    for (name, help) in &values {
-        let wrapped = wrap(help, width.saturating_sub(longest + 4));
-        for (index, line) in wrapped.iter().enumerate() {
-            let name = if index == 0 { name.as_str() } else { "" };
-            lines.push(format!("  {name:longest$}  {line}"));
-        }
-    }
-    lines
-}
-
-/// Breaks ASCII text into lines of at most `width` columns.
-pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
-        match lines.last_mut() {
-            Some(line) if line.len() + 1 + word.len() <= width => {
-                line.push(' ');
-                line.push_str(word);
-            }
-            _ => lines.push(word.to_owned()),
-        }
-    }
-    lines
-}
-
 #[cfg(test)]
 mod tests {
+    use clap_complete::Shell;
+
     use super::*;
 
     fn help(words: &[&str]) -> String {

@@ -9,20 +9,30 @@ use bytes::Bytes;
 use trilith::command::{Command, Reply, Session, Task};
 use trilith::ring::driver::View;
 use trilith_frontend::info::{ClusterInfo, Lines, Process};
-use trilith_frontend::{Backpressure, Host, Platform};
+use trilith_frontend::{Backpressure, Host, Platform, lifecycle};
 use trilith_session::access::Users;
 use trilith_session::clients::Origin;
 
-use super::Member;
+use super::cluster::{self, ClusterSession};
+use super::config::Password;
+use super::peers::{self, Peers};
+use super::process::{processor_seconds, resident_bytes};
+use super::sensible::physical_bytes;
+use super::shared::{Extension, Shared};
+use super::{Member, Stats, access, config_rewrite, live, messages, mode, notify, sentinel};
 use crate::bus::Published;
 use crate::resp::Foreign;
-use crate::server::access::{self, Password};
-use crate::server::cluster::{self, ClusterSession};
-use crate::server::sensible::physical_bytes;
-use crate::server::shared::{Extension, Shared, processor_seconds, resident_bytes};
-use crate::server::{Stats, live, mode, notify, peers, sentinel};
 use crate::stream::Stream;
 use crate::{FileStorage, NativeRuntime};
+
+/// Connects a server to its node: its clients receive keyspace events and the messages that other nodes publish, and
+/// it runs the scripts of other nodes.
+pub fn attach(member: &Member, shared: &Arc<Shared>) {
+    lifecycle::attach(shared, member);
+    shared.extension.member.get_or_init(|| member.clone());
+    member.set_service(Arc::new(Peers::new(shared)));
+    messages::receive_from(&member.bus, &shared.hub);
+}
 
 impl Platform for Member {
     type Storage = FileStorage;
@@ -139,7 +149,10 @@ impl Host for Member {
     fn rewrite_config(&self, shared: &Shared) -> Option<Reply> {
         let path = shared.extension.config.config.as_deref()?;
         let is_alone = (self.view().map.as_ref()).is_none_or(|map| map.members.len() == 1);
-        Some(live::rewrite(shared, &self.dir, path, is_alone).unwrap_or_else(|error| error))
+        Some(
+            config_rewrite::rewrite(shared, &self.dir, path, is_alone)
+                .unwrap_or_else(|error| error),
+        )
     }
 
     fn read_acl_file(shared: &Shared) -> Option<Result<Users, String>> {

@@ -8,27 +8,15 @@ use std::ops::Range;
 use std::path::Path;
 
 use trilith::command::Reply;
-use trilith::sorted::SortedSet;
 use trilith::sorted::{sort_cold, sort_cold_by_key};
 
-use super::{initial, option_of};
+use super::live::{initial, option_of};
 use crate::files::DataDir;
 use crate::server::PasswordDigest;
-use crate::server::access::Password;
+use crate::server::config::Password;
 use crate::server::config_file::{Text, read, rewritten_in};
 use crate::server::shared::Shared;
-use parking_lot::Mutex;
 use trilith_frontend::live::{OUTPUT_LIMITS, PASSWORD, SAVE, is_quoted};
-
-/// What CONFIG REWRITE has to remember.
-#[derive(Debug, Default)]
-pub struct Rewrites {
-    /// Settings that CONFIG REWRITE has written. It writes them again even if they are back at the values that the node
-    /// was started with, as the file has others.
-    rewritten: Mutex<SortedSet<&'static str>>,
-    /// The last password from CONFIG SET, for CONFIG REWRITE.
-    pub password: Mutex<Option<Password>>,
-}
 
 /// Writes settings that differ from how the node was started. `is_alone` if the node is the whole cluster.
 pub(crate) fn rewrite(

@@ -13,7 +13,7 @@ const RAISE_FILE_LIMIT: &str =
     "raise the limit on open files (ulimit -n, LimitNOFILE; system-wide, fs.file-max on Linux)";
 
 /// The advice for a storage error whose cause is not known.
-pub(super) const CHECK_DISK: &str = "check the disk and the kernel log";
+pub(crate) const CHECK_DISK: &str = "check the disk and the kernel log";
 
 /// A fatal error, with advice on how to resolve it. Displayed as two lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl Failure {
     }
 
     /// Describes a failure to start the async runtime, which needs threads and a few file descriptors.
-    pub(super) fn of_runtime(error: &io::Error) -> Self {
+    pub(crate) fn of_runtime(error: &io::Error) -> Self {
         let remedy = match sys::is_out_of_descriptors(error) {
             true => RAISE_FILE_LIMIT,
             false => "raise this user's limit on processes (`ulimit -u`) or memory",
@@ -148,7 +148,7 @@ impl Failure {
 
 /// Splits a storage error into its cause and its advice, if it has any. File storage appends advice to the operating
 /// system's message, as in `Permission denied (os error 13); check ...`.
-pub(super) fn diagnose(error: &trilith::Error) -> (String, Option<String>) {
+pub(crate) fn diagnose(error: &trilith::Error) -> (String, Option<String>) {
     let text = error.to_string();
     if let Some((cause, advice)) = text.rsplit_once("; ")
         && cause.contains("(os error ")

@@ -3,7 +3,7 @@
 use clap::Args;
 use trilith::ring::Mode;
 
-use crate::server::failure::Failure;
+use crate::failure::Failure;
 
 /// Settings for clients that use Redis Sentinel.
 #[derive(Args, Clone, Debug)]

@@ -11,7 +11,7 @@ use trilith_frontend::units::{
 };
 use trilith_session::pubsub::Events;
 
-use crate::server::archive::Switch;
+use super::archive::Switch;
 
 /// Limits on clients and scripts.
 #[derive(Args, Clone, Debug)]
@@ -156,7 +156,7 @@ pub struct WatchSettings {
 impl LimitSettings {
     /// `pubsub-buffer-limit` at startup. If both options are given it has precedence, as nearly every redis.conf has
     /// the other.
-    pub(super) fn initial_pubsub_limit(&self) -> i64 {
+    pub(in crate::server) fn initial_pubsub_limit(&self) -> i64 {
         match parse_size(DEFAULT_PUBSUB_LIMIT) == Ok(self.pubsub_buffer_limit) {
             true => self.client_output_buffer_limit.pubsub_buffer_limit(),
             false => self.pubsub_buffer_limit.try_into().unwrap_or(i64::MAX),

@@ -9,7 +9,7 @@ use clap::Args;
 use trilith_session::access::rules_of_default;
 use zeroize::Zeroizing;
 
-use crate::server::archive::Switch;
+use super::archive::Switch;
 
 /// Authentication and ACL settings.
 #[derive(Args, Clone, Debug)]

@@ -1,80 +1,33 @@
-//! Options and subcommands.
+//! The settings of a node, as options of `trilith serve`.
+
+mod access;
+mod archive;
+pub mod describe;
+mod eviction;
+mod ignored;
+mod limits;
+mod membership;
+mod sentinel;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Command, ValueEnum};
 use trilith::ring::Mode;
 use trilith::sorted::sort_cold;
 use trilith_frontend::units::{parse_seconds, parse_size, parse_some_size};
 
-use super::access::AccessSettings;
-use super::archive::ArchiveSettings;
-use super::eviction::EvictionSettings;
-use super::live::{IgnoredSettings, LimitSettings, WatchSettings};
-use super::manual::CompletionsArgs;
-use super::membership::Membership;
-use super::sentinel::SentinelSettings;
 use super::tls::TlsSettings;
+use eviction::EvictionSettings;
+use ignored::IgnoredSettings;
+use limits::{LimitSettings, WatchSettings};
+use sentinel::SentinelSettings;
 
-/// A distributed, persistent key-value store compatible with Redis.
-#[derive(Debug, Parser)]
-#[command(name = "trilith", version, args_conflicts_with_subcommands = true)]
-pub struct Cli {
-    /// The subcommand; `serve` if none is given.
-    #[command(subcommand)]
-    pub action: Option<Action>,
-    /// Options of `serve`, accepted without the subcommand.
-    #[command(flatten)]
-    pub serve: Config,
-}
-
-/// The subcommands of `trilith`.
-#[expect(clippy::large_enum_variant, reason = "there is one, for a moment")]
-#[derive(Debug, Subcommand)]
-pub enum Action {
-    /// Start a node (default command).
-    Serve(Config),
-    /// Benchmark the storage engine with db_bench and YCSB workloads.
-    #[cfg(feature = "bench")]
-    Bench(crate::bench::BenchArgs),
-    /// Simulate a cluster under faults and check consistency.
-    #[cfg(feature = "sim")]
-    Sim(crate::sim::SimArgs),
-    /// Start a local cluster, or inspect and manage a running one.
-    #[cfg(feature = "operate")]
-    Cluster(crate::operate::ClusterArgs),
-    /// Back up a running cluster to RDB files.
-    #[cfg(feature = "operate")]
-    Backup(crate::archive::BackupArgs),
-    /// Check AOF and RDB files and summarize their contents.
-    #[cfg(feature = "operate")]
-    CheckArchive(crate::archive::CheckArchiveArgs),
-    /// Restore a backup, or an archive to a point in time.
-    #[cfg(feature = "operate")]
-    Restore(crate::archive::RestoreArgs),
-    /// Load RDB or AOF files into a new data directory or a server.
-    #[cfg(feature = "operate")]
-    Import(crate::archive::ImportArgs),
-    /// Replicate a running Redis, Valkey or Trilith server, and take over.
-    #[cfg(feature = "operate")]
-    Follow(crate::follow::FollowArgs),
-    /// Export a stopped node's data to files that Redis can load.
-    #[cfg(feature = "operate")]
-    Export(crate::archive::ExportArgs),
-    /// Check a stopped node's data for corruption.
-    #[cfg(feature = "operate")]
-    Verify(crate::maintain::VerifyArgs),
-    /// Copy a stopped node's data directory, using hard links.
-    #[cfg(feature = "operate")]
-    Checkpoint(crate::maintain::CheckpointArgs),
-    /// Print a configuration file template with all settings.
-    Config,
-    /// Print a shell completion script.
-    Completions(CompletionsArgs),
-    /// Print the man page (view it with `trilith man | man -l -`).
-    Man,
-}
+pub use access::{AccessSettings, Password};
+pub use archive::{ArchiveSettings, Switch};
+pub use membership::Membership;
+#[cfg(feature = "operate")]
+pub(crate) use membership::mode_parser;
 
 /// The settings of a node.
 #[derive(Args, Clone, Debug)]
@@ -350,6 +303,11 @@ pub(crate) fn processors() -> usize {
 }
 
 impl Config {
+    /// The definitions of all options, without the program's other subcommands.
+    pub(crate) fn command() -> Command {
+        Self::augment_args(Command::new("serve"))
+    }
+
     /// The number of threads that serve clients and other nodes.
     pub fn thread_count(&self) -> usize {
         match self.threads {
@@ -386,7 +344,10 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use super::*;
+    use crate::cli::{Action, Cli};
 
     #[test]
     fn options_stand_with_and_without_the_subcommand() {

@@ -6,7 +6,7 @@ use clap::builder::{EnumValueParser, TypedValueParser, ValueParser};
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use trilith_frontend::live::{IGNORED, IgnoredSetting};
 
-use crate::server::archive::Switch;
+use super::archive::Switch;
 
 /// The variable and the default of each setting. clap borrows them for as long as the program runs.
 static TEXTS: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
@@ -19,7 +19,7 @@ static TEXTS: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
 
 /// Their values, in the order of [`IGNORED`].
 #[derive(Clone, Debug)]
-pub struct IgnoredSettings(pub(super) Vec<i64>);
+pub struct IgnoredSettings(pub(in crate::server) Vec<i64>);
 
 fn parser(setting: IgnoredSetting) -> ValueParser {
     match setting.is_switch() {

@@ -158,7 +158,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::server::Cli;
+    use crate::cli::Cli;
 
     fn archive(words: &[&str]) -> Result<ArchiveSettings, clap::Error> {
         let words = ["trilith"].iter().chain(words);

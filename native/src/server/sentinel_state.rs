@@ -1,0 +1,24 @@
+//! The state of a node's Sentinel, which its task updates and its commands read.
+
+use std::time::Instant;
+
+use tokio::sync::watch;
+use trilith::ring::NodeId;
+use trilith::sorted::SortedMap;
+
+/// What this node knows as a Sentinel.
+#[derive(Debug, Default)]
+pub struct Sentinel {
+    pub leadership: watch::Sender<Leadership>,
+    /// The Sentinel ports of the other members.
+    pub ports: watch::Sender<SortedMap<NodeId, u16>>,
+}
+
+/// The leader, as of the last poll.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Leadership {
+    /// The current or most recent leader.
+    pub last: Option<NodeId>,
+    /// Since when there is none.
+    pub lost_at: Option<Instant>,
+}
