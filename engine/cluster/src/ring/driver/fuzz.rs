@@ -6,8 +6,7 @@ use serde::de::DeserializeOwned;
 use trilith_redis::command::Reply;
 
 use super::Service;
-use super::calls::{Procedure, encode};
-use super::scripts::remote::Returned;
+use super::remote::calls::{Procedure, Returned, encode};
 use crate::ring::store::incoming::decode_part;
 
 /// Decodes a value from postcard, and asserts that it survives a round trip.

@@ -1,411 +1,55 @@
 //! Drives a real node: the ring over the host's storage, network and clock.
 //!
-//! The ranges are divided among shards, each of which is a [`Node`](super::node::Node) of its own behind a lock. A task
-//! that has input for a shard steps it, never across an await. Effects are carried out without the lock, at once where
-//! that does not have to wait, otherwise by a task; their results are the input of another step.
-//!
-//! Nothing here decides anything about a range: a driver that is slow, or does things in another order, is no worse
-//! than a slow node.
+//! The driver consists of parts, each a type with its own state in a folder of its own. `parts.rs` builds them, from
+//! the bottom up, and ARCHITECTURE.md lists them.
 
 mod admin;
-mod atomic;
-mod backlog;
-mod backup;
-mod batch;
+mod api;
 mod blocking;
-mod build;
-mod calls;
-mod clients;
-mod clock;
-mod counters;
-mod durable;
-mod effects;
+mod cluster;
+mod compat;
+mod consistency;
+mod dispatch;
+mod env;
 mod eviction;
-mod execute;
-mod explain;
+mod executor;
+mod expiry;
 #[doc(hidden)]
 pub mod fuzz;
-mod holds;
-mod inner;
-mod job;
-mod lane;
-mod local;
-mod map;
-#[cfg(any(test, feature = "mutations"))]
-mod mutants;
-mod news;
-mod notices;
+mod handles;
+mod inbox;
+mod keyspace;
+mod log;
 mod open;
-mod options;
-mod others;
-mod pages;
-mod payloads;
-mod quota;
-mod read;
-mod readiness;
-mod recreate;
+mod parts;
+mod remote;
 mod requests;
-mod retry;
-mod riders;
+mod response;
 mod rounds;
 mod route;
-mod scan;
-mod scan_cache;
-mod scatter;
-mod scripts;
-mod service;
-mod shard;
-mod slack;
-mod stop;
-mod submit;
-mod sweep;
+mod shards;
 mod tick;
-mod view;
 mod watches;
-mod whole;
-mod written_keys;
 
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
-
-use bytes::Bytes;
-
-use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::meta::{Map, Proposal};
-use crate::ring::node::Packet;
-use crate::ring::replica::Replica;
-use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
-use trilith_redis::Mode;
-use trilith_redis::command::{Command, Encoder, Reply, Watch, Watcher};
-use trilith_store::{Error, Result, Runtime, Storage};
-
-use inner::Inner;
-
-pub use batch::Batch;
-pub use blocking::{BlockedStats, Permit};
-pub use counters::{DriverStats, StoreStats};
-pub use eviction::{DataLimit, EvictionPolicy};
+pub use admin::status::RangeStatus;
+pub use api::Driver;
+pub use blocking::queues::{BlockedStats, Permit};
+pub use cluster::view::View;
+pub use consistency::Consistency;
+pub use dispatch::batch::Batch;
+pub use env::counters::{DriverStats, StoreStats};
+pub use env::data_limit::{DataLimit, EvictionPolicy};
+pub use env::options::{DriverOptions, Exchange, NoPeers, Observer, Start, Transport};
+pub use env::service::{Imported, Service};
 pub use open::Opened;
-pub use options::{DriverOptions, Exchange, NoPeers, Observer, Start, Transport};
-pub use service::{Imported, Service};
-pub use view::{Consistency, RangeStatus, View};
 
-/// A running node. Clones share it.
-pub struct Driver<S: Storage, R: Runtime> {
-    inner: Arc<Inner<S, R>>,
-}
-
-impl<S: Storage, R: Runtime> Clone for Driver<S, R> {
-    fn clone(&self) -> Self {
-        Self {
-            inner: Arc::clone(&self.inner),
-        }
-    }
-}
-
-impl<S: Storage, R: Runtime> Driver<S, R> {
-    /// Opens the store in `storage`, or makes one there, and starts its node. Where the transport needs the node's id
-    /// first, see [`Opened`].
-    ///
-    /// # Errors
-    /// As [`RangeStore::open`].
-    pub async fn open(
-        storage: S,
-        runtime: R,
-        transport: Arc<dyn Transport>,
-        options: DriverOptions,
-    ) -> Result<Self> {
-        let opened = Opened::open(storage, runtime, options.store.clone()).await?;
-        Self::start(opened, transport, options).await
-    }
-
-    /// Starts the node of an open store.
-    ///
-    /// # Errors
-    /// Those of storage.
-    pub async fn start(
-        opened: Opened<S, R>,
-        transport: Arc<dyn Transport>,
-        options: DriverOptions,
-    ) -> Result<Self> {
-        let inner = open::start(opened, transport, options).await?;
-        Ok(Self { inner })
-    }
-
-    /// The node: its store's own identity.
-    pub fn id(&self) -> NodeId {
-        self.inner.id
-    }
-
-    /// The mode of its cluster.
-    #[inline]
-    pub fn mode(&self) -> Mode {
-        self.inner.mode
-    }
-
-    /// The underlying store, with all replicas on this node.
-    pub fn store(&self) -> &RangeStore<S, R> {
-        &self.inner.store
-    }
-
-    /// Gives the node a map that it knew before it was started: it counts if it is newer than the one in its store.
-    pub fn remind(&self, map: &Map) {
-        self.inner.learn_map(map);
-    }
-
-    /// Asks the meta range's leader which map is the newest. Returns whether this node knows that map now.
-    pub async fn confirm_map(&self) -> bool {
-        self.inner.confirm_map().await
-    }
-
-    /// Registers a watcher, which is told of changes of keys in the replicas on this node.
-    pub fn watch(&self, watcher: Arc<dyn Watcher>) {
-        self.inner.store.commands().watch(watcher);
-    }
-
-    /// Registers what serves the hosts of other nodes. Until then, their scripts wait. A second call is ignored.
-    pub fn set_service(&self, service: Arc<dyn Service>) {
-        self.inner.service.get_or_init(|| service);
-    }
-
-    /// Sends a request to the [`Service`] of every other member that is reachable. Returns the replies that arrive in time.
-    pub async fn ask_hosts(&self, request: Bytes) -> Vec<Reply> {
-        self.inner.ask_hosts(request).await
-    }
-
-    /// Whether scripts and watches are forwarded to leaders. They are not while a member runs an older version.
-    pub fn is_upgraded(&self) -> bool {
-        self.inner.is_upgraded()
-    }
-
-    /// Runs WATCH: registers keys with the leaders of their ranges, and reads their fingerprints. While a client has
-    /// watches, its reads have to be [strong](Consistency::strong).
-    ///
-    /// # Errors
-    /// The client's reply. No key is watched then.
-    pub async fn watch_keys(&self, database: u8, keys: Vec<Bytes>) -> Result<Vec<Watch>, Reply> {
-        self.inner.watch_keys(database, keys).await
-    }
-
-    /// The number of keys that are watched on this node, for its own clients and for those of others.
-    pub fn watched_keys(&self) -> usize {
-        self.inner.watches.key_count()
-    }
-
-    /// The number of keys that this node's own clients watch.
-    pub fn keys_watched_by_clients(&self) -> usize {
-        self.inner.watches.client_key_count(self.inner.id)
-    }
-
-    /// Processes packets from other nodes. Yields, so that other ready tasks can add to the effects, and is ready when
-    /// these are under way.
-    pub async fn receive(&self, packets: Vec<Packet>) {
-        self.inner.receive(packets).await;
-    }
-
-    /// What is known of the cluster now.
-    pub fn view(&self) -> Arc<View> {
-        self.inner.view.load_full()
-    }
-
-    /// Whether a range is led here at this moment.
-    pub fn leads(&self, range: RangeId) -> bool {
-        self.inner.leads(range)
-    }
-
-    /// Whether this node has a replica of `range`, and therefore sees every change to its keys.
-    pub fn holds(&self, range: RangeId) -> bool {
-        self.store().holds(range)
-    }
-
-    /// Whether this node acts as one server together with others. A node that is still joining does.
-    #[inline]
-    pub fn is_standalone_cluster(&self) -> bool {
-        self.mode() == Mode::Standalone
-            && (self.view().map.as_ref()).is_none_or(|map| map.members.len() > 1)
-    }
-
-    /// The replicas on this node.
-    pub fn ranges(&self) -> Vec<RangeStatus> {
-        self.inner.range_statuses()
-    }
-
-    /// Lets the host look at the replica of a range on this node: its term, log, configuration and flags.
-    /// The replica is locked meanwhile, so `look` must not call the driver. `None` if there is none.
-    pub fn inspect<O>(&self, range: RangeId, look: impl FnOnce(&Replica) -> O) -> Option<O> {
-        let shard = self.inner.shards[self.inner.shard_of(range)].lock();
-        shard.node.range(range).map(look)
-    }
-
-    /// Waits until the whole log is applied of ranges that this node holds alone. After a restart, counts and scans of
-    /// keys are incomplete before that. Ends early if the node fails.
-    pub async fn catch_up(&self) {
-        self.inner.catch_up().await;
-    }
-
-    /// Those of `ranges` whose replica on this node is needed for a quorum, and cannot be confirmed to have applied
-    /// everything that was committed before this call.
-    pub async fn lagging(&self, ranges: Vec<RangeId>) -> Vec<RangeId> {
-        self.inner.lagging(ranges).await
-    }
-
-    /// Waits until the replica of a range on this node has applied every write that was acknowledged before this call.
-    /// Returns false if that cannot be confirmed within five seconds.
-    pub async fn await_applied(&self, range: RangeId) -> bool {
-        self.inner.await_applied(range).await
-    }
-
-    /// Runs commands and answers each, wherever its range is led. Commands about one range take effect in their order.
-    /// A command that fails is answered with an error; one whose range has no leader waits for one for five seconds.
-    pub async fn execute(&self, batch: Vec<Command>, how: Consistency) -> Vec<Reply> {
-        #[cfg(any(test, feature = "mutations"))]
-        if self.inner.mutates_transactions() {
-            return Box::pin(self.inner.execute_mutated(batch, how)).await;
-        }
-        self.inner.execute(batch, how).await
-    }
-
-    /// As [`execute`](Self::execute), but may end early once the replies take much memory. At least the first command
-    /// is answered. The others stay in `batch`, to be passed again before any other command of the client.
-    pub async fn execute_some(&self, batch: &mut Batch, how: Consistency) -> Vec<Reply> {
-        #[cfg(any(test, feature = "mutations"))]
-        if self.inner.mutates_transactions() {
-            let commands = std::mem::take(&mut batch.commands);
-            return Box::pin(self.inner.execute_mutated(commands, how)).await;
-        }
-        let backlog = backlog::Backlog::new(true);
-        let replies = self.inner.execute_within(batch, how, backlog).await;
-        batch.commands.drain(..replies.len());
-        replies
-    }
-
-    /// Runs a command that [may block](Command::may_block): if it finds nothing, waits until it does or its timeout has
-    /// passed. [`execute`](Self::execute) tries such a command only once.
-    ///
-    /// `cancel` is first polled when the wait begins. Once it is ready, the wait ends with its reply, unless a pop that
-    /// is under way gets an element. Dropping the returned future instead may lose the elements of such pops.
-    pub async fn execute_blocking(
-        &self,
-        command: Command,
-        how: Consistency,
-        cancel: impl Future<Output = Reply>,
-    ) -> Reply {
-        self.inner
-            .execute_blocking(command, how, None, cancel)
-            .await
-    }
-
-    /// As [`execute_blocking`](Self::execute_blocking), but no element is taken once `permit` denies the command.
-    pub async fn execute_blocking_with(
-        &self,
-        command: Command,
-        how: Consistency,
-        permit: Arc<dyn Permit>,
-        cancel: impl Future<Output = Reply>,
-    ) -> Reply {
-        self.inner
-            .execute_blocking(command, how, Some(permit), cancel)
-            .await
-    }
-
-    /// Statistics of this node's blocked clients.
-    pub fn blocked_stats(&self) -> BlockedStats {
-        self.inner.waiters.stats()
-    }
-
-    /// Answers a GET at once, if this node has the answer in memory and need not ask another one. False, and nothing
-    /// written, if not.
-    pub fn execute_now(&self, command: &Command, how: Consistency, out: &mut Encoder<'_>) -> bool {
-        self.inner.execute_now(command, how, out)
-    }
-
-    /// Sets whether expired keys are removed automatically, which is the default. Clients do not see them either way.
-    pub fn remove_expired(&self, removes: bool) {
-        self.inner.keeps_expired.store(!removes, SeqCst);
-    }
-
-    /// Has the meta range's leader change the map.
-    ///
-    /// # Errors
-    /// `Invalid` if the proposal was refused, `Unknown` if it may or may not have been taken, `Failed` if no leader
-    /// took it in time.
-    pub async fn propose(&self, proposal: Proposal) -> Result<()> {
-        self.inner.propose(&proposal).await
-    }
-
-    /// Asks another voter to become the leader of a range that is led here.
-    pub fn hand_over(&self, range: RangeId, to: Option<NodeId>) {
-        self.inner.hand_over(range, to);
-    }
-
-    /// Hands over all ranges led here that have another voter, and declines handovers from then on. Returns when that
-    /// is done, other nodes know of it and the writes that it delayed are answered, or after three seconds.
-    pub async fn step_down(&self) {
-        self.inner.step_down().await;
-    }
-
-    /// Recreates a range here that has no replica left anywhere: without keys or, for the meta range, with the newest
-    /// map that this node knows.
-    ///
-    /// # Errors
-    /// `Invalid` if a replica is here or another node claims to lead the range; `Unknown` if it is not served in time;
-    /// those of storage.
-    pub async fn begin_anew(&self, range: RangeId) -> Result<()> {
-        self.inner.begin_anew(range).await
-    }
-
-    /// Makes the replica on this node the whole range, whatever other replicas hold: for when too many of these are
-    /// gone for good. Writes that only they had are lost.
-    ///
-    /// # Errors
-    /// `Invalid` if the range has a leader or this replica holds nothing; `Unknown` if it was not done in time.
-    pub async fn recover(&self, range: RangeId) -> Result<()> {
-        self.inner.recover(range).await
-    }
-
-    /// Pins a range's keys as they are at one index, to be read from the first to the last. They include every write
-    /// that was acknowledged before this call. Any replica that follows the range's leader will do.
-    ///
-    /// # Errors
-    /// `Invalid` if no replica is here; `Failed` if it was not confirmed in time that this replica is up to date; those
-    /// of storage.
-    pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
-        self.inner.backup(range).await
-    }
-
-    /// Pins the keys of all ranges at one moment, with every write that was acknowledged before this call. `None` unless
-    /// this node is the whole cluster: only then can a transaction span ranges.
-    ///
-    /// # Errors
-    /// As [`Self::backup`].
-    pub async fn backup_all(&self) -> Result<Option<StoreBackup<S, R>>> {
-        self.inner.backup_all().await
-    }
-
-    /// Numbers about the node.
-    pub fn stats(&self) -> DriverStats {
-        self.inner.stats()
-    }
-
-    /// The failure of its storage that has stopped the node, if there was one. The node has to be opened anew.
-    pub fn failure(&self) -> Option<Error> {
-        self.inner.failure()
-    }
-
-    /// Why the node takes no writes at present, if the reason may pass by itself: its disk is full, or its log is being
-    /// repaired.
-    pub fn trouble(&self) -> Option<Error> {
-        self.inner.store.trouble()
-    }
-
-    /// Shuts the node down cleanly: it hands over what it leads, and closes its store.
-    ///
-    /// # Errors
-    /// As [`RangeStore::close`].
-    pub async fn close(&self) -> Result<()> {
-        self.inner.close().await
-    }
-}
+pub(crate) use {
+    admin::Admin, blocking::Blocking, cluster::Cluster, dispatch::Dispatcher, env::Env,
+    eviction::Eviction, executor::Executor, expiry::Expiry, handles::Handles, keyspace::Keyspace,
+    log::Kind, log::Logs, log::Op, parts::Parts, remote::pages::RemotePages,
+    requests::RequestGroup, response::Failure, response::Response, rounds::Rounds,
+    rounds::backlog::Backlog, shards::Shard, shards::Shards, watches::Watches,
+};

@@ -2,19 +2,16 @@
 
 use std::sync::Arc;
 
-use super::counters::Counters;
-use super::inner::Inner;
-use super::job::read_map;
-use super::options::{DriverOptions, Exchange, Start, Transport};
-use super::rounds::OPEN_SHARE;
-use super::shard::Shard;
+use super::shards::job::read_map;
+use super::shards::shard_of;
 use super::tick::tick_forever;
+use super::{DriverOptions, Env, Exchange, Parts, Shard, Start, Transport};
 use crate::ring::ids::{LogId, META, NodeId, RangeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::meta::Map;
 use crate::ring::node::Node;
 use crate::ring::quorum::Quorum;
-use crate::ring::replica::{self, Mutation, Recovered};
+use crate::ring::replica::{self, Recovered};
 use crate::ring::store::RangeStore;
 use trilith_redis::Mode;
 use trilith_store::db::{Options as StoreOptions, Verified};
@@ -85,32 +82,20 @@ impl<S: Storage, R: Runtime> Opened<S, R> {
     }
 }
 
-/// The first replicas of a founder: one of every range, of which it is the only member.
-async fn found<S: Storage, R: Runtime>(store: &RangeStore<S, R>) -> Result<Vec<Recovered>> {
-    let me = Member {
-        node: store.node_id(),
-        incarnation: LogId::default(),
-    };
-    let alone = Configuration::founding(&[me.node], Quorum::ALONE);
-    let ranges: Vec<RangeId> = store.mode().ranges().chain([META]).collect();
-    store.found_all(&ranges, me, &alone).await?;
-    let begun = |range| begin(range, me, &alone);
-    Ok(ranges.into_iter().map(begun).collect())
-}
-
-/// The first replicas of one of several founders: those that the map assigns to it. A range for which the map names too
-/// few nodes begins with its first holder alone.
-async fn found_together<S: Storage, R: Runtime>(
+/// The first replicas of a founder: those that the first map assigns to it, or all if it founds alone. A range for which
+/// the map names too few nodes begins with its first holder alone.
+async fn found<S: Storage, R: Runtime>(
     store: &RangeStore<S, R>,
-    map: &Map,
+    map: Option<&Map>,
 ) -> Result<Vec<Recovered>> {
     let me = Member {
         node: store.node_id(),
         incarnation: LogId::default(),
     };
     let mut founded: Vec<(Configuration, Vec<RangeId>)> = Vec::new();
-    for range in map.mode.ranges().chain([META]) {
-        let (holders, quorum) = map.wanted(range);
+    for range in store.mode().ranges().chain([META]) {
+        let alone = || (vec![me.node].into(), Quorum::ALONE);
+        let (holders, quorum) = map.map_or_else(alone, |map| map.wanted(range));
         let n = usize::from(quorum.replicas());
         let founding = match holders.get(..n) {
             Some(voters) => Configuration::founding(voters, quorum),
@@ -126,11 +111,7 @@ async fn found_together<S: Storage, R: Runtime>(
     let mut begun = Vec::new();
     for (configuration, ranges) in founded {
         store.found_all(&ranges, me, &configuration).await?;
-        begun.extend(
-            ranges
-                .into_iter()
-                .map(|range| begin(range, me, &configuration)),
-        );
+        begun.extend(ranges.iter().map(|&range| begin(range, me, &configuration)));
     }
     Ok(begun)
 }
@@ -154,7 +135,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     opened: Opened<S, R>,
     transport: Arc<dyn Transport>,
     options: DriverOptions,
-) -> Result<Arc<Inner<S, R>>> {
+) -> Result<Arc<Parts<S, R>>> {
     let Opened {
         runtime,
         store,
@@ -168,64 +149,52 @@ pub(super) async fn start<S: Storage, R: Runtime>(
         };
         store.set_mode(mode).await?;
         recovered = match &options.start {
-            Start::Found { .. } => found(&store).await?,
-            Start::FoundTogether { map } => found_together(&store, map).await?,
+            Start::Found { .. } => found(&store, None).await?,
+            Start::FoundTogether { map } => found(&store, Some(map)).await?,
             Start::Join { .. } => recovered,
         };
     }
     let map = read_map(&store).await?;
-    let counters = Arc::<Counters>::default();
-    let ranges = usize::from(store.mode().range_count());
-    let count = options.shards.clamp(1, ranges);
-    let ring = ring_options(&options, store.mode());
+    let env = Arc::new(Env::new(runtime, store, transport, options));
+    let (store, options) = (&env.store, &env.options);
+    let count = options.shards.clamp(1, usize::from(env.mode.range_count()));
+    let ring = ring_options(&env);
     let mut shards = Vec::with_capacity(count);
-    for place in 0..count {
-        let mut node = Node::new(store.node_id(), ring.clone(), runtime.seed());
-        node.share(place as u64, count as u64);
-        let counters = Arc::clone(&counters);
-        shards.push(Shard::new(node, store.clone(), counters, &options));
+    for index in 0..count {
+        let mut node = Node::new(env.id, ring.clone(), env.runtime.seed());
+        node.share(index as u64, count as u64);
+        shards.push(Shard::new(&env, node));
     }
-    let shard_of = |range: RangeId| match range {
-        META => 0,
-        range => range as usize % count,
-    };
     for (range, member) in destroyed {
-        let shard = &mut shards[shard_of(range)];
+        let shard = &mut shards[shard_of(range, count)];
         shard.node.remember_destroyed(range, member.incarnation);
     }
     for recovered in recovered {
         let (range, me) = (recovered.range, recovered.me);
-        let shard = &mut shards[shard_of(range)];
+        let shard = &mut shards[shard_of(range, count)];
         shard.add_lane(range, me.incarnation);
         shard.note(range, Exchange::Restored(&recovered));
         shard.node.restore(recovered);
     }
     for range in store.receiving() {
-        shards[shard_of(range)].node.note_stored_chunks(range);
+        let shard = &mut shards[shard_of(range, count)];
+        shard.node.note_stored_chunks(range);
     }
     let held = map.as_ref().map_or(0, |map| map.version);
     shards[0].node.note_held(held);
-    begin_cluster(&mut shards[0].node, map.as_ref(), store.mode(), &options);
-    let inner = Arc::new(Inner::new(
-        runtime, store, transport, options, counters, shards,
-    ));
-    inner.store.commands().watch(inner.key_recorder.clone());
-    if !ring.breaks(Mutation::SkipWakeUp) {
-        inner.store.commands().watch(inner.waiters.clone());
-        inner.store.commands().watch(inner.watches.watcher());
-    }
+    begin_cluster(&mut shards[0].node, map.as_ref(), env.mode, options);
+    let parts = Arc::new_cyclic(|this| Parts::new(Arc::clone(&env), shards, this.clone()));
     if let Some(map) = map {
-        inner.learn_map(&map);
+        parts.admin.learn_map(&map);
     }
-    inner.runtime.spawn(
-        Work::Ring,
-        tick_forever(Arc::downgrade(&inner), inner.runtime.clone()),
-    );
-    Ok(inner)
+    let ticks = tick_forever(Arc::downgrade(&parts), env.runtime.clone());
+    env.runtime.spawn(Work::Ring, ticks);
+    Ok(parts)
 }
 
 /// The options of the replicas, fitted to the memory budget and the mode.
-fn ring_options(options: &DriverOptions, mode: Mode) -> replica::Options {
+fn ring_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
+    let (options, mode) = (&env.options, env.mode);
     let (ring, memory_bytes) = (&options.ring, options.store.memory_bytes);
     let keep_bytes = memory_bytes / KEPT_SHARE / usize::from(mode.range_count());
     let unapplied_bytes = (memory_bytes / UNAPPLIED_SHARE).max(2 * ring.message_bytes);
@@ -235,7 +204,7 @@ fn ring_options(options: &DriverOptions, mode: Mode) -> replica::Options {
         unapplied_bytes: ring.unapplied_bytes.min(unapplied_bytes),
         // The one range has the writes of all clients.
         uncommitted_bytes: (ring.uncommitted_bytes)
-            .max(usize::from(is_standalone) * memory_bytes / OPEN_SHARE),
+            .max(usize::from(is_standalone) * env.command_memory.max_bytes),
         announces_commits: is_standalone,
         ..ring.clone()
     }

@@ -1,14 +1,20 @@
-//! Decides how a client's command is executed.
+//! Decides how each command of a batch is executed. A route is final, unless its write turns out to be
+//! [too large](super::response::Failure::TooLarge) for an entry.
 
-use super::inner::Inner;
+use std::sync::Arc;
+
+use super::{Cluster, Consistency, Env, Handles, Logs, Shards};
 use crate::ring::ids::RangeId;
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply};
 use trilith_redis::slot::range_of_slot;
 use trilith_store::{Runtime, Storage};
 
-pub(super) const CROSSSLOT: Reply =
-    Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
+pub const CROSSSLOT: Reply = Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
+const NO_PATTERNS: Reply = Reply::error(
+    "ERR BY and GET options of SORT denied in Cluster mode: the keys they refer to may be on other nodes",
+);
+pub const NO_KEY: Reply = Reply::error("ERR this command has no key to route by");
 
 /// No part of an MSET or DEL of up to this many words can exceed its quota.
 const MAX_SCATTERED_WORDS: usize = 10_000;
@@ -21,144 +27,172 @@ const EXPIRY_MARGIN_MS: u64 = 1_000;
 
 /// How a command is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Route {
-    /// As one operation on this range: from memory, at the leader here, or forwarded to it.
+pub enum Route {
+    /// As one operation on the log of this range.
     Range(RangeId),
-    /// As one operation for each of its slots: see [`scatter`](super::scatter).
+    /// As one such operation for each of its slots.
     Scatter,
-    /// On an overlay over several ranges: see [`atomic`](super::atomic).
-    Atomic,
-    /// On an overlay that it shares with others, through the queue of [`scripts`](super::scripts).
-    Overlay,
-    /// On every range that is led here: see [`whole`](super::whole).
-    Whole,
+    /// By the executor, on an overlay. A slow command has one of its own; others share theirs.
+    Overlay { is_slow: bool },
+    /// On every range that is served here.
+    Keyspace,
+    /// Not at all: it spans slots, which only a single node allows.
+    CrossSlot,
     /// Not at all: it needs a key, and names none.
     NoKey,
 }
 
 impl Route {
-    /// The route of a command. `is_only_member` says whether this node is the whole cluster; it never decides between
+    pub const SHARED_OVERLAY: Self = Self::Overlay { is_slow: false };
+
+    /// The route of a command that is not large. `can_span` says whether it may span ranges; that never decides between
     /// [`Route::Range`] and another route.
     #[inline]
-    pub(super) fn of(command: &Command, mode: Mode, is_only_member: bool) -> Self {
+    pub fn of(command: &Command, mode: Mode, can_span: bool) -> Self {
+        let spanning = |is_slow| match can_span {
+            true => Self::Overlay { is_slow },
+            false => Self::CrossSlot,
+        };
         match command {
             Command::Get(key) => return Self::Range(mode.range_of(key)),
             Command::Set(set) => return Self::Range(mode.range_of(&set.key)),
-            _ if command.first_script().is_some() => return Self::Overlay,
+            _ if command.first_script().is_some() => return Self::SHARED_OVERLAY,
             _ if mode == Mode::Standalone => return Self::in_standalone_mode(command),
-            _ if command.is_about_all() => return Self::Whole,
-            _ if command.touches_any_range() => return Self::Atomic,
+            _ if command.is_about_all() => return Self::Keyspace,
+            _ if command.touches_any_range() => return spanning(true),
             _ => {}
         }
         match (range_of(command, mode), command.unwrapped()) {
-            (Ok(Some(_)), _) if command.has_watches() => Self::Overlay,
+            (Ok(Some(_)), _) if command.has_watches() => Self::SHARED_OVERLAY,
             (Ok(Some(range)), _) => Self::Range(range),
             (Ok(None), _) => Self::NoKey,
             // Outside database 0 each part has a quota of its own, and a large part could be rejected alone.
             (_, (1.., Command::MSet(words) | Command::Del(words)))
-                if is_only_member && words.len() > MAX_SCATTERED_WORDS =>
+                if can_span && words.len() > MAX_SCATTERED_WORDS =>
             {
-                Self::Atomic
+                Self::SHARED_OVERLAY
             }
             (_, (_, Command::MSet(_) | Command::Del(_))) => Self::Scatter,
-            // The only member reads all keys at one moment.
-            (_, (_, Command::MGet(_) | Command::Exists(_))) if !is_only_member => Self::Scatter,
-            _ => Self::Atomic,
+            // A single node reads all keys at one moment.
+            (_, (_, Command::MGet(_) | Command::Exists(_))) if !can_span => Self::Scatter,
+            // Alone, each write would wait for the one before it.
+            _ => spanning(!command.is_write()),
         }
     }
 
     /// The one range runs everything that neither scans keys nor watches them.
     fn in_standalone_mode(command: &Command) -> Self {
         match command {
-            Command::Exec(_) if command.has_scans() || command.has_watches() => Self::Overlay,
-            Command::SwapDatabases(_) => Self::Overlay,
-            _ if command.is_for_store() => Self::Whole,
+            Command::Exec(_) if command.has_scans() || command.has_watches() => {
+                Self::SHARED_OVERLAY
+            }
+            Command::SwapDatabases(_) => Self::SHARED_OVERLAY,
+            _ if command.is_for_store() => Self::Keyspace,
             _ => Self::Range(0),
         }
     }
 
-    /// The route on a node that is the whole cluster.
     #[inline]
-    pub(super) fn on_only_member(command: &Command, mode: Mode) -> Self {
-        match Self::of(command, mode, true) {
-            // Alone, each would wait for the one before it, or be overtaken.
-            Self::Atomic if command.is_write() && !command.touches_any_range() => Self::Overlay,
-            route => route,
+    pub fn range(self) -> Option<RangeId> {
+        match self {
+            Self::Range(range) => Some(range),
+            _ => None,
         }
     }
 
     /// Whether consecutive commands with these two routes can be submitted together.
-    pub(super) fn batches_with(self, next: Self) -> bool {
-        let is_operation = |route| matches!(route, Self::Range(_) | Self::Scatter | Self::NoKey);
-        (self == Self::Overlay && next == Self::Overlay)
-            || (is_operation(self) && is_operation(next))
+    pub fn batches_with(self, next: Self) -> bool {
+        let is_operation = |route| matches!(route, Self::Range(_) | Self::Scatter);
+        (self == Self::SHARED_OVERLAY && next == self) || (is_operation(self) && is_operation(next))
     }
 }
 
-impl<S: Storage, R: Runtime> Inner<S, R> {
-    /// Sends the writes that may be too large for one entry to an overlay, from which they can run in steps and reply in
-    /// pages. That has to be decided now: once an entry is rejected, the rest of its run has overtaken it.
+/// Routes commands by their keys, and by the size of the values that they would touch.
+pub struct Router<S: Storage, R: Runtime> {
+    env: Arc<Env<S, R>>,
+    cluster: Arc<Cluster<S, R>>,
+    shards: Arc<Shards<S, R>>,
+    logs: Arc<Logs<S, R>>,
+}
+
+impl<S: Storage, R: Runtime> Router<S, R> {
+    pub fn new(handles: &Handles<S, R>) -> Self {
+        Self {
+            env: Arc::clone(&handles.env),
+            cluster: Arc::clone(&handles.cluster),
+            shards: Arc::clone(&handles.shards),
+            logs: Arc::clone(&handles.logs),
+        }
+    }
+
     #[inline]
-    pub(super) fn reroute_large(&self, commands: &[Command], routes: &mut [Route]) {
+    pub fn route(&self, commands: &[Command], how: Consistency) -> Vec<Route> {
+        let can_span = self.logs.can_span_ranges(how) && how.r <= 1;
         // Whether an earlier command may give a key a large value, which the present state does not show.
         let mut is_outdated = false;
         // The arguments of earlier commands are counted only when that matters.
         let (mut counted, mut argument_bytes) = (0, 0);
-        for (index, (command, route)) in commands.iter().zip(routes).enumerate() {
-            is_outdated |= command
-                .parts()
-                .iter()
-                .any(|part| matches!(part.unwrapped().1, Command::Rename { .. }));
-            if command.may_be_large()
-                && let Route::Range(range) = *route
-            {
-                argument_bytes += commands[counted..index]
-                    .iter()
-                    .map(Command::argument_bytes)
-                    .sum::<usize>();
-                counted = index;
-                is_outdated |= argument_bytes as u64 > self.store.limits().step_bytes();
-                if self.is_large(command, range, is_outdated) {
-                    *route = Route::Overlay;
+        let route = |(index, command): (usize, &Command)| {
+            let renames = |part: &Command| matches!(part.unwrapped().1, Command::Rename { .. });
+            is_outdated |= command.parts().iter().any(renames);
+            let route = match Route::of(command, self.env.mode, can_span) {
+                // On an overlay a large write runs in steps, and replies in pages. That has to be decided now: once an
+                // entry is rejected, the rest of its run has overtaken it.
+                Route::Range(range) if command.may_be_large() => {
+                    let earlier = &commands[std::mem::replace(&mut counted, index)..index];
+                    argument_bytes += earlier.iter().map(Command::argument_bytes).sum::<usize>();
+                    is_outdated |= argument_bytes as u64 > self.env.store.limits().step_bytes();
+                    match self.is_large(command, range, is_outdated) {
+                        true => Route::SHARED_OVERLAY,
+                        false => Route::Range(range),
+                    }
                 }
-            }
-            is_outdated |= matches!(route, Route::Overlay | Route::Atomic);
-        }
+                route => route,
+            };
+            is_outdated |= matches!(route, Route::Overlay { .. });
+            route
+        };
+        commands.iter().enumerate().map(route).collect()
     }
 
     /// Whether a write that was too large for an entry may still succeed on an overlay.
-    pub(super) fn may_fit_overlay(&self, command: &Command, route: Route) -> bool {
+    pub fn may_fit_overlay(&self, command: &Command, route: Route) -> bool {
         matches!(route, Route::Range(_))
             && command.needs_entry()
             && command.may_be_large()
-            && self.is_upgraded()
+            && self.cluster.is_upgraded()
     }
 
     fn is_large(&self, command: &Command, range: RangeId, is_outdated: bool) -> bool {
+        let (store, time_ms) = (&self.env.store, || self.logs.time_of(range));
+        let is_unknown = || is_outdated || !self.shards.is_here(range);
         let reads_much = |command: &Command| {
-            command.may_read_much()
-                && (is_outdated
-                    || !self.is_here(range)
-                    || !self.store.reads_little(command, self.time_of(range)))
+            command.may_read_much() && (is_unknown() || !store.reads_little(command, time_ms()))
         };
         // An entry would pass over expired fields while all later entries wait.
         let meets_expired = |command: &Command| {
-            let by_ms = || self.time_of(range) + EXPIRY_MARGIN_MS;
             command.may_walk_hash()
-                && (is_outdated
-                    || !self.is_here(range)
-                    || self.store.may_meet_expired_fields(command, by_ms()))
+                && (is_unknown()
+                    || store.may_meet_expired_fields(command, time_ms() + EXPIRY_MARGIN_MS))
         };
         let is_large_write = command.is_write()
-            && (command.may_build(self.store.limits()) || command.parts().iter().any(reads_much));
+            && (command.may_build(store.limits()) || command.parts().iter().any(reads_much));
         (is_large_write || command.needs_entry() && command.parts().iter().any(meets_expired))
-            && self.is_upgraded()
+            && self.cluster.is_upgraded()
+    }
+}
+
+/// The reply to a command with the route [`Route::CrossSlot`].
+pub fn cross_slot_error(command: &Command) -> Reply {
+    match command.unwrapped().1 {
+        Command::Call(call) if call.reads_unnamed_keys() => NO_PATTERNS,
+        _ => CROSSSLOT,
     }
 }
 
 /// Whether no later command may be submitted together with this one, so that it can run again if it is too large for an entry.
 #[inline]
-pub(super) fn ends_run(command: &Command) -> bool {
+pub fn ends_run(command: &Command) -> bool {
     let returns_values = |part: &&Command| !part.is_write() || part.writes_and_returns_values();
     let parts = command.parts();
     parts.len() > MAX_PIPELINED_VALUES
@@ -167,7 +201,7 @@ pub(super) fn ends_run(command: &Command) -> bool {
 }
 
 /// The range of a command's keys, all of which have to be in one slot; `None` if it has none to choose by.
-pub(super) fn range_of(command: &Command, mode: Mode) -> Result<Option<RangeId>, Reply> {
+pub fn range_of(command: &Command, mode: Mode) -> Result<Option<RangeId>, Reply> {
     if mode == Mode::Standalone {
         return Ok(Some(0));
     }
@@ -189,29 +223,22 @@ mod tests {
     #[test]
     fn the_route_depends_on_the_slots_and_on_the_size_of_the_cluster() {
         let one = Route::Range(Mode::Cluster.range_of(b"a"));
+        let alone = Route::Overlay { is_slow: true };
         for (line, as_only_member, among_others) in [
             ("GET a", one, one),
             ("MSET a 1 {a}b 2", one, one),
             ("SORT a", one, one),
             ("DEL a b", Route::Scatter, Route::Scatter),
-            ("MGET a b", Route::Atomic, Route::Scatter),
-            ("MSETNX a 1 b 2", Route::Atomic, Route::Atomic),
-            ("SORT a BY weight:*", Route::Atomic, Route::Atomic),
-            ("FLUSHDB", Route::Whole, Route::Whole),
-            ("EXPLAIN GET a", Route::Whole, Route::Whole),
+            ("MGET a b", alone, Route::Scatter),
+            ("MSETNX a 1 b 2", Route::SHARED_OVERLAY, Route::CrossSlot),
+            ("SORT a BY weight:*", alone, Route::CrossSlot),
+            ("FLUSHDB", Route::Keyspace, Route::Keyspace),
+            ("EXPLAIN GET a", Route::Keyspace, Route::Keyspace),
         ] {
             for database in [0, 1] {
                 let command = parse(line).unwrap().in_database(database);
-                assert_eq!(
-                    Route::of(&command, Mode::Cluster, true),
-                    as_only_member,
-                    "{line}"
-                );
-                assert_eq!(
-                    Route::of(&command, Mode::Cluster, false),
-                    among_others,
-                    "{line}"
-                );
+                let routes = [true, false].map(|it| Route::of(&command, Mode::Cluster, it));
+                assert_eq!(routes, [as_only_member, among_others], "{line}");
             }
         }
     }

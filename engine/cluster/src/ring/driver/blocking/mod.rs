@@ -6,69 +6,81 @@
 //! writes, so the log decides which node's client gets an element.
 
 mod fairness;
-mod queues;
+pub mod queues;
 mod waiters;
 
-use std::fmt::Debug;
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::execute::UNKNOWN;
-use super::inner::Inner;
+use super::response::{into_replies, into_reply};
 use super::route::{CROSSSLOT, Route};
-use super::view::Consistency;
+use super::{Cluster, Consistency, Dispatcher, Env, Failure, Handles, Response, Shards};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::node::{OldestWaiter, Said};
 use trilith_redis::Mode;
-use trilith_redis::command::{Command, Reply, Source, Wait};
-use trilith_store::{MaybeSend, MaybeSync, Runtime, Storage};
+use trilith_redis::command::{Command, Reply, Source, Wait, Watcher};
+use trilith_store::{Runtime, Storage};
 
-use queues::Request;
-pub(super) use waiters::Waiters;
-use waiters::{Round, Ticket};
+use queues::{BlockedStats, Permit, Request};
+use waiters::{Round, Ticket, Waiters};
 
 /// Longer timeouts, of more than thirty years, count as none: they could overflow a host's clock.
 const TIMEOUT_MAX_MS: u64 = 1 << 40;
 
-/// Statistics of a node's blocked clients.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct BlockedStats {
-    /// The keys that they wait on.
-    pub keys: usize,
-    /// Those of the keys that XREADGROUP waits on.
-    pub group_keys: usize,
-    /// The clients whose wait has a timeout.
-    pub clients_with_timeout: usize,
+/// The blocked clients of a node.
+pub struct Blocking<S: Storage, R: Runtime> {
+    env: Arc<Env<S, R>>,
+    cluster: Arc<Cluster<S, R>>,
+    shards: Arc<Shards<S, R>>,
+    dispatcher: Arc<Dispatcher<S, R>>,
+    waiters: Arc<Waiters>,
 }
 
-/// Decides whether a blocked client may still be served: its permissions can change while it waits.
-pub trait Permit: Debug + MaybeSend + MaybeSync {
-    /// The reply that ends the wait, if the command may no longer run. Called before each attempt, from any task.
-    fn denial(&self) -> Option<Reply>;
-}
+impl<S: Storage, R: Runtime> Blocking<S, R> {
+    pub fn new(handles: &Handles<S, R>, dispatcher: &Arc<Dispatcher<S, R>>) -> Self {
+        Self {
+            env: Arc::clone(&handles.env),
+            cluster: Arc::clone(&handles.cluster),
+            shards: Arc::clone(&handles.shards),
+            dispatcher: Arc::clone(dispatcher),
+            waiters: Arc::new(Waiters::new(handles.env.mode)),
+        }
+    }
 
-impl<S: Storage, R: Runtime> Inner<S, R> {
-    pub(super) async fn execute_blocking(
-        self: &Arc<Self>,
+    pub fn watcher(&self) -> Arc<dyn Watcher> {
+        self.waiters.clone()
+    }
+
+    pub fn stats(&self) -> BlockedStats {
+        self.waiters.stats()
+    }
+
+    /// Has every client try again: at a node that has stopped, each then gets an error.
+    pub fn wake_all(&self) {
+        self.waiters.poll(|_| true);
+    }
+
+    pub async fn execute(
+        &self,
         command: Command,
         how: Consistency,
         permit: Option<Arc<dyn Permit>>,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
         let Some(mut wait) = Wait::of(&command) else {
-            return self.execute_one(command, how).await;
+            return into_reply(self.execute_one(command, how).await);
         };
-        let began = self.runtime.monotonic();
+        let began = self.env.runtime.monotonic();
         // Probes and rounds name one key at a time, and would not notice.
-        if !self.is_all() && Route::of(&command, self.mode, false) == Route::Atomic {
+        if Route::of(&command, self.env.mode, self.cluster.is_single_node()) == Route::CrossSlot {
             return CROSSSLOT;
         }
         let id_reads = wait.id_reads();
         if !id_reads.is_empty()
-            && let Err(reply) = wait.resolve_ids(self.execute(id_reads, how).await)
+            && let Err(reply) = wait.resolve_ids(self.read(id_reads, how).await)
         {
             return reply;
         }
@@ -76,7 +88,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let request = Request {
             wait: Arc::clone(&wait),
             how,
-            since_ms: self.now_ms(),
+            since_ms: self.env.now_ms(),
             permit,
         };
         let ticket = self.waiters.join(request.clone());
@@ -97,14 +109,16 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if was_announced {
             self.announce_waiters();
         }
-        reply.or(ended.err()).unwrap_or(UNKNOWN)
+        reply.or(ended.err()).unwrap_or(Failure::Unknown.into())
     }
 
-    async fn execute_one(self: &Arc<Self>, command: Command, how: Consistency) -> Reply {
-        self.execute(vec![command], how)
-            .await
-            .pop()
-            .unwrap_or(UNKNOWN)
+    async fn execute_one(&self, command: Command, how: Consistency) -> Response {
+        let mut responses = self.dispatcher.execute(vec![command], how).await;
+        responses.pop().unwrap_or(Err(Failure::Unknown))
+    }
+
+    async fn read(&self, commands: Vec<Command>, how: Consistency) -> Vec<Reply> {
+        into_replies(self.dispatcher.execute(commands, how).await)
     }
 
     async fn time_out(&self, began: Duration, timeout_ms: u64) {
@@ -112,14 +126,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return pending().await;
         }
         let deadline = began + Duration::from_millis(timeout_ms);
-        self.runtime
-            .sleep(deadline.saturating_sub(self.runtime.monotonic()))
-            .await;
+        let left = deadline.saturating_sub(self.env.runtime.monotonic());
+        self.env.runtime.sleep(left).await;
     }
 
     /// Answers a new client at once, if it need not wait. A pop is sent only if a key has more elements than waiting
     /// clients: it must not overtake them, and idle workers must not fill the log.
-    async fn try_first(self: &Arc<Self>, request: &Request, ticket: &Ticket<'_>) -> Option<Reply> {
+    async fn try_first(&self, request: &Request, ticket: &Ticket<'_>) -> Option<Reply> {
         let (wait, how) = (&request.wait, request.how);
         if matches!(wait.source, Source::List | Source::SortedSet) {
             let probes = wait
@@ -127,7 +140,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 .iter()
                 .flat_map(|key| wait.source.probe(wait.database, key));
             let probes = probes.collect();
-            let lengths = self.execute(probes, how).await;
+            let lengths = self.read(probes, how).await;
             let (_, length) = lengths.into_iter().enumerate().find(|(position, length)| {
                 let supply = wait.source.supply(std::slice::from_ref(length));
                 ticket.is_within(*position, supply, request.since_ms) || length.is_error()
@@ -139,12 +152,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if let Some(denial) = request.denial() {
             return Some(denial);
         }
-        Wait::found(self.execute_one(wait.command(), how).await)
+        Wait::found(into_reply(self.execute_one(wait.command(), how).await))
     }
 
     /// Runs the rounds that fall to a client until it has an answer, or `end` is ready with a reply.
     async fn run_rounds(
-        self: &Arc<Self>,
+        &self,
         ticket: &Ticket<'_>,
         how: Consistency,
         mut end: Pin<&mut impl Future<Output = Reply>>,
@@ -155,11 +168,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let may_be_stale = !self.follows(queue.range);
             let probe = queue.source.probe(queue.database, &queue.key);
             // A probe has no effect, so unlike a pop it may be abandoned.
-            let probed = until(end.as_mut(), self.execute(probe, how)).await?;
+            let probed = until(end.as_mut(), self.dispatcher.execute(probe, how)).await?;
             if probed.iter().any(is_transient) {
                 round.retry_later();
             } else {
-                let supply = queue.source.supply(&probed);
+                let supply = queue.source.supply(&into_replies(probed));
                 self.try_clients(&mut round, supply).await;
             }
             if may_be_stale || round.queue.source.depends_on_time() {
@@ -171,9 +184,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// Runs the commands of a queue's first clients, and hands them their replies.
-    async fn try_clients(self: &Arc<Self>, round: &mut Round<'_>, supply: usize) {
+    async fn try_clients(&self, round: &mut Round<'_>, supply: usize) {
         let key = round.queue.key.clone();
-        let claimed = round.claim(supply, self.now_ms());
+        let claimed = round.claim(supply, self.env.now_ms());
         let batches: Vec<_> = claimed
             .chunk_by(|one, other| one.how == other.how)
             .collect();
@@ -186,19 +199,22 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 .filter(|(_, denial)| denial.is_none())
                 .map(|(client, _)| client.wait.command_for(&key))
                 .collect();
-            let mut replies = self.execute(commands, how).await.into_iter();
+            let mut responses = self.dispatcher.execute(commands, how).await.into_iter();
             for (client, denial) in clients.iter().zip(denials) {
                 if denial.is_some() {
                     // An answer begins another round, which offers the element to the next client.
                     round.release_next(denial);
                     continue;
                 }
-                let reply = replies.next().unwrap_or(UNKNOWN);
-                let type_reply = match client.wait.type_read(&reply) {
-                    Some(read) => Some(self.execute_one(read, how).await),
-                    None => None,
-                };
-                if is_transient(type_reply.as_ref().unwrap_or(&reply)) {
+                let response = responses.next().unwrap_or(Err(Failure::Unknown));
+                let mut must_retry = is_transient(&response);
+                let (reply, mut type_reply) = (into_reply(response), None);
+                if let Some(read) = client.wait.type_read(&reply) {
+                    let response = self.execute_one(read, how).await;
+                    must_retry = is_transient(&response);
+                    type_reply = Some(into_reply(response));
+                }
+                if must_retry {
                     round.retry_later();
                     round.release_next(None);
                 } else {
@@ -209,49 +225,40 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// Has the keys probed whose changes this node would not hear of, and those whose last round has failed.
-    pub(super) fn poll_waiters(&self) {
+    pub fn poll(&self) {
         self.waiters.poll(|range| !self.follows(range));
         self.announce_waiters();
     }
 
     /// Tells the other members which clients here they should not overtake: see [`fairness`].
     fn announce_waiters(&self) {
-        if self.mode != Mode::Standalone || self.is_all() {
+        if self.env.mode != Mode::Standalone || self.cluster.is_single_node() {
             return;
         }
-        let (Some(waiters), Some(map)) = (self.waiters.announcement(self.now_ms()), self.map())
-        else {
-            return;
-        };
-        for &node in map.members.keys().filter(|&&node| node != self.id) {
-            self.tell(node, Said::Waiting(waiters.clone()));
+        if let Some(waiters) = self.waiters.announcement(self.env.now_ms()) {
+            self.cluster.broadcast(&Said::Waiting(waiters));
         }
     }
 
-    pub(super) fn note_waiters(&self, node: NodeId, waiters: Vec<OldestWaiter>) {
-        if self
-            .map()
-            .is_some_and(|map| map.members.contains_key(&node))
-        {
-            self.waiters.note_rivals(node, waiters, self.now_ms());
+    pub fn note_waiters(&self, node: NodeId, waiters: Vec<OldestWaiter>) {
+        if (self.cluster.map()).is_some_and(|map| map.members.contains_key(&node)) {
+            self.waiters.note_rivals(node, waiters, self.env.now_ms());
         }
     }
 
     /// Whether a replica on this node applies a range's entries as they are committed.
     fn follows(&self, range: RangeId) -> bool {
-        let shard = self.shards[self.shard_of(range)].lock();
-        shard.node.range(range).is_some_and(|replica| {
+        self.shards.is(range, |replica| {
             replica.leader().is_some()
-                && replica.configuration().is_voter(self.id)
+                && replica.configuration().is_voter(self.env.id)
                 && !replica.state().void
                 && !replica.is_read_only()
         })
     }
 }
 
-/// Whether a command had no effect for a reason that passes, such as an election.
-fn is_transient(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(text) if text.starts_with("TRYAGAIN"))
+fn is_transient(response: &Response) -> bool {
+    response.as_ref().is_err_and(Failure::is_transient)
 }
 
 /// The output of `work`, or that of `end` as an error if it is ready first.

@@ -4,6 +4,7 @@
 //! woken.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
@@ -11,11 +12,28 @@ use bytes::Bytes;
 use trilith_store::sorted::sort_cold_by_key;
 
 use super::fairness::{MAX_ANNOUNCED, MAX_ANNOUNCED_KEY_BYTES, MIN_WAIT_MS, Rivals};
-use super::{BlockedStats, Permit};
 use crate::ring::driver::Consistency;
 use crate::ring::ids::RangeId;
 use crate::ring::node::OldestWaiter;
 use trilith_redis::command::{Reply, Source, Wait};
+use trilith_store::{MaybeSend, MaybeSync};
+
+/// Statistics of a node's blocked clients.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BlockedStats {
+    /// The keys that they wait on.
+    pub keys: usize,
+    /// Those of the keys that XREADGROUP waits on.
+    pub group_keys: usize,
+    /// The clients whose wait has a timeout.
+    pub clients_with_timeout: usize,
+}
+
+/// Decides whether a blocked client may still be served: its permissions can change while it waits.
+pub trait Permit: Debug + MaybeSend + MaybeSync {
+    /// The reply that ends the wait, if the command may no longer run. Called before each attempt, from any task.
+    fn denial(&self) -> Option<Reply>;
+}
 
 /// Clients are numbered in the order of their arrival.
 pub(super) type ClientId = u64;

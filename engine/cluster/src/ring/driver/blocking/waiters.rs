@@ -9,9 +9,8 @@ use std::task::Waker;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::BlockedStats;
-use super::queues::{ClientId, QueueId, Queues, Request};
-use crate::ring::driver::execute::UNKNOWN;
+use super::queues::{BlockedStats, ClientId, QueueId, Queues, Request};
+use crate::ring::driver::Failure;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::node::OldestWaiter;
 use trilith_redis::Mode;
@@ -19,7 +18,7 @@ use trilith_redis::command::{Event, Reply, Watcher};
 
 /// See the module.
 #[derive(Debug)]
-pub(in crate::ring::driver) struct Waiters {
+pub(super) struct Waiters {
     mode: Mode,
     queues: Mutex<Queues>,
     /// The number of clients. While it is 0, the store reports no changes.
@@ -29,7 +28,7 @@ pub(in crate::ring::driver) struct Waiters {
 }
 
 impl Waiters {
-    pub(in crate::ring::driver) fn new(mode: Mode) -> Self {
+    pub(super) fn new(mode: Mode) -> Self {
         Self {
             mode,
             queues: Mutex::default(),
@@ -38,13 +37,8 @@ impl Waiters {
         }
     }
 
-    pub(in crate::ring::driver) fn stats(&self) -> BlockedStats {
+    pub(super) fn stats(&self) -> BlockedStats {
         self.queues.lock().stats()
-    }
-
-    /// Has every client try again: at a node that has stopped, each then gets an error.
-    pub(in crate::ring::driver) fn wake_all(&self) {
-        self.poll(|_| true);
     }
 
     fn change<O>(&self, act: impl FnOnce(&mut Queues) -> O) -> O {
@@ -269,7 +263,7 @@ impl Drop for Round<'_> {
     fn drop(&mut self) {
         self.waiters.change(|queues| {
             for &client in &self.claimed {
-                queues.release(client, Some(UNKNOWN));
+                queues.release(client, Some(Failure::Unknown.into()));
             }
             if !self.is_finished {
                 queues.set_ready(&self.queue);

@@ -1,16 +1,14 @@
 //! Evicts keys from the ranges that are led here, in rounds of one entry for each range and database.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use trilith_redis::collection::Home;
 use trilith_redis::command::{evict_payload, internal_key, stored_size};
-use trilith_store::sorted::{SortedMap, sort_cold};
+use trilith_store::sorted::SortedMap;
 use trilith_store::{Result, Runtime, Storage};
 
-use super::{DELAY_DATA_PERCENT, EvictionPolicy, percent};
-use crate::ring::driver::clients::Op;
-use crate::ring::driver::inner::Inner;
+use super::{DELAY_DATA_PERCENT, Eviction, percent};
+use crate::ring::driver::{EvictionPolicy, Op};
+use crate::ring::ids::META;
 use crate::ring::store::{Hand, Victim};
 
 /// The most keys that one round evicts, and about the most bytes of their names.
@@ -24,7 +22,7 @@ const MAX_EMPTY_LAPS: u32 = 64;
 const RESCAN_ONE_IN: u64 = 10;
 
 /// Where the search for victims continues.
-pub(super) struct Evictor {
+pub struct Evictor {
     pub policy: EvictionPolicy,
     hand: Hand,
     /// For `volatile-ttl`: the deadline to continue at, and when to look for earlier ones again.
@@ -43,60 +41,50 @@ impl Evictor {
     }
 }
 
-impl<S: Storage, R: Runtime> Inner<S, R> {
+impl<S: Storage, R: Runtime> Eviction<S, R> {
     /// How much this node has to evict, if anything, and the ranges that it leads.
     ///
     /// Those keep their share of the limit. Otherwise the leader that notices first would evict for all the others, until
     /// its own ranges were empty.
     pub(super) fn excess(&self) -> Option<(u64, Vec<u16>)> {
-        let (limit, total) = (self.eviction.limit().bytes, self.data_bytes());
+        let (limit, total) = (self.limit().bytes, self.data_bytes());
         if limit == 0 || total <= limit || !self.can_evict() {
             return None;
         }
-        let sizes = self.store.commands().data_size();
-        let held = self
-            .mode
-            .ranges()
-            .filter(|&range| self.is_here(range))
-            .count();
-        let mut led: Vec<u16> = self
-            .led()
-            .into_iter()
-            .filter_map(|range| range.try_into().ok())
-            .collect();
-        sort_cold(&mut led, Ord::cmp);
+        let sizes = self.env.store.commands().data_size();
+        let held = self.shards.select(&|replica| replica.id() != META).len();
+        let led = Vec::from_iter(self.shards.led().into_iter().map(|range| range as u16));
         let led_bytes: u64 = led.iter().filter_map(|&range| sizes.of_range(range)).sum();
         let share = limit.saturating_mul(led.len() as u64) / held.max(1) as u64;
-        let bytes = match self.eviction.limit().policy.is_volatile()
-            && total > percent(limit, DELAY_DATA_PERCENT)
-        {
-            // The other leaders may have no keys with a TTL.
-            true => total - limit,
-            false => (total - limit).min(led_bytes.saturating_sub(share)),
-        };
+        let bytes =
+            match self.limit().policy.is_volatile() && total > percent(limit, DELAY_DATA_PERCENT) {
+                // The other leaders may have no keys with a TTL.
+                true => total - limit,
+                false => (total - limit).min(led_bytes.saturating_sub(share)),
+            };
         (bytes > 0 && led_bytes > 0).then(|| (bytes + (share / 128).min(MAX_HEADROOM_BYTES), led))
     }
 
     /// Evicts until there is no excess, or nothing more can be done for now.
-    pub(super) async fn evict(self: &Arc<Self>, evictor: &mut Evictor) -> Result<()> {
+    pub(super) async fn evict(&self, evictor: &mut Evictor) -> Result<()> {
         let mut empty_laps = 0;
         while let Some((bytes, led)) = self.excess()
-            && self.eviction.limit().policy == evictor.policy
+            && self.limit().policy == evictor.policy
             && empty_laps < MAX_EMPTY_LAPS
         {
             let homes = self.homes_with_candidates(&led, evictor.policy).await?;
-            let mean_bytes = self.data_bytes() / self.store.commands().keys().max(1);
+            let mean_bytes = self.data_bytes() / self.env.store.commands().keys().max(1);
             let count = bytes.div_ceil(mean_bytes.max(1)).min(MAX_VICTIMS) as usize;
             let mut victims = self.choose(evictor, &homes, count).await?;
             victims.truncate(self.count_needed(&victims, bytes).await?);
             if victims.is_empty() && !homes.is_empty() {
                 empty_laps += u32::from(evictor.hand.is_at_start());
-            } else if !victims.is_empty() && self.log_own(entries(victims)).await {
+            } else if !victims.is_empty() && self.logs.log_own(entries(victims)).await {
                 empty_laps = 0;
             } else {
                 break;
             }
-            self.runtime.breathe().await;
+            self.env.runtime.breathe().await;
         }
         Ok(())
     }
@@ -108,12 +96,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Result<Vec<Home>> {
         let mut homes = Vec::new();
         for &range in led {
-            let all = self.store.ranges().counts(range.into());
-            for (database, counts) in (0..).zip(self.store.census(range).await?.databases(all)) {
-                let candidates = if policy.is_volatile() {
-                    counts.with_deadline
-                } else {
-                    counts.keys
+            let all = self.env.store.ranges().counts(range.into());
+            for (database, counts) in (0..).zip(self.env.store.census(range).await?.databases(all))
+            {
+                let candidates = match policy.is_volatile() {
+                    true => counts.with_deadline,
+                    false => counts.keys,
                 };
                 homes.extend((candidates > 0).then_some(Home { range, database }));
             }
@@ -123,16 +111,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// How many of the victims have `bytes`. They were counted by the mean size of keys, and may be much larger.
     async fn count_needed(&self, victims: &[Victim], mut bytes: u64) -> Result<usize> {
-        let (ranges, mut name_bytes) = (self.store.ranges(), 0);
+        let (ranges, mut name_bytes) = (self.env.store.ranges(), 0);
         let pin = ranges.pin();
         for (index, victim) in victims.iter().enumerate() {
             let key = internal_key(victim.home, &victim.key);
-            bytes = bytes.saturating_sub(
-                ranges
-                    .lookups(pin.seq())
-                    .run(|state| stored_size(state, &key))
-                    .await?,
-            );
+            let mut records = ranges.lookups(pin.seq());
+            bytes = bytes.saturating_sub(records.run(|state| stored_size(state, &key)).await?);
             name_bytes += key.len();
             if bytes == 0 || name_bytes > MAX_NAME_BYTES {
                 return Ok(index + 1);
@@ -147,21 +131,16 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         homes: &[Home],
         count: usize,
     ) -> Result<Vec<Victim>> {
+        let (store, began_ms) = (&self.env.store, self.env.now_ms());
         if evictor.policy != EvictionPolicy::VolatileTtl {
-            return self
-                .store
-                .sample_victims(homes, &mut evictor.hand, count)
-                .await;
+            return store.sample_victims(homes, &mut evictor.hand, count).await;
         }
-        let began_ms = self.now_ms();
-        let from_ms = if began_ms >= evictor.rescan_at_ms {
-            0
-        } else {
-            evictor.from_ms
-        };
-        let victims = self.store.soonest_victims(homes, from_ms, count).await?;
-        if from_ms == 0 {
-            evictor.rescan_at_ms = began_ms + (self.now_ms() - began_ms) * RESCAN_ONE_IN;
+        if began_ms >= evictor.rescan_at_ms {
+            evictor.from_ms = 0;
+        }
+        let victims = store.soonest_victims(homes, evictor.from_ms, count).await?;
+        if evictor.from_ms == 0 {
+            evictor.rescan_at_ms = began_ms + (self.env.now_ms() - began_ms) * RESCAN_ONE_IN;
         }
         // Only the first is certain to be evicted.
         evictor.from_ms = victims.first().map_or(0, |victim| victim.listed_ms);
@@ -178,7 +157,7 @@ fn entries<'a>(victims: Vec<Victim>) -> Vec<Op<'a>> {
             .push((victim.listed_ms, victim.key));
     }
     let entry = |(home, keys): (Home, Vec<_>)| {
-        Op::own(home.range.into(), evict_payload(home.database, &keys))
+        Op::write(home.range.into(), evict_payload(home.database, &keys))
     };
     by_home.into_iter().map(entry).collect()
 }

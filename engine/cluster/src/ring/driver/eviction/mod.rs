@@ -5,7 +5,6 @@
 //! never decides anything at apply, where replicas with different settings would diverge.
 
 mod evictor;
-mod policy;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::SeqCst};
@@ -15,9 +14,7 @@ use trilith_redis::command::Command;
 use trilith_store::{Runtime, Storage};
 
 use self::evictor::Evictor;
-pub use self::policy::{DataLimit, EvictionPolicy};
-use super::Driver;
-use super::inner::Inner;
+use super::{Cluster, DataLimit, Env, EvictionPolicy, Handles, Logs, Shards};
 
 /// Writers are delayed while the data exceeds this share of the limit, and evictions are catching up.
 const DELAY_DATA_PERCENT: u64 = 106;
@@ -35,8 +32,11 @@ const MAX_DELAY_MS: u64 = 250;
 const RETRY_MS: u64 = 5_000;
 
 /// The limit, and the state of its tasks.
-#[derive(Default)]
-pub(super) struct Eviction {
+pub struct Eviction<S: Storage, R: Runtime> {
+    env: Arc<Env<S, R>>,
+    cluster: Arc<Cluster<S, R>>,
+    shards: Arc<Shards<S, R>>,
+    logs: Arc<Logs<S, R>>,
     max_bytes: AtomicU64,
     policy: AtomicU8,
     is_measuring: AtomicBool,
@@ -51,12 +51,25 @@ pub(super) struct Eviction {
     evictor: Mutex<Option<Evictor>>,
 }
 
-impl Eviction {
-    pub fn new(limit: DataLimit) -> Self {
+fn percent(bytes: u64, share: u64) -> u64 {
+    bytes.saturating_mul(share) / 100
+}
+
+impl<S: Storage, R: Runtime> Eviction<S, R> {
+    pub fn new(handles: &Handles<S, R>) -> Self {
         Self {
-            max_bytes: limit.bytes.into(),
-            policy: (limit.policy as u8).into(),
-            ..Self::default()
+            env: Arc::clone(&handles.env),
+            cluster: Arc::clone(&handles.cluster),
+            shards: Arc::clone(&handles.shards),
+            logs: Arc::clone(&handles.logs),
+            max_bytes: handles.env.options.data_limit.bytes.into(),
+            policy: (handles.env.options.data_limit.policy as u8).into(),
+            is_measuring: false.into(),
+            is_evicting: false.into(),
+            is_compacting: false.into(),
+            is_exhausted: false.into(),
+            compacted_bytes: 0.into(),
+            evictor: Mutex::default(),
         }
     }
 
@@ -71,88 +84,62 @@ impl Eviction {
             policy: EvictionPolicy::ALL[usize::from(self.policy.load(SeqCst))],
         }
     }
-}
 
-fn percent(bytes: u64, share: u64) -> u64 {
-    bytes.saturating_mul(share) / 100
-}
-
-impl<S: Storage, R: Runtime> Driver<S, R> {
-    /// Limits the data on this node.
-    pub fn set_data_limit(&self, limit: DataLimit) {
-        let eviction = &self.inner.eviction;
-        eviction.policy.store(limit.policy as u8, SeqCst);
-        eviction.max_bytes.store(limit.bytes, SeqCst);
-        eviction.is_exhausted.store(false, SeqCst);
-        self.inner.enforce_data_limit();
+    pub fn set_limit(self: &Arc<Self>, limit: DataLimit) {
+        self.policy.store(limit.policy as u8, SeqCst);
+        self.max_bytes.store(limit.bytes, SeqCst);
+        self.is_exhausted.store(false, SeqCst);
+        self.enforce();
     }
 
-    /// The logical size of the keys on this node, as far as it has been measured; 0 without a limit.
-    pub fn data_bytes(&self) -> u64 {
-        self.inner.data_bytes()
-    }
-
-    /// Whether some of the data has not been measured yet.
     pub fn is_measuring(&self) -> bool {
-        self.inner.eviction.is_measuring.load(SeqCst)
+        self.is_measuring.load(SeqCst)
     }
 
-    /// Whether the data exceeds the limit and the policy has nothing to evict. The host then rejects writes that add data.
     #[inline]
     pub fn is_full(&self) -> bool {
-        let inner = &self.inner;
-        inner.eviction.is_on()
-            && inner.data_bytes() > inner.eviction.limit().bytes
-            && (inner.eviction.is_exhausted.load(SeqCst) || !inner.can_evict())
+        self.is_on()
+            && self.data_bytes() > self.limit().bytes
+            && (self.is_exhausted.load(SeqCst) || !self.can_evict())
     }
-}
 
-impl<S: Storage, R: Runtime> Inner<S, R> {
-    fn data_bytes(&self) -> u64 {
-        self.store.commands().data_size().total()
+    pub fn data_bytes(&self) -> u64 {
+        self.env.store.commands().data_size().total()
     }
 
     fn can_evict(&self) -> bool {
-        let policy = self.eviction.limit().policy;
+        let policy = self.limit().policy;
         policy != EvictionPolicy::NoEviction
-            && (!policy.is_volatile() || self.store.commands().keys_with_deadline() > 0)
-            && self.is_upgraded()
+            && (!policy.is_volatile() || self.env.store.commands().keys_with_deadline() > 0)
+            && self.cluster.is_upgraded()
     }
 
     fn update_exhaustion(&self) {
-        let is_over = self.data_bytes() > self.eviction.limit().bytes;
+        let is_over = self.data_bytes() > self.limit().bytes;
         if !is_over || !self.can_evict() {
-            self.eviction.is_exhausted.store(is_over, SeqCst);
+            self.is_exhausted.store(is_over, SeqCst);
         }
     }
 
     fn track_access(&self) {
-        let order = self.eviction.limit().policy.access_order();
-        let (order, keys) = (
-            order.filter(|_| self.eviction.is_on()),
-            self.store.commands().keys(),
-        );
-        self.store.ranges().track_access(order, keys, self.now_ms());
+        let order = self.limit().policy.access_order();
+        let (order, store) = (order.filter(|_| self.is_on()), &self.env.store);
+        (store.ranges()).track_access(order, store.commands().keys(), self.env.now_ms());
     }
 
     /// Starts the tasks that have something to do.
-    pub(super) fn enforce_data_limit(self: &Arc<Self>) {
+    pub fn enforce(self: &Arc<Self>) {
+        let store = &self.env.store;
         self.track_access();
-        if !self.eviction.is_on() {
-            self.store.ranges().conserve_space(None);
-            return self.store.commands().data_size().stop();
+        if !self.is_on() {
+            store.ranges().conserve_space(None);
+            return store.commands().data_size().stop();
         }
         // The data may be far larger than a new limit, and not measured yet.
-        let live_bytes = self
-            .eviction
-            .limit()
-            .bytes
-            .max(self.store.ranges().stored_bytes() / 2);
-        self.store
-            .ranges()
-            .conserve_space(Some(live_bytes.max(MIN_SPACE_BYTES)));
+        let live_bytes = self.limit().bytes.max(store.ranges().stored_bytes() / 2);
+        (store.ranges()).conserve_space(Some(live_bytes.max(MIN_SPACE_BYTES)));
         self.update_exhaustion();
-        if self.store.trouble().is_none() {
+        if store.trouble().is_none() {
             self.start_measuring();
             self.start_evicting();
             self.start_compacting();
@@ -160,89 +147,85 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// Delays a batch with writes while eviction or compaction is behind.
-    pub(super) async fn await_eviction(self: &Arc<Self>, commands: &[Command]) {
+    pub async fn throttle(&self, commands: &[Command]) {
         if self.is_behind() && commands.iter().any(Command::is_write) {
-            let until_ms = self.now_ms() + MAX_DELAY_MS;
-            while self.is_behind() && self.now_ms() < until_ms {
-                self.sleep_ms(1).await;
-            }
+            let deadline_ms = self.env.now_ms() + MAX_DELAY_MS;
+            self.env.wait_while(deadline_ms, || self.is_behind()).await;
         }
     }
 
     fn is_behind(&self) -> bool {
-        let (eviction, data) = (&self.eviction, self.data_bytes());
-        let limit = eviction.limit().bytes;
-        (eviction.is_evicting.load(SeqCst) && data > percent(limit, DELAY_DATA_PERCENT))
-            || (eviction.is_compacting.load(SeqCst)
-                && self.store.ranges().stored_bytes()
+        let (limit, data) = (self.limit().bytes, self.data_bytes());
+        (self.is_evicting.load(SeqCst) && data > percent(limit, DELAY_DATA_PERCENT))
+            || (self.is_compacting.load(SeqCst)
+                && self.env.store.ranges().stored_bytes()
                     > percent(limit.max(data), DELAY_TABLES_PERCENT))
     }
 
     fn start_measuring(self: &Arc<Self>) {
-        let sizes = self.store.commands().data_size();
-        let ranges: Vec<u16> = (0..self.mode.range_count())
+        let sizes = self.env.store.commands().data_size();
+        let ranges: Vec<u16> = (0..self.env.mode.range_count())
             .filter(|&range| sizes.of_range(range).is_none())
             .collect();
-        if ranges.is_empty() || self.eviction.is_measuring.swap(true, SeqCst) {
+        if ranges.is_empty() || self.is_measuring.swap(true, SeqCst) {
             return;
         }
         let this = Arc::clone(self);
-        self.run(async move {
+        self.env.spawn(async move {
             let mut failure = None;
             for range in ranges {
-                failure = this.store.measure(range).await.err().or(failure);
+                failure = this.env.store.measure(range).await.err().or(failure);
             }
-            if let Some(error) = failure.filter(|_| !this.is_closed()) {
+            if let Some(error) = failure.filter(|_| !this.env.is_closed()) {
                 tracing::warn!(%error, "cannot measure the data for max-data");
-                this.sleep_ms(RETRY_MS).await;
+                this.env.sleep_ms(RETRY_MS).await;
             }
-            this.eviction.is_measuring.store(false, SeqCst);
+            this.is_measuring.store(false, SeqCst);
         });
     }
 
     fn start_evicting(self: &Arc<Self>) {
-        if self.excess().is_none() || self.eviction.is_evicting.swap(true, SeqCst) {
+        if self.excess().is_none() || self.is_evicting.swap(true, SeqCst) {
             return;
         }
         let this = Arc::clone(self);
-        self.run(async move {
-            let policy = this.eviction.limit().policy;
-            let kept = this.eviction.evictor.lock().take();
+        self.env.spawn(async move {
+            let policy = this.limit().policy;
+            let kept = this.evictor.lock().take();
             let kept = kept.filter(|evictor| evictor.policy == policy);
-            let mut evictor = kept.unwrap_or_else(|| Evictor::new(policy, this.runtime.seed()));
+            let mut evictor = kept.unwrap_or_else(|| Evictor::new(policy, this.env.runtime.seed()));
             if let Err(error) = this.evict(&mut evictor).await
-                && !this.is_closed()
+                && !this.env.is_closed()
             {
                 tracing::warn!(%error, "cannot choose keys to evict");
-                this.sleep_ms(RETRY_MS).await;
+                this.env.sleep_ms(RETRY_MS).await;
             }
-            *this.eviction.evictor.lock() = Some(evictor);
+            *this.evictor.lock() = Some(evictor);
             this.update_exhaustion();
-            this.eviction.is_evicting.store(false, SeqCst);
+            this.is_evicting.store(false, SeqCst);
         });
     }
 
     fn start_compacting(self: &Arc<Self>) {
-        let (eviction, stored) = (&self.eviction, self.store.ranges().stored_bytes());
-        let target = eviction.limit().bytes.max(self.data_bytes());
+        let stored = self.env.store.ranges().stored_bytes();
+        let target = self.limit().bytes.max(self.data_bytes());
         // A backup keeps dead records from being dropped, and another compaction would then gain nothing.
-        let growth = stored.saturating_sub(eviction.compacted_bytes.fetch_min(stored, SeqCst));
+        let growth = stored.saturating_sub(self.compacted_bytes.fetch_min(stored, SeqCst));
         if stored <= percent(target, COMPACT_TABLES_PERCENT)
             || growth < (target / 16).max(MIN_DEAD_BYTES)
-            || eviction.is_measuring.load(SeqCst)
-            || eviction.is_compacting.swap(true, SeqCst)
+            || self.is_measuring.load(SeqCst)
+            || self.is_compacting.swap(true, SeqCst)
         {
             return;
         }
         let this = Arc::clone(self);
-        self.run(async move {
-            if let Err(error) = this.store.ranges().compact().await {
+        self.env.spawn(async move {
+            if let Err(error) = this.env.store.ranges().compact().await {
                 tracing::debug!(%error, "cannot compact the tables for max-data");
             }
-            this.eviction
-                .compacted_bytes
-                .store(this.store.ranges().stored_bytes(), SeqCst);
-            this.eviction.is_compacting.store(false, SeqCst);
+            this.compacted_bytes
+                .store(this.env.store.ranges().stored_bytes(), SeqCst);
+            this.is_compacting.store(false, SeqCst);
         });
     }
 }

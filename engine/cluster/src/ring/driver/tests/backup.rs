@@ -42,7 +42,7 @@ fn any_copy_gives_what_was_acknowledged_just_before() {
 fn a_node_that_is_alone_gives_it_without_calling_its_ranges_back() {
     let cluster = Cluster::founded(BALANCED, 3);
     let range = range_of_key("key");
-    let is_granted = |cluster: &Cluster| cluster.node(0).inner.local.has(range);
+    let is_granted = |cluster: &Cluster| cluster.node(0).parts.logs.solo.owns(range);
     cluster.await_that("the range is owned exclusively", is_granted);
     for n in 0..50 {
         let value = n.to_string();

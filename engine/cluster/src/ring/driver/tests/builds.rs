@@ -120,14 +120,9 @@ fn a_crash_at_any_step_leaves_the_old_or_the_new_value() {
 fn a_write_to_the_source_at_any_step_is_not_lost() {
     // The write takes no notice of the hold, like one that was under way.
     let write = |cluster: &mut Cluster, leader: usize| {
-        let (driver, write) = (&cluster.node(leader).inner, command("ZADD from 0 late"));
-        let op = driver.operation_on(0, 0, &write, driver.bounds()).unwrap();
-        assert_eq!(
-            cluster
-                .runtime
-                .block_on(driver.run_op(op, Consistency::default())),
-            Reply::Int(1)
-        );
+        let (parts, write) = (&cluster.node(leader).parts, command("ZADD from 0 late"));
+        let written = parts.rounds.run_on(0, &write, Consistency::default());
+        assert_eq!(cluster.runtime.block_on(written), Ok(Reply::Int(1)));
     };
     at_every_step("MOVE from 1", write, |cluster, reply| {
         assert_eq!(reply, Some(Reply::Int(1)));

@@ -256,7 +256,7 @@ fn libraries_are_archived_by_a_clock_that_steps_back() {
         cluster.step_clocks([0], by_ms);
         cluster.pass(3_000);
     }
-    let time_ms = cluster.node(0).inner.time_of_keys();
+    let time_ms = cluster.node(0).parts.logs.clocks.time_of_keys();
     assert!(time_ms.abs_diff(cluster.runtime.wall_ms()) < 1_000);
 }
 

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::ring::effect::Input;
-use crate::ring::node::NodeInput;
 use trilith_store::storage::faulty::{Fault, OpKind, Plan, When};
 
 fn preferred(map: &Map) -> Vec<NodeId> {
@@ -257,10 +256,7 @@ fn writes_go_on_while_copies_are_compared() {
         machine.storage.set_plan(stuck);
         machine.storage.set_cold_reads(true);
     }
-    let inner = &cluster.node(leader).inner;
-    inner.step(inner.shard_of(range), |shard, now| {
-        shard.step(now, NodeInput::Range(range, Input::Scrub));
-    });
+    cluster.node(leader).parts.shards.input(range, Input::Scrub);
     cluster.pass(200);
     let storage = &cluster.machines[leader].storage;
     assert!(!storage.held().is_empty(), "its state is being read");

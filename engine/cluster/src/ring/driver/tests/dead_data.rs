@@ -4,7 +4,7 @@ use trilith_redis::command::testing::show;
 
 use super::builds::each;
 use super::*;
-use crate::ring::driver::sweep::MAX_REMOVALS_BY_READS;
+use crate::ring::driver::expiry::MAX_REMOVALS_BY_READS;
 
 /// A standalone cluster whose sweep is off.
 fn unswept(nodes: usize) -> Cluster {

@@ -1,23 +1,16 @@
 //! The fence of a range with a single replica, in a cluster of several nodes.
 
 use super::*;
-use trilith_store::storage::faulty::{Fault, OpKind, Plan, When};
 
 /// Such a range is normally owned by the driver, whose local writes do not stop at the fence.
 #[test]
 fn a_write_does_not_overtake_a_script_that_waits_for_the_disk() {
     let mut cluster = Cluster::of(2, (1, 1, 1));
     let holder = cluster.leader_of(range_of_key("n"));
-    cluster.ask(holder, "SET {n}cold value");
-    let flush = cluster.node(holder).store().db().flush();
-    cluster.runtime.block_on(flush).unwrap();
-    cluster.restart(holder);
-    cluster.pass(1_000);
+    cluster.store_cold_key(holder);
     assert_eq!(cluster.ask(holder, "SET n 0"), Reply::OK);
 
-    let disk = &cluster.machines[holder].storage;
-    disk.set_cold_reads(true);
-    disk.set_plan(Plan::new().always(When::kind(OpKind::Read), Fault::Hold));
+    cluster.hold_reads(holder);
     let script = cluster.script(holder, "GET n; GET {n}cold; INCR n");
     let scripted = cluster.client(holder, vec![vec![script]]);
     cluster.pass(200);
@@ -25,9 +18,7 @@ fn a_write_does_not_overtake_a_script_that_waits_for_the_disk() {
     cluster.pass(200);
     assert_eq!(*scripted.lock(), []);
 
-    disk.set_plan(Plan::new());
-    disk.release_all();
-    cluster.pass(200);
+    cluster.release_reads(holder);
     let replies = [scripted, plain].map(|replies| replies.lock().clone());
     assert_eq!(replies, [[Reply::Int(1)], [Reply::Int(2)]]);
     assert_eq!(cluster.ask(holder, "GET n"), bulk("2"));

@@ -1,9 +1,9 @@
 //! A forwarded request takes effect once, and its client learns so, whatever becomes of the leader or of a message.
 
 use super::*;
-use crate::ring::driver::scripts::ExportedJob;
+use crate::ring::driver::remote::calls::ExportedJob;
 use crate::ring::effect::{Input, Outcome};
-use crate::ring::node::{NodeInput, Origin};
+use crate::ring::node::Origin;
 
 const CALLS: usize = 60;
 
@@ -160,11 +160,11 @@ fn large_replies_to_forwarded_reads_come_a_few_at_a_time() {
 fn a_request_for_a_replica_that_is_gone_is_redirected_at_once() {
     let (cluster, range) = (Cluster::of(4, BALANCED), range_of_key("key"));
     let without = (0..4).find(|&place| cluster.range(place, range).is_none());
-    let driver = &cluster.node(without.unwrap()).inner;
-    let fence = |request| NodeInput::Range(range, Input::Fence { request });
+    let driver = &cluster.node(without.unwrap()).parts;
+    let fence = |request| Input::Fence { request };
     let outcome = cluster
         .runtime
-        .block_on(driver.ask_one(range, Outcome::Unknown, fence));
+        .block_on(driver.shards.request(range, Outcome::Unknown, fence));
     assert!(
         matches!(outcome, Outcome::NotLeader(Some(_))),
         "{outcome:?}"
@@ -176,8 +176,8 @@ fn a_request_for_a_replica_that_is_gone_is_redirected_at_once() {
 fn a_job_from_an_earlier_term_has_no_effect() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let (leader, follower) = cluster.leader_and_follower();
-    let driver = &cluster.node(leader).inner;
-    let present = driver.term_as_leader(0).unwrap();
+    let driver = &cluster.node(leader).parts;
+    let present = driver.shards.term_as_leader(0).unwrap();
     for call in [command("INCR n"), cluster.script(follower, "INCR n")] {
         for (is_slow, is_valid) in [(false, false), (false, true), (true, false), (true, true)] {
             let origin = Origin {
@@ -191,9 +191,10 @@ fn a_job_from_an_earlier_term_has_no_effect() {
                 is_slow,
                 true,
             );
-            let served = cluster
-                .runtime
-                .block_on(driver.serve_job(0, job.unwrap(), Some(origin)));
+            let served =
+                cluster
+                    .runtime
+                    .block_on(driver.executor.serve_job(0, job.unwrap(), Some(origin)));
             assert_eq!(served.is_ok(), is_valid);
             assert_eq!(
                 cluster.ask(leader, "DEL n"),

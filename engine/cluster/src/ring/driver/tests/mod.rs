@@ -35,6 +35,7 @@ mod scan;
 mod script_host;
 mod scripts;
 mod short_way;
+mod speculation;
 mod standalone;
 mod tampering;
 mod watches;

@@ -13,7 +13,7 @@ fn alternating(pairs: usize) -> Vec<String> {
 /// Runs a pipeline at the leader of its range, and checks its replies. Returns how often the node has appended.
 fn appends_for(cluster: &Cluster, pairs: usize, how: Consistency) -> u64 {
     let (leader, lines) = (cluster.leader_of(range_of_key("a")), alternating(pairs));
-    let appends = || cluster.node(leader).inner.counters.appends.get();
+    let appends = || cluster.node(leader).stats().appends;
     let before = appends();
     let replies = cluster.run_with(
         leader,
@@ -140,11 +140,7 @@ fn a_write_carries_only_a_few_of_the_large_reads_after_it() {
 #[test]
 fn a_key_that_a_pipeline_has_seen_expired_is_expired_in_the_log() {
     let cluster = Cluster::of(1, BALANCED);
-    cluster
-        .node(0)
-        .inner
-        .keeps_expired
-        .store(true, std::sync::atomic::Ordering::SeqCst);
+    cluster.node(0).remove_expired(false);
     cluster.ask(0, "SET brief v PX 20");
     let log_time = || {
         let status = cluster
@@ -167,7 +163,7 @@ fn a_key_that_a_pipeline_has_seen_expired_is_expired_in_the_log() {
 fn transactions_over_several_slots_share_a_batch() {
     let cluster = Cluster::of(1, BALANCED);
     cluster.pass(500);
-    let appends = || cluster.node(0).inner.counters.appends.get();
+    let appends = || cluster.node(0).stats().appends;
     let transaction = |_| {
         let commands = ["INCR apple", "LPUSH apple wrong", "INCR banana"].map(command);
         Command::Exec(Transaction::new(Vec::new(), commands.into()).into())

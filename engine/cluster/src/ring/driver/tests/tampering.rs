@@ -1,7 +1,8 @@
-//! Forwarded writes whose messages are duplicated or withheld.
+//! Forwarded writes whose messages are duplicated, withheld or malformed.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
+use super::super::remote::calls::ExportedJob;
 use super::*;
 use crate::ring::message::{Body, Missing};
 use crate::ring::node::Said;
@@ -29,6 +30,18 @@ fn a_forwarded_request_that_arrives_twice_takes_effect_once() {
     (cluster.runtime).block_on(cluster.node(leader).receive(late));
     cluster.pass(100);
     assert_eq!(cluster.ask(leader, "GET n"), bulk("2"));
+}
+
+#[test]
+fn a_forwarded_job_without_commands_is_rejected() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let (leader, _) = cluster.leader_and_follower();
+    for is_slow in [false, true] {
+        let job = ExportedJob::new(&[], Consistency::default(), is_slow, true).unwrap();
+        let serving = cluster.node(leader).parts.executor.serve_job(0, job, None);
+        assert!(cluster.runtime.block_on(serving).is_err());
+    }
+    assert_eq!(cluster.eval(leader, "INCR n"), Reply::Int(1));
 }
 
 /// A pipeline whose read waits for the local replica to apply a write that the leader has already acknowledged.

@@ -1,7 +1,7 @@
 //! What a full node accepts, and how it recovers.
 
 use super::*;
-use crate::ring::driver::execute::UNKNOWN;
+use crate::ring::driver::response::Failure;
 
 /// Fills a node with `form`, and runs `removal` once, or for each write if it has a `#`.
 fn assert_frees_space(form: &str, len: usize, removal: &str) {
@@ -203,7 +203,7 @@ fn outcome_is_unknown_while_the_log_cannot_be_cut() {
     site.accept("SET a 1");
     site.storage
         .set_plan(Plan::new().always(log_writes().or_kind(OpKind::Resume), Fault::Full));
-    assert_eq!(site.run(&["SET b 1"]), [UNKNOWN]);
+    assert_eq!(site.run(&["SET b 1"]), [Failure::Unknown.into()]);
     assert_eq!(site.ask("SET c 1"), STORAGE_FULL);
     assert_eq!(site.ask("GET a"), bulk("1"));
     assert_eq!(site.run(&["DEL a"]), [STORAGE_FULL]);

@@ -1,0 +1,67 @@
+//! Pins a range, or all ranges of a single node, for a backup, once it is confirmed that the replica here has every
+//! acknowledged write.
+
+use super::Admin;
+use crate::ring::effect::ReadLevel;
+use crate::ring::ids::RangeId;
+use crate::ring::store::{RangeBackup, StoreBackup};
+use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
+
+const REPLACED: &str = "the replica on this node is being replaced";
+
+fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
+    Error::new(kind, "backing up a range", detail)
+}
+
+impl<S: Storage, R: Runtime> Admin<S, R> {
+    pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
+        if let Some(error) = self.env.failure() {
+            return Err(error);
+        }
+        if !self.shards.is_here(range) {
+            return Err(failed(
+                ErrorKind::Invalid,
+                "this node has no replica of the range",
+            ));
+        }
+        let index = self.confirm_index(range).await?;
+        let pinned = self.env.store.backup(range).await?;
+        if pinned.position().at.index < index {
+            return Err(failed(ErrorKind::Failed, REPLACED));
+        }
+        Ok(pinned)
+    }
+
+    pub async fn backup_all(&self) -> Result<Option<StoreBackup<S, R>>> {
+        if let Some(error) = self.env.failure() {
+            return Err(error);
+        }
+        if !self.cluster.is_single_node() {
+            return Ok(None);
+        }
+        let mut confirmed = Vec::new();
+        for range in self.env.mode.ranges() {
+            confirmed.push(self.confirm_index(range).await?);
+        }
+        let pinned = self.env.store.backup_all().await?;
+        if pinned
+            .indexes()
+            .zip(confirmed)
+            .any(|(has, must)| has < must)
+        {
+            return Err(failed(ErrorKind::Failed, REPLACED));
+        }
+        // A node may have joined meanwhile.
+        Ok(self.cluster.is_single_node().then_some(pinned))
+    }
+
+    /// An index of the range that includes every acknowledged write, once it is applied here.
+    async fn confirm_index(&self, range: RangeId) -> Result<u64> {
+        let level = ReadLevel::Strong { at_least: 0 };
+        (self.logs.read_barrier(range, level).await).map_err(|outcome| {
+            let detail =
+                format!("cannot confirm that the replica on this node is up to date: {outcome:?}");
+            failed(ErrorKind::Failed, detail)
+        })
+    }
+}

@@ -1,0 +1,45 @@
+//! What a node reports of the cluster, to clients that look for a key and to operators.
+
+use crate::ring::ids::NodeId;
+use crate::ring::meta::Map;
+use crate::ring::node::Progress;
+use trilith_store::sorted::SortedSet;
+
+/// What a node knows of the cluster at one moment.
+#[derive(Clone, Debug)]
+pub struct View {
+    /// The node.
+    pub me: NodeId,
+    /// The newest map; `None` before the first is known.
+    pub map: Option<Map>,
+    /// For each range the node that clients should ask: its leader, if known, otherwise the first holder in the map
+    /// that is not silent. Empty without a map.
+    pub routes: Vec<NodeId>,
+    /// For each range whether that node is known to be its leader. Clients are redirected to no other: two nodes that
+    /// only guess might name each other.
+    pub led: Vec<bool>,
+    /// Members that were not heard from for longer than an election takes.
+    pub silent: SortedSet<NodeId>,
+    /// How far this node's ranges are from where the map wants them.
+    pub progress: Progress,
+}
+
+impl View {
+    /// The view of a node that knows nothing yet.
+    pub(super) fn unknown(me: NodeId) -> Self {
+        Self {
+            me,
+            map: None,
+            routes: Vec::new(),
+            led: Vec::new(),
+            silent: SortedSet::new(),
+            progress: Progress::default(),
+        }
+    }
+
+    /// Whether this node is the whole cluster. Only then can a write span ranges.
+    #[inline]
+    pub(crate) fn is_single_node(&self) -> bool {
+        (self.map.as_ref()).is_some_and(|map| map.members.len() == 1)
+    }
+}

@@ -1,0 +1,60 @@
+//! Breaks transactions on purpose, to show that the simulator's checkers notice. Only a [`Mutation`] leads here.
+
+use std::pin::Pin;
+
+use super::Dispatcher;
+use crate::ring::driver::response::into_replies;
+use crate::ring::driver::{Consistency, Failure, Response};
+use crate::ring::replica::Mutation;
+use trilith_redis::command::{Command, Reply, Task, Transaction};
+use trilith_store::{Runtime, Storage};
+
+type Boxed<'a> = Pin<Box<dyn Task<Vec<Response>> + 'a>>;
+
+impl<S: Storage, R: Runtime> Dispatcher<S, R> {
+    /// Drops the watches of transactions. If there are transactions to split, runs all commands instead.
+    pub(super) async fn mutate(
+        &self,
+        commands: &mut Vec<Command>,
+        how: Consistency,
+    ) -> Option<Vec<Response>> {
+        let options = &self.env.options.ring;
+        for command in commands
+            .iter_mut()
+            .filter(|_| options.breaks(Mutation::IgnoreWatches))
+        {
+            if let Command::Exec(exec) = command {
+                *exec = Transaction::new(Vec::new(), exec.commands().to_vec()).into();
+            }
+        }
+        if !options.breaks(Mutation::SplitTransactions) || !commands.iter().any(is_plain_exec) {
+            return None;
+        }
+        let mut responses = Vec::new();
+        for command in std::mem::take(commands) {
+            if !is_plain_exec(&command) {
+                responses.extend(self.execute_one(command, how).await);
+                continue;
+            }
+            let mut parts = Vec::new();
+            for part in command.parts() {
+                parts.extend(into_replies(self.execute_one(part.clone(), how).await));
+            }
+            responses.push(match parts.iter().any(Reply::is_error) {
+                true => Err(Failure::Unknown),
+                false => Ok(Reply::Array(parts)),
+            });
+        }
+        Some(responses)
+    }
+
+    fn execute_one(&self, command: Command, how: Consistency) -> Boxed<'_> {
+        Box::pin(self.execute(vec![command], how))
+    }
+}
+
+fn is_plain_exec(command: &Command) -> bool {
+    matches!(command, Command::Exec(_))
+        && !command.has_watches()
+        && command.first_script().is_none()
+}

@@ -1,0 +1,195 @@
+//! What the host supplies to a node, and whether the node is running, read-only or stopped.
+
+pub mod counters;
+pub mod data_limit;
+pub mod memory;
+mod notices;
+pub mod options;
+pub mod service;
+
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::ring::effect::Now;
+use crate::ring::ids::NodeId;
+use crate::ring::node::Pauses;
+use crate::ring::store::RangeStore;
+use counters::Counters;
+use memory::CommandMemory;
+use options::{DriverOptions, Transport};
+use service::Service;
+use trilith_redis::Mode;
+use trilith_redis::command::Task;
+use trilith_store::{Error, ErrorKind, MaybeSend, Runtime, Storage, Work};
+
+/// The environment of all parts of a driver. It calls none of them.
+pub struct Env<S: Storage, R: Runtime> {
+    pub id: NodeId,
+    pub mode: Mode,
+    pub runtime: R,
+    pub store: RangeStore<S, R>,
+    pub transport: Arc<dyn Transport>,
+    pub service: OnceLock<Arc<dyn Service>>,
+    pub options: DriverOptions,
+    pub counters: Counters,
+    pub command_memory: CommandMemory,
+    pauses: Mutex<Pauses>,
+    is_read_only: AtomicBool,
+    failure: Mutex<Option<Error>>,
+    is_closed: AtomicBool,
+}
+
+impl<S: Storage, R: Runtime> Env<S, R> {
+    pub fn new(
+        runtime: R,
+        store: RangeStore<S, R>,
+        transport: Arc<dyn Transport>,
+        options: DriverOptions,
+    ) -> Self {
+        Self {
+            id: store.node_id(),
+            mode: store.mode(),
+            runtime,
+            store,
+            transport,
+            service: OnceLock::new(),
+            command_memory: CommandMemory::new(options.store.memory_bytes),
+            options,
+            counters: Counters::default(),
+            pauses: Mutex::default(),
+            is_read_only: AtomicBool::new(false),
+            failure: Mutex::default(),
+            is_closed: AtomicBool::new(false),
+        }
+    }
+
+    pub fn now(&self) -> Now {
+        Now {
+            monotonic_ms: self.now_ms(),
+            wall_ms: self.runtime.wall_ms(),
+        }
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        // Never zero, which a replica takes for "not begun".
+        self.runtime.monotonic().as_millis() as u64 + 1
+    }
+
+    /// What the deadlines of clients' requests are compared with: the time, less a recent pause of this process.
+    pub fn due_ms(&self) -> u64 {
+        // A closed driver does not tick, which would look like an endless pause.
+        if self.is_closed() {
+            return self.now_ms();
+        }
+        self.pauses.lock().due_ms(self.now_ms())
+    }
+
+    /// Whether a request should stop waiting, because its deadline has passed or the node has stopped.
+    pub fn is_overdue(&self, deadline_ms: u64) -> bool {
+        self.due_ms() >= deadline_ms || self.stop_reason().is_some()
+    }
+
+    /// Records a tick. A gap between ticks reveals a pause of the process.
+    pub fn note_tick(&self) {
+        self.pauses.lock().tick(self.now_ms());
+    }
+
+    pub async fn sleep_ms(&self, time_ms: u64) {
+        self.runtime.sleep(Duration::from_millis(time_ms)).await;
+    }
+
+    /// Polls a condition until it is false. Returns false if the request is [overdue](Self::is_overdue) before that.
+    pub async fn wait_while(&self, deadline_ms: u64, mut is_pending: impl FnMut() -> bool) -> bool {
+        while is_pending() {
+            if self.is_overdue(deadline_ms) {
+                return false;
+            }
+            self.sleep_ms(1).await;
+        }
+        true
+    }
+
+    /// Runs work in the background, at once as far as it does not have to wait.
+    pub fn spawn(&self, work: impl Future<Output = ()> + MaybeSend + 'static) {
+        self.spawn_boxed(Box::pin(work));
+    }
+
+    /// Not generic over the work, so that the runtime's `spawn` is compiled once.
+    fn spawn_boxed(&self, mut work: Pin<Box<dyn Task>>) {
+        if poll_once(&mut work).is_none() {
+            self.runtime.spawn(Work::Ring, work);
+        }
+    }
+
+    pub fn failure(&self) -> Option<Error> {
+        self.failure.lock().clone()
+    }
+
+    /// Records that the storage has failed. False if the node had stopped already.
+    pub fn set_failure(&self, error: Error) -> bool {
+        let mut failure = self.failure.lock();
+        if self.is_closed() || failure.is_some() {
+            return false;
+        }
+        // Logged first, because a thread that sees the failure may report its consequences.
+        tracing::error!(%error, "node has stopped because its storage failed");
+        *failure = Some(error);
+        true
+    }
+
+    /// Why the node takes no requests any more: it was closed, or has failed.
+    pub fn stop_reason(&self) -> Option<Error> {
+        if self.is_closed.load(SeqCst) {
+            let detail = "the node is shut down";
+            return Some(Error::new(ErrorKind::Closed, "handling a request", detail));
+        }
+        self.failure()
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(SeqCst)
+    }
+
+    /// Takes no requests from now on. False if the node was closed already.
+    pub fn set_closed(&self) -> bool {
+        !self.is_closed.swap(true, SeqCst)
+    }
+
+    /// Whether the store took no writes when that was last checked, at most a tick ago.
+    pub fn is_read_only(&self) -> bool {
+        self.is_read_only.load(SeqCst)
+    }
+
+    /// Returns whether the state has changed.
+    pub fn set_read_only(&self, is_read_only: bool) -> bool {
+        self.is_read_only.swap(is_read_only, SeqCst) != is_read_only
+    }
+
+    #[inline]
+    pub fn keeps_reserve(&self) -> bool {
+        self.store.ranges().keeps_reserve()
+    }
+
+    #[inline]
+    pub fn is_delete_only(&self) -> bool {
+        self.store.ranges().is_delete_only()
+    }
+
+    /// Whether a write that the store has rejected lacked space that deletes can free. That may be over already.
+    pub fn lacked_space(&self) -> bool {
+        let is_full = |error: Error| error.kind() == ErrorKind::Full;
+        self.keeps_reserve() && self.store.trouble().is_none_or(is_full)
+    }
+}
+
+pub fn poll_once<F: Future + ?Sized>(work: &mut Pin<Box<F>>) -> Option<F::Output> {
+    match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(done) => Some(done),
+        Poll::Pending => None,
+    }
+}

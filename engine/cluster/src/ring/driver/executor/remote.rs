@@ -1,0 +1,106 @@
+//! Forwards jobs to the leader of their range, and runs those of other nodes. A job is one call, and has at most one entry.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Executor;
+use super::job::{Job, Progress, Reach};
+use crate::ring::driver::Consistency;
+use crate::ring::driver::remote::calls::{ExportedJob, Procedure, Returned, encode};
+use crate::ring::driver::response::MAX_ATOMIC_BYTES;
+use crate::ring::effect::{Outcome, Refusal};
+use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::node::Origin;
+use trilith_redis::command::{Command, Reply};
+use trilith_store::{Runtime, Storage};
+
+const REPLY_TOO_LARGE: Reply = Reply::error(
+    "ERR the script has only read, and its reply exceeds the 512 MiB limit between nodes: return less data",
+);
+
+impl<S: Storage, R: Runtime> Executor<S, R> {
+    /// Makes one attempt to run the first of these commands, and maybe others, on the leader of their range.
+    pub(super) async fn forward_job(
+        &self,
+        range: RangeId,
+        commands: &[Command],
+        how: Consistency,
+        is_slow: bool,
+    ) -> Result<Progress, Outcome> {
+        let slow_script = commands[0].first_script().filter(|_| is_slow);
+        let _running = slow_script.map(|script| script.runs_remotely());
+        for with_code in [false, true] {
+            let job = match ExportedJob::new(commands, how, is_slow, with_code) {
+                Ok(job) => Procedure::Run(job),
+                Err(reply) => return Ok(Progress::repeat(reply, 1)),
+            };
+            let returned = job.call(&self.logs.replicated, range, how.w).await?;
+            if let Returned::<Vec<Reply>>::Ran {
+                mut replies,
+                node,
+                outputs,
+                is_slow,
+            } = returned
+            {
+                replies.truncate(commands.len());
+                for reply in &mut replies {
+                    self.pages.import(node, reply);
+                }
+                let scripts = commands.iter().flat_map(Command::scripts);
+                (scripts.zip(outputs)).for_each(|(script, output)| script.set_output(&output));
+                return Ok(Progress {
+                    replies,
+                    is_slow,
+                    has_written: false,
+                });
+            }
+        }
+        Err(Outcome::Refused(Refusal::Busy))
+    }
+
+    /// Runs another node's job, as far as its scripts can be imported.
+    pub async fn serve_job(
+        self: &Arc<Self>,
+        range: RangeId,
+        exported: ExportedJob,
+        origin: Option<Origin>,
+    ) -> Result<Bytes, Outcome> {
+        // The host is still starting.
+        let service = (self.env.service.get()).ok_or(Outcome::Refused(Refusal::Busy))?;
+        if exported.commands.is_empty() {
+            return Err(Outcome::Refused(Refusal::Busy));
+        }
+        let how = exported.consistency();
+        let mut commands = Vec::with_capacity(exported.commands.len());
+        for command in exported.commands {
+            match command.import(&**service).await {
+                Ok(command) => commands.push(command),
+                Err(_) if !commands.is_empty() => break,
+                Err(None) => return Ok(encode(&Returned::<()>::NeedsCode)),
+                Err(Some(reply)) => return Ok(only_reply(self.env.id, reply)),
+            }
+        }
+        let job = Arc::new(Job {
+            origin,
+            is_forwarded: true,
+            ..Job::new(Reach::Range(range), commands, how, exported.is_slow)
+        });
+        let progress = self.run_job(&job).await?;
+        let result = job.encode_result(self.env.id, &progress);
+        match result.len() > MAX_ATOMIC_BYTES && !progress.has_written {
+            true => Ok(only_reply(self.env.id, REPLY_TOO_LARGE)),
+            false => Ok(result),
+        }
+    }
+}
+
+/// The result of a job whose first command has no effect but this reply.
+fn only_reply(node: NodeId, reply: Reply) -> Bytes {
+    encode(&Returned::Ran {
+        replies: vec![reply],
+        node,
+        outputs: Vec::new(),
+        is_slow: false,
+    })
+}

@@ -1,0 +1,14 @@
+//! The lower layers of a driver, for the constructors of the parts above them. Each part keeps only what it needs.
+
+use std::sync::Arc;
+
+use super::{Cluster, Env, Logs, Shards};
+use trilith_store::{Runtime, Storage};
+
+/// Each layer uses only those before it.
+pub struct Handles<S: Storage, R: Runtime> {
+    pub env: Arc<Env<S, R>>,
+    pub cluster: Arc<Cluster<S, R>>,
+    pub shards: Arc<Shards<S, R>>,
+    pub logs: Arc<Logs<S, R>>,
+}

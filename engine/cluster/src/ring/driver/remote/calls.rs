@@ -1,0 +1,214 @@
+//! Calls: requests that the driver of a range's leader runs for other nodes. They are forwarded like writes.
+//!
+//! These types are a bus format. Postcard encodes variants and fields by position, so their order must not change.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::ring::driver::log::Replicated;
+use crate::ring::driver::response::{ATOMIC_LIMIT, MAX_ATOMIC_BYTES};
+use crate::ring::driver::{Consistency, Imported, Service};
+use crate::ring::effect::Outcome;
+use crate::ring::ids::{NodeId, RangeId};
+use trilith_redis::command::{Author, Command, Reply, Transaction, WatchRegistration};
+use trilith_store::{Runtime, Storage};
+
+/// A forwarded job takes no further command at this size, as the leader may run only its first ones.
+const MAX_COMMANDS: usize = 256;
+const MAX_BYTES: usize = 1 << 20;
+
+const MALFORMED: Reply = Reply::error(
+    "ERR the leader cannot decode this request, and nothing was written: check that all nodes run the same version",
+);
+
+/// The payload of a call.
+#[derive(Serialize, Deserialize)]
+pub enum Procedure {
+    Run(ExportedJob),
+    Watch(WatchCall),
+}
+
+/// Asks a leader to register keys of its range.
+#[derive(Serialize, Deserialize)]
+pub struct WatchCall {
+    pub id: u128,
+    pub database: u8,
+    pub keys: Vec<Bytes>,
+}
+
+/// A job on its way to the leader.
+#[derive(Serialize, Deserialize)]
+pub struct ExportedJob {
+    pub commands: Vec<Exported>,
+    /// W, R, whether reads are weak, and whether long replies may be paged.
+    how: (u8, u8, bool, bool),
+    author: u64,
+    pub is_slow: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum Exported {
+    Script(Bytes),
+    /// Any other command, without the scripts and the registrations of a transaction.
+    Command {
+        encoded: Bytes,
+        /// Each with its position in the transaction.
+        scripts: Vec<(usize, Bytes)>,
+        registrations: Vec<u128>,
+    },
+}
+
+/// The result of a forwarded job.
+#[derive(Serialize, Deserialize)]
+pub enum Returned<R> {
+    Ran {
+        replies: R,
+        /// The node that has the pages of long replies.
+        node: NodeId,
+        /// Those of the scripts in the commands that have replies.
+        outputs: Vec<Bytes>,
+        is_slow: bool,
+    },
+    /// Nothing has run, because the leader lacks the code of the first command.
+    NeedsCode,
+}
+
+/// Encodes a procedure or its result. An empty result stands for one that cannot be encoded.
+pub fn encode(value: &impl Serialize) -> Bytes {
+    postcard::to_allocvec(value).unwrap_or_default().into()
+}
+
+impl Procedure {
+    /// Makes one attempt to have the leader of a range, which is another node, run it.
+    pub async fn call<S: Storage, R: Runtime, T: DeserializeOwned>(
+        self,
+        log: &Replicated<S, R>,
+        range: RangeId,
+        at_least: u8,
+    ) -> Result<T, Outcome> {
+        let payload = encode(&self);
+        drop(self);
+        match log.call(range, payload, at_least).await {
+            Outcome::Returned(result) => postcard::from_bytes(&result).or(Err(Outcome::Unknown)),
+            outcome => Err(outcome),
+        }
+    }
+}
+
+impl ExportedJob {
+    pub fn new(
+        commands: &[Command],
+        how: Consistency,
+        is_slow: bool,
+        with_code: bool,
+    ) -> Result<Self, Reply> {
+        Ok(Self {
+            commands: export(commands, with_code)?,
+            how: (how.w, how.r, how.weak, how.streams),
+            author: Author::number(how.author),
+            is_slow,
+        })
+    }
+
+    pub fn consistency(&self) -> Consistency {
+        let ((w, r, weak, streams), author) = (self.how, Author::new(self.author));
+        Consistency {
+            w,
+            r,
+            weak,
+            streams,
+            author,
+        }
+    }
+}
+
+impl Exported {
+    fn of(command: &Command, with_code: bool) -> Self {
+        let mut encoded = Vec::new();
+        let (mut scripts, mut registrations) = (Vec::new(), Vec::new());
+        match (command, command.first_script()) {
+            (Command::Exec(transaction), _) => {
+                let mut others = Vec::new();
+                for (position, command) in transaction.commands().iter().enumerate() {
+                    match command.first_script() {
+                        Some(script) => scripts.push((position, script.export(with_code))),
+                        None => others.push(command.clone()),
+                    }
+                }
+                registrations.extend(transaction.registration_ids());
+                let others = Transaction::new(transaction.watched().into(), others);
+                Command::Exec(others.into()).encode(&mut encoded);
+            }
+            (_, Some(script)) => return Self::Script(script.export(with_code)),
+            (_, None) => command.encode(&mut encoded),
+        }
+        Self::Command {
+            encoded: encoded.into(),
+            scripts,
+            registrations,
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Script(script) => script.len(),
+            Self::Command {
+                encoded, scripts, ..
+            } => encoded.len() + scripts.iter().map(|(_, it)| it.len()).sum::<usize>(),
+        }
+    }
+
+    /// The command. The error is `None` if some script needs its code, and otherwise the command's reply.
+    pub async fn import(self, service: &dyn Service) -> Result<Command, Option<Reply>> {
+        let import = async |exported| match service.import_script(exported).await {
+            Imported::Script(script) => Ok(Command::script(script)),
+            Imported::NeedsCode => Err(None),
+            Imported::Rejected(reply) => Err(Some(reply)),
+        };
+        let (encoded, scripts, registrations) = match self {
+            Self::Script(exported) => return import(exported).await,
+            Self::Command {
+                encoded,
+                scripts,
+                registrations,
+            } => (encoded, scripts, registrations),
+        };
+        let transaction = match Command::decode(&encoded).map_err(|_| MALFORMED)? {
+            Command::Exec(transaction) => transaction,
+            command => return Ok(command),
+        };
+        let mut others = transaction.commands().iter().cloned();
+        let mut commands = Vec::with_capacity(others.len() + scripts.len());
+        for (position, exported) in scripts {
+            commands.extend(
+                others
+                    .by_ref()
+                    .take(position.saturating_sub(commands.len())),
+            );
+            commands.push(import(exported).await?);
+        }
+        commands.extend(others);
+        let registration = |id| Arc::new(id) as Arc<dyn WatchRegistration>;
+        let transaction = Transaction::new(transaction.watched().into(), commands)
+            .registered(registrations.into_iter().map(registration).collect());
+        Ok(Command::Exec(transaction.into()))
+    }
+}
+
+/// Exports the first of these commands, and as many others as fit a call.
+fn export(commands: &[Command], with_code: bool) -> Result<Vec<Exported>, Reply> {
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    for command in commands.iter().take(MAX_COMMANDS) {
+        let exported = Exported::of(command, with_code && all.is_empty());
+        bytes += exported.bytes();
+        match all.is_empty() {
+            true if bytes > MAX_ATOMIC_BYTES => return Err(ATOMIC_LIMIT),
+            false if bytes > MAX_BYTES => break,
+            _ => all.push(exported),
+        }
+    }
+    Ok(all)
+}

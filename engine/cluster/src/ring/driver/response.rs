@@ -1,0 +1,118 @@
+//! The result of a command inside the driver. The failures that the driver acts on are typed, and become text only when
+//! they leave it.
+
+use crate::ring::effect::Outcome;
+use trilith_redis::command::{Command, Reply};
+
+/// How long a request waits for its range to have a leader.
+pub const RETRY_TIMEOUT_MS: u64 = 5_000;
+
+/// The most bytes that are logged atomically.
+pub const MAX_ATOMIC_BYTES: usize = 512 << 20;
+
+pub const ATOMIC_LIMIT: Reply = Reply::error(
+    "ERR the request exceeds the 512 MiB limit for an atomic write, and nothing was written: split it into \
+     smaller requests",
+);
+pub const NOT_UPGRADED: Reply = Reply::error(
+    "ERR this command is unavailable until every member of the cluster is upgraded, and nothing was written: \
+     upgrade the other nodes first",
+);
+pub const HALF_DONE: Reply = Reply::error(
+    "UNKNOWN this write spans several slots and was applied in some of them; the outcome in the others is unknown",
+);
+
+/// A reply, which may be an error that only the client acts on, or a failure.
+pub type Response = Result<Reply, Failure>;
+
+/// Why a command has no reply of its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The write may or may not take effect.
+    Unknown,
+    /// No node could serve the command in time.
+    NoLeader,
+    /// Other commands take all the memory for commands in progress.
+    TooBusy,
+    /// The read did not run, and a later write of its pipeline may have taken effect.
+    Overtaken,
+    /// The command exceeds the quota of an entry and has had no effect. It may still fit an overlay.
+    TooLarge(Box<Reply>),
+}
+
+impl Failure {
+    /// Whether the command has had no effect for a reason that passes, such as an election.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::NoLeader | Self::TooBusy | Self::Overtaken)
+    }
+}
+
+impl From<Failure> for Reply {
+    fn from(failure: Failure) -> Self {
+        Self::error(match failure {
+            Failure::Unknown => {
+                "UNKNOWN the outcome of this write is unknown: it may or may not take effect"
+            }
+            Failure::NoLeader => {
+                "TRYAGAIN timed out waiting for a node that can serve this command: nothing was written, try again"
+            }
+            Failure::TooBusy => {
+                "TRYAGAIN too many commands are in progress: nothing was written, try again"
+            }
+            Failure::Overtaken => {
+                "TRYAGAIN the leader changed before this read ran, and a later write of the pipeline may have taken \
+                 effect: try again"
+            }
+            Failure::TooLarge(reply) => return *reply,
+        })
+    }
+}
+
+/// Why work on an overlay has not taken effect, or may not have.
+pub enum Abort {
+    /// The final reply to all of its commands.
+    Reply(Reply),
+    /// The log's outcome, which decides whether the work is tried again.
+    Outcome(Outcome),
+}
+
+/// The work has had no effect, and is tried again wherever its range is led by then.
+pub const RETRY: Abort = Abort::Outcome(Outcome::NotLeader(None));
+
+impl<E: Into<Reply>> From<E> for Abort {
+    fn from(error: E) -> Self {
+        Self::Reply(error.into())
+    }
+}
+
+/// Decodes the reply to an applied entry. Between nodes it is a plain reply, so it gets its type here.
+#[inline]
+pub fn from_entry(reply: Reply) -> Response {
+    match reply.is_over_quota() {
+        true => Err(Failure::TooLarge(reply.into())),
+        false => Ok(reply),
+    }
+}
+
+#[inline]
+pub fn into_reply(response: Response) -> Reply {
+    response.unwrap_or_else(Reply::from)
+}
+
+pub fn into_replies(responses: Vec<Response>) -> Vec<Reply> {
+    responses.into_iter().map(into_reply).collect()
+}
+
+/// The error of a command that ran in parts, if any part failed. Most errors promise that nothing was written, so a write
+/// returns one of those only if that holds for every part.
+pub fn error_of_parts(command: &Command, parts: &[Response]) -> Option<Response> {
+    let is_error = |part: &Response| part.as_ref().map_or(true, Reply::is_error);
+    let first = parts.iter().find(|part| is_error(part))?;
+    if command.is_write() && !parts.iter().all(is_error) {
+        return Some(Ok(HALF_DONE));
+    }
+    let unknown = parts
+        .iter()
+        .find(|part| matches!(part, Err(Failure::Unknown)));
+    Some(unknown.unwrap_or(first).clone())
+}

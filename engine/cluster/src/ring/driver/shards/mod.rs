@@ -1,0 +1,211 @@
+//! The replicas on this node. The ranges are divided among shards, each of which is a [`Node`](crate::ring::node::Node) of
+//! its own behind a lock.
+//!
+//! A task that has input for a shard steps it, never across an await. Effects are carried out without the lock, at once
+//! where that does not have to wait, otherwise by a task; their results are the input of another step. Nothing here
+//! decides anything about a range: shards that are slow, or work in another order, are no worse than a slow node.
+
+mod durable;
+mod effects;
+pub mod job;
+mod lane;
+mod replicas;
+mod shard;
+mod upkeep;
+
+use std::sync::{Arc, Weak};
+use std::task::Waker;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::{Cluster, Env, RequestGroup};
+use crate::ring::effect::{Input, Now, Outcome, ReadLevel};
+use crate::ring::ids::{META, RangeId, RequestId};
+use crate::ring::node::NodeInput;
+use shard::Outbox;
+pub use shard::{Shard, Upcall};
+use trilith_store::{Error, ErrorKind, MaybeSend, MaybeSync, Runtime, Storage};
+
+/// How long a request that a shard has taken waits at most. Forwarded ones time out earlier.
+pub const SHARD_TIMEOUT_MS: u64 = 10_000;
+
+/// Handles [`Upcall`]s. It is called without a lock.
+pub trait Listener: MaybeSend + MaybeSync {
+    fn handle(&self, upcall: Upcall);
+}
+
+/// All shards of a node.
+pub struct Shards<S: Storage, R: Runtime> {
+    env: Arc<Env<S, R>>,
+    cluster: Arc<Cluster<S, R>>,
+    all: Vec<Mutex<Shard<S, R>>>,
+    listener: Weak<dyn Listener>,
+}
+
+/// The shard of a range, among `count` shards.
+#[inline]
+pub fn shard_of(range: RangeId, count: usize) -> usize {
+    match range {
+        META => 0,
+        range => range as usize % count,
+    }
+}
+
+impl<S: Storage, R: Runtime> Shards<S, R> {
+    pub fn new(
+        env: &Arc<Env<S, R>>,
+        cluster: &Arc<Cluster<S, R>>,
+        all: Vec<Shard<S, R>>,
+        listener: Weak<dyn Listener>,
+    ) -> Self {
+        Self {
+            env: Arc::clone(env),
+            cluster: Arc::clone(cluster),
+            all: all.into_iter().map(Mutex::new).collect(),
+            listener,
+        }
+    }
+
+    pub fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    pub fn shard_of(&self, range: RangeId) -> usize {
+        shard_of(range, self.all.len())
+    }
+
+    /// The shard that has sent a request to another node. The request's number identifies it.
+    pub fn sender_of(&self, request: RequestId) -> usize {
+        (request % self.all.len() as u64) as usize
+    }
+
+    /// Locks the shard of a range.
+    pub fn lock(&self, range: RangeId) -> MutexGuard<'_, Shard<S, R>> {
+        self.all[self.shard_of(range)].lock()
+    }
+
+    /// Locks the shards one at a time.
+    pub fn each(&self) -> impl Iterator<Item = MutexGuard<'_, Shard<S, R>>> {
+        self.all.iter().map(Mutex::lock)
+    }
+
+    fn emit(&self, upcall: Upcall) {
+        if let Some(listener) = self.listener.upgrade() {
+            listener.handle(upcall);
+        }
+    }
+
+    pub fn step_each(self: &Arc<Self>, act: impl Fn(&mut Shard<S, R>, Now)) {
+        (0..self.all.len()).for_each(|index| self.step(index, &act));
+    }
+
+    /// Gives the replica of a range an input that has no outcome.
+    pub fn input(self: &Arc<Self>, range: RangeId, input: Input) {
+        self.step(self.shard_of(range), |shard, now| {
+            shard.step(now, NodeInput::Range(range, input));
+        });
+    }
+
+    /// Adds a request about a range to a group. After the timeout its outcome is `fallback`.
+    pub fn add_request(
+        self: &Arc<Self>,
+        group: &RequestGroup,
+        range: RangeId,
+        (timeout_ms, fallback): (u64, Outcome),
+        input: impl FnOnce(RequestId) -> NodeInput,
+    ) {
+        self.step(self.shard_of(range), |shard, now| {
+            let deadline_ms = now.monotonic_ms.saturating_add(timeout_ms);
+            let request = shard.requests.add(group, deadline_ms, fallback);
+            shard.step(now, input(request));
+        });
+    }
+
+    /// Sends one request to the replica of a range, and waits for its outcome.
+    pub async fn request(
+        self: &Arc<Self>,
+        range: RangeId,
+        fallback: Outcome,
+        input: impl FnOnce(RequestId) -> Input,
+    ) -> Outcome {
+        let group = RequestGroup::default();
+        let input = |request| NodeInput::Range(range, input(request));
+        self.add_request(&group, range, (SHARD_TIMEOUT_MS, fallback), input);
+        group.only().await
+    }
+
+    /// Adds a request for an index to read at. [`Outcome::Read`] means that the index is applied here.
+    pub fn add_read(self: &Arc<Self>, group: &RequestGroup, range: RangeId, level: ReadLevel) {
+        let read = |request| NodeInput::Read {
+            request,
+            range,
+            level,
+        };
+        let timeout = (SHARD_TIMEOUT_MS, Outcome::NotLeader(None));
+        self.add_request(group, range, timeout, read);
+    }
+
+    /// Makes one such request, and waits for its outcome.
+    pub async fn read_index(self: &Arc<Self>, range: RangeId, level: ReadLevel) -> Outcome {
+        let group = RequestGroup::default();
+        self.add_read(&group, range, level);
+        group.only().await
+    }
+
+    /// Ends the requests, to shards and to other nodes, whose deadline is at most `now_ms`.
+    pub fn expire_requests(&self, now_ms: u64) {
+        let is_closed = self.env.is_closed();
+        let expire = |mut it: MutexGuard<'_, Shard<S, R>>| it.requests.expire(now_ms, is_closed);
+        let wakers = Vec::from_iter(self.each().flat_map(expire));
+        wakers.into_iter().for_each(Waker::wake);
+        self.cluster.expire_requests(now_ms);
+    }
+
+    pub fn refresh_view(&self) {
+        (self.cluster).refresh_view(&|visit| self.each().for_each(|mut it| visit(&mut it.node)));
+    }
+
+    /// Publishes a change of leadership at once, or with the next tick.
+    pub fn refresh_view_soon(&self) {
+        if self.cluster.invalidate_view() {
+            self.refresh_view();
+        }
+    }
+
+    /// Checks whether the store takes writes at present, and notifies the replicas of a change.
+    pub fn check_store(self: &Arc<Self>) {
+        let error = self.env.store.trouble();
+        if let Some(error) = &error
+            && error.kind() == ErrorKind::Lost
+            && self.env.store.ranges().has_stopped()
+        {
+            return self.fail(error.clone());
+        }
+        let is_read_only = error.is_some();
+        if !self.env.set_read_only(is_read_only) {
+            return;
+        }
+        match error {
+            Some(error) => tracing::warn!(%error, "node is temporarily rejecting writes"),
+            None => tracing::info!("node is accepting writes again"),
+        }
+        self.step_each(|shard, now| shard.step(now, NodeInput::ReadOnly(is_read_only)));
+    }
+
+    /// Stops everything on this node, because its storage has failed.
+    pub fn fail(&self, error: Error) {
+        if !self.env.set_failure(error) {
+            return;
+        }
+        for shard in &self.all {
+            let mut out = Outbox::default();
+            shard.lock().stop(self.env.now(), &mut out);
+            out.packets.into_iter().for_each(|it| self.cluster.send(it));
+            out.wakers.into_iter().for_each(Waker::wake);
+        }
+        self.cluster.expire_requests(u64::MAX);
+        self.emit(Upcall::Failed);
+        // Clients must not be redirected here any more.
+        self.refresh_view();
+    }
+}
