@@ -47,6 +47,7 @@ impl Limits<'_> {
     }
 
     /// Limits by processor time, which does not depend on how busy the host is.
+    /// A busy host must not make a script fail.
     pub fn new(processor_time: Duration, memory_bytes: usize) -> Self {
         Self {
             time: processor_time

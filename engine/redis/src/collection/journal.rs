@@ -1,4 +1,7 @@
 //! A handle's changes as commands for the AOF.
+//!
+//! Handles generate these, not the commands that use the handles. The AOF then has few kinds of commands, each on one
+//! slot, with random choices resolved.
 
 use std::ops::Range;
 

@@ -116,6 +116,7 @@ pub struct NodeKey {
     /// The collection's id.
     pub collection: u64,
     /// Its number in the collection. Numbers are sparse.
+    /// They have 64 bits, because a busy queue would exhaust 32.
     pub node: u64,
 }
 

@@ -6,6 +6,9 @@
 //!
 //! Until then the id counts as garbage, so a crash or a failover leaks nothing. Node 0 has a [`Stamp`], which keeps the
 //! sweep away while the owner lives. A sweep or flush removes it first, and thereby fails all later steps and the link.
+//!
+//! Applying one entry in several steps instead would stop the range's log, which in standalone mode is every write.
+//! Removing adjacent elements needs no build, so `LTRIM` and `ZREMRANGEBYSCORE` stay ordinary entries in a pipeline.
 
 use std::ops::Range;
 

@@ -2,6 +2,10 @@
 //!
 //! It is kept in memory only, so a node without a limit pays nothing. A scan of a pinned state measures each range once, and
 //! every entry after that state adds its own growth. Until the scan ends the size is too low, never too high.
+//!
+//! A stored size would cost every write, even without a limit, and the store's sampled estimate of dead data lags by
+//! many seconds. The size never affects the result of an entry: leaders enforce `max-data` by logging the keys that
+//! they evict.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 

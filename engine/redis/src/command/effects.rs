@@ -1,6 +1,8 @@
 //! The effects of commands that have run on an overlay, as one log entry for each range.
 //!
 //! The commands themselves cannot be logged: an entry must depend on the state of its own range only.
+//! Effects within one range are logged as records too: there is one mechanism, nothing is executed twice, and a key
+//! that a batch writes repeatedly is logged once.
 //!
 //! ```text
 //! effects   item*

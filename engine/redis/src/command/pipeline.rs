@@ -3,6 +3,10 @@
 //! Each write has an entry. The applier runs the parsed command in place of decoding that entry, and then the reads that
 //! follow it in the pipeline, which are not logged. So a pipeline takes one round whatever it alternates between, and
 //! each read sees exactly the writes before it.
+//!
+//! The entries of a pipeline share the WAL append and the step, where the cost of locks and bookkeeping lies. One entry
+//! for many commands would save about 15 bytes and a checksum for each, but flushes, the archive and forwarding would
+//! all have to track positions within an entry.
 
 use std::ops::Range;
 

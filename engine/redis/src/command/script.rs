@@ -2,6 +2,7 @@
 //!
 //! The engine has no interpreter. A script runs once on an overlay, and the log gets its [effects](super::effects), so
 //! replicas and replay never run it, and a script that is stopped has written nothing.
+//! If scripts ran at apply, a time limit could stop a script on one replica only.
 
 use std::fmt;
 use std::pin::Pin;

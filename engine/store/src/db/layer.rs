@@ -4,6 +4,9 @@
 //! and what the manifest has to record so that the log before a flush can go. [`Embedded`](super::Embedded) has one
 //! sequence of batches; [`Ranges`](crate::ranges::Ranges) has the logs of many replicas. A program contains the code of
 //! the layers that it opens.
+//!
+//! That is why the kind of store is a type and not a flag: the plain npm module never references `Ranges`, so it
+//! contains none of that code.
 
 use std::collections::VecDeque;
 

@@ -9,6 +9,9 @@
 //! All fields of the body but the kind and the payload are varints. `base` is the time in the segment's header. The
 //! watermark is 0, or 1 + position - synced_upto: how far the log was known to be synced when this was written, given
 //! once after each sync. The fields are the ring's: an embedded store writes range 0, term 1.
+//!
+//! One watermark per sync suffices, because one intact record after a bad one distinguishes corruption from a torn
+//! tail. The other records are about three bytes shorter without it.
 
 use crate::codec::{Decoder, write_varint};
 use crate::crc32;

@@ -1,8 +1,8 @@
 //! Reads segments back after a restart, and distinguishes a torn tail from damage.
 //!
 //! A tail is what a crash leaves behind: bytes that were never acknowledged as durable. Damage is anything else, and an
-//! error that names segment and offset. The durable watermark distinguishes them: every record carries how far the log
-//! was synced when it was written, and so does the manifest. Bytes below a watermark were synced; so was everything in
+//! error that names segment and offset. The durable watermark distinguishes them: the first record after each sync
+//! carries how far the log was synced, and so does the manifest. Bytes below a watermark were synced; so was everything in
 //! a segment that has a successor.
 
 use bytes::{Buf, Bytes};

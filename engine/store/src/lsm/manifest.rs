@@ -1,5 +1,6 @@
 //! The manifest: the one blob that says what a store consists of. It is handed to `Storage::commit`, which
 //! replaces it atomically, so it is always written whole.
+//! At about 100 bytes per SSTable, that is cheap up to tens of thousands of SSTables.
 //!
 //! Decoding must survive any bytes: damage is `Corrupt`, a later format is `Newer`, nothing panics, and
 //! memory is taken only in proportion to the bytes that are there.

@@ -4,6 +4,8 @@
 //! when a reader needs them in order. The addresses of new records collect in a tail; a scan sorts the tail into a run
 //! and merges runs of like size, so that a store which is scanned while it is written pays a few comparisons a write.
 //! The flush sorts a run of its own, without the versions that were superseded.
+//! Unlike a skip list, which orders every write, this costs a write-only workload one sort per memtable, in the
+//! background.
 //!
 //! A record that is overwritten in place keeps its key and stays the key's newest version, so runs stay sorted.
 

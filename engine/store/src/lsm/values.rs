@@ -13,6 +13,9 @@
 //! The record in a table holds a reference: file id, offset, stored length (from the crc to the end of the
 //! body) and length of the value, each a varint. So one read fetches a value, and its size is known without
 //! any. A values file is whole and synced before a table that refers to it is.
+//!
+//! A values file is stored as an `Object::Table`, with an id from the same counter as SSTables, so storage backends
+//! need not distinguish the two. The magic number does.
 
 use bytes::Bytes;
 

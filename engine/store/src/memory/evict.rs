@@ -29,6 +29,8 @@ impl Memory {
     /// A free chunk for a memtable, by eviction if need be. One is left over for copies, if possible.
     pub(super) fn take_chunk(&self) -> Option<u32> {
         // Garbage is reused before fresh memory, or a short queue would grow until it has touched the whole arena.
+        // A queue leaves only tombstones behind. Kept as cache entries, they would fill the budget and evict other
+        // keys.
         let next_to_evict = self.lists.lock().clean.front().copied();
         if next_to_evict.is_some_and(|chunk| self.arena.is_garbage(chunk))
             && let Some(mut filler) = self.filler.try_lock()

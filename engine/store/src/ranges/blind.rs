@@ -9,6 +9,8 @@
 //! No memtable with marks is flushed before that, nor one after it: a key that memory does not know has therefore not
 //! been written since the marks began, and the tables hold what was there before. What an entry does to the keys must
 //! not depend on a mark. A deadline that such a key had stays in the order of deadlines until it is due.
+//!
+//! An embedded store keeps no key counts, so `Db::put` never looks up the previous version.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};

@@ -2,6 +2,9 @@
 //!
 //! Entries read through it, and cannot tell it from the store. So where steps end has no effect on what entries do, and
 //! a record that many of them change, such as the header of a queue, is copied to the arena once.
+//!
+//! The buffer holds records, not open collections. A collection is decoded lazily, so keeping its handle would save
+//! little. Records make a failed command easy to roll back, and its quota charges are the same wherever a step ends.
 
 use std::ops::Range;
 

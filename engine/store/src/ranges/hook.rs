@@ -23,6 +23,7 @@ pub struct Journaled {
 ///
 /// No method waits. Where the store has to wait for the hook it checks a condition after each
 /// [`Context::notify`](crate::db::Context::notify), which the hook calls whenever it has made progress.
+/// The hook can therefore be a trait object, and the archive is compiled separately from the store.
 pub trait ApplyHook: MaybeSend + MaybeSync {
     /// Whether the hook wants the journal of a range's entries.
     fn wants_journal(&self, range: u32) -> bool;

@@ -3,6 +3,9 @@
 //! That can take hours, during which other ranges are written to. The tables therefore get their sequence numbers only
 //! when they are [installed](RangeDb::replace_range). The manifest names each full table as *staged*, so that the
 //! transfer continues from there after a crash.
+//!
+//! The sequence numbers are applied as an offset. Reserving them at the start would block compaction for as long as the
+//! transfer takes.
 
 use std::sync::Arc;
 

@@ -2,6 +2,7 @@
 //!
 //! Segments that a flush has made unnecessary are retained up to a budget. The manifest does not name them, so they are
 //! removed when the store is opened next.
+//! They only save sending a snapshot, which does not justify indexing them after a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -2,6 +2,7 @@
 //!
 //! Every node with a Sentinel port acts as one Sentinel. It only reports what the ring has decided, and never takes
 //! part in detecting failures or choosing a leader. A stale answer is harmless, because every node accepts writes.
+//! It costs the client one extra hop, to the leader.
 
 mod command;
 mod events;

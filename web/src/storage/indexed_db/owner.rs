@@ -4,6 +4,10 @@
 //! first. The check makes a small transaction a third slower, so in a burst of writes one check is a lease for the
 //! transactions that begin shortly after it. The lease is recorded in the database, and a successor waits it out.
 //! Transactions run in the order in which they began, so the successor then reads all that the lease covered.
+//!
+//! The lease assumes that all tabs read the same wall clock, and that the browser queues a transaction within 100 ms of
+//! its creation. Fencing by occupying the old owner's next row would need no clock, but appends rewrite their last row,
+//! and the row would have to stay for as long as a frozen tab may wake up.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -4,6 +4,8 @@
 //! wall clocks set (`voter_clocks`), and the leader reports it to its followers. It moves forward at once. It moves back
 //! only through a log entry: until then it stands still, clients' writes wait, and the driver removes the keys that have
 //! expired, so that none of them comes back.
+//! Expiry times are absolute, so afterwards an expired key could not be distinguished from a new one without a mark in
+//! every record.
 
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{Hold, Now};

@@ -33,6 +33,9 @@ impl State<'_> {
     }
 
     /// An id that no large collection of the range has.
+    ///
+    /// Ids come from a counter per range and not from the log index, because an overlay does not yet know its entry's
+    /// index.
     pub(super) fn new_id(&mut self, range: u16) -> Result<u64, Halt> {
         self.ends_blind_writes = true;
         Ok(self

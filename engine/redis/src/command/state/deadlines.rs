@@ -6,6 +6,9 @@
 //!
 //! Windows follow from the key and the deadline alone. So a write finds the entry that it replaces without a look-up, and
 //! the entries that it misses coincide.
+//!
+//! Most refreshes of a session therefore leave the index alone. The keys that the leader finds are deleted by a log
+//! entry, not by compaction (`Policy::drops_expired`), which keeps key counts exact on every replica.
 
 use bytes::Bytes;
 

@@ -2,6 +2,7 @@
 //!
 //! Counts of tombstones cannot tell: one may hide ten bytes, a large value or, as a range delete, the whole store. And
 //! without further writes, no flush or compaction would ever bring them together with what they hide.
+//! Exact accounting would cost every write a lookup of the old size.
 
 use std::sync::Arc;
 use std::time::Duration;

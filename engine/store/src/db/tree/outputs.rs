@@ -245,6 +245,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
 
     /// Whether a table is in one of the two top levels, which are small and rewritten all the time. It must overlap the last
     /// level, or it could be moved there as it is.
+    /// A node does not compress such tables.
     fn is_short_lived(&self, first_key: &[u8]) -> bool {
         if self.tree.context.policy.saves_space || matches!(self.large, LargeValues::Given(_)) {
             return false;

@@ -29,6 +29,7 @@ pub struct TableOptions {
     pub block_bytes: usize,
     /// Whether blocks of small entries end at half of that. Point reads then copy and decompress less, at the cost of a
     /// larger index and less compression.
+    /// Nodes set it, for blocks of 2 KiB instead of 4, because every write to a cold key reads a block.
     pub small_blocks: bool,
     /// How data and index blocks are compressed.
     pub compression: Compression,
