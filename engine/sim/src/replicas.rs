@@ -42,6 +42,12 @@ impl ReplicaStatus {
         }
     }
 
+    /// Whether the range cannot decide anything without this replica, which need not be its leader at the moment.
+    pub(super) fn is_sole_voter(&self) -> bool {
+        let mut sides = (self.configuration.outgoing.iter()).chain([&self.configuration.voters]);
+        sides.any(|side| side.members == [self.me])
+    }
+
     /// Whether this replica lacks something that a promise depends on.
     pub(super) fn forgets(&self) -> bool {
         self.state.amnesiac || self.state.void || self.has_ended

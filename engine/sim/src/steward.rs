@@ -130,10 +130,7 @@ impl Simulation {
         // A cluster that has had fewer than N members has one voter, whose disk it cannot lose.
         let replicas = self.setup.quorum.replicas();
         let lacks_voters = |replica: &ReplicaStatus| {
-            let voters = replica.configuration.voters.members.len();
-            replica.is_leader
-                && voters == 1
-                && self.cluster.nodes().count() >= usize::from(replicas)
+            replica.is_sole_voter() && self.cluster.nodes().count() >= usize::from(replicas)
         };
         steward.dead.is_empty()
             && steward.rotten.is_none()

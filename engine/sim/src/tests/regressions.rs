@@ -3,7 +3,7 @@
 use super::*;
 use crate::replicas::ReplicaStatus;
 use trilith_store::Work;
-use trilith_store::storage::faulty::{Fault as DiskFault, OpKind, Plan, When};
+use trilith_store::storage::faulty::{CrashMode, Fault as DiskFault, OpKind, Plan, When};
 
 /// Without queues, locks and transactions, whose clients would change the course of these runs.
 fn setup(seed: u64, row: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
@@ -103,4 +103,33 @@ fn a_range_with_one_voter_counts_as_a_fault() {
     assert!(exposed_ms > 0);
     let report = simulation.conclude();
     assert!(report.is_clean(), "{report:#?}");
+}
+
+/// A range's only voter had restarted and was not its leader yet, so the cluster passed for whole and lost that disk.
+#[test]
+fn a_cluster_is_not_whole_while_a_range_has_one_voter() {
+    let mut simulation = Simulation::new(Setup {
+        nodes: 3,
+        ..setup(1, (3, 2, 2), &[])
+    });
+    simulation.run_to(500);
+    simulation.swap_disk(1, 3_000);
+    simulation.run_to(3_400);
+    assert_eq!(simulation.steward.dead, []);
+    for machine in [0, 2] {
+        simulation.kill(machine, CrashMode::ProcessKilled, 100);
+    }
+    let mut leaderless = 0;
+    for now_ms in 3_401..4_000 {
+        simulation.run_to(now_ms);
+        let ranges = simulation.ranges().into_iter();
+        let mut voters = ranges.flat_map(|range| simulation.cluster.replicas(range));
+        if simulation.cluster.nodes().count() == 3
+            && voters.any(|replica| replica.is_sole_voter() && !replica.is_leader)
+        {
+            assert!(!simulation.is_whole(), "at {now_ms} ms");
+            leaderless += 1;
+        }
+    }
+    assert!(leaderless > 0);
 }
