@@ -139,6 +139,7 @@ pub struct Calls<'a, 'b> {
     scanner: Option<Scanner<'a>>,
     /// Whether other writes continue, so that only what a [read set](super::ReadSet) covers may be read.
     is_speculative: bool,
+    has_used_all_keys: bool,
     /// Whether writes to a key have to wait for a [build](super::Plan).
     is_held: Option<IsHeld<'a>>,
 }
@@ -157,14 +158,20 @@ impl<'a, 'b> Calls<'a, 'b> {
             slot: None,
             scanner,
             is_speculative: false,
+            has_used_all_keys: false,
             is_held: None,
         }
     }
 
     /// Makes flushes and counts of keys end the run as [slow](Interrupt::Slow), because no read set covers them. Nor does it
-    /// cover scans: the host has to discard a speculative run that has used its scanner.
+    /// cover scans: the host has to discard a speculative run that [has made one](Self::has_used_all_keys).
     pub fn set_speculative(&mut self, is_speculative: bool) {
         self.is_speculative = is_speculative;
+    }
+
+    /// Whether a command has scanned, counted or removed all keys.
+    pub fn has_used_all_keys(&self) -> bool {
+        self.has_used_all_keys
     }
 
     /// Makes a write that names a held key end the run as [slow](Interrupt::Slow).
@@ -227,6 +234,7 @@ impl<'a, 'b> Calls<'a, 'b> {
             // Scans wait for the disk, and the removal of all keys cannot be undone by itself.
             let scan = (self.scanner).filter(|_| !self.is_speculative || command.scans());
             let scan = scan.ok_or(Interrupt::Slow)?;
+            self.has_used_all_keys = true;
             if command.scans() {
                 let reply = self
                     .state

@@ -73,7 +73,6 @@ impl Route {
                 Self::SHARED_OVERLAY
             }
             (_, (_, Command::MSet(_) | Command::Del(_))) => Self::Scatter,
-            // A single node reads all keys at one moment.
             (_, (_, Command::MGet(_) | Command::Exists(_))) if !can_span => Self::Scatter,
             // Alone, each write would wait for the one before it.
             _ => spanning(!command.is_write()),
@@ -128,6 +127,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
     #[inline]
     pub fn route(&self, commands: &[Command], how: Consistency) -> Vec<Route> {
         let can_span = self.logs.can_span_ranges(how) && how.r <= 1;
+        let is_too_strict = || how.w.max(how.r) > 1 && self.cluster.is_single_node();
         // Whether an earlier command may give a key a large value, which the present state does not show.
         let mut is_outdated = false;
         // The arguments of earlier commands are counted only when that matters.
@@ -147,6 +147,8 @@ impl<S: Storage, R: Runtime> Router<S, R> {
                         false => Route::Range(range),
                     }
                 }
+                // A single node reads all keys at one moment, or not at all.
+                Route::Scatter if !command.is_write() && is_too_strict() => Route::CrossSlot,
                 route => route,
             };
             is_outdated |= matches!(route, Route::Overlay { .. });

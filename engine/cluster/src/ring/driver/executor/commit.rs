@@ -105,15 +105,17 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         Ok((log.is_solo() || !ran.progress[0].is_slow).then_some((then, ran)))
     }
 
-    /// Whether a speculative run needs no lock. Watches are exact only while no write is being applied.
+    /// Whether a speculative run needs no lock.
     fn is_final(&self, batch: JobBatch<'_>, run: &(ReadPoint, Ran), range: RangeId) -> bool {
-        let (then, Ran { effects, .. }) = run;
+        let (then, ran) = run;
+        // Watches, scans and counts of keys are exact only while no write is being applied.
+        let is_isolated = !ran.has_used_all_keys && !batch.commands().any(Command::has_watches);
         // A leader logs an expiry behind its fence (rule 11), and its state may have been replaced in a later term.
-        let is_current =
-            |term| effects.expired_in.is_empty() && self.shards.term_as_leader(range) == Some(term);
-        let is_valid =
-            || !batch.commands().any(Command::has_watches) && then.term.is_none_or(is_current);
-        effects.payloads.is_empty() && (!effects.has_read || is_valid())
+        let is_current = |term| {
+            ran.effects.expired_in.is_empty() && self.shards.term_as_leader(range) == Some(term)
+        };
+        ran.effects.payloads.is_empty()
+            && (!ran.effects.has_read || is_isolated && then.term.is_none_or(is_current))
     }
 
     /// Whether a speculative run would have the same result now.
@@ -157,9 +159,7 @@ fn should_speculate(batch: JobBatch<'_>, is_solo: bool) -> bool {
     let Some(command) = batch.large_command() else {
         return batch.first().is_slow;
     };
-    // Such a command records no read set, and counts of keys are not versioned. A write that names all of its keys is
-    // limited by its quota, so a second run would cost more than it saves.
-    let counts = |part: &Command| matches!(part.unwrapped().1, Command::DbSize);
-    let pays = !command.is_write() || command.has_scans() || command.touches_any_range();
-    is_solo && pays && !command.parts().iter().any(counts)
+    // Such a command records no read set. A write that names all of its keys is limited by its quota, so a second run
+    // would cost more than it saves.
+    is_solo && (!command.is_write() || command.has_scans() || command.touches_any_range())
 }

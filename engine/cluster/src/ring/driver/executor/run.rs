@@ -34,6 +34,8 @@ pub struct Ran {
     pub effects: Effects,
     /// What it has read, if that was recorded.
     pub read_set: Option<Vec<u8>>,
+    /// Whether it has scanned or counted keys, which shows later writes than its pinned state does.
+    pub(super) has_used_all_keys: bool,
     pub(super) builds: Option<Box<Builds>>,
     pub(super) search: Option<Box<Search>>,
     /// The owner of a hold that a command has met.
@@ -108,6 +110,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         }
         self.env.counters.note_reads(reads.hits, reads.misses);
         ran.effects.has_read = true;
+        ran.has_used_all_keys = command.parts().iter().any(Command::is_about_all);
         ran.progress.push(Progress {
             has_written: !ran.effects.payloads.is_empty(),
             ..Progress::repeat(reply, 1)
@@ -159,10 +162,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         may_halt: bool,
         records_reads: bool,
     ) -> Result<Ran, Halt> {
-        let (env, first, has_scanned) = (&self.env, batch.first(), Cell::new(false));
+        let (env, first) = (&self.env, batch.first());
         let host = first.commands[0].first_script();
         let scan = |command: &Command| {
-            has_scanned.set(true);
             let scan = || self.keyspace.scan_for_overlay(command, &first.scans);
             let wait = || host?.block_on(pin!(scan()));
             scans.lock().answer(command, wait)
@@ -197,10 +199,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     progress.replies.push(Reply::NullArray);
                     continue;
                 }
-                let result = calls.run(command);
                 // No read set covers a scan, so such a run has only filled the cache of scans.
-                let result = match result {
-                    Ok(_) if records_reads && has_scanned.get() => Err(Interrupt::Slow),
+                let result = match calls.run(command) {
+                    Ok(_) if records_reads && calls.has_used_all_keys() => Err(Interrupt::Slow),
                     result => result,
                 };
                 ran.effects.has_read |= result.is_ok();
@@ -216,6 +217,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 authors.push((author, first_event..calls.event_offset()));
             }
         }
+        ran.has_used_all_keys = calls.has_used_all_keys();
         (env.counters).note_reads(state.reads.hits, state.reads.misses);
         ran.finish(&mut state, &authors);
         ran.held_by = held_by.get();
