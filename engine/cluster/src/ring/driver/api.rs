@@ -337,7 +337,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.env.counters.stats(self.store())
     }
 
-    /// The failure of its storage that has stopped the node, if there was one. The node has to be opened anew.
+    /// The storage failure that has stopped the node, if any. The node must then be reopened.
     pub fn failure(&self) -> Option<Error> {
         self.parts.env.failure()
     }
