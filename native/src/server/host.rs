@@ -218,8 +218,11 @@ fn listeners(shared: &Shared) -> Vec<String> {
     let (config, port) = (&shared.extension.config, shared.extension.port);
     let tcp = |name, port| format!("name={name},bind={},port={port}", config.bind);
     let plain = (config.tls.tls_port != Some(port)).then(|| tcp("tcp", port));
+    #[cfg(unix)]
     let unix =
         (config.unixsocket.as_ref()).map(|path| format!("name=unix,bind={}", path.display()));
+    #[cfg(not(unix))]
+    let unix = None;
     let tls = config.tls.tls_port.map(|port| tcp("tls", port));
     [plain, unix, tls].into_iter().flatten().collect()
 }
