@@ -7,7 +7,8 @@ use trilith::restore::{Bulk, Libraries, NewNode, Sink};
 use trilith::ring::Mode;
 
 use super::live::Live;
-use super::node::{self, Draft};
+use super::node;
+use crate::files::draft::Draft;
 use crate::operate::{Problem, advice, count, in_words, put_out};
 use crate::{FileStorage, NativeRuntime, last_map};
 
@@ -39,8 +40,8 @@ impl Where {
             let live = live.map_err(|error| unreached(&self.address, &error))?;
             return Ok(Destination::Server(live));
         };
-        let draft = Draft::of(into)?;
-        let node = node::open(draft.path(), self.memory, self.mode.unwrap_or(of_source)).await?;
+        let draft = Draft::begin(into).map_err(Problem::of)?;
+        let node = node::open(&draft.path(), self.memory, self.mode.unwrap_or(of_source)).await?;
         Ok(Destination::Directory {
             draft,
             node: NewNode::new(node),
@@ -218,14 +219,14 @@ impl Destination {
                 let loaded = loaded?;
                 // With this file the node knows its users and functions from its first moment on.
                 let write_map =
-                    |map| last_map::write(draft.path(), map).map_err(|error| in_words(&error));
+                    |map| last_map::write(&draft.path(), map).map_err(|error| in_words(&error));
                 let closed = closed.and_then(|()| view.map.as_ref().map_or(Ok(()), write_map));
                 closed.map_err(|error| {
                     let what = format!("cannot finish writing {}: {error}", draft.path().display());
                     Problem::failed(what, "check free disk space and try again")
                 })?;
                 drop(node);
-                draft.finish()?;
+                draft.commit().map_err(Problem::of)?;
                 Ok((loaded, keys))
             }
         }

@@ -11,14 +11,17 @@ use trilith::ring::replica::Replica;
 use trilith::{Durability, Error, Object, Result, Runtime, Storage, Writer};
 
 use super::args::ExportArgs;
-use super::node::{Draft, Node};
+use super::node::Node;
 use super::progress::Bar;
 use super::reading::Reading;
+use crate::files::draft::Draft;
+use crate::files::durable::folder_of;
+use crate::files::failure;
 use crate::files::folder::Folder;
 use crate::last_map;
 use crate::operate::{Problem, count, put_out};
 use crate::server::human;
-use crate::{NativeRuntime, block_on};
+use crate::{NativeRuntime, block_on, sys};
 
 /// Runs `trilith export` and prints the report.
 ///
@@ -63,7 +66,7 @@ pub fn export(args: &ExportArgs) -> Result<(), Problem> {
 async fn run(args: &ExportArgs, to_file: bool) -> Result<Exported, Problem> {
     let draft = match to_file {
         true => None,
-        false => Some(Draft::of(&args.to)?),
+        false => Some(Draft::begin(&args.to).map_err(Problem::of)?),
     };
     let reading = Reading::of(&args.from)?;
     let node = reading.open(args.memory).await?;
@@ -82,7 +85,7 @@ async fn run(args: &ExportArgs, to_file: bool) -> Result<Exported, Problem> {
     }
     let exported = match &draft {
         None => to_rdb(&node, args, &args.to).await,
-        Some(draft) => to_log(&node, args, draft.path()).await,
+        Some(draft) => to_log(&node, args, &draft.path()).await,
     };
     let closed = node.close().await;
     let fail = |error: Error| {
@@ -94,7 +97,7 @@ async fn run(args: &ExportArgs, to_file: bool) -> Result<Exported, Problem> {
     let exported = exported.map_err(fail)?;
     closed.map_err(fail)?;
     if let Some(draft) = draft {
-        draft.finish()?;
+        draft.commit().map_err(Problem::of)?;
     }
     Ok(exported)
 }
@@ -109,10 +112,6 @@ fn has_unapplied_writes(node: &Node) -> bool {
 }
 
 async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
-    let folder = match to.parent() {
-        Some(folder) if folder != Path::new("") => folder,
-        _ => Path::new("."),
-    };
     let name = to.file_name().unwrap_or_default().to_string_lossy();
     let options = EncodeOptions {
         version: args.rdb_version,
@@ -131,7 +130,7 @@ async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
     export_rdb(
         node.store(),
         &libraries,
-        Folder::new(folder),
+        Folder::new(folder_of(to)),
         &name,
         options,
         now_ms,
@@ -170,6 +169,7 @@ async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
         &manifest.encode(),
     )
     .await?;
+    sys::sync_dir(&folder).map_err(|error| failure("syncing the AOF directory", &error))?;
     Ok(exported)
 }
 

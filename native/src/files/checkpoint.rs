@@ -11,7 +11,8 @@ use bytes::Bytes;
 use trilith::{Error, ErrorKind, Object, Result};
 
 use super::data_dir::DataDir;
-use super::directory::{Directory, create_folder, folder_of, write_synced};
+use super::directory::{Directory, write_synced};
+use super::durable::{create_folder, folder_of, rename_durably};
 use super::failure::failure;
 use super::names;
 use super::tables::open_file;
@@ -47,8 +48,7 @@ pub(super) fn make(
     built?;
     // Refuses a directory that was filled meanwhile.
     names::ignore_missing(fs::remove_dir(to)).map_err(fail)?;
-    fs::rename(&building, to).map_err(fail)?;
-    sys::sync_dir(folder_of(to)).map_err(fail)
+    rename_durably(&building, to).map_err(fail)
 }
 
 fn building_path(to: &Path) -> Result<PathBuf> {

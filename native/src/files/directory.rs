@@ -16,6 +16,7 @@ use trilith::{Contents, Error, ErrorKind, Object, Result};
 use super::append::{AppendFile, FileWriter, Start};
 use super::below::Below;
 use super::data_dir::DataDir;
+use super::durable::{create_folder, folder_of};
 use super::failure::failure;
 use super::kill_point::{self, Point};
 use super::read::{FileReader, Source};
@@ -64,6 +65,12 @@ impl Directory {
             return Err(lock::locked(&self.root, Some(std::process::id())));
         }
         let fail = |error: io::Error| failure("opening the store", &error);
+        // Before the lock, whose file would make the next restore reject the directory.
+        if names::is_incomplete(&self.root) {
+            let detail = "a restore, import or checkpoint into this directory is still running, or was interrupted \
+                          and must be run again";
+            return Err(Error::new(ErrorKind::Invalid, "opening the store", detail));
+        }
         create_folder(&self.root).map_err(fail)?;
         let lock = lock::take(&self.root)?;
         names::remove_unfinished(&self.root).map_err(fail)?;
@@ -306,28 +313,6 @@ impl Directory {
         }
         Ok(())
     }
-}
-
-/// The folder that holds the name; a path without one is in the current directory.
-pub(super) fn folder_of(path: &Path) -> &Path {
-    match path.parent() {
-        Some(folder) if folder != Path::new("") => folder,
-        _ => Path::new("."),
-    }
-}
-
-/// Creates the folder and those above it that are missing, each under a synced name.
-pub(super) fn create_folder(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
-        return Ok(());
-    }
-    let above = folder_of(path);
-    create_folder(above)?;
-    match fs::create_dir(path) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-        _ => {}
-    }
-    sys::sync_dir(above)
 }
 
 /// As [`create_folder`], within an open directory.

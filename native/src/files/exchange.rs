@@ -18,7 +18,8 @@ use std::time::{Duration, Instant};
 
 use trilith::{Error, ErrorKind, Result};
 
-use super::directory::{create_folder, write_synced};
+use super::directory::write_synced;
+use super::durable::create_folder;
 use super::failure::failure;
 use super::kill_point::{self, Point};
 use super::{lock, names};

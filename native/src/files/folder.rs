@@ -5,7 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use trilith::{
     Contents, Durability, Error, ErrorKind, MaybeSend, Object, Reader, Result, Storage, Writer,
 };
 
+use crate::files::durable::rename_durably;
 use crate::files::failure;
 use crate::sys;
 
@@ -98,8 +99,7 @@ impl Storage for Folder {
     async fn replace(&self, from: Object, to: Object) -> Result<()> {
         let (old, new) = (self.path_of(&from)?, self.path_of(&to)?);
         let fail = |error: io::Error| failure("renaming the file", &error).on(from.clone());
-        fs::rename(&old, &new).map_err(fail)?;
-        sys::sync_dir(new.parent().unwrap_or(Path::new("."))).map_err(fail)
+        rename_durably(&old, &new).map_err(fail)
     }
 
     async fn remove(&self, objects: Vec<Object>) -> Result<()> {

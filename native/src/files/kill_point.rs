@@ -30,7 +30,7 @@ pub(super) enum Point {
     Prepare,
     /// META is the new one, and its name not synced.
     Commit,
-    /// A file, or a folder, has moved while a recovered store is put in its place.
+    /// A file, or a folder, has moved while a recovered or restored store is put in its place.
     Exchange,
 }
 

@@ -9,6 +9,9 @@ mod below;
 mod checkpoint;
 mod data_dir;
 mod directory;
+#[cfg(feature = "operate")]
+pub(crate) mod draft;
+pub(crate) mod durable;
 mod exchange;
 mod failure;
 #[cfg(feature = "server")]

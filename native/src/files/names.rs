@@ -25,6 +25,8 @@ pub(super) const LOCK: &str = "LOCK";
 pub(super) const LOCK_NOTE: &str = "LOCK.node";
 pub(super) const META: &str = "META";
 pub(super) const META_NEW: &str = "META.new";
+/// Where a tool builds its output within an existing directory: see `draft`.
+pub(super) const STAGING: &str = "trilith.unfinished";
 const ARCHIVE: &str = "archive";
 /// What a file is called while it is being written by this storage itself.
 const UNFINISHED: &str = ".new";
@@ -80,6 +82,11 @@ pub(super) fn of_store(root: &Path) -> io::Result<Vec<String>> {
     Ok(names
         .filter(|name| name == META || object_of(name).is_some())
         .collect())
+}
+
+/// Whether a tool has begun to write a store to `root`, and has not committed it.
+pub(super) fn is_incomplete(root: &Path) -> bool {
+    root.join(STAGING).exists() && !root.join(META).exists()
 }
 
 /// The objects under `root` and their lengths, in order of name.

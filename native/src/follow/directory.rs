@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 
 use super::spool::Spool;
 use super::takeover::Takeover;
+use crate::files::durable::rename_durably;
 use crate::operate::Problem;
 use crate::sys;
 
@@ -62,7 +63,7 @@ impl Directory {
             let turn = File::create(self.0.join("take-over.lock"))?;
             turn.lock()?;
             // The file is replaced before it is locked, so an earlier request never looks valid again.
-            self.replace(REQUEST, &takeover)?;
+            self.replace(REQUEST, &takeover, false)?;
             let file = File::open(self.0.join(REQUEST))?;
             file.lock_shared()?;
             Ok(Request {
@@ -98,15 +99,7 @@ impl Directory {
         content: &impl Serialize,
         must_last: bool,
     ) -> Result<(), Problem> {
-        let write = || {
-            let file = self.replace(name, content)?;
-            if must_last {
-                file.sync_all()?;
-                sys::sync_dir(&self.0)?;
-            }
-            Ok(())
-        };
-        write().map_err(|error| self.unusable(&error))
+        (self.replace(name, content, must_last)).map_err(|error| self.unusable(&error))
     }
 
     /// Removes a file durably, if it exists.
@@ -117,12 +110,15 @@ impl Directory {
         }
     }
 
-    fn replace(&self, name: &str, content: &impl Serialize) -> io::Result<File> {
+    fn replace(&self, name: &str, content: &impl Serialize, must_last: bool) -> io::Result<()> {
         let draft = self.0.join(format!("{name}.draft"));
         let mut file = File::create(&draft)?;
         file.write_all(&serde_json::to_vec(content)?)?;
-        fs::rename(&draft, self.0.join(name))?;
-        Ok(file)
+        if !must_last {
+            return fs::rename(&draft, self.0.join(name));
+        }
+        file.sync_all()?;
+        rename_durably(&draft, &self.0.join(name))
     }
 
     fn unusable(&self, error: &io::Error) -> Problem {

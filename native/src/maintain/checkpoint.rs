@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::{MEMORY_BYTES, check_directory};
 use crate::archive::Reading;
 use crate::block_on;
+use crate::files::draft::Draft;
 use crate::last_map;
 use crate::operate::{Problem, put_out};
 
@@ -33,20 +34,15 @@ pub struct CheckpointArgs {
 /// Runs `trilith checkpoint` and prints the result.
 ///
 /// # Errors
-/// The destination exists, the data directory is in use, or the copy fails.
+/// The destination is not empty, the data directory is in use, or the copy fails.
 pub fn checkpoint(args: &CheckpointArgs) -> Result<(), Problem> {
     let (from, to) = (args.data.display(), args.to.display());
-    if args.to.exists() {
-        return Err(Problem::failed(
-            format!("{to} already exists"),
-            "choose a new directory; nothing was changed",
-        ));
-    }
     block_on(async {
         check_directory(&args.data)?;
+        let draft = Draft::begin(&args.to).map_err(Problem::of)?;
         let reading = Reading::of(&args.data)?;
         let node = reading.open(MEMORY_BYTES).await?;
-        let made = node.store().db().checkpoint(args.to.clone()).await;
+        let made = node.store().db().checkpoint(draft.path()).await;
         let closed = node.close().await;
         let fail = |error: trilith::Error| {
             Problem::failed(
@@ -56,14 +52,13 @@ pub fn checkpoint(args: &CheckpointArgs) -> Result<(), Problem> {
         };
         made.map_err(fail)?;
         closed.map_err(fail)?;
-        let copied = last_map::copy(&args.data, &args.to);
-        copied.map_err(|error| {
+        last_map::copy(&args.data, &draft.path()).map_err(|error| {
             Problem::failed(
-                format!("checkpoint {to} is incomplete: cannot copy the cluster map, which holds the ACL users: \
-                    {error}"),
-                "check free disk space and permissions, then remove the checkpoint and try again",
+                format!("cannot copy the cluster map of {from} to {to}: {error}"),
+                "check free disk space and permissions",
             )
-        })
+        })?;
+        draft.commit().map_err(Problem::of)
     })?;
     put_out(format!("Created a checkpoint of {from} in {to}."))
 }

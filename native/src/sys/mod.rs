@@ -24,6 +24,10 @@ mod portable;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 pub(crate) use portable::*;
 
+/// The `tracing` target of warnings about the system, which the tools print too.
+#[cfg(any(unix, feature = "server"))]
+pub(crate) const LOG_TARGET: &str = module_path!();
+
 /// How [`OpenDir::open_file`] opens a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenMode {

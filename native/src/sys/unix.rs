@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt;
 #[cfg(feature = "server")]
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::sync::Once;
 
 use rustix::buffer::spare_capacity;
 #[cfg(feature = "server")]
@@ -44,6 +45,14 @@ pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().mode(0o700).create(path)
 }
 
+/// Restricts an existing directory to its owner.
+#[cfg(feature = "operate")]
+pub(crate) fn make_private_dir(path: &Path) -> io::Result<()> {
+    use std::os::unix::fs::PermissionsExt;
+    let mode = path.metadata()?.permissions().mode();
+    std::fs::set_permissions(path, PermissionsExt::from_mode(mode & !0o077))
+}
+
 pub(crate) fn write_all_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
     file.write_all_at(bytes, offset)
 }
@@ -65,7 +74,27 @@ pub(crate) fn read_exact_at(file: &File, offset: u64, len: usize) -> io::Result<
 
 /// Makes the names in a directory survive a power loss.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+    sync_open_dir(&File::open(path)?)
+}
+
+/// As [`sync_dir`]. A file system that does not implement this causes one warning per process, and no error.
+pub(super) fn sync_open_dir(directory: &File) -> io::Result<()> {
+    // The last two are the same on Linux.
+    const UNSUPPORTED: [Errno; 4] = [Errno::INVAL, Errno::NOSYS, Errno::NOTSUP, Errno::OPNOTSUPP];
+    static WARNING: Once = Once::new();
+    directory.sync_all().or_else(|error| {
+        if !Errno::from_io_error(&error).is_some_and(|errno| UNSUPPORTED.contains(&errno)) {
+            return Err(error);
+        }
+        WARNING.call_once(|| {
+            tracing::warn!(
+                target: super::LOG_TARGET,
+                %error,
+                "the file system cannot sync directories; new and renamed files may not survive a power loss"
+            );
+        });
+        Ok(())
+    })
 }
 
 /// The soft limit on the open files of this process.

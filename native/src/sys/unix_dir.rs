@@ -8,6 +8,7 @@ use rustix::fs::{self, AtFlags, CWD, Mode, OFlags, Stat};
 use rustix::io::Errno;
 
 use super::OpenMode;
+use super::unix::sync_open_dir;
 
 /// An open directory. Relative names are resolved in it, whatever has become of its path.
 #[derive(Debug)]
@@ -65,10 +66,9 @@ impl OpenDir {
     /// Makes the names in `folder` durable. For `.`, this needs no further descriptor.
     pub(crate) fn sync(&self, folder: &Path) -> io::Result<()> {
         if folder == Path::new(".") {
-            return self.0.sync_all();
+            return sync_open_dir(&self.0);
         }
-        self.open_at(folder, OFlags::RDONLY, Mode::empty())?
-            .sync_all()
+        sync_open_dir(&self.open_at(folder, OFlags::RDONLY, Mode::empty())?)
     }
 
     /// Bytes that are free for this process on the file system.

@@ -63,6 +63,12 @@ pub(crate) fn read_exact_at(file: &File, offset: u64, len: usize) -> io::Result<
     Ok(bytes)
 }
 
+/// A directory inherits the access control list of its parent.
+#[cfg(feature = "operate")]
+pub(crate) fn make_private_dir(_path: &Path) -> io::Result<()> {
+    Ok(())
+}
+
 /// NTFS journals its names itself; there is nothing to sync.
 pub(crate) fn sync_dir(_path: &Path) -> io::Result<()> {
     Ok(())

@@ -11,12 +11,22 @@ const META = 'META';
 const META_NEW = 'META.new';
 const ARCHIVE_DEPTH_MAX = 4;
 
+/** The errors of a file system that cannot sync directories. */
+const SYNC_UNSUPPORTED = ['EINVAL', 'ENOSYS', 'ENOTSUP'];
+let hasWarnedOfSync = false;
+
 export const syncDirectory = (directory: string): void => {
   // Windows cannot, and need not.
   if (process.platform === 'win32') return;
   const handle = fs.openSync(directory, 'r');
   try {
     fs.fsyncSync(handle);
+  } catch (error) {
+    if (!SYNC_UNSUPPORTED.includes((error as { code?: string }).code ?? '')) throw error;
+    if (!hasWarnedOfSync) {
+      console.warn('trilith: the file system cannot sync directories; new and renamed files may not survive a power loss');
+    }
+    hasWarnedOfSync = true;
   } finally {
     fs.closeSync(handle);
   }

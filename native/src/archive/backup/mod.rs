@@ -39,7 +39,7 @@ use crate::server::human;
 pub use apply::carried;
 pub use check::check;
 pub use load::load;
-pub use target::{is_backup, parent_of};
+pub use target::is_backup;
 
 use holders::Holders;
 use job::{Job, Origin};

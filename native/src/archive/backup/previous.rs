@@ -5,8 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::manifest::{Changed, Manifest, NAME, RANGES, RangeFile};
-use super::target::{has_ending, parent_of};
-use crate::sys;
+use super::target::has_ending;
+use crate::files::durable::{folder_of, rename_durably};
 
 /// A complete backup.
 pub struct Previous {
@@ -35,7 +35,7 @@ impl Previous {
 
     /// The newest of those that lie beside `folder`, if there is one.
     pub fn beside(folder: &Path) -> Option<Self> {
-        let beside = fs::read_dir(parent_of(folder)).ok()?.flatten();
+        let beside = fs::read_dir(folder_of(folder)).ok()?.flatten();
         let folders = beside.map(|entry| entry.path());
         let backups = folders
             .filter(|path| path.join(NAME).is_file())
@@ -75,8 +75,7 @@ impl Previous {
         let draft = folder.join(RANGES).join(format!("{}.draft", file.file));
         fs::copy(&from, &draft)?;
         fs::File::open(&draft)?.sync_all()?;
-        fs::rename(&draft, &to)?;
-        sys::sync_dir(parent_of(&to))?;
+        rename_durably(&draft, &to)?;
         Ok(Taken::Copied)
     }
 }

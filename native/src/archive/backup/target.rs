@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 use trilith::sorted::SortedMap;
 
 use super::manifest::{Manifest, NAME, RANGES, RangeFile, is_plain};
+use crate::files::draft::check_vacant;
+use crate::files::durable::{create_folder, rename_durably};
 use crate::operate::Problem;
 use crate::sys;
 
@@ -37,21 +39,10 @@ impl Target {
                 "choose another directory; a new backup in the same parent directory reuses the unchanged ranges",
             ));
         }
-        let is_begun = folder.join(LIST).exists();
-        let is_empty = match fs::read_dir(folder) {
-            Ok(mut entries) => entries.next().is_none(),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-        };
-        if !is_begun && !is_empty {
-            return Err(Problem::failed(
-                format!(
-                    "{} already exists and is not an empty directory",
-                    folder.display()
-                ),
-                "choose a new or empty directory; nothing was changed",
-            ));
+        if !folder.join(LIST).exists() {
+            check_vacant(folder, &[]).map_err(Problem::of)?;
         }
-        fs::create_dir_all(folder.join(RANGES)).map_err(fail)?;
+        create_folder(folder).map_err(fail)?;
         let path = folder.join(LIST);
         let earlier = match fs::read(&path) {
             Ok(bytes) => read_list(&bytes),
@@ -66,6 +57,8 @@ impl Target {
                 "wait for it to finish, or choose another directory",
             ));
         }
+        // After the list, without which the next attempt would reject the directory.
+        create_folder(&folder.join(RANGES)).map_err(fail)?;
         // It may have been torn within a line.
         let mut begun = &list;
         begun.write_all(b"\n").map_err(fail)?;
@@ -132,10 +125,8 @@ impl Target {
         file.write_all(&manifest.encode())?;
         file.sync_all()?;
         drop(file);
-        fs::rename(&new, self.folder.join(NAME))?;
-        sys::sync_dir(&self.folder)?;
-        fs::remove_file(self.folder.join(LIST))?;
-        sys::sync_dir(parent_of(&self.folder))
+        rename_durably(&new, &self.folder.join(NAME))?;
+        fs::remove_file(self.folder.join(LIST))
     }
 }
 
@@ -150,14 +141,6 @@ pub(super) fn read_list(bytes: &[u8]) -> SortedMap<(u32, u32), RangeFile> {
     let files = lines.filter_map(|line| serde_json::from_slice::<RangeFile>(line).ok());
     let files = files.filter(|file| is_plain(&file.file));
     files.map(|file| (file.key(), file)).collect()
-}
-
-/// The folder that something lies in.
-pub fn parent_of(path: &Path) -> &Path {
-    match path.parent() {
-        Some(folder) if folder != Path::new("") => folder,
-        _ => Path::new("."),
-    }
 }
 
 /// Whether a file has the length and the checksum at its end that a manifest says. Its content is not read.

@@ -7,6 +7,7 @@ use std::path::Path;
 use trilith::sorted::{SortedMap, sort_cold};
 use trilith_session::access::{DEFAULT, User, is_invisible};
 
+use crate::files::durable::rename_durably;
 use crate::server::config_file::{Text, with_known_line_ends};
 
 /// The users in a file, by name.
@@ -97,7 +98,7 @@ pub fn write(path: &Path, users: &SortedMap<String, String>) -> std::io::Result<
         writeln!(file, "user {name} {rules}")?;
     }
     file.sync_all()?;
-    fs::rename(new, path)
+    rename_durably(&new, &path)
 }
 
 #[cfg(test)]

@@ -14,6 +14,8 @@ use trilith_frontend::access::take_users;
 use trilith_session::access::{DEFAULT, UsersStatus, random_password, rules_of_default};
 
 use super::file;
+#[cfg(feature = "operate")]
+use crate::files::durable::rename_durably;
 use crate::server::Member;
 use crate::server::process::SystemHost;
 use crate::server::shared::Shared;
@@ -72,8 +74,7 @@ pub(crate) fn request_password(data: &Path, password: Option<String>) -> io::Res
     // The node has to read it, whichever user runs this.
     sys::give_to_owner_of(data, &file)?;
     file.sync_all()?;
-    fs::rename(new, &path)?;
-    sys::sync_dir(data)?;
+    rename_durably(&new, &path)?;
     Ok(Request { password, path })
 }
 

@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
+use crate::files::durable::rename_durably;
+
 const MARK: char = '\u{feff}';
 
 /// How text was made bytes.
@@ -74,7 +76,7 @@ impl Text {
             .and_then(|()| keep_owner(&file, &path))
             .and_then(|()| file.set_permissions(fs::metadata(&path)?.permissions()))
             .and_then(|()| file.sync_all())
-            .and_then(|()| fs::rename(new, &path));
+            .and_then(|()| rename_durably(new, &path));
         if written.is_err() {
             // What went wrong is told; the remains are not worth another message.
             let _ = fs::remove_file(new);
