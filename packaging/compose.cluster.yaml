@@ -1,5 +1,6 @@
 # A cluster of three nodes with three replicas:
 #   openssl rand -hex 32 > packaging/secret
+#   chmod 640 packaging/secret && sudo chgrp 10001 packaging/secret
 #   TRILITH_REQUIREPASS=secret docker compose -f packaging/compose.cluster.yaml up
 #   redis-cli -c -p 6379 -a secret
 # Each node publishes its own port, and redirects cluster clients to 127.0.0.1. If they run in containers on the same

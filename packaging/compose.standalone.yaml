@@ -1,5 +1,6 @@
 # Three nodes in standalone mode, each of which acts as the same Redis server:
 #   openssl rand -hex 32 > packaging/secret
+#   chmod 640 packaging/secret && sudo chgrp 10001 packaging/secret
 #   TRILITH_REQUIREPASS=secret docker compose -f packaging/compose.standalone.yaml up
 #   redis-cli -p 6379 -a secret
 # Clients on this machine use any of the ports 6379, 6389 and 6399. Containers on the same network can use the name

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use trilith::ErrorKind;
 
+use crate::permissions::advice_if_unreadable;
 use crate::sys;
 
 const RAISE_FILE_LIMIT: &str =
@@ -91,6 +92,7 @@ impl Failure {
             true => RAISE_FILE_LIMIT,
             false => "check that the file exists and is readable by this user",
         };
+        let remedy = advice_if_unreadable(file).unwrap_or_else(|| remedy.to_owned());
         let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         Self::new(format!("cannot read {}: {error}", file.display()), remedy)
     }

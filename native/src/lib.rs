@@ -70,6 +70,8 @@ pub mod maintain;
 pub mod operate;
 #[cfg(any(feature = "server", feature = "bench", feature = "sim"))]
 mod output;
+#[cfg(feature = "server")]
+mod permissions;
 pub mod runtime;
 #[cfg(feature = "server")]
 pub mod server;

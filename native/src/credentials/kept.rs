@@ -137,27 +137,6 @@ fn digest(contents: &[Content]) -> [u8; 32] {
     digest.finalize().into()
 }
 
-/// Warns if users other than the owner may read a file that is meant for its owner alone.
-#[cfg(unix)]
-pub(crate) fn warn_if_open_to_others(file: &std::path::Path) {
-    use std::os::unix::fs::PermissionsExt;
-    // systemd lets only the service into this directory; the mode of what is in it stands for an access control list.
-    let given = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|given| !given.is_empty());
-    if given.is_some_and(|given| file.starts_with(given)) {
-        return;
-    }
-    let mode = std::fs::metadata(file).map(|metadata| metadata.permissions().mode());
-    if mode.is_ok_and(|mode| mode & 0o077 != 0) {
-        tracing::warn!(
-            file = %file.display(),
-            "credentials file is accessible to other users; restrict it with chmod 600"
-        );
-    }
-}
-
-#[cfg(not(unix))]
-pub(crate) fn warn_if_open_to_others(_file: &std::path::Path) {}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,5 +3,6 @@
 mod kept;
 mod pem;
 
-pub(crate) use kept::{Content, Kept, warn_if_open_to_others};
+pub(crate) use crate::permissions::warn_if_open_to_others;
+pub(crate) use kept::{Content, Kept};
 pub(crate) use pem::Purpose;

@@ -10,6 +10,7 @@ use trilith_session::access::{DEFAULT, InitialUsers, RULES_BYTES_MAX, User, User
 
 use super::file;
 use crate::failure::Failure;
+use crate::permissions::advice_if_unreadable;
 use crate::server::config::AccessSettings;
 
 /// See the module.
@@ -123,7 +124,12 @@ impl InitialUsers for StartupUsers {
 
 fn read_file(path: &Path) -> Result<Users, Failure> {
     let remedy = "correct the file, or check --aclfile";
-    let users = file::read(path).map_err(|what| Failure::new(what, remedy))?;
+    let users = file::read(path).map_err(|what| {
+        Failure::new(
+            what,
+            advice_if_unreadable(path).unwrap_or_else(|| remedy.to_owned()),
+        )
+    })?;
     if rules_bytes(&users) > RULES_BYTES_MAX {
         let path = path.display();
         let what = format!("{path}: ACL rules exceed the limit of {RULES_BYTES_MAX} bytes");

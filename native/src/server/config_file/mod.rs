@@ -20,6 +20,7 @@ use clap::{Arg, Command, Id};
 
 use super::config::Config;
 use crate::failure::Failure;
+use crate::permissions::advice_if_unreadable;
 
 pub use security::{check_password_is_kept, check_variables};
 pub use template::template;
@@ -88,7 +89,8 @@ pub fn with_file(command: Command, path: &Path) -> Result<(Command, Vec<String>)
     let text = Text::read(path).map_err(|error| {
         Failure::new(
             format!("cannot read configuration file {}: {error}", path.display()),
-            "check --config; `trilith config` prints a template",
+            advice_if_unreadable(path)
+                .unwrap_or_else(|| "check --config; `trilith config` prints a template".to_owned()),
         )
     })?;
     let args: Vec<Arg> = settings_of(&command).cloned().collect();
