@@ -47,6 +47,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 pub use crate::failure::Failure;
@@ -217,7 +218,9 @@ impl Server {
             member.clone(),
             Arc::clone(&shared),
         )));
-        tokio::spawn(boxed(sentinel::follow(member.clone(), Arc::clone(&shared))));
+        let (stepped_down, has_stepped_down) = oneshot::channel();
+        let sentinel_task = sentinel::follow(member.clone(), Arc::clone(&shared), has_stepped_down);
+        let sentinel_task = tokio::spawn(boxed(sentinel_task));
         tokio::spawn(boxed(lifecycle::maintain(
             member.clone(),
             Arc::clone(&shared),
@@ -254,6 +257,10 @@ impl Server {
         notify(Notice::Stopping);
         // A client that asks meanwhile is told which node has taken over, and does not lose a connection for it.
         member.step_down().await;
+        // Sentinel's subscribers learn the new leader before they are disconnected.
+        if stepped_down.send(()).is_ok() {
+            let _ = sentinel_task.await;
+        }
         shared.stop();
         accepting.shutdown().await;
         tracing::info!("shutting down: no longer accepting connections");

@@ -167,6 +167,31 @@ fn subscribers_hear_of_a_new_leader_and_requests_wait_for_it() {
 }
 
 #[test]
+fn subscribers_of_a_stopping_leader_hear_of_its_successor() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut nodes = Sentinels::start(directory.path());
+    let mut switches = nodes.subscribe(0, "SUBSCRIBE +switch-master");
+    nodes.cluster.stop(0).unwrap();
+    let (old, new) = (nodes.address(0), nodes.address(nodes.leader(1).unwrap()));
+    let expected = format!("+switch-master mymaster {old} {new}");
+    assert_eq!(event(&mut switches), expected);
+}
+
+#[test]
+fn subscribers_of_a_restarted_node_hear_of_its_first_leader() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut nodes = Sentinels::start(directory.path());
+    nodes.cluster.kill_all().unwrap();
+    nodes.restart(1);
+    assert_eq!(nodes.leader(1), None);
+    let mut switches = nodes.subscribe(1, "SUBSCRIBE +switch-master");
+    nodes.restart(2);
+    let heard = event(&mut switches);
+    let (old, new) = (nodes.address(1), nodes.address(nodes.leader(1).unwrap()));
+    assert_eq!(heard, format!("+switch-master mymaster {old} {new}"));
+}
+
+#[test]
 fn a_failover_under_load_fails_no_write_and_lasts() {
     let directory = tempfile::tempdir().unwrap();
     let mut nodes = Sentinels::start(directory.path());

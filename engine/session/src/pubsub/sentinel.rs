@@ -8,6 +8,12 @@ use crate::Hub;
 use crate::clients::{Origin, Push};
 
 impl Hub {
+    /// Whether any of Sentinel's clients has subscribed to a channel or pattern.
+    pub fn has_sentinel_subscribers(&self) -> bool {
+        let is_used = |topic| !self.sentinel_channels.of(topic).read().is_empty();
+        is_used(Topic::Channel) || is_used(Topic::Pattern)
+    }
+
     /// Sends an event to the subscribers among Sentinel's clients. Its text is made for each of them, because the
     /// addresses in it depend on how a client has reached this node.
     pub fn publish_sentinel_event(&self, channel: &'static str, text: impl Fn(&Origin) -> String) {

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use tokio::sync::oneshot;
 use trilith::ring::NodeId;
 use trilith::ring::driver::View;
 use trilith::sorted::SortedSet;
@@ -22,7 +23,8 @@ const SWITCH_DELAY: Duration = Duration::from_millis(500);
 /// A change of leader that is yet to be published.
 #[derive(Clone, Copy)]
 struct Switch {
-    from: NodeId,
+    /// `None` if this node has known no leader since it started.
+    from: Option<NodeId>,
     due: Instant,
 }
 
@@ -33,10 +35,16 @@ struct Events<'a> {
     view: &'a View,
 }
 
-/// See the module. Never returns.
-pub(super) async fn publish(member: &Member, shared: &Shared) {
+/// Publishes events until `stepped_down`, and then those that are still pending.
+pub(super) async fn publish(
+    member: &Member,
+    shared: &Shared,
+    mut stepped_down: oneshot::Receiver<()>,
+) {
     let (mut switch, mut down) = (None, SortedSet::new());
-    loop {
+    let mut is_last = false;
+    while !is_last {
+        is_last = stepped_down.try_recv() != Err(oneshot::error::TryRecvError::Empty);
         let view = &member.view();
         let events = Events {
             member,
@@ -44,8 +52,9 @@ pub(super) async fn publish(member: &Member, shared: &Shared) {
             view,
         };
         events.of_leader(&mut switch);
-        events.of_switch(&mut switch);
+        events.of_switch(&mut switch, is_last);
         events.of_sentinels(&mut down);
+        // After the last events, this lets the connections send them before they are closed.
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -67,7 +76,12 @@ impl Events<'_> {
             last: leader.or(last),
             lost_at: leader.is_none().then(Instant::now),
         });
+        let due = Instant::now() + SWITCH_DELAY;
         let Some(last) = last else {
+            // Clients that subscribe from now on have never seen this Sentinel without a leader.
+            if leader.is_some() && self.shared.hub.has_sentinel_subscribers() {
+                *switch = Some(Switch { from: None, due });
+            }
             return;
         };
         let name = &self.shared.extension.config.sentinel.sentinel_name;
@@ -76,23 +90,26 @@ impl Events<'_> {
             None => self.publish("+sdown", master),
             Some(leader) if leader == last => self.publish("-sdown", master),
             Some(_) => {
-                let from = switch.map_or(last, |earlier| earlier.from);
-                let due = Instant::now() + SWITCH_DELAY;
+                let from = switch.map_or(Some(last), |earlier| earlier.from);
                 *switch = Some(Switch { from, due });
             }
         }
     }
 
-    fn of_switch(&self, switch: &mut Option<Switch>) {
+    /// A stopping node cannot wait for the delay (`is_last`), but has lingered since the election.
+    fn of_switch(&self, switch: &mut Option<Switch>, is_last: bool) {
         if let Some(leader) = leader(self.view)
-            && let Some(Switch { from, .. }) = switch.take_if(|it| it.due <= Instant::now())
+            && let Some(Switch { from, .. }) =
+                switch.take_if(|it| is_last || it.due <= Instant::now())
         {
             let name = &self.shared.extension.config.sentinel.sentinel_name;
-            if from == leader {
+            if from == Some(leader) {
                 return self.publish("-sdown", |topology| {
                     format!("master {name} {}", address(topology, leader))
                 });
             }
+            // Until it knows a leader, SENTINEL MASTER names this node.
+            let from = from.unwrap_or(self.view.me);
             self.publish("+switch-master", |topology| {
                 let (old, new) = (address(topology, from), address(topology, leader));
                 format!("{name} {old} {new}")

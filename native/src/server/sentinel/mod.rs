@@ -11,20 +11,22 @@ mod peers;
 
 use std::sync::Arc;
 
+use tokio::sync::oneshot;
+
 use super::Member;
 use super::shared::Shared;
 
 pub use command::answer;
 pub use peers::Request;
 
-/// Follows the leader and the other Sentinels until the server stops, if this node has a Sentinel port.
-pub async fn follow(member: Member, shared: Arc<Shared>) {
+/// Follows the leader and the other Sentinels if this node has a Sentinel port. Returns after `stepped_down`, once
+/// the last events are published.
+pub async fn follow(member: Member, shared: Arc<Shared>, stepped_down: oneshot::Receiver<()>) {
     if shared.extension.config.sentinel.port().is_none() {
         return;
     }
     tokio::select! {
-        () = shared.stopped() => {}
-        () = events::publish(&member, &shared) => {}
+        () = events::publish(&member, &shared, stepped_down) => {}
         () = peers::discover(&member, &shared) => {}
     }
 }
