@@ -75,6 +75,8 @@ mod permissions;
 pub mod runtime;
 #[cfg(feature = "server")]
 pub mod server;
+#[cfg(feature = "server")]
+pub mod signals;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod store;

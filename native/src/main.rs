@@ -7,10 +7,11 @@ use std::process::ExitCode;
 use trilith_server::allocator::Allocator;
 use trilith_server::archive;
 use trilith_server::bench::{command::run as bench, open_trilith};
-use trilith_server::cli::{Action, Cli, completions, man};
+use trilith_server::cli::{Action, Cli, ServiceLinks, completions, man, print_warnings};
 use trilith_server::maintain;
 use trilith_server::operate::Problem;
 use trilith_server::server::{Failure, LogFormat, serve, template};
+use trilith_server::signals::{self, Role};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -18,7 +19,13 @@ static ALLOCATOR: Allocator = Allocator;
 fn main() -> ExitCode {
     // SAFETY: no other thread has been started.
     unsafe { Allocator::configure() };
-    let cli = match Cli::read() {
+    // SAFETY: as above.
+    let links = unsafe { ServiceLinks::remove() };
+    let role = Cli::role();
+    if role == Role::Tool {
+        print_warnings();
+    }
+    let cli = match signals::install(role).and_then(|()| Cli::read(&links)) {
         Ok(cli) => cli,
         Err(failure) => {
             explain(&failure);

@@ -2,6 +2,8 @@
 
 mod args;
 mod manual;
+mod service_links;
+mod warnings;
 
 use std::ffi::OsString;
 
@@ -12,25 +14,38 @@ use crate::server::Config;
 use crate::server::config_file::{
     check_password_is_kept, check_variables, rewritten_in, with_file,
 };
+use crate::signals::Role;
 use manual::with_compact_help;
 
 pub use args::{Action, Cli, CompletionsArgs};
 pub use manual::{completions, man};
+pub use service_links::ServiceLinks;
+pub use warnings::print_warnings;
 
 impl Cli {
+    /// The role of this process, by its first argument: a subcommand can only come first.
+    pub fn role() -> Role {
+        match std::env::args_os().nth(1) {
+            Some(first) if first != "serve" && !first.as_encoded_bytes().starts_with(b"-") => {
+                Role::Tool
+            }
+            _ => Role::Server,
+        }
+    }
+
     /// Parses the command line, the environment and the configuration file. Exits the process on a usage error, and
     /// after printing help or the version.
     ///
     /// # Errors
     /// The configuration file is unreadable or invalid, or settings conflict.
-    pub fn read() -> Result<Self, Failure> {
+    pub fn read(links: &ServiceLinks) -> Result<Self, Failure> {
         let words: Vec<OsString> = std::env::args_os().collect();
         let command = in_any_case(with_compact_help(Self::command()));
         let mut cli = parse(command.clone(), &words);
-        let mut notes = Vec::new();
+        let mut notes = Vec::from_iter(links.note(&command));
         if let Some(path) = cli.served().and_then(|config| config.config.clone()) {
             let (command, left_out) = with_file(command, &path)?;
-            notes = left_out;
+            notes.extend(left_out);
             cli = parse(command.clone(), &words);
             if let Some(config) = cli.served() {
                 check_password_is_kept(&command, config, &path)?;

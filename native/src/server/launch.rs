@@ -16,6 +16,8 @@ pub fn serve(config: Config) -> Result<(), Failure> {
         .map_err(|error| Failure::of_runtime(&error))?;
     let mut server = runtime.block_on(Server::bind(config.clone()))?;
     let member = runtime.block_on(server.open())?;
+    // Until here, a stop signal exits at once: a replay, a recovery or the wait for other nodes may take long.
+    let stop = signalled();
     match config.log_format {
         LogFormat::Text => {
             if let Some(report) = member.recovered() {
@@ -33,7 +35,7 @@ pub fn serve(config: Config) -> Result<(), Failure> {
             tracing::info!(%address, node, mode = member.mode().name(), data = %config.data.display(), "ready for Redis clients");
         }
     }
-    runtime.block_on(async { server.run(member, signalled()).await })
+    runtime.block_on(server.run(member, stop))
 }
 
 fn banner(config: &Config, port: u16, member: &Member) -> Result<(), String> {

@@ -34,7 +34,6 @@ mod sensible;
 mod sentinel;
 mod sentinel_state;
 mod shared;
-mod signal;
 mod standing;
 mod store;
 mod surroundings;
@@ -51,6 +50,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 pub use crate::failure::Failure;
+pub use crate::signals::signalled;
 #[cfg(feature = "operate")]
 pub(crate) use access::request_password;
 pub(crate) use access::{read_users, write_users};
@@ -68,7 +68,6 @@ pub use hint::Hint;
 pub use launch::serve;
 pub(crate) use live::defaults;
 pub use member::Member;
-pub use signal::signalled;
 pub use trilith_frontend::archive::Asked;
 pub use trilith_frontend::info::human;
 pub use trilith_frontend::stats::{Figure, Stats};
