@@ -23,4 +23,5 @@ mod sim;
 mod soak;
 mod standalone;
 mod storage_faults;
+mod supervisor;
 mod warm_restart;
