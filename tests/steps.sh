@@ -167,6 +167,7 @@ build_package() {
 build_model() {
   local builder=(--release --manifest-path web/build/Cargo.toml --target-dir target/web-build)
   cargo run --quiet "${builder[@]}" -- tests/web/dist/model --name model --package trilith-web-model
+  cargo test --quiet "${builder[@]}"
   cargo clippy "${builder[@]}" -- -D warnings
 }
 

@@ -2,8 +2,11 @@
 
 use std::convert::Infallible;
 
-use wasm_encoder::reencode::Reencode;
-use wasmparser::{FunctionBody, Parser, Payload, TypeRef};
+use wasm_encoder::CodeSection;
+use wasm_encoder::reencode::{Error, Reencode, RoundtripReencoder};
+use wasmparser::{
+    CodeSectionReader, FuncType, FunctionBody, Operator, Parser, Payload, TypeRef, ValType,
+};
 
 use crate::Result;
 
@@ -16,19 +19,70 @@ pub struct Functions<'a> {
 
 pub struct Function<'a> {
     pub type_index: u32,
-    pub parameters: u32,
+    pub signature: FuncType,
     pub body: FunctionBody<'a>,
+}
+
+/// A decoded function body.
+pub struct Code<'a> {
+    pub parameters: usize,
+    /// By index, starting with the parameters.
+    pub locals: Vec<ValType>,
+    pub operators: Vec<Operator<'a>>,
+}
+
+impl<'a> Function<'a> {
+    pub fn decode(&self) -> Result<Code<'a>> {
+        let mut locals = self.signature.params().to_vec();
+        let parameters = locals.len();
+        for group in self.body.get_locals_reader()? {
+            let (count, of) = group?;
+            locals.extend((0..count).map(|_| of));
+        }
+        let operators = self.body.get_operators_reader()?.into_iter();
+        Ok(Code {
+            parameters,
+            locals,
+            operators: operators.collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl Code<'_> {
+    pub fn encode(&self) -> Result<wasm_encoder::Function> {
+        let locals = RoundtripReencoder.val_types(self.locals[self.parameters..].to_vec())?;
+        let mut function = wasm_encoder::Function::new_with_locals_types(locals);
+        for operator in &self.operators {
+            function.instruction(&instruction(operator)?);
+        }
+        Ok(function)
+    }
+}
+
+/// Converts an operator for encoding, without its alignment: that is only a hint, and makes similar code differ.
+pub fn instruction<'a>(operator: &Operator<'a>) -> Result<wasm_encoder::Instruction<'a>> {
+    Ok(Unaligned.instruction(operator.clone())?)
+}
+
+/// The index of the local that an operator reads or writes.
+pub fn local_of<'a>(operator: &'a mut Operator<'_>) -> Option<&'a mut u32> {
+    match operator {
+        Operator::LocalGet { local_index }
+        | Operator::LocalSet { local_index }
+        | Operator::LocalTee { local_index } => Some(local_index),
+        _ => None,
+    }
 }
 
 impl<'a> Functions<'a> {
     pub fn parse(wasm: &'a [u8]) -> Result<Self> {
-        let (mut parameters, mut type_indexes) = (Vec::new(), Vec::new());
+        let (mut signatures, mut type_indexes) = (Vec::new(), Vec::new());
         let (mut imported, mut defined) = (0, Vec::new());
         for payload in Parser::new(0).parse_all(wasm) {
             match payload? {
                 Payload::TypeSection(types) => {
                     for signature in types.into_iter_err_on_gc_types() {
-                        parameters.push(u32::try_from(signature?.params().len())?);
+                        signatures.push(signature?);
                     }
                 }
                 Payload::ImportSection(imports) => {
@@ -43,7 +97,7 @@ impl<'a> Functions<'a> {
                     let type_index = type_indexes[defined.len()];
                     defined.push(Function {
                         type_index,
-                        parameters: parameters[type_index as usize],
+                        signature: signatures[type_index as usize].clone(),
                         body,
                     });
                 }
@@ -62,5 +116,48 @@ impl<'a> Functions<'a> {
         let mut module = wasm_encoder::Module::new();
         pass.parse_core_module(&mut module, Parser::new(0), self.wasm)?;
         Ok(module.finish())
+    }
+
+    /// The whole module after `edit` has changed each function, in the order of their indexes.
+    pub fn edit(
+        &self,
+        mut edit: impl FnMut(&Function<'a>, &mut Code<'a>) -> Result<()>,
+    ) -> Result<Vec<u8>> {
+        let mut section = CodeSection::new();
+        for function in &self.defined {
+            let mut code = function.decode()?;
+            edit(function, &mut code)?;
+            section.function(&code.encode()?);
+        }
+        self.reencode(NewCode(section))
+    }
+}
+
+struct NewCode(CodeSection);
+
+impl Reencode for NewCode {
+    type Error = Infallible;
+
+    fn parse_code_section(
+        &mut self,
+        section: &mut CodeSection,
+        _: CodeSectionReader<'_>,
+    ) -> Result<(), Error> {
+        std::mem::swap(section, &mut self.0);
+        Ok(())
+    }
+}
+
+struct Unaligned;
+
+impl Reencode for Unaligned {
+    type Error = Infallible;
+
+    fn mem_arg(&mut self, arg: wasmparser::MemArg) -> Result<wasm_encoder::MemArg, Error> {
+        Ok(wasm_encoder::MemArg {
+            offset: arg.offset,
+            align: 0,
+            memory_index: arg.memory,
+        })
     }
 }

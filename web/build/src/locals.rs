@@ -1,84 +1,190 @@
-//! Renumbers locals so that similar code in different functions becomes the same bytes, which compress better.
+//! Allocates locals so that similar code becomes the same bytes, which compress better.
 //!
-//! The locals of each type are numbered in the order of their first use, and integers start at fixed indexes. The frame
-//! pointer, for one, then has the same index however many parameters precede it. Unused locals fill the gaps.
+//! wasm-opt uses as few locals as it can. Here, each live range gets the local with which its accesses best repeat the code
+//! in gzip's window, so the functions must already be in their final order. Nearly all functions declare the same locals,
+//! most of them unused.
 
-use std::convert::Infallible;
+use std::cmp::Reverse;
 
-use wasm_encoder::reencode::{Error, Reencode};
-use wasm_encoder::{CodeSection, Function};
-use wasmparser::{FunctionBody, Operator, ValType};
+use wasmparser::ValType;
 
-use crate::Result;
-use crate::functions::Functions;
+use crate::functions::{Code, Functions};
+use crate::live_ranges::{LiveRange, Start, live_ranges};
+use crate::matches::History;
+use crate::{Result, frames};
 
-const FIRST_I32: u32 = 8;
-const FIRST_I64: u32 = 24;
+/// The index of the frame pointer, however many parameters precede it.
+const FRAME_POINTER: usize = 8;
+/// Every function has `i32` locals from its parameters up to this index, and then `i64` locals up to `COMMON_LOCALS`.
+const FIRST_I64: usize = 36;
+const COMMON_LOCALS: usize = 44;
+/// The first choices where no match decides. These bytes are also frequent opcodes and offsets, so their codes are short.
+const PREFERRED: [usize; 12] = [16, 32, 11, 12, 24, 33, 34, 20, 28, 40, 36, 41];
 
-/// Returns the module with the same locals under other indexes.
-pub fn renumber_locals(wasm: &[u8]) -> Result<Vec<u8>> {
-    let functions = Functions::parse(wasm)?;
-    functions.reencode(Renumbering(&functions))
+/// Returns the module with the same values in other locals.
+pub fn allocate_locals(wasm: &[u8]) -> Result<Vec<u8>> {
+    let mut history = History::default();
+    Functions::parse(wasm)?.edit(|_, code| {
+        let ranges = live_ranges(code)?;
+        history.push(code)?;
+        allocate(code, &ranges, &mut history);
+        check_data_flow(&ranges, &live_ranges(code)?)
+    })
 }
 
-fn local_of<'a>(operator: &'a mut Operator<'_>) -> Option<&'a mut u32> {
-    match operator {
+fn allocate(code: &mut Code<'_>, ranges: &[LiveRange], history: &mut History) {
+    code.locals.truncate(code.parameters);
+    let common = |index| {
+        if index < FIRST_I64 {
+            ValType::I32
+        } else {
+            ValType::I64
+        }
+    };
+    code.locals
+        .extend((code.parameters..COMMON_LOCALS).map(common));
+    let mut order: Vec<_> = ranges.iter().enumerate().collect();
+    order.sort_by_key(|(_, range)| {
+        let is_parameter = matches!(range.start, Start::Parameter(_));
+        Reverse((
+            is_parameter,
+            frames::is_frame_pointer(code, range),
+            range.accesses.len(),
+        ))
+    });
+    let mut chosen = vec![None; ranges.len()];
+    for (index, range) in order {
+        let mut is_free: Vec<_> = code.locals.iter().map(|&of| of == range.of).collect();
+        for taken in range.interfering.iter().filter_map(|&other| chosen[other]) {
+            is_free[taken] = false;
+        }
+        if range.start == Start::Zero {
+            is_free[..code.parameters].fill(false);
+        }
+        let local = best_local(code, range, &is_free, history).unwrap_or_else(|| {
+            code.locals.push(range.of);
+            code.locals.len() - 1
+        });
+        chosen[index] = Some(local);
+        range.rename(code, local as u32);
+        history.choose(&range.accesses, local as u32);
+    }
+}
+
+/// Returns `None` if the range needs an additional local.
+fn best_local(
+    code: &Code<'_>,
+    range: &LiveRange,
+    is_free: &[bool],
+    history: &mut History,
+) -> Option<usize> {
+    if let Start::Parameter(index) = range.start {
+        return Some(index as usize);
+    }
+    if frames::is_frame_pointer(code, range) && is_free[FRAME_POINTER] {
+        return Some(FRAME_POINTER);
+    }
+    let scores = history.scores(&range.accesses, is_free.len());
+    let candidates = PREFERRED.into_iter().chain(0..is_free.len());
+    let free = candidates.filter(|&local| is_free[local] && local != FRAME_POINTER);
+    free.min_by_key(|&local| Reverse(scores[local]))
+}
+
+/// Checks that each read still has the same writes. Validation would not notice a value that is overwritten.
+fn check_data_flow(before: &[LiveRange], after: &[LiveRange]) -> Result<()> {
+    let same = |(a, b): (&LiveRange, &LiveRange)| a.start == b.start && a.accesses == b.accesses;
+    match before.len() == after.len() && before.iter().zip(after).all(same) {
+        true => Ok(()),
+        false => Err("allocating locals changed the data flow of a function".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wasmparser::BlockType::Empty;
+    use wasmparser::Operator::{self, BrIf, Drop, Else, End, If, Loop};
+
+    use super::*;
+
+    fn get(local_index: u32) -> Operator<'static> {
         Operator::LocalGet { local_index }
-        | Operator::LocalSet { local_index }
-        | Operator::LocalTee { local_index } => Some(local_index),
-        _ => None,
-    }
-}
-
-struct Renumbering<'a>(&'a Functions<'a>);
-
-impl Reencode for Renumbering<'_> {
-    type Error = Infallible;
-
-    /// Alignment is only a hint, and another way in which similar code differs.
-    fn mem_arg(&mut self, arg: wasmparser::MemArg) -> Result<wasm_encoder::MemArg, Error> {
-        Ok(wasm_encoder::MemArg {
-            offset: arg.offset,
-            align: 0,
-            memory_index: arg.memory,
-        })
     }
 
-    fn parse_function_body(
-        &mut self,
-        section: &mut CodeSection,
-        body: FunctionBody<'_>,
-    ) -> Result<(), Error> {
-        let parameters = self.0.defined[section.len() as usize].parameters;
-        // wasm-opt declares one group for each type. By old index: the group, and the new index once there is one.
-        let mut locals: Vec<_> = (0..parameters).map(|index| (0, Some(index))).collect();
-        let (mut groups, mut next_of_group, mut end) = (Vec::new(), Vec::new(), parameters);
-        for group in body.get_locals_reader()? {
-            let (count, of) = group?;
-            let start = end.max(match of {
-                ValType::I32 => FIRST_I32,
-                ValType::I64 => FIRST_I64,
-                _ => 0,
-            });
-            locals.extend((0..count).map(|_| (groups.len(), None)));
-            groups.push((start + count - end, self.val_type(of)?));
-            next_of_group.push(start);
-            end = start + count;
+    fn set(local_index: u32) -> Operator<'static> {
+        Operator::LocalSet { local_index }
+    }
+
+    /// A function with one parameter.
+    fn function(locals: usize, operators: &[Operator<'static>]) -> Code<'static> {
+        Code {
+            parameters: 1,
+            locals: vec![ValType::I32; locals],
+            operators: [operators, &[End]].concat(),
         }
-        let mut function = Function::new(groups);
-        for operator in body.get_operators_reader()? {
-            let mut operator = operator?;
-            if let Some(index) = local_of(&mut operator) {
-                let (group, new) = &mut locals[*index as usize];
-                let next = || {
-                    next_of_group[*group] += 1;
-                    next_of_group[*group] - 1
-                };
-                *index = *new.get_or_insert_with(next);
-            }
-            function.instruction(&self.instruction(operator)?);
+    }
+
+    fn allocated(mut code: Code<'static>) -> Result<Code<'static>> {
+        let (ranges, mut history) = (live_ranges(&code)?, History::default());
+        history.push(&code)?;
+        allocate(&mut code, &ranges, &mut history);
+        check_data_flow(&ranges, &live_ranges(&code)?)?;
+        Ok(code)
+    }
+
+    #[test]
+    fn values_share_a_local_unless_a_loop_reads_the_first_again() -> Result<()> {
+        for (last, is_shared) in [(Drop, true), (BrIf { relative_depth: 0 }, false)] {
+            let body = [
+                get(0),
+                set(1),
+                Loop { blockty: Empty },
+                get(1),
+                set(2),
+                get(2),
+                last,
+                End,
+            ];
+            let code = allocated(function(3, &body))?;
+            assert_eq!(code.operators[1] == code.operators[4], is_shared);
         }
-        section.function(&function);
+        Ok(())
+    }
+
+    #[test]
+    fn a_local_starts_at_zero_unless_both_branches_write_it() -> Result<()> {
+        for (otherwise, start) in [
+            (&[][..], Start::Zero),
+            (&[Else], Start::Zero),
+            (&[Else, get(0), set(1)], Start::Write),
+        ] {
+            let then = [get(0), If { blockty: Empty }, get(0), set(1)];
+            let body = [&then, otherwise, &[End, get(1), Drop]].concat();
+            let ranges = live_ranges(&allocated(function(2, &body))?)?;
+            assert_eq!(ranges.len(), 2);
+            assert_eq!(ranges[1].start, start);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn locals_are_added_when_the_common_ones_are_taken() -> Result<()> {
+        let writes = (1..100).flat_map(|local| [get(0), set(local)]);
+        let reads = (1..100).flat_map(|local| [get(local), Drop]);
+        let code = allocated(function(100, &Vec::from_iter(writes.chain(reads))))?;
+        assert!(code.locals.len() >= 100);
+        Ok(())
+    }
+
+    #[test]
+    fn the_check_rejects_an_overwritten_value() -> Result<()> {
+        let ranges = |second| {
+            live_ranges(&function(
+                3,
+                &[get(0), set(1), get(0), set(second), get(1), Drop],
+            ))
+        };
+        assert!(check_data_flow(&ranges(2)?, &ranges(0)?).is_ok());
+        assert!(check_data_flow(&ranges(2)?, &ranges(1)?).is_err());
         Ok(())
     }
 }

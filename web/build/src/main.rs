@@ -12,8 +12,12 @@
 //! `--small` gives up some speed for a smaller download, which suits the simulated cluster. Its settings are chosen for the
 //! size after gzip: code that repeats costs little there, so a longer module can be the smaller download.
 
+mod flow;
+mod frames;
 mod functions;
+mod live_ranges;
 mod locals;
+mod matches;
 mod order;
 mod outline;
 mod resumed;
@@ -111,7 +115,8 @@ fn main() -> Result<()> {
         optimise(&module, web, if args.small { &SMALL_WASM_OPT } else { &[] })?;
     }
     if args.small {
-        let wasm = order::reorder_functions(&locals::renumber_locals(&fs::read(&module)?)?)?;
+        let wasm = frames::shorten_epilogues(&fs::read(&module)?)?;
+        let wasm = locals::allocate_locals(&order::reorder_functions(&wasm)?)?;
         wasmparser::validate(&wasm)?;
         fs::write(&module, wasm)?;
     }

@@ -7,8 +7,9 @@ use wasm_encoder::reencode::{Error, Reencode};
 use wasm_encoder::{CodeSection, FunctionSection};
 use wasmparser::{CodeSectionReader, FunctionSectionReader, Operator};
 
-use crate::functions::Functions;
-use crate::{Result, similarity};
+use crate::functions::{Function, Functions};
+use crate::live_ranges::{Start, live_ranges};
+use crate::{Result, frames, similarity};
 
 /// So many indexes take one byte. The most called functions get them.
 const SHORT_INDEXES: usize = 128;
@@ -20,8 +21,8 @@ pub fn reorder_functions(wasm: &[u8]) -> Result<Vec<u8>> {
     let short = SHORT_INDEXES.saturating_sub(functions.imported);
     let (frequent, others) = by_calls.split_at(short.min(by_calls.len()));
     for tier in [frequent, others] {
-        let body = |&function: &usize| functions.defined[function].body.as_bytes();
-        let bodies: Vec<_> = tier.iter().map(body).collect();
+        let body = |&function: &usize| masked_body(&functions.defined[function]);
+        let bodies: Vec<_> = tier.iter().map(body).collect::<Result<_>>()?;
         order.extend(similarity::order(&bodies).into_iter().map(|at| tier[at]));
     }
     let mut new_indexes: Vec<_> = (0..).take(functions.imported + order.len()).collect();
@@ -33,6 +34,23 @@ pub fn reorder_functions(wasm: &[u8]) -> Result<Vec<u8>> {
         order,
         new_indexes,
     })
+}
+
+/// The body without the indexes of its locals, which `locals` chooses later. Parameters and the frame pointer stay distinct.
+fn masked_body(function: &Function<'_>) -> Result<Vec<u8>> {
+    const FRAME_POINTER: u32 = 126;
+    const OTHER: u32 = 127;
+    let mut code = function.decode()?;
+    for range in live_ranges(&code)? {
+        let index = match range.start {
+            Start::Parameter(index) => index,
+            _ if frames::is_frame_pointer(&code, &range) => FRAME_POINTER,
+            _ => OTHER,
+        };
+        range.rename(&mut code, index);
+    }
+    code.locals.truncate(code.parameters);
+    Ok(code.encode()?.into_raw_body())
 }
 
 /// Positions in `functions.defined`.

@@ -2,15 +2,15 @@
 
 use std::collections::VecDeque;
 
-/// Functions are compared by their substrings of this length.
-const GRAM_BYTES: usize = 6;
+/// Functions are compared by their substrings of these lengths.
+const GRAM_BYTES: [usize; 2] = [4, 8];
 /// A substring of more functions than this is in every window anyway.
 const MAX_SHARERS: usize = 300;
 /// Somewhat less than gzip's window, because near matches take fewer bits.
 const WINDOW_BYTES: usize = 28_000;
 
 /// The indexes of `bodies`, chosen greedily.
-pub fn order(bodies: &[&[u8]]) -> Vec<usize> {
+pub fn order(bodies: &[Vec<u8>]) -> Vec<usize> {
     let (mut window, mut order) = (Window::new(bodies), Vec::new());
     while let Some(next) = window.most_similar() {
         window.push(next);
@@ -24,6 +24,7 @@ struct Gram {
     functions: Vec<usize>,
     /// How many of them are in the window.
     in_window: usize,
+    weight: i64,
 }
 
 /// The functions that were placed last, and how much each other function resembles them.
@@ -34,29 +35,37 @@ struct Window {
     lengths: Vec<usize>,
     /// By function: the total weight of its grams that are in the window.
     scores: Vec<i64>,
+    /// By function: the total weight of all its grams.
+    max_scores: Vec<i64>,
     unplaced: Vec<usize>,
     placed: VecDeque<usize>,
     bytes: usize,
 }
 
 impl Window {
-    fn new(bodies: &[&[u8]]) -> Self {
+    fn new(bodies: &[Vec<u8>]) -> Self {
         let mut occurrences = Vec::new();
         for (function, body) in bodies.iter().enumerate() {
-            occurrences.extend(body.windows(GRAM_BYTES).map(|gram| (gram, function)));
+            let grams = GRAM_BYTES.iter().flat_map(|&len| body.windows(len));
+            occurrences.extend(grams.map(|gram| (gram, function)));
         }
         occurrences.sort_unstable();
         occurrences.dedup();
         let (mut grams, mut grams_of) = (Vec::new(), vec![Vec::new(); bodies.len()]);
+        let mut max_scores = vec![1; bodies.len()];
         let shared = occurrences.chunk_by(|a, b| a.0 == b.0);
         for sharers in shared.filter(|sharers| (2..=MAX_SHARERS).contains(&sharers.len())) {
             let functions: Vec<_> = sharers.iter().map(|&(_, function)| function).collect();
+            // A rare substring is less likely to get another chance of a match.
+            let weight = (1_000_000 / functions.len() as i64).isqrt();
             for &function in &functions {
+                max_scores[function] += weight;
                 grams_of[function].push(grams.len());
             }
             grams.push(Gram {
                 functions,
                 in_window: 0,
+                weight,
             });
         }
         Self {
@@ -64,15 +73,16 @@ impl Window {
             grams_of,
             lengths: bodies.iter().map(|body| body.len()).collect(),
             scores: vec![0; bodies.len()],
+            max_scores,
             unplaced: (0..bodies.len()).collect(),
             placed: VecDeque::new(),
             bytes: 0,
         }
     }
 
-    /// The unplaced function with the highest score per byte.
+    /// The unplaced function that is closest to its highest possible score.
     fn most_similar(&self) -> Option<usize> {
-        let scaled = |of: usize, by: usize| self.scores[of] * self.lengths[by] as i64;
+        let scaled = |of: usize, by: usize| self.scores[of] * self.max_scores[by];
         let unplaced = self.unplaced.iter().copied();
         unplaced.max_by(|&a, &b| scaled(a, b).cmp(&scaled(b, a)))
     }
@@ -97,10 +107,8 @@ impl Window {
             let before = gram.in_window;
             gram.in_window = before.wrapping_add_signed(change);
             if before == 0 || gram.in_window == 0 {
-                // A rare substring is less likely to get another chance of a match.
-                let weight = (1_000_000 / gram.functions.len() as i64).isqrt();
                 for &sharer in &gram.functions {
-                    self.scores[sharer] += weight * change as i64;
+                    self.scores[sharer] += gram.weight * change as i64;
                 }
             }
         }

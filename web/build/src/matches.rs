@@ -1,0 +1,154 @@
+//! Estimates which local would let an access repeat earlier code, as gzip would find it.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use wasm_encoder::Encode;
+
+use crate::Result;
+use crate::functions::{Code, instruction, local_of};
+
+const WINDOW_BYTES: usize = 32_000;
+/// The number of earlier accesses that are compared, for each context.
+const MAX_CANDIDATES: usize = 64;
+/// The number of operators that are compared in each direction.
+const MAX_EXTENT: usize = 8;
+
+/// The operators of the functions so far, the last of which is being allocated.
+#[derive(Default)]
+pub struct History {
+    tokens: Vec<Token>,
+    /// The position of the last function's first operator.
+    start: usize,
+    shapes: HashMap<Vec<u8>, usize>,
+    /// The positions of the accesses that have each context, ascending.
+    by_context: HashMap<Context, Vec<usize>>,
+}
+
+/// An operator.
+struct Token {
+    /// Identifies its encoding, except for the index of a local.
+    shape: usize,
+    bytes: Range<usize>,
+    local: Local,
+}
+
+/// The local that an operator accesses.
+#[derive(Clone, Copy)]
+enum Local {
+    /// There is none, or its turn has not come.
+    Unknown,
+    /// It is being chosen.
+    Scored,
+    Chosen(u32),
+}
+
+/// The shapes of an access and of two operators on one side of it.
+#[derive(PartialEq, Eq, Hash)]
+enum Context {
+    Before([Option<usize>; 3]),
+    After([Option<usize>; 3]),
+}
+
+impl History {
+    /// Appends a function, with none of its locals chosen.
+    pub fn push(&mut self, code: &Code<'_>) -> Result<()> {
+        self.start = self.tokens.len();
+        let mut accesses = Vec::new();
+        for mut operator in code.operators.iter().cloned() {
+            if let Some(local) = local_of(&mut operator) {
+                *local = 0;
+                accesses.push(self.tokens.len());
+            }
+            let mut encoded = Vec::new();
+            instruction(&operator)?.encode(&mut encoded);
+            let offset = self.tokens.last().map_or(0, |last| last.bytes.end);
+            let (bytes, new_shape) = (offset..offset + encoded.len(), self.shapes.len());
+            let shape = *self.shapes.entry(encoded).or_insert(new_shape);
+            self.tokens.push(Token {
+                shape,
+                bytes,
+                local: Local::Unknown,
+            });
+        }
+        for at in accesses {
+            for context in self.contexts(at) {
+                self.by_context.entry(context).or_default().push(at);
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the local of these accesses of the last function.
+    pub fn choose(&mut self, accesses: &[usize], local: u32) {
+        self.mark(accesses, Local::Chosen(local));
+    }
+
+    fn mark(&mut self, accesses: &[usize], local: Local) {
+        for at in accesses {
+            self.tokens[self.start + at].local = local;
+        }
+    }
+
+    /// The score of `local` for these accesses of the last function, for each `local` in `0..locals`. It grows with the
+    /// length of the longest match around each access.
+    pub fn scores(&mut self, accesses: &[usize], locals: usize) -> Vec<usize> {
+        self.mark(accesses, Local::Scored);
+        let mut scores = vec![0; locals];
+        for at in accesses.iter().map(|at| self.start + at) {
+            let mut longest = vec![0; locals];
+            for (other, local) in self.candidates(at) {
+                if let Some(longest) = longest.get_mut(local as usize) {
+                    *longest = self.match_bytes(at, other, local).max(*longest);
+                }
+            }
+            for (score, bytes) in scores.iter_mut().zip(longest) {
+                // One long match saves more than two of half its length.
+                *score += bytes.pow(3).isqrt();
+            }
+        }
+        scores
+    }
+
+    fn contexts(&self, at: usize) -> [Context; 2] {
+        let shape = |distance| Some(self.tokens.get(at.checked_add_signed(distance)?)?.shape);
+        [
+            Context::Before([-2, -1, 0].map(shape)),
+            Context::After([0, 1, 2].map(shape)),
+        ]
+    }
+
+    /// The positions and locals of the latest accesses in the window that share a context with the one at `at`.
+    fn candidates(&self, at: usize) -> impl Iterator<Item = (usize, u32)> {
+        let window_start = self.tokens[at].bytes.start.saturating_sub(WINDOW_BYTES);
+        self.contexts(at).into_iter().flat_map(move |context| {
+            let latest_first = self.by_context[&context].iter().rev();
+            latest_first
+                .take_while(move |&&other| self.tokens[other].bytes.start >= window_start)
+                .filter_map(|&other| match self.tokens[other].local {
+                    Local::Chosen(local) => Some((other, local)),
+                    _ => None,
+                })
+                .take(MAX_CANDIDATES)
+        })
+    }
+
+    /// The length of the common code around two accesses, if `local` is chosen. An unknown local matches any other.
+    fn match_bytes(&self, at: usize, other: usize, local: u32) -> usize {
+        let index = |token: &Token| match token.local {
+            Local::Unknown => None,
+            Local::Scored => Some(local),
+            Local::Chosen(index) => Some(index),
+        };
+        let common = |(a, b): (&Token, &Token)| {
+            let same_local = index(a).zip(index(b)).is_none_or(|(a, b)| a == b);
+            (a.shape == b.shape && same_local).then(|| a.bytes.len())
+        };
+        let before = |at: usize| self.tokens[..at].iter().rev().take(MAX_EXTENT);
+        let after = |at: usize| self.tokens[at..].iter().take(MAX_EXTENT);
+        let before = before(at).zip(before(other)).map_while(common);
+        before
+            .chain(after(at).zip(after(other)).map_while(common))
+            .sum()
+    }
+}
