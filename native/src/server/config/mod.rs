@@ -11,6 +11,7 @@ mod sentinel;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Command, ValueEnum};
 use trilith::ring::Mode;
@@ -76,6 +77,16 @@ pub struct Config {
         help_heading = "Storage"
     )]
     pub wal_retention: u64,
+    /// How long a disk operation may take before the disk counts as stalled. At least 1.
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value = "5",
+        value_parser = parse_stall_timeout,
+        env = "TRILITH_STALL_TIMEOUT",
+        help_heading = "Storage"
+    )]
+    pub stall_timeout: Duration,
     /// Memory budget for the hash table, memtables and caches, such as 512mb or 4gb. Data that does not fit is read
     /// from disk; no keys are evicted.
     #[arg(
@@ -289,6 +300,13 @@ impl From<LogLevel> for tracing::Level {
     }
 }
 
+fn parse_stall_timeout(text: &str) -> Result<Duration, String> {
+    match parse_seconds::<u32>(text)? {
+        0 => Err("must be at least 1 second".to_owned()),
+        seconds => Ok(Duration::from_secs(seconds.into())),
+    }
+}
+
 /// Permissions of a file, such as 770.
 #[cfg(unix)]
 fn parse_mode(text: &str) -> Result<u32, String> {
@@ -331,6 +349,7 @@ impl Config {
             ("dir", self.data.display().to_string()),
             ("mode", mode.to_string()),
             ("port", self.port.to_string()),
+            ("stall-timeout", self.stall_timeout.as_secs().to_string()),
             ("threads", self.thread_count().to_string()),
             ("tls-protocols", self.tls.tls_protocols.name().to_owned()),
             ("wal-retention", self.wal_retention.to_string()),
@@ -389,6 +408,16 @@ mod tests {
             processors().max(2) - 1
         );
         assert!(served("1025").is_err());
+    }
+
+    #[test]
+    fn the_stall_timeout_is_at_least_a_second() {
+        let seconds = |text| {
+            let cli = Cli::try_parse_from(["trilith", "--stall-timeout", text]).ok()?;
+            Some(cli.serve.stall_timeout.as_secs())
+        };
+        assert_eq!(["1", "2m"].map(seconds), [Some(1), Some(120)]);
+        assert_eq!(["0", "500ms", "x"].map(seconds), [None; 3]);
     }
 
     #[test]
