@@ -21,6 +21,8 @@ type Job = Box<dyn FnOnce() + Send>;
 /// Owns the threads; dropping it ends them.
 pub(crate) struct Workers {
     queue: Arc<Queue>,
+    /// Whether dropping it waits for the threads.
+    joins: bool,
 }
 
 /// What jobs are submitted to. Outlives its threads: then jobs run where they are submitted.
@@ -49,7 +51,15 @@ impl Workers {
         };
         Self {
             queue: Arc::new(queue),
+            joins: true,
         }
+    }
+
+    /// Workers for jobs that may hang. Dropping them does not wait for the threads, which end after their jobs.
+    pub fn detached(name: &'static str, threads_max: usize) -> Self {
+        let mut workers = Self::new(name, threads_max);
+        workers.joins = false;
+        workers
     }
 
     pub fn queue(&self) -> &Arc<Queue> {
@@ -67,7 +77,7 @@ impl Drop for Workers {
         self.queue.work.notify_all();
         for thread in threads {
             // The last owner may be dropped by a task that one of these threads has just woken.
-            if thread.thread().id() != thread::current().id() {
+            if self.joins && thread.thread().id() != thread::current().id() {
                 // A panic was reported where it happened.
                 let _ = thread.join();
             }
@@ -199,6 +209,16 @@ mod tests {
         }
         drop(workers);
         assert_eq!(done.load(Ordering::Relaxed), 100);
+    }
+
+    #[test]
+    fn dropping_detached_workers_does_not_wait_for_a_job() {
+        let workers = Workers::detached("test", 1);
+        let (release, released) = std::sync::mpsc::channel();
+        let job = workers.queue().run(move || Ok(released.recv().unwrap()));
+        drop(workers);
+        release.send(7).unwrap();
+        assert_eq!(block_on(job).unwrap(), 7);
     }
 
     #[test]

@@ -21,12 +21,12 @@ use super::directory::{Directory, sync_folder};
 use super::failure::failure;
 use super::group_sync::GroupSync;
 use super::growth::Growth;
-use super::kill_point;
+use super::{is_archive, kill_point};
 use crate::sys;
-use crate::workers::Queue;
+use crate::workers::{Completion, Queue};
 
 /// A buffer this full goes to the page cache on append, so that a writer that never waits until its bytes are durable
-/// holds little.
+/// holds little. Archive files are written only when they are settled.
 const BUFFER_FULL: usize = 1 << 20;
 /// A buffer that one huge append has grown beyond this is let go.
 const BUFFER_KEPT: usize = 4 << 20;
@@ -45,6 +45,7 @@ impl Writer for FileWriter {
             upto,
             to,
             ticket: None,
+            job: None,
         }
     }
 }
@@ -52,6 +53,12 @@ impl Writer for FileWriter {
 impl FileWriter {
     pub(super) fn new(file: Arc<AppendFile>) -> Self {
         Self(file)
+    }
+
+    /// Syncs the file's name now instead of with its first sync.
+    pub(super) fn sync_name(&self) -> Result<()> {
+        let synced = self.0.sync_name();
+        synced.map_err(|error| failure("creating the file", &error).on(self.0.object.clone()))
     }
 }
 
@@ -155,7 +162,7 @@ impl AppendFile {
             pending.end += bytes.len() as u64;
             (pending.end, pending.bytes.len() >= BUFFER_FULL)
         };
-        if is_full {
+        if is_full && !is_archive(&self.object) {
             // Into the page cache: a copy, not a wait.
             self.write_out(&mut self.disk.lock())?;
         }
@@ -298,6 +305,23 @@ struct Settle {
     to: Durability,
     /// Its place among the tasks that wait for a sync.
     ticket: Option<u64>,
+    /// The write and sync of an archive file.
+    job: Option<Completion<()>>,
+}
+
+impl AppendFile {
+    /// Writes and syncs on a thread of the file's queue.
+    #[cold]
+    fn settle_in_background(self: &Arc<Self>, upto: u64, to: Durability) -> Completion<()> {
+        let file = Arc::clone(self);
+        self.syncs.run(move || {
+            file.write_through(upto)?;
+            match to {
+                Durability::Written => Ok(()),
+                Durability::Synced => file.sync_here(upto),
+            }
+        })
+    }
 }
 
 impl Future for Settle {
@@ -310,7 +334,12 @@ impl Future for Settle {
             upto,
             to,
             ticket,
+            job,
         } = &mut *self;
+        if is_archive(&file.object) {
+            let job = job.get_or_insert_with(|| file.settle_in_background(*upto, *to));
+            return Pin::new(job).poll(context);
+        }
         if file.group.synced() >= *upto {
             return Poll::Ready(Ok(()));
         }
@@ -347,7 +376,7 @@ mod tests {
         let start = Start {
             id: 1,
             file: File::options().write(true).open(path).unwrap(),
-            object: Object::Archive("device".into()),
+            object: Object::Table(1),
             dir: Arc::new(DataDir::open("/".as_ref()).unwrap()),
             folder: ".".into(),
             len: 0,
@@ -406,10 +435,7 @@ mod tests {
         for to in [Synced, Synced, Written] {
             let error = block_on(writer.settle(end, to)).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Failed);
-            assert!(
-                error.to_string().starts_with("syncing: archive device"),
-                "{error}"
-            );
+            assert!(error.to_string().starts_with("syncing: table 1"), "{error}");
         }
         assert_eq!(writer.append(b"two").unwrap_err().kind(), ErrorKind::Failed);
     }

@@ -85,7 +85,7 @@ impl AppendFile {
     }
 
     /// Waits for a sync on this thread, doing it if no other thread is.
-    fn sync_here(self: &Arc<Self>, upto: u64) -> Result<()> {
+    pub(super) fn sync_here(self: &Arc<Self>, upto: u64) -> Result<()> {
         let group = self.group();
         let mut state = group.state.lock();
         loop {

@@ -3,6 +3,9 @@
 //! Writes go to the page cache on the calling thread, and block only if the kernel throttles a sustained writer.
 //! Syncs, uncached reads and directory operations run on the storage's own threads, unless the calling thread [may
 //! block](crate::blocking).
+//!
+//! Archive files are the exception: all of their I/O runs on separate threads, and never on the caller's. An operation
+//! that hangs there delays no other file, and its caller can stop waiting.
 
 mod append;
 mod below;
@@ -44,7 +47,7 @@ pub(crate) use tables::MAX_OPEN_TABLES;
 pub use tables::set_max_open_tables;
 
 use crate::blocking;
-use crate::workers::Workers;
+use crate::workers::{Queue, Workers};
 #[cfg(feature = "server")]
 pub(crate) use data_dir::DataDir;
 use directory::Directory;
@@ -52,6 +55,13 @@ pub(crate) use failure::failure;
 
 /// Threads for reads that miss the page cache, and for whatever else waits on the directory.
 const JOB_THREADS: usize = 4;
+
+/// Threads for archive files: one each for the AOF, RDB files, the hot-key list and the lost-writes file.
+const ARCHIVE_THREADS: usize = 4;
+
+fn is_archive(object: &Object) -> bool {
+    matches!(object, Object::Archive(_))
+}
 
 /// A [`Storage`] that keeps each object in a file in one directory.
 ///
@@ -86,6 +96,7 @@ struct Shared {
     /// may wait behind a read.
     syncs: Workers,
     jobs: Workers,
+    archive: Workers,
     /// New tables are never created: see [`FileStorage::hold_tables`].
     holds_tables: AtomicBool,
 }
@@ -109,6 +120,7 @@ impl FileStorage {
             directory: Arc::new(directory),
             syncs: Workers::new("trilith-sync", 1),
             jobs: Workers::new("trilith-disk", JOB_THREADS),
+            archive: Workers::detached("trilith-archio", ARCHIVE_THREADS),
             holds_tables: AtomicBool::new(false),
         }))
     }
@@ -135,14 +147,34 @@ impl FileStorage {
         &self,
         job: impl FnOnce(&Arc<Directory>) -> Result<T> + Send + 'static,
     ) -> impl Future<Output = Result<T>> + Send {
+        self.run_for(false, job)
+    }
+
+    /// As [`Self::run`], but a job for the archive always runs on one of the archive's threads.
+    fn run_for<T: Send + 'static>(
+        &self,
+        is_archive: bool,
+        job: impl FnOnce(&Arc<Directory>) -> Result<T> + Send + 'static,
+    ) -> impl Future<Output = Result<T>> + Send {
         let directory = self.0.directory.clone();
-        let queue = self.0.jobs.queue().clone();
+        let queue = self.queue_for(is_archive, &self.0.jobs);
         async move {
-            if blocking::is_allowed() {
+            if blocking::is_allowed() && !is_archive {
                 return job(&directory);
             }
             queue.run(move || job(&directory)).await
         }
+    }
+
+    fn queue_for(&self, is_archive: bool, otherwise: &Workers) -> Arc<Queue> {
+        Arc::clone(
+            if is_archive {
+                &self.0.archive
+            } else {
+                otherwise
+            }
+            .queue(),
+        )
     }
 }
 
@@ -163,9 +195,17 @@ impl Storage for FileStorage {
         if matches!(object, Object::Table(_)) && self.0.holds_tables.load(Relaxed) {
             std::future::pending::<()>().await;
         }
-        let syncs = self.0.syncs.queue().clone();
-        self.run(move |directory| directory.create(object, syncs))
-            .await
+        let is_archive = is_archive(&object);
+        let syncs = self.queue_for(is_archive, &self.0.syncs);
+        let created = self.run_for(is_archive, move |directory| {
+            let writer = directory.create(object, syncs)?;
+            // The archive times each operation, so a slow disk must not make its first sync take two fsyncs.
+            if is_archive {
+                writer.sync_name()?;
+            }
+            Ok(writer)
+        });
+        created.await
     }
 
     fn resume(
@@ -173,21 +213,28 @@ impl Storage for FileStorage {
         object: Object,
         cut_at: u64,
     ) -> impl Future<Output = Result<FileWriter>> + Send {
-        let syncs = self.0.syncs.queue().clone();
-        self.run(move |directory| directory.resume(object, cut_at, syncs))
+        let is_archive = is_archive(&object);
+        let syncs = self.queue_for(is_archive, &self.0.syncs);
+        self.run_for(is_archive, move |directory| {
+            directory.resume(object, cut_at, syncs)
+        })
     }
 
     fn open(&self, object: Object) -> impl Future<Output = Result<FileReader>> + Send {
-        let reads = self.0.jobs.queue().clone();
-        self.run(move |directory| directory.open(object, reads))
+        let is_archive = is_archive(&object);
+        let reads = self.queue_for(is_archive, &self.0.jobs);
+        self.run_for(is_archive, move |directory| directory.open(object, reads))
     }
 
     fn replace(&self, from: Object, to: Object) -> impl Future<Output = Result<()>> + Send {
-        self.run(move |directory| directory.replace(from, to))
+        self.run_for(is_archive(&to), move |directory| {
+            directory.replace(from, to)
+        })
     }
 
     fn remove(&self, objects: Vec<Object>) -> impl Future<Output = Result<()>> + Send {
-        self.run(move |directory| directory.remove(objects))
+        let is_archive = objects.iter().any(is_archive);
+        self.run_for(is_archive, move |directory| directory.remove(objects))
     }
 
     fn checkpoint(

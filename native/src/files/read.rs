@@ -68,7 +68,7 @@ impl Reader for FileReader {
     }
 
     fn read_now(&self, offset: u64, len: u32) -> Option<Result<Bytes>> {
-        if blocking::is_allowed() {
+        if self.0.may_block() {
             return Some(self.0.read(offset, len));
         }
         self.0.read_cached(offset, len)
@@ -77,7 +77,7 @@ impl Reader for FileReader {
     fn read_at(&self, offset: u64, len: u32) -> impl Future<Output = Result<Bytes>> + Send {
         let file = self.0.clone();
         async move {
-            if blocking::is_allowed() {
+            if file.may_block() {
                 return file.read(offset, len);
             }
             let reads = file.reads.clone();
@@ -87,6 +87,11 @@ impl Reader for FileReader {
 }
 
 impl ReadFile {
+    /// Whether a read may wait for the disk on the calling thread.
+    fn may_block(&self) -> bool {
+        blocking::is_allowed() && !super::is_archive(&self.object)
+    }
+
     fn read(&self, offset: u64, len: u32) -> Result<Bytes> {
         self.check(offset, len)?;
         (self.source.open())
