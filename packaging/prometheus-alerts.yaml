@@ -83,6 +83,15 @@ groups:
           summary: "The AOF is missing writes."
           description: "INFO persistence shows the error."
 
+      - alert: TrilithArchiveStalled
+        expr: trilith_archive_stalled == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An operation on the AOF or an RDB snapshot hangs."
+          description: "The node continues without the archive. Its log names the file; check the disk."
+
       - alert: TrilithSnapshotsFailing
         expr: trilith_snapshot_failures > 0
         for: 5m

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use trilith::archive::ArchiveOptions;
 use trilith::{Options, Sync};
 
 use super::config::{AppendFsync, Config};
@@ -21,7 +22,10 @@ pub(super) fn store_options(config: &Config) -> Options {
         memory_bytes: usize::try_from(config.memory).unwrap_or(usize::MAX),
         // What a restart replays is up to a segment more than was in memory.
         segment_bytes: (config.memory / 8).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX),
-        archive: config.archive.options(),
+        archive: ArchiveOptions {
+            stall_timeout: Some(config.stall_timeout),
+            ..config.archive.options()
+        },
         warm_restart_every: (config.warm_restart > 0)
             .then(|| Duration::from_secs(config.warm_restart)),
         ..Options::default()

@@ -10,7 +10,7 @@ use super::private::Authority;
 use super::trial::{Trial, await_that, say, scrape};
 
 /// A metric, its values per minute during a fault, and the only alert that may fire then.
-const FAULTS: [(&str, &str, &str); 23] = [
+const FAULTS: [(&str, &str, &str); 24] = [
     ("up", "0+0x20", "NodeDown"),
     ("ranges_without_master", "1+0x20", "RangesWithoutLeader"),
     ("members_silent", "1+0x20", "MemberUnreachable"),
@@ -21,6 +21,7 @@ const FAULTS: [(&str, &str, &str); 23] = [
     ("corrupt_files", "1+0x20", "CorruptData"),
     ("aof_broken", "1+0x20", "AofIncomplete"),
     ("aof_gap", "1+0x20", "AofIncomplete"),
+    ("archive_stalled", "1+0x20", "ArchiveStalled"),
     ("snapshot_failures", "1+0x20", "SnapshotsFailing"),
     (
         "certificate_expiry_time_seconds",

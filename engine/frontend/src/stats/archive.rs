@@ -51,6 +51,7 @@ pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
             rewrites.failures.to_string(),
         ),
         ("aof_last_write_status", status(aof.trouble.is_none())),
+        ("archive_stalled", yes(stats.is_stalled)),
     ];
     if aof.is_enabled {
         lines.extend([
@@ -85,6 +86,8 @@ pub fn figures(stats: &ArchiveStats) -> Vec<Figure> {
         gauge snapshot_time_seconds = rdb.last_s,
         /// Keys written or deleted since the last RDB snapshot.
         gauge snapshot_changes = rdb.changes,
+        /// 1 while an operation on an AOF or RDB file is pending for longer than `stall-timeout`.
+        gauge archive_stalled = stats.is_stalled.into(),
     });
     if aof.is_enabled {
         all.extend(figures! {

@@ -11,11 +11,13 @@ mod lzf;
 pub mod rdb;
 mod retain;
 mod sparse;
+mod timed;
 
-pub(crate) use appender::Appender;
+pub(crate) use appender::{Appender, Found};
 pub(crate) use feed::{Batch, Feed};
 pub use sparse::StringCommands;
 pub(crate) use sparse::data_ranges;
+pub(crate) use timed::TimedStorage;
 pub use trilith_store::archive::*;
 
 /// The field of a snapshot with the entry of each range up to which it has everything, as `range=index,range=index`.

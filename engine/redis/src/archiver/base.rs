@@ -112,7 +112,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     ) -> Result<Written> {
         let written = self.try_to_write_rdb(kind, name, start).await;
         if written.is_err()
-            && let Err(error) = self.context.storage().remove(vec![draft_of(name)]).await
+            && let Err(error) = self.files.rdb.remove(vec![draft_of(name)]).await
         {
             tracing::debug!(%error, "cannot remove temporary snapshot file");
         }
@@ -146,7 +146,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         if libraries.is_some() || kind == Kind::Rewrite {
             aux.push((LIBRARIES_FIELD, b"1"));
         }
-        let storage = self.context.storage().clone();
+        let storage = self.files.rdb.clone();
         let mut writer =
             Writer::create(storage, name, EncodeOptions::default(), &aux, sizes).await?;
         if let Some(codes) = libraries.filter(|codes| !codes.is_empty()) {
@@ -243,6 +243,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 
     /// Begins the AOF anew: with the state at one moment, and the entries since.
     pub(super) async fn rewrite(&self) -> Result<()> {
+        self.files.aof.check().and(self.files.rdb.check())?;
         self.db.upgrade()?.await_counts().await?;
         self.check_room().await?;
         let breaks = self.status.lock().breaks;
@@ -294,6 +295,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         is_on: bool,
     ) -> Result<(u64, String, u64)> {
         let appender = appender.ok_or_else(broken_off)?;
+        self.files.aof.check()?;
+        appender.restore_manifest().await?;
         if is_on {
             self.write_out(appender, &mut Batch::default()).await?;
         } else {
@@ -325,9 +328,17 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         Ok(())
     }
 
+    /// Removes a base that was not installed, once it is certain that the manifest does not list it.
+    async fn remove_base(&self, base: Object) -> Result<()> {
+        if let Some(appender) = &mut *self.appender.lock().await {
+            appender.restore_manifest().await?;
+        }
+        self.files.rdb.remove(vec![base]).await
+    }
+
     /// The base could not be written: the AOF goes on as it was, if it can.
     async fn give_base_up(&self, base: Object, was_on: bool, breaks: u64, error: &Error) {
-        if let Err(error) = self.context.storage().remove(vec![base]).await {
+        if let Err(error) = self.remove_base(base).await {
             tracing::debug!(%error, "cannot remove unused AOF base file");
         }
         if self.status.lock().breaks != breaks {

@@ -89,6 +89,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             false => Work::Dump,
         };
         self.spawn(work, move |this| async move {
+            this.files.rdb.try_resume();
             let done = match kind {
                 Kind::Save => this.write_dump().await,
                 Kind::Rewrite => this.rewrite().await,

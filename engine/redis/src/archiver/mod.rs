@@ -7,7 +7,7 @@
 //!
 //! A flush is committed only once everything in the memtable is in the AOF and synced: so the AOF has every entry that
 //! the log no longer has. If the AOF cannot be written the store goes on without it, reports that, and begins it anew
-//! from a snapshot when that is possible.
+//! from a snapshot when that is possible. An operation that exceeds the stall timeout counts as such an error (`stall`).
 //!
 //! Redis replicas get the same commands and snapshots (`replication`).
 
@@ -21,6 +21,7 @@ mod open;
 mod placeholders;
 mod replication;
 mod save;
+mod stall;
 mod stats;
 mod tap;
 mod task;
@@ -60,6 +61,7 @@ pub struct Archiver<S: Storage, R: Runtime> {
     db: WeakRangeDb<S, R, Commands>,
     context: Arc<Context<S, R>>,
     options: ArchiveOptions,
+    files: stall::Files<S>,
     feed: Feed,
     stream: replication::Stream<S, R>,
     appender: Lock<Option<Appender<S>>>,
@@ -172,6 +174,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         Self {
             myself,
             db,
+            files: stall::Files::new(&context),
             context,
             options,
             feed: Feed::default(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Archiver;
 use super::job::Kind;
-use crate::archive::{Appender, DUMP, draft_of};
+use crate::archive::{Appender, DUMP, Found, draft_of};
 use trilith_store::ranges::Progress;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Contents;
@@ -41,17 +41,31 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
     }
 
+    /// Reads the AOF's files. Returns `None` if the disk stalls; they are then read once it has resumed.
+    pub(super) async fn open_appender(
+        &self,
+        objects: &[(Object, u64)],
+    ) -> Option<(Appender<S>, Found)> {
+        let (appender, found) = match Appender::open(self.files.aof.clone(), objects).await {
+            Ok(opened) => opened,
+            Err(error) => {
+                *self.files.unopened.lock() = Some(objects.to_vec());
+                self.status.lock().trouble = Some(error);
+                return None;
+            }
+        };
+        self.note_files(&appender);
+        self.status.lock().rewritten_bytes = appender.sizes().0;
+        self.feed.advance_time(found.listed_s.saturating_mul(1000));
+        Some((appender, found))
+    }
+
     /// Opens the AOF. Returns whether it has to be rewritten.
     async fn open_aof(&self, contents: &Contents, reaches: &SortedMap<u32, Progress>) -> bool {
-        let (appender, found) =
-            Appender::open(self.context.storage().clone(), &contents.objects).await;
-        self.note_files(&appender);
-        {
-            let mut status = self.status.lock();
-            status.rewritten_bytes = status.base_bytes;
-        }
+        let Some((appender, found)) = self.open_appender(&contents.objects).await else {
+            return false;
+        };
         *self.appender.lock().await = Some(appender);
-        self.feed.advance_time(found.listed_s.saturating_mul(1000));
         let Some(at) = found.at else {
             return true;
         };
@@ -74,7 +88,11 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.libraries.lock().may_be_stale = true;
         if is_incomplete {
             tracing::warn!("AOF does not match the store; writing a new base file");
-            self.feed.gap(self.context.runtime().wall_ms(), None);
+            match lost_entries {
+                // The missing writes may be as old as the file's end, for example after a crash during a stall.
+                0 => self.feed.gap_since(found.time_s, None),
+                _ => self.feed.gap(self.context.runtime().wall_ms(), None),
+            };
         }
         is_incomplete || found.has_gap
     }
@@ -83,7 +101,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let has = |object: &Object| contents.objects.iter().any(|(other, _)| other == object);
         let draft = draft_of(DUMP);
         if has(&draft)
-            && let Err(error) = self.context.storage().remove(vec![draft]).await
+            && let Err(error) = self.files.rdb.remove(vec![draft]).await
         {
             tracing::warn!(%error, "cannot remove temporary snapshot file");
         }

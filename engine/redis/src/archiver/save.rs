@@ -38,7 +38,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     /// Reads what the present snapshot records about itself.
     pub(super) async fn read_dump(&self) -> Result<Dumped> {
         let object = Object::Archive(DUMP.into());
-        let reader = self.context.storage().open(object.clone()).await?;
+        let reader = self.files.rdb.open(object.clone()).await?;
         let mut reader = Reader::open(reader, object).await?;
         let mut dumped = Dumped::default();
         // These come first.

@@ -14,8 +14,12 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             (jobs.stats(Kind::Rewrite, now), jobs.stats(Kind::Save, now))
         };
         let changes = self.changes_since_saved();
+        // With the archive disabled, no task would notice the end of a stalled SAVE.
+        self.files.rdb.try_resume();
+        let is_stalled = self.files.is_stalled();
         let status = self.status.lock();
         ArchiveStats {
+            is_stalled,
             aof: AofStats {
                 is_enabled: self.options.aof,
                 trouble: status.trouble.clone(),

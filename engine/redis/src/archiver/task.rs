@@ -29,6 +29,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             if let Err(error) = written {
                 self.break_archive(error).await;
             }
+            self.resume_after_stall().await;
             if is_last {
                 break;
             }
@@ -68,6 +69,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let Some(appender) = appender.as_mut().filter(|appender| appender.is_open()) else {
             return Ok(());
         };
+        // A rewrite or retention may have stalled.
+        self.files.aof.check()?;
         let is_asked = self.is_sync_wanted();
         self.write_out(appender, batch).await?;
         let must_resolve = self.must_resolve.swap(false, SeqCst);
@@ -114,7 +117,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         if !self.context.is_stopping() {
             tracing::error!(%error, "cannot write the AOF; continuing without it until a rewrite succeeds");
         }
-        self.feed.stop();
+        let gap_s = self.feed.stop();
         self.clears.lock().clear();
         self.pinned.lock().clear();
         {
@@ -123,7 +126,6 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             status.breaks += 1;
         }
         self.context.notify();
-        let gap_s = self.feed.time_ms() / 1000;
         if let Some(appender) = &mut *self.appender.lock().await {
             appender.close(gap_s).await;
             self.note_files(appender);
@@ -133,11 +135,11 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     /// Begins jobs that are due, and removes history that is too old.
     async fn begin_due_jobs(&self) {
         let options = &self.options;
-        if options.aof && self.is_rewrite_due() {
+        if options.aof && !self.files.is_stalled() && self.is_rewrite_due() {
             // If another job is running, this one stays due.
             let _begun = self.begin_job(Kind::Rewrite, false);
         }
-        if self.is_save_due() {
+        if !self.files.rdb.is_stalled() && self.is_save_due() {
             let _begun = self.begin_job(Kind::Save, false);
         }
         if let Some(Err(error)) = self.retain_history().await {
@@ -183,7 +185,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 
     async fn retain_history(&self) -> Option<Result<()>> {
         let options = &self.options;
-        if self.status.lock().history_bytes == 0 {
+        if self.status.lock().history_bytes == 0 || self.files.aof.is_stalled() {
             return None;
         }
         let mut appender = self.appender.lock().await;

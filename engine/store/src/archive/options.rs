@@ -49,6 +49,8 @@ pub struct ArchiveOptions {
     /// How often a snapshot (RDB) is written if something has changed; `None` for only on request. An open store takes
     /// several points instead (`CONFIG SET save`).
     pub save_every: Option<Duration>,
+    /// How long an operation on an archive file may take before the store continues without it; `None` for no limit.
+    pub stall_timeout: Option<Duration>,
 }
 
 impl Default for ArchiveOptions {
@@ -61,6 +63,7 @@ impl Default for ArchiveOptions {
             retain: Duration::from_secs(24 * 3600),
             retain_bytes: 1 << 30,
             save_every: None,
+            stall_timeout: None,
         }
     }
 }

@@ -9,6 +9,8 @@ pub struct ArchiveStats {
     pub aof: AofStats,
     /// Snapshots.
     pub rdb: RdbStats,
+    /// Whether an operation on an AOF or RDB file has exceeded the stall timeout and is still pending.
+    pub is_stalled: bool,
 }
 
 /// The AOF's state.

@@ -124,6 +124,7 @@ impl ArchiveSettings {
             retain_bytes: self.archive_retain.bytes,
             // The store hears of all points once it is open.
             save_every: self.save.longest(),
+            ..ArchiveOptions::default()
         }
     }
 

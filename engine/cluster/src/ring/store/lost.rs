@@ -3,14 +3,22 @@
 //! One line for each entry, for people: range, index, term, time and the command's words. It only grows.
 
 use std::fmt::Write as _;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::RangeStore;
 use crate::ring::entry::{Content, Entry, EntryExt as _};
 use crate::ring::ids::{LogId, META, RangeId};
 use trilith_redis::command::command_in;
+use trilith_store::archive::draft_of;
+use trilith_store::db::Context;
 use trilith_store::storage::{Durability, Reader, Writer};
-use trilith_store::{ErrorKind, Object, Result, Runtime, Storage};
+use trilith_store::task::{Task, stall_timer, with_timeout};
+use trilith_store::turns::Turns;
+use trilith_store::{ErrorKind, Object, Result, Runtime, Storage, Work};
 
 /// The file's name in the archive.
 pub const LOST_WRITES: &str = "lost-writes.txt";
@@ -19,8 +27,82 @@ fn object() -> Object {
     Object::Archive(LOST_WRITES.into())
 }
 
+/// Memory for lines that wait for a stalled disk. Once it is full, further lines are only counted.
+const MAX_BACKLOG_BYTES: usize = 8 << 20;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+type Appending = Pin<Box<dyn Task<Result<()>>>>;
+
+/// The state of the file's writers.
+#[derive(Default)]
+pub(super) struct LostWrites {
+    /// Held while a caller waits for the file.
+    turns: Turns,
+    /// Present from a stall until the background task has written all lines.
+    backlog: Mutex<Option<Backlog>>,
+}
+
+/// Lines that wait behind a stalled write.
+#[derive(Default)]
+struct Backlog {
+    lines: String,
+    omitted: usize,
+}
+
+impl Backlog {
+    fn add(&mut self, lines: &str) {
+        for line in lines.split_inclusive('\n') {
+            match self.lines.len() < MAX_BACKLOG_BYTES {
+                true => self.lines.push_str(line),
+                false => self.omitted += 1,
+            }
+        }
+    }
+}
+
+impl LostWrites {
+    /// Completes the stalled write of `lines`, then writes the backlog.
+    async fn write_backlog<S: Storage, R: Runtime>(
+        &self,
+        context: &Context<S, R>,
+        mut lines: String,
+        mut appending: Appending,
+    ) {
+        loop {
+            if appending.await.is_err() {
+                context.sleep(RETRY_INTERVAL).await;
+                if context.is_stopping() {
+                    return;
+                }
+            } else if let Some(next) = self.take_backlog() {
+                lines = next;
+            } else {
+                return tracing::info!("archive/{LOST_WRITES} is up to date again");
+            }
+            appending = start_append(context.storage(), lines.clone());
+        }
+    }
+
+    /// Takes the waiting lines, or ends the backlog if there are none.
+    fn take_backlog(&self) -> Option<String> {
+        let mut backlog = self.backlog.lock();
+        let Backlog { mut lines, omitted } =
+            backlog.take().filter(|backlog| !backlog.lines.is_empty())?;
+        *backlog = Some(Backlog::default());
+        if omitted > 0 {
+            // Writing to a string does not fail.
+            let _ = writeln!(
+                lines,
+                "{omitted} entries omitted while the disk was stalled"
+            );
+        }
+        Some(lines)
+    }
+}
+
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Writes entries to the lost-writes file, and syncs it. `behind` is the last entry that is not lost.
+    /// Writes entries to the lost-writes file, and syncs it. `behind` is the last entry that is not lost. After the stall
+    /// timeout it returns all the same, and the entries are written in the background.
     ///
     /// # Errors
     /// Those of storage; nothing may be discarded then.
@@ -30,50 +112,36 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         entries: &[Arc<Entry>],
         behind: LogId,
     ) -> Result<()> {
-        self.with_room(|| self.try_to_write_lost(range, entries, behind))
-            .await
-    }
-
-    async fn try_to_write_lost(
-        &self,
-        range: RangeId,
-        entries: &[Arc<Entry>],
-        behind: LogId,
-    ) -> Result<()> {
-        let _one_at_a_time = self.inner.lost.wait().await;
-        let there = self.open_lost().await?;
-        let mut text = String::new();
-        if let Some(reader) = &there
-            && !reader.is_empty()
-            && *reader.read_at(reader.len() - 1, 1).await? != *b"\n"
-        {
-            // A crash has torn the last line.
-            text.push('\n');
-        }
+        let mut lines = String::new();
         for entry in entries {
-            write_line(&mut text, range, entry, behind);
+            write_line(&mut lines, range, entry, behind);
         }
-        let Some(reader) = there else {
-            return self.create_lost(text.as_bytes()).await;
-        };
-        let writer = self.inner.storage.resume(object(), reader.len()).await?;
-        match settle(writer, text.as_bytes()).await {
-            // Once a sync has failed, nothing makes what is appended to that file durable.
-            Err(error) if error.kind() == ErrorKind::Failed => {
-                let mut bytes = read_all(&reader).await?;
-                bytes.extend_from_slice(text.as_bytes());
-                self.create_lost(&bytes).await
-            }
-            settled => settled,
-        }
+        self.with_room(|| self.try_to_write_lost(&lines)).await
     }
 
-    /// Writes a new file, and replaces the old one with it once it is durable.
-    async fn create_lost(&self, bytes: &[u8]) -> Result<()> {
-        let storage = &self.inner.storage;
-        let overlay = Object::Archive(format!("{LOST_WRITES}.draft").into());
-        settle(storage.create(overlay.clone()).await?, bytes).await?;
-        storage.replace(overlay, object()).await
+    async fn try_to_write_lost(&self, lines: &str) -> Result<()> {
+        let LostWrites { turns, backlog } = &*self.inner.lost;
+        let _one_at_a_time = turns.wait().await;
+        if let Some(backlog) = &mut *backlog.lock() {
+            backlog.add(lines);
+            return Ok(());
+        }
+        let context = self.ranges().context();
+        let mut appending = start_append(&self.inner.storage, lines.to_owned());
+        let timeout = context.options().archive.stall_timeout;
+        let timer = pin!(stall_timer(context.runtime().clone(), timeout));
+        if let Some(result) = with_timeout(appending.as_mut(), timer).await {
+            return result;
+        }
+        tracing::warn!("archive/{LOST_WRITES} is stalled; keeping its new lines in memory");
+        *backlog.lock() = Some(Backlog::default());
+        let (lost, context) = (Arc::clone(&self.inner.lost), Arc::clone(context));
+        let lines = lines.to_owned();
+        // Not a task of the context, for which closing the store would wait.
+        context.runtime().clone().spawn(Work::Archive, async move {
+            lost.write_backlog(&context, lines, appending).await;
+        });
+        Ok(())
     }
 
     /// The lines of the lost-writes file.
@@ -81,20 +149,52 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// Those of storage.
     pub async fn lost(&self) -> Result<Vec<String>> {
-        let Some(reader) = self.open_lost().await? else {
+        let Some(reader) = open(&self.inner.storage).await? else {
             return Ok(Vec::new());
         };
         let bytes = read_all(&reader).await?;
         let text = String::from_utf8_lossy(&bytes);
         Ok(text.lines().map(str::to_owned).collect())
     }
+}
 
-    async fn open_lost(&self) -> Result<Option<S::Reader>> {
-        match self.inner.storage.open(object()).await {
-            Ok(reader) => Ok(Some(reader)),
-            Err(error) if error.kind() == ErrorKind::Missing => Ok(None),
-            Err(error) => Err(error),
+fn start_append(storage: &impl Storage, lines: String) -> Appending {
+    let storage = storage.clone();
+    Box::pin(async move { append(&storage, lines).await })
+}
+
+async fn append(storage: &impl Storage, mut lines: String) -> Result<()> {
+    let Some(reader) = open(storage).await? else {
+        return create(storage, lines.as_bytes()).await;
+    };
+    if !reader.is_empty() && *reader.read_at(reader.len() - 1, 1).await? != *b"\n" {
+        // A crash has torn the last line.
+        lines.insert(0, '\n');
+    }
+    let writer = storage.resume(object(), reader.len()).await?;
+    match settle(writer, lines.as_bytes()).await {
+        // Once a sync has failed, nothing makes what is appended to that file durable.
+        Err(error) if error.kind() == ErrorKind::Failed => {
+            let mut bytes = read_all(&reader).await?;
+            bytes.extend_from_slice(lines.as_bytes());
+            create(storage, &bytes).await
         }
+        settled => settled,
+    }
+}
+
+/// Writes a new file, and replaces the old one with it once it is durable.
+async fn create(storage: &impl Storage, bytes: &[u8]) -> Result<()> {
+    let draft = draft_of(LOST_WRITES);
+    settle(storage.create(draft.clone()).await?, bytes).await?;
+    storage.replace(draft, object()).await
+}
+
+async fn open<S: Storage>(storage: &S) -> Result<Option<S::Reader>> {
+    match storage.open(object()).await {
+        Ok(reader) => Ok(Some(reader)),
+        Err(error) if error.kind() == ErrorKind::Missing => Ok(None),
+        Err(error) => Err(error),
     }
 }
 

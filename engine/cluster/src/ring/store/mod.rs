@@ -98,8 +98,7 @@ struct Inner<S: Storage, R: Runtime> {
     storage: S,
     /// Stored parts of leaders' snapshots that are yet to be installed.
     incoming: Mutex<SortedMap<RangeId, Ingest<S, R>>>,
-    /// Held while the lost-writes file is written.
-    lost: Turns,
+    lost: Arc<lost::LostWrites>,
     /// Operations that wait for room.
     waits: Mutex<room::Waits>,
     /// The sizes of collections that new entries state.
@@ -160,7 +159,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             archiver,
             storage,
             incoming: Mutex::new(incoming.into_iter().collect()),
-            lost: Turns::default(),
+            lost: Arc::default(),
             holds: holds::Holds::default(),
             waits: Mutex::default(),
             limits: Mutex::default(),

@@ -8,11 +8,15 @@
 //! *hidden*, which means that no manifest names it, until there is a base to go before it.
 
 mod open;
+mod repair;
 
 use super::aof::{File, Kind, Manifest, Missing, Positions, checksum, encode, names};
-use super::draft_of;
 use super::feed::Batch;
+use super::timed::TimedFile;
+use super::{TimedStorage, draft_of};
 use crate::Mode;
+pub(crate) use open::Found;
+use repair::Unended;
 use trilith_store::crc32;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::{Durability, Writer as _};
@@ -26,9 +30,11 @@ const PIECE_BYTES: usize = 1 << 20;
 
 /// See the [module](self).
 pub(crate) struct Appender<S: Storage> {
-    storage: S,
+    storage: TimedStorage<S>,
     /// As it is stored.
     manifest: Manifest,
+    /// Replacing the stored manifest has failed, so it may be either the old or the new one.
+    is_manifest_unknown: bool,
     current: Option<Current<S::Writer>>,
     /// Up to which entry the files have everything of each range.
     at: SortedMap<u32, u64>,
@@ -54,17 +60,10 @@ pub(crate) struct Appender<S: Storage> {
     unended: Option<Unended>,
 }
 
-/// A file that is not appended to any more: its name, how far it is whole, and since when changes are missing.
-struct Unended {
-    name: String,
-    whole: u64,
-    gap_s: u64,
-}
-
 /// The file that is appended to.
 struct Current<W> {
     file: File,
-    writer: W,
+    writer: TimedFile<W>,
     /// The manifest does not name it yet.
     is_hidden: bool,
     bytes: u64,
@@ -126,8 +125,12 @@ impl<S: Storage> Appender<S> {
             current.bytes = current.writer.append(&line)?;
         }
         current.sum.update(&batch.bytes);
-        // In pieces, so that the storage need not buffer all of it.
-        for piece in batch.bytes.chunks(PIECE_BYTES) {
+        // In pieces, so that the storage need not buffer all of it, and a slow disk shows progress.
+        for (number, piece) in batch.bytes.chunks(PIECE_BYTES).enumerate() {
+            if number > 0 {
+                let settled = current.writer.settle(current.bytes, Durability::Written);
+                settled.await?;
+            }
             current.bytes = current.writer.append(piece)?;
         }
         if batch.is_partial {
@@ -194,7 +197,7 @@ impl<S: Storage> Appender<S> {
     /// As [`Self::write`].
     pub async fn begin(&mut self, at: SortedMap<u32, u64>, time_s: u64) -> Result<()> {
         (self.at, self.time_s) = (at, time_s);
-        (self.gap, self.gap_before) = (None, None);
+        self.gap_before = Missing::joined(self.gap_before.take(), self.gap.take());
         self.end_file().await;
         // If the file before does not record the gap, the skipped number does.
         let seq = self.last_increment + if self.follows { 1 } else { 2 };
@@ -234,55 +237,6 @@ impl<S: Storage> Appender<S> {
             whole: bytes,
             sum: crc32::Hasher::new(),
         })
-    }
-
-    /// Ends the present file, which may have failed: cuts off an incomplete write, and records that changes are missing
-    /// from there on. A hidden file is removed.
-    pub async fn close(&mut self, gap_s: u64) {
-        let Some(current) = self.current.take() else {
-            return;
-        };
-        let object = names::in_folder(&current.file.name);
-        if current.is_hidden {
-            drop(current);
-            if let Err(error) = self.storage.remove(vec![object]).await {
-                tracing::warn!(%error, "cannot remove unused AOF file");
-            }
-            return;
-        }
-        self.sizes.insert(current.file.name.clone(), current.whole);
-        self.unended = Some(Unended {
-            name: current.file.name,
-            whole: current.whole,
-            gap_s,
-        });
-        self.end_file().await;
-    }
-
-    /// Ends a file that is not appended to any more, if there is one.
-    async fn end_file(&mut self) {
-        let Some(file) = self.unended.take() else {
-            return;
-        };
-        self.lines.clear();
-        encode::gap(&mut self.lines, file.gap_s);
-        checksum::end(&mut self.lines, b"");
-        let object = names::in_folder(&file.name);
-        let ended = async {
-            let mut writer = self.storage.resume(object, file.whole).await?;
-            let bytes = writer.append(&self.lines)?;
-            writer.settle(bytes, Durability::Synced).await?;
-            Ok::<u64, Error>(bytes)
-        };
-        let ended = ended.await;
-        self.follows = ended.is_ok();
-        match ended {
-            Ok(bytes) => _ = self.sizes.insert(file.name, bytes),
-            Err(error) => {
-                tracing::debug!(%error, "cannot finalize the last AOF file");
-                self.unended = Some(file);
-            }
-        }
     }
 
     /// The name of the next base, and its number.
@@ -409,8 +363,9 @@ impl<S: Storage> Appender<S> {
         let bytes = writer.append(&next.encode())?;
         writer.settle(bytes, Durability::Synced).await?;
         drop(writer);
+        self.is_manifest_unknown = true;
         self.storage.replace(draft, object).await?;
-        self.manifest = next;
+        (self.manifest, self.is_manifest_unknown) = (next, false);
         Ok(())
     }
 }

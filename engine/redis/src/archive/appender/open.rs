@@ -2,10 +2,10 @@
 //! left.
 
 use super::{Appender, Current};
-use crate::archive::DRAFT_SUFFIX;
 use crate::archive::aof::{
     File, Item, Line, Manifest, Missing, Positions, Reader, checksum, names, ranges_of_line,
 };
+use crate::archive::{DRAFT_SUFFIX, TimedStorage};
 use trilith_store::crc32;
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::Reader as _;
@@ -29,10 +29,17 @@ pub(crate) struct Found {
 impl<S: Storage> Appender<S> {
     /// Opens the AOF, if there is one, to continue it; `objects` are all objects and their lengths. Files that cannot
     /// be continued are left as they are.
-    pub async fn open(storage: S, objects: &[(Object, u64)]) -> (Self, Found) {
+    ///
+    /// # Errors
+    /// Only if the storage has stalled, which says nothing about the files.
+    pub async fn open(
+        storage: TimedStorage<S>,
+        objects: &[(Object, u64)],
+    ) -> Result<(Self, Found)> {
         let mut this = Self {
             storage,
             manifest: Manifest::default(),
+            is_manifest_unknown: false,
             current: None,
             at: SortedMap::new(),
             time_s: 0,
@@ -53,10 +60,12 @@ impl<S: Storage> Appender<S> {
         }
         if there.contains_key(names::manifest_name(names::STEM).as_str()) {
             let mut opened = this.read_manifest(&there).await;
+            this.storage.check()?;
             match &opened {
                 Ok(()) => opened = this.resume(&there).await,
                 Err(_) => this.lay_aside().await,
             }
+            this.storage.check()?;
             if let Err(error) = opened {
                 tracing::error!(%error, "cannot resume the AOF; writing a new base file");
             }
@@ -68,7 +77,7 @@ impl<S: Storage> Appender<S> {
             time_s: this.time_s,
             listed_s: times.max().unwrap_or(0),
         };
-        (this, found)
+        Ok((this, found))
     }
 
     /// Renames a manifest that cannot be used, and leaves its files for people to look at.

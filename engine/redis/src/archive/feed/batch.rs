@@ -14,6 +14,8 @@ pub(crate) struct Batch {
     pub at: Vec<(u32, u64)>,
     /// All of the first so many entries are in the files then.
     pub entries: u64,
+    /// The second of the oldest change, or an earlier one.
+    pub from_s: Option<u64>,
     /// The second of the newest entry.
     pub time_s: u64,
     /// Changes that are missing from the commands.
@@ -31,6 +33,7 @@ impl Batch {
             self.bytes = Vec::new();
         }
         self.at.clear();
+        self.from_s = None;
         self.gap = None;
         self.ends_file = false;
         self.is_partial = false;

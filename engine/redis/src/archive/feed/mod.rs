@@ -63,6 +63,10 @@ struct State {
     staged: Vec<u32>,
     /// Whether commands were added since the last annotation.
     is_in_run: bool,
+    /// The second of the oldest change that is not in a batch yet.
+    waiting_from_s: Option<u64>,
+    /// The second of the oldest change in the batch that is being written, or that was dropped when the feed stopped.
+    unwritten_from_s: Option<u64>,
 }
 
 /// The position of a range.
@@ -133,17 +137,23 @@ impl Feed {
         self.is_on.store(true, Relaxed);
     }
 
-    /// Stops adding, and drops what waits.
-    pub fn stop(&self) {
+    /// Stops adding, and drops what waits. Returns the second from which changes are missing in the files.
+    pub fn stop(&self) -> u64 {
         let mut state = self.state.lock();
         let (entries, time_ms) = (state.entries, state.time_ms);
+        let gap_s = (state.unwritten_from_s)
+            .or(state.sealed.as_ref().and_then(|sealed| sealed.from_s))
+            .or(state.waiting_from_s)
+            .unwrap_or(time_ms / 1000);
         *state = State {
             entries,
             time_ms,
+            unwritten_from_s: Some(gap_s),
             ..State::default()
         };
         self.note(&state);
         self.is_on.store(false, Relaxed);
+        gap_s
     }
 
     /// Entries so far, including those of held ranges. Those of an unfinished atomic batch are not counted: a task that
@@ -196,6 +206,7 @@ impl Feed {
             return false;
         }
         state.time_ms = state.time_ms.max(time_ms);
+        state.note_waiting();
         let before = state.entries;
         state.entries += 1;
         let held = Held {
@@ -300,9 +311,14 @@ impl Feed {
     /// Adds a gap: a change that is missing from the commands, of these ranges, or of any. Returns the entries so far,
     /// this one included.
     pub fn gap(&self, now_ms: u64, of: Option<SortedSet<u32>>) -> u64 {
+        self.gap_since(self.time_ms().max(now_ms) / 1000, of)
+    }
+
+    /// As [`Self::gap`], for changes that may be older than the newest entry.
+    pub fn gap_since(&self, since_s: u64, of: Option<SortedSet<u32>>) -> u64 {
         let mut state = self.state.lock();
         if self.is_on() {
-            let since_s = state.time_ms.max(now_ms) / 1000;
+            state.waiting_from_s = Some(since_s.min(state.waiting_from_s.unwrap_or(since_s)));
             let missing = Missing { since_s, of };
             match &mut state.unit {
                 Some(unit) => unit.gap = Missing::joined(unit.gap.take(), Some(missing)),
@@ -341,15 +357,19 @@ impl Feed {
         state.sealed = Some(batch);
     }
 
-    /// Takes everything that waits, up to the open unit. False if that is nothing.
+    /// Takes everything that waits, up to the open unit. False if that is nothing. The previous batch has been written.
     pub fn take(&self, batch: &mut Batch) -> bool {
         batch.clear();
         let mut state = self.state.lock();
         if let Some(sealed) = state.sealed.take() {
             *batch = sealed;
+            state.unwritten_from_s = batch.from_s;
             return true;
         }
         let is_any = state.fill(batch);
+        if self.is_on() {
+            state.unwritten_from_s = batch.from_s;
+        }
         self.note(&state);
         is_any
     }

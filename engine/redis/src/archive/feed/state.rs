@@ -86,8 +86,14 @@ impl State {
         self.is_in_run = false;
     }
 
+    /// Records the present second as that of the oldest waiting change, unless an older one waits.
+    pub(super) fn note_waiting(&mut self) {
+        self.waiting_from_s.get_or_insert(self.time_ms / 1000);
+    }
+
     /// If a new second has begun, adds the positions at the end of the one before, and the new timestamp.
     pub(super) fn stamp(&mut self) {
+        self.note_waiting();
         let time_s = self.time_ms / 1000;
         if time_s > self.stamped_s {
             self.mark();
@@ -105,6 +111,10 @@ impl State {
         let complete = self.complete_bytes();
         if complete == 0 && self.touched.is_empty() {
             return self.spill(batch);
+        }
+        batch.from_s = batch.from_s.or(self.waiting_from_s);
+        if self.unit.is_none() && self.held.is_empty() {
+            self.waiting_from_s = None;
         }
         let end = batch.bytes.len() + complete;
         if batch.bytes.is_empty() {

@@ -204,6 +204,11 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         self.woken.wait_at_most(slept, check).await;
     }
 
+    /// Waits until background tasks are asked to end.
+    pub(crate) fn await_stop(&self) -> impl Future<Output = ()> {
+        self.woken.wait(|| self.is_stopping().then_some(()))
+    }
+
     pub(crate) fn wake_sleepers(&self) {
         self.woken.notify();
     }

@@ -14,6 +14,7 @@ mod gather;
 mod load;
 mod note;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -24,6 +25,7 @@ use super::context::Context;
 use super::tree::Tree;
 use crate::archive::draft_of;
 use crate::storage::Contents;
+use crate::task::{stall_timer, with_timeout};
 use crate::{Runtime, Storage, Work};
 
 /// About how long a close waits for the keys to be recorded; after that the older file stays.
@@ -93,16 +95,33 @@ pub(super) fn start<S: Storage, R: Runtime>(
         tree: Arc::clone(tree),
     };
     context.spawn(Work::Warm, async move {
-        if has_draft {
-            task.context.discard(vec![draft_of(format::NAME)]).await;
-        }
-        if !has_note || task.load_hot_keys().await {
-            task.note_forever(every).await;
+        let work = pin!(async {
+            if has_draft {
+                task.context.discard(vec![draft_of(format::NAME)]).await;
+            }
+            if !has_note || task.load_hot_keys().await {
+                task.note_forever(every).await;
+            }
+        });
+        let timer = pin!(task.close_timer());
+        if with_timeout(work, timer).await.is_none() {
+            tracing::warn!("the disk is stalled; closing without saving the hot-key list");
         }
     });
 }
 
 impl<S: Storage, R: Runtime> Task<S, R> {
+    /// Completes when a close has waited long enough for a stalled file. That is half of the stall timeout, because the
+    /// close may have waited for the AOF already.
+    async fn close_timer(&self) {
+        let timeout = self.context.options.archive.stall_timeout;
+        if timeout.is_some() {
+            self.context.await_stop().await;
+        }
+        let runtime = self.context.runtime.clone();
+        stall_timer(runtime, timeout.map(|timeout| timeout / 2)).await;
+    }
+
     /// Records the keys in use from time to time, and when the store is closed.
     async fn note_forever(&self, every: Duration) {
         loop {

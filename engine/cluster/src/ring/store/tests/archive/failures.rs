@@ -6,13 +6,13 @@ use trilith_store::Storage;
 use trilith_store::storage::Reader as _;
 use trilith_store::storage::faulty::{Fault, Op, OpKind, When};
 
-fn is_of_archive(op: &Op) -> bool {
+pub(super) fn is_of_archive(op: &Op) -> bool {
     op.objects
         .iter()
         .any(|object| matches!(object, Object::Archive(_)))
 }
 
-fn is_of_increment(op: &Op) -> bool {
+pub(super) fn is_of_increment(op: &Op) -> bool {
     op.objects
         .iter()
         .any(|object| object.to_string().ends_with(".incr.aof"))
@@ -20,7 +20,7 @@ fn is_of_increment(op: &Op) -> bool {
 
 /// It has been healed, and has everything.
 #[track_caller]
-fn check_healed(store: &Archiving) {
+pub(super) fn check_healed(store: &Archiving) {
     store.until(|stats| stats.aof.trouble.is_none() && stats.aof.gap_s.is_none());
     store.check();
     assert!(!store.files().has_gap);
@@ -69,7 +69,7 @@ fn without_room_for_the_archive_the_store_goes_on_and_the_archive_comes_back() {
     assert_eq!(store.files().model, contents(&store.process));
 }
 
-fn ends_with_gap(storage: &FaultyStorage, object: &Object) -> bool {
+pub(super) fn ends_with_gap(storage: &FaultyStorage, object: &Object) -> bool {
     futures_lite::future::block_on(async {
         let storage = storage.survivor(CrashMode::ProcessKilled);
         let reader = storage.open(object.clone()).await.unwrap();

@@ -10,6 +10,7 @@ mod lists;
 mod live;
 mod replace;
 mod saves;
+mod stalls;
 
 use std::time::Duration;
 

@@ -1,0 +1,66 @@
+//! Stalls of the archive's disk, and resuming after them.
+//!
+//! An operation that exceeds the stall timeout fails, and the usual error handling drops the feed and the pinned states.
+//! Nothing is retried until the operation has completed. The AOF then gets its gap annotation, and a rewrite follows.
+
+use parking_lot::Mutex;
+
+use super::Archiver;
+use crate::archive::TimedStorage;
+use trilith_store::db::Context;
+use trilith_store::{Object, Runtime, Storage};
+
+/// Access to the archive's files. The two kinds stall separately, so that a stalled snapshot causes no gap.
+pub(super) struct Files<S> {
+    /// Incremental files and the manifest.
+    pub aof: TimedStorage<S>,
+    /// Snapshots and bases.
+    pub rdb: TimedStorage<S>,
+    /// The storage's objects at startup, while a stall keeps the AOF from being opened.
+    pub unopened: Mutex<Option<Vec<(Object, u64)>>>,
+}
+
+impl<S: Storage> Files<S> {
+    pub fn new<R: Runtime>(context: &Context<S, R>) -> Self {
+        let timeout = context.options().archive.stall_timeout;
+        let timed = || {
+            TimedStorage::new(
+                context.storage().clone(),
+                context.runtime().clone(),
+                timeout,
+            )
+        };
+        Self {
+            aof: timed(),
+            rdb: timed(),
+            unopened: Mutex::default(),
+        }
+    }
+
+    pub fn is_stalled(&self) -> bool {
+        self.aof.is_stalled() || self.rdb.is_stalled()
+    }
+}
+
+impl<S: Storage, R: Runtime> Archiver<S, R> {
+    /// Ends the stalls whose operations have completed, and records the gap in the AOF.
+    pub(super) async fn resume_after_stall(&self) {
+        self.files.rdb.try_resume();
+        // The feed has to stop first: the file may end with a part of the failed write.
+        if self.feed.is_on() || !self.files.aof.try_resume() {
+            return;
+        }
+        let mut appender = self.appender.lock().await;
+        let unopened = self.files.unopened.lock().take();
+        if let Some(objects) = unopened
+            && let Some((opened, found)) = self.open_appender(&objects).await
+        {
+            self.feed.advance_time(found.time_s.saturating_mul(1000));
+            appender.insert(opened).close(found.time_s).await;
+        }
+        if let Some(appender) = &mut *appender {
+            appender.end_file().await;
+            self.note_files(appender);
+        }
+    }
+}
