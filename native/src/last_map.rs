@@ -4,43 +4,31 @@
 //! each other. The file breaks the circle when all have ended at once: it tells where the others are, and which users
 //! there are. So a map is on disk before the node goes by it, and an older one never takes its place.
 
-use std::fs;
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use trilith::Durability;
 use trilith::ring::NodeId;
 use trilith::ring::driver::View;
 use trilith::ring::meta::Map;
 
 use crate::files::DataDir;
-use crate::sys::OpenMode;
+use crate::node_files;
 
 /// Its name, which no object of a store has.
-const NAME: &str = "cluster.json";
-const DRAFT: &str = "cluster.new";
+const NAME: &str = "cluster";
 
 /// How often it is compared with what is known, as the disk may have been full when that was news.
 const EVERY: Duration = Duration::from_millis(200);
 
-/// The file of the store in `data`.
-fn path_of(data: &Path) -> PathBuf {
-    data.join(NAME)
-}
-
 /// What is in the file; `None` if there is none that can be read.
 pub fn read(data: &Path) -> Option<Map> {
-    let path = path_of(data);
-    let text = fs::read(&path).ok()?;
-    let map = serde_json::from_slice(&text);
-    map.inspect_err(|error| {
-        tracing::warn!(path = %path.display(), %error, "cannot parse the saved cluster map");
-    })
-    .ok()
+    node_files::read(data, NAME, "the saved cluster map")
 }
 
 /// The file of a node that runs.
@@ -120,14 +108,7 @@ pub fn write(data: &Path, map: &Map) -> io::Result<()> {
 }
 
 fn write_in(dir: &DataDir, map: &Map) -> io::Result<()> {
-    // It tells what is kept of users' passwords.
-    let mut file = dir.run(|dir| dir.open_file(DRAFT.as_ref(), OpenMode::CreatePrivate))?;
-    file.write_all(&serde_json::to_vec_pretty(map)?)?;
-    file.sync_all()?;
-    dir.run(|dir| {
-        dir.rename(DRAFT.as_ref(), NAME.as_ref())?;
-        dir.sync(".".as_ref())
-    })
+    node_files::write(dir, NAME, map, Durability::Synced)
 }
 
 #[cfg(test)]
@@ -159,7 +140,7 @@ mod tests {
         assert_eq!(read(directory.path()), None);
         write(directory.path(), &map(1)).unwrap();
         assert_eq!(read(directory.path()), Some(map(1)));
-        fs::write(path_of(directory.path()), b"{").unwrap();
+        std::fs::write(directory.path().join("cluster.json"), b"{").unwrap();
         assert_eq!(read(directory.path()), None);
     }
 

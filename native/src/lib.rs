@@ -66,6 +66,8 @@ mod last_map;
 mod log_limit;
 #[cfg(feature = "operate")]
 pub mod maintain;
+#[cfg(feature = "server")]
+mod node_files;
 #[cfg(feature = "operate")]
 pub mod operate;
 #[cfg(any(feature = "server", feature = "bench", feature = "sim"))]

@@ -8,12 +8,15 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 #[cfg(unix)]
 use tokio::net::UnixStream;
 use tokio_rustls::TlsStream;
+use trilith::ring::driver::Client;
 
+use crate::sys;
 pub(crate) use web_socket::WebSocket;
 
 /// See the module.
@@ -32,7 +35,27 @@ impl Stream {
     }
 }
 
+/// The socket of a stream. A page has none, and the console does not retry writes.
+struct Socket<'a>(Option<SockRef<'a>>);
+
+impl Client for Socket<'_> {
+    fn has_hung_up(&self) -> bool {
+        self.0.as_ref().is_some_and(sys::has_hung_up)
+    }
+}
+
 impl trilith_frontend::Stream for Stream {
+    #[inline]
+    fn client(&self) -> impl Client {
+        Socket(match self {
+            Self::Plain(stream) => Some(stream.into()),
+            Self::Private(stream) => Some(stream.get_ref().0.into()),
+            #[cfg(unix)]
+            Self::Local(stream) => Some(stream.into()),
+            Self::Page(_) => None,
+        })
+    }
+
     fn poll_receive(
         &mut self,
         cx: &mut Context<'_>,

@@ -116,12 +116,12 @@ impl<H: Host> Connection<H> {
     pub fn new(stream: H::Stream, entry: Arc<Entry>, host: H, shared: Arc<Shared<H>>) -> Self {
         Self {
             client: Client::new(&shared.hub, Arc::clone(&entry), host.mode()),
+            batch: host.new_batch(),
             host,
             cluster_session: H::cluster_session(&shared, &entry.origin),
             quorums: Quorums::default(),
             wire: Wire::new(stream, Arc::clone(&shared), entry),
             reader: RequestReader::default(),
-            batch: Batch::default(),
             slots: Vec::new(),
             view: None,
             request: 0,

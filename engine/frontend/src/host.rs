@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
-use trilith_cluster::ring::driver::View;
+use trilith_cluster::ring::driver::{Client, View};
 use trilith_redis::command::table::unknown_command;
 use trilith_redis::command::{Command, Reply, Session, Task};
 use trilith_redis::resp::Foreign;
@@ -22,6 +22,9 @@ pub type Backpressure = Option<Pin<Box<dyn Task>>>;
 
 /// The transport of one connection.
 pub trait Stream {
+    /// Tells the driver whether the client has hung up. Only members of a cluster ask.
+    fn client(&self) -> impl Client {}
+
     /// Appends input to the spare capacity of `input`. Returns its length, which is 0 at the end of the stream.
     fn poll_receive(
         &mut self,

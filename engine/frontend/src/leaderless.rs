@@ -1,7 +1,7 @@
 //! Closes the connections of a standalone node that has no leader, so that its clients look for another node.
 //!
 //! A standalone client has no redirects to follow. It stays with a node that is cut off from the others for as long as
-//! the connection lasts. Subscribers are also closed while a full disk keeps their node from applying the log.
+//! the connection lasts. Subscribers are also closed while a full or stalled disk keeps their node from applying the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use trilith_cluster::ring::{Mode, NodeId};
 
 use super::shared::Shared;
 use crate::Host;
-use crate::stats::Trouble;
+use crate::stats::may_miss_changes;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -27,7 +27,7 @@ pub fn leader(view: &View) -> Option<NodeId> {
 
 /// Whether messages that others publish cannot reach this node's subscribers, because its store accepts no entries.
 pub fn misses_messages<H: Host>(host: &H) -> bool {
-    Trouble::of_node(host).is_some() && host.is_standalone_cluster() && !host.leads(0)
+    may_miss_changes(host) && host.is_standalone_cluster() && !host.leads(0)
 }
 
 /// See the module. Runs until the server stops.

@@ -1,6 +1,6 @@
 //! Keeps client-side caches honest while a replica here receives no changes.
 //!
-//! Invalidations come from applying the log. A follower with a full disk, or without a leader, applies nothing although
+//! Invalidations come from applying the log. A follower with a full or stalled disk, or without a leader, applies nothing although
 //! its keys may change elsewhere. Its tracked keys are invalidated when that begins, and none is tracked until it ends.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -10,7 +10,7 @@ use trilith_redis::slot::RANGE_COUNT;
 use trilith_session::Hub;
 
 use crate::Platform;
-use crate::stats::Trouble;
+use crate::stats::may_miss_changes;
 
 /// For each range, whether its replica was stale at the last check.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl StaleRanges {
         let (view, index) = (host.view(), range as usize);
         let has_leader = view.led.get(index) == Some(&true)
             && (view.routes.get(index)).is_some_and(|leader| !view.silent.contains(leader));
-        let is_current = (has_leader && Trouble::of_node(host).is_none()) || host.leads(range);
+        let is_current = (has_leader && !may_miss_changes(host)) || host.leads(range);
         let was_stale = self.0[index].swap(!is_current, SeqCst);
         if !is_current && !was_stale {
             hub.invalidate_range(host.mode(), range);

@@ -17,7 +17,7 @@ pub use report::{ClusterInfo, Lines, Process};
 pub(crate) use samples::Samples;
 pub use store::of_driver;
 pub(crate) use store::stats_of;
-pub use trouble::{Trouble, brief, describe_corruption};
+pub use trouble::{Trouble, brief, describe_corruption, may_miss_changes};
 
 /// Node statistics, as reported by `INFO` and `/metrics`.
 #[derive(Clone, Debug, Default)]

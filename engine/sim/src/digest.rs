@@ -46,13 +46,17 @@ impl Digest {
         for said in &packet.said {
             match said {
                 Said::Replica(message) => self.add_message(message),
-                Said::Asked(asked) | Said::AskedInTerm { asked, .. } => {
+                Said::Asked(asked)
+                | Said::AskedInTerm { asked, .. }
+                | Said::Request { asked, .. } => {
                     self.add_all([1, asked.request, u64::from(asked.range)])
                 }
                 Said::Answered { request, .. } => self.add_all([2, *request]),
                 Said::Map(_) | Said::Greeting => self.add(3),
                 // These are left out of the digest.
                 Said::Led(_)
+                | Said::Health(_)
+                | Said::Extend { .. }
                 | Said::Quota(_)
                 | Said::LargeTransfer(_)
                 | Said::Hold { .. }

@@ -31,7 +31,7 @@ pub(super) async fn execute_observed(
         ..how
     };
     while !batch.is_empty() {
-        for reply in node.execute_some(&mut batch, how).await {
+        for reply in node.execute_some(&mut batch, how, &()).await {
             observe(&reply);
             replies.push(receive(reply).await);
         }
@@ -61,7 +61,7 @@ pub(super) async fn execute_unencoded(node: &Node, command: Command, how: Consis
     }
     let mut batch = Batch::default();
     batch.push(command);
-    let mut replies = node.execute_some(&mut batch, how).await;
+    let mut replies = node.execute_some(&mut batch, how, &()).await;
     replies.pop().unwrap_or(Reply::Null)
 }
 

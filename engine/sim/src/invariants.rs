@@ -356,7 +356,9 @@ impl Invariants {
     pub(super) fn sent(&mut self, packet: &Packet) {
         for message in &packet.said {
             match message {
-                Said::Asked(asked) | Said::AskedInTerm { asked, .. } => {
+                Said::Asked(asked)
+                | Said::AskedInTerm { asked, .. }
+                | Said::Request { asked, .. } => {
                     let sender = (packet.from, asked.request);
                     self.forwarded.insert(sender, asked.range);
                 }

@@ -10,6 +10,7 @@ use super::disk::paced;
 use super::named_enum::named_enum;
 use super::wire::Node;
 use trilith_cluster::ring::driver::Start;
+use trilith_cluster::ring::health::Condition;
 use trilith_cluster::ring::node::Packet;
 use trilith_cluster::ring::{NodeId, RangeId};
 use trilith_redis::command::{Command, Reply};
@@ -95,6 +96,17 @@ impl Machine {
     /// Whether the node is running and accepts new client connections.
     pub(super) fn accepts_clients(&self) -> bool {
         self.node.is_some() && !self.is_draining
+    }
+
+    /// The condition that the node last reported, if it is running.
+    pub(super) fn condition(&self) -> Option<Condition> {
+        let view = self.node.as_ref()?.view();
+        view.conditions.get(&view.me).copied()
+    }
+
+    /// Whether a readiness probe would succeed.
+    pub(super) fn is_ready(&self) -> bool {
+        !self.is_paused && self.condition() == Some(Condition::Ready)
     }
 
     /// Whether the node is running and has a replica of the range.

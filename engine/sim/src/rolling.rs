@@ -23,8 +23,7 @@ enum Stage {
     /// It accepts no new clients.
     Draining,
     Closing(Arc<AtomicBool>),
-    /// Set by the first readiness probe that succeeds.
-    Starting(Arc<AtomicBool>),
+    Starting,
 }
 
 impl Rolling {
@@ -40,7 +39,6 @@ impl Simulation {
         let Some(&index) = rolling.machines.last() else {
             return true;
         };
-        let ranges = self.ranges();
         let machine = &mut self.cluster.machines[index];
         match &rolling.stage {
             Stage::Running => {
@@ -62,26 +60,15 @@ impl Simulation {
                 });
             }
             Stage::Closing(is_closed) if is_closed.load(Relaxed) => {
-                rolling.stage = Stage::Starting(Arc::default());
+                rolling.stage = Stage::Starting;
                 self.kill(index, CrashMode::PowerLoss, DOWN_MS);
             }
-            Stage::Starting(is_ready) if is_ready.load(Relaxed) => {
+            Stage::Starting if machine.is_ready() => {
                 machine.is_draining = false;
                 rolling.machines.pop();
                 rolling.stage = Stage::Running;
             }
-            Stage::Starting(is_ready) => {
-                let is_ready = Arc::clone(is_ready);
-                machine.spawn(|node| async move {
-                    let has_leaders =
-                        node.view().map.is_some() && node.view().led.iter().all(|&led| led);
-                    is_ready.fetch_or(
-                        has_leaders && node.lagging(ranges).await.is_empty(),
-                        Relaxed,
-                    );
-                });
-            }
-            Stage::SteppingDown(_) | Stage::Closing(_) => {}
+            Stage::SteppingDown(_) | Stage::Closing(_) | Stage::Starting => {}
         }
         false
     }

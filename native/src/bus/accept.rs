@@ -126,11 +126,12 @@ async fn meet(
             None => Stream::Plain(stream),
         };
         let mut session = handshake::accept(&mut stream, identity).await?;
-        shared.learn_address(local);
         if let Some(port) = port_of(&session.address).filter(|_| !names_host(&session.address)) {
             // It does not know its address, and has just shown it.
             session.address = SocketAddr::new(from.ip().to_canonical(), port).to_string();
         }
+        shared.admit(&mut stream, &session).await?;
+        shared.learn_address(local);
         Ok((stream, session))
     };
     match tokio::time::timeout(shared.limits.handshake, met).await {
@@ -186,6 +187,7 @@ async fn hear(
             Kind::Message | Kind::MessagePart | Kind::Resume | Kind::Ack => {
                 messages.receive(frame)?
             }
+            Kind::Admission => return Err(Broken::refused(Refusal::Packet)),
             Kind::Part | Kind::Last => match gather.take(frame)? {
                 None => {}
                 Some(packet) if packet.from == peer.node && packet.to == shared.identity.node => {

@@ -59,6 +59,7 @@ async fn connect_in(
             None => Stream::Plain(stream),
         };
         let session = handshake::dial(&mut stream, &identity, wanted).await?;
+        shared.admit(&mut stream, &session).await?;
         shared.learn_address(local);
         Ok((stream, session))
     };
@@ -110,7 +111,7 @@ pub(super) async fn keep(shared: Arc<Shared>, peer: Arc<Peer>) {
                 peer.is_cut.store(true, Relaxed);
                 let was_connected = peer.state() == LinkState::Connected;
                 report(&shared, &peer, address, &broken, is_quiet && !was_connected);
-                is_quiet = true;
+                is_quiet |= !matches!(broken, Broken::Undecided);
                 if was_connected {
                     // The same address has worked.
                     attempts -= 1;
@@ -154,7 +155,7 @@ fn report(shared: &Shared, peer: &Peer, address: &str, broken: &Broken, is_quiet
     shared
         .refusals
         .note(&format_args!("{node} at {address}"), broken);
-    if is_quiet || matches!(broken, Broken::Refused(..)) {
+    if is_quiet || matches!(broken, Broken::Refused(..) | Broken::Undecided) {
         tracing::debug!(%node, address, "peer unreachable: {broken}");
     } else {
         tracing::warn!(%node, address, "peer unreachable: {broken}");

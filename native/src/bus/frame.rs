@@ -16,7 +16,7 @@ use super::refusal::{Broken, Refusal};
 pub(super) const PAYLOAD_BYTES_MAX: usize = 16 << 20;
 
 /// Length and kind.
-const HEAD_BYTES: usize = 5;
+pub(super) const HEAD_BYTES: usize = 5;
 
 const TAG_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 4;
@@ -42,9 +42,12 @@ pub(super) enum Kind {
     Resume = 6,
     /// The acceptor's acknowledgement of messages.
     Ack = 7,
+    /// A claim or a verdict, before all other frames.
+    Admission = 8,
 }
 
 /// What shows that a frame is its sender's, and has come whole and in its turn.
+#[derive(Clone)]
 pub(super) enum Seal {
     /// Without a secret: a checksum.
     Checksum,
@@ -140,6 +143,11 @@ impl Opener {
         Self { seal, sequence: 0 }
     }
 
+    /// The length of what follows a frame's payload.
+    pub(super) fn seal_bytes(&self) -> usize {
+        self.seal.bytes()
+    }
+
     /// Takes a frame off the front; `None` if it is not all there.
     pub(super) fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<Frame>, Broken> {
         let Some(&[a, b, c, d, kind]) = buffer.first_chunk::<HEAD_BYTES>() else {
@@ -170,6 +178,7 @@ impl Opener {
             5 => Kind::MessagePart,
             6 => Kind::Resume,
             7 => Kind::Ack,
+            8 => Kind::Admission,
             other => {
                 let detail = format!("unknown frame type {other}");
                 return Err(Broken::Refused(Refusal::Packet, detail));

@@ -5,6 +5,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use trilith::ring::node::Packet;
 
+use trilith::ring::lineage::{Claim, Verdict};
+
 use super::frame::{Kind, Opener, Seal, Sealer};
 use super::handshake::Hello;
 use super::news::News;
@@ -46,6 +48,12 @@ pub fn hear(pieces: &[&[u8]]) -> Heard {
                 let kept = (frame.kind as u8, frame.payload.clone());
                 heard.frames.push(kept);
                 match frame.kind {
+                Kind::Admission => {
+                    if let Ok(claim) = postcard::from_bytes::<Claim>(&frame.payload) {
+                        claim.lineage.clone().push(0, 0, false);
+                    }
+                    let _verdict = postcard::from_bytes::<Verdict>(&frame.payload);
+                }
                     Kind::Last | Kind::Part | Kind::Alive => return gather.take(frame).map(Some),
                     Kind::Message | Kind::MessagePart | Kind::Resume => incoming.receive(frame)?,
                     Kind::Ack => outgoing.acknowledge(&frame.payload)?,

@@ -34,6 +34,8 @@ const GO_ON: u8 = 0;
 const SECRET: u8 = 1;
 /// Nothing follows the handshake: the dialler only wants to know which node answers.
 const INTRODUCTION: u8 = 2;
+/// The sender has a lineage. If both sides have one, they judge each other after the handshake.
+const LINEAGE: u8 = 4;
 
 /// The purposes of keyed hashes; none is a prefix of another.
 const DIALLER_PROVES: &[u8] = b"trilith bus: the dialler's proof\0";
@@ -58,6 +60,7 @@ pub(super) struct Identity {
     pub(super) protocol: u16,
     /// The oldest version that it admits.
     pub(super) oldest_protocol: u16,
+    pub(super) has_lineage: bool,
 }
 
 impl Identity {
@@ -94,6 +97,8 @@ pub(super) struct Session {
     pub(super) address: String,
     /// The dialler only wanted to know which node answers.
     pub(super) introduction: bool,
+    /// Claims and verdicts come next.
+    pub(super) needs_admission: bool,
     /// For the frames of this node.
     pub(super) sends: Seal,
     /// For those of the other.
@@ -124,6 +129,9 @@ impl Hello {
         }
         if introduction {
             flags |= INTRODUCTION;
+        }
+        if identity.has_lineage && protocol >= version::LINEAGE_SINCE {
+            flags |= LINEAGE;
         }
         let mut bytes = head(protocol, GO_ON);
         bytes.push(flags);
@@ -164,7 +172,7 @@ impl Hello {
         io.read_exact(&mut bytes[HEAD_BYTES..]).await?;
         let body = &bytes[HEAD_BYTES..];
         let (flags, length) = (body[0], body[BODY_BYTES - 1]);
-        if flags & !(SECRET | INTRODUCTION) != 0 {
+        if flags & !(SECRET | INTRODUCTION | LINEAGE) != 0 {
             return Err(malformed("unknown flags"));
         }
         let mut node = [0; 8];
@@ -339,6 +347,7 @@ pub(super) async fn dial(
         sends: transcript.seal(DIALLER_SEALS),
         hears: transcript.seal(ACCEPTOR_SEALS),
         introduction: wanted.introduction,
+        needs_admission: own.has(LINEAGE) && theirs.has(LINEAGE),
         address: theirs.address,
     })
 }
@@ -390,6 +399,7 @@ pub(super) async fn accept(io: &mut Stream, identity: &Identity) -> Result<Sessi
         sends: transcript.seal(ACCEPTOR_SEALS),
         hears: transcript.seal(DIALLER_SEALS),
         introduction: theirs.has(INTRODUCTION),
+        needs_admission: own.has(LINEAGE) && theirs.has(LINEAGE),
         address: theirs.address,
     })
 }

@@ -10,6 +10,7 @@
 
 mod accept;
 mod address;
+mod admission;
 mod dial;
 mod frame;
 #[doc(hidden)]
@@ -54,6 +55,7 @@ use crate::failure::Failure;
 
 pub use address::{PORT_OFFSET, bus_address};
 pub(crate) use address::{names_host, without_any};
+pub use admission::Gatekeeper;
 pub use peer::{Link, LinkState};
 pub use published::{Backlog, Gap, Published};
 pub use refusal::Refusal;
@@ -95,6 +97,8 @@ pub struct BusConfig {
     pub tls: Option<Tls>,
     /// Persists the latest cluster map, so that the node can find its peers after a restart.
     pub last_map: Option<Arc<LastMap>>,
+    /// Judges the data directories of peers. Without one, all are admitted.
+    pub gatekeeper: Option<Arc<dyn Gatekeeper>>,
     /// Timeouts and size limits.
     pub limits: Limits,
 }
@@ -110,6 +114,7 @@ impl BusConfig {
             secret: None,
             tls: None,
             last_map: None,
+            gatekeeper: None,
             limits: Limits::default(),
         }
     }
@@ -189,12 +194,18 @@ impl Bus {
             tls: config.tls,
             protocol: PROTOCOL,
             oldest_protocol: version::OLDEST_PROTOCOL,
+            has_lineage: config.gatekeeper.is_some(),
         };
         let local = listener.local_addr().unwrap_or(config.listen);
         if identity.announce.is_empty() {
             identity.announce = own_address(local).unwrap_or_default();
         }
-        let shared = Shared::new(identity, config.limits, Handle::current());
+        let shared = Shared::new(
+            identity,
+            config.limits,
+            config.gatekeeper,
+            Handle::current(),
+        );
         if let Some(mode) = config.member_of {
             shared.member_of.get_or_init(|| mode);
         }
@@ -295,7 +306,7 @@ impl Bus {
             met.map_err(|broken| {
                 shared.refusals.note(&address, &broken);
                 let (kind, detail) = match broken {
-                    Broken::Lost(_) => (
+                    Broken::Lost(_) | Broken::Undecided => (
                         ErrorKind::Failed,
                         format!("cannot reach {bus}, the cluster bus of {address}: {broken}"),
                     ),

@@ -63,7 +63,12 @@ impl Gather {
     /// Takes a frame; hands out the packet that it completes.
     pub(super) fn take(&mut self, frame: Frame) -> Result<Option<Packet>, Broken> {
         match frame.kind {
-            Kind::Alive | Kind::Message | Kind::MessagePart | Kind::Resume | Kind::Ack => Ok(None),
+            Kind::Alive
+            | Kind::Message
+            | Kind::MessagePart
+            | Kind::Resume
+            | Kind::Ack
+            | Kind::Admission => Ok(None),
             Kind::Last if self.parts.is_empty() => decode(&frame.payload).map(Some),
             Kind::Part | Kind::Last => {
                 self.add(&frame.payload)?;

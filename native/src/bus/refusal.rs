@@ -42,11 +42,13 @@ pub enum Refusal {
     Tls = 12,
     /// The peer has no valid certificate signed by a trusted CA.
     Certificate = 13,
+    /// The peer's data directory is a copy, was rolled back, or belongs to a member that was replaced.
+    Directory = 14,
 }
 
 impl Refusal {
     /// Every reason, in discriminant order.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Version,
         Self::Secret,
         Self::Proof,
@@ -60,6 +62,7 @@ impl Refusal {
         Self::Packet,
         Self::Tls,
         Self::Certificate,
+        Self::Directory,
     ];
 
     /// The stable name of the reason, suitable for a metric label.
@@ -78,6 +81,7 @@ impl Refusal {
             Self::Packet => "packet",
             Self::Tls => "tls",
             Self::Certificate => "certificate",
+            Self::Directory => "directory",
         }
     }
 
@@ -96,6 +100,7 @@ impl Refusal {
             Self::Packet => "invalid packet",
             Self::Tls => "only one of the two nodes uses TLS",
             Self::Certificate => "certificate not accepted",
+            Self::Directory => "data directory not admitted",
         }
     }
 
@@ -129,6 +134,7 @@ impl Refusal {
                 "each node needs a currently valid certificate for both server and client authentication, signed by \
                  a CA in --bus-tls-ca"
             }
+            Self::Directory => "that node's log says what to do",
         }
     }
 
@@ -152,6 +158,8 @@ pub(super) enum Broken {
     Refused(Refusal, String),
     /// The peer does not want it.
     RefusedBy(Option<Refusal>),
+    /// One side does not admit the other's process yet.
+    Undecided,
 }
 
 impl From<io::Error> for Broken {
@@ -195,6 +203,7 @@ impl fmt::Display for Broken {
             Self::RefusedBy(Some(refusal)) => {
                 write!(f, "rejected by peer: {refusal} ({})", refusal.advice())
             }
+            Self::Undecided => f.write_str("not admitted yet"),
             Self::RefusedBy(None) => {
                 f.write_str("rejected by peer for a reason unknown to this version")
             }

@@ -11,13 +11,15 @@ use trilith::ring::meta::Map;
 use trilith::ring::{Mode, NodeId};
 use trilith::sorted::SortedMap;
 
+use super::admission::{self, Gatekeeper};
 use super::dial;
-use super::handshake::Identity;
+use super::handshake::{Identity, Session};
 use super::own::Own;
 use super::peer::Peer;
 use super::published::Listener;
 use super::refusal::{Broken, Refusals};
 use super::version;
+use crate::stream::Stream;
 use crate::task::boxed;
 
 /// Nodes that are no members and are remembered, at most.
@@ -81,6 +83,8 @@ pub(super) struct Shared {
     /// Hears what clients of other nodes publish.
     pub(super) listener: Listener,
     pub(super) handle: Handle,
+    /// Dropped when the bus is closed, because it holds the driver.
+    gatekeeper: Mutex<Option<Arc<dyn Gatekeeper>>>,
     registry: Mutex<Registry>,
 }
 
@@ -102,7 +106,12 @@ impl Registry {
 }
 
 impl Shared {
-    pub(super) fn new(identity: Identity, limits: Limits, handle: Handle) -> Self {
+    pub(super) fn new(
+        identity: Identity,
+        limits: Limits,
+        gatekeeper: Option<Arc<dyn Gatekeeper>>,
+        handle: Handle,
+    ) -> Self {
         Self {
             own: Own::new(&identity.announce),
             member_of: OnceLock::new(),
@@ -114,6 +123,7 @@ impl Shared {
             unaddressed: AtomicU64::new(0),
             listener: Listener::default(),
             handle,
+            gatekeeper: Mutex::new(gatekeeper),
             registry: Mutex::default(),
         }
     }
@@ -125,6 +135,15 @@ impl Shared {
             oldest_protocol: self.oldest_protocol.load(Relaxed),
             ..self.identity.clone()
         }
+    }
+
+    /// Has both sides judge each other, if their handshake calls for it.
+    pub(super) async fn admit(&self, stream: &mut Stream, session: &Session) -> Result<(), Broken> {
+        if !session.needs_admission {
+            return Ok(());
+        }
+        let gatekeeper = self.gatekeeper.lock().clone().ok_or_else(Broken::closed)?;
+        admission::exchange(stream, session, &*gatekeeper).await
     }
 
     /// Ends a connection whose version the cluster has stopped admitting since the handshake.
@@ -218,6 +237,7 @@ impl Shared {
 
     /// Ends all connections; no new ones are made.
     pub(super) fn close(&self) {
+        self.gatekeeper.lock().take();
         let mut registry = self.registry.lock();
         registry.is_closed = true;
         for peer in std::mem::take(&mut registry.peers).into_values() {

@@ -16,6 +16,9 @@ pub(super) const OLDEST_PROTOCOL: u16 = 2;
 /// The first version whose nodes tell a new peer whether they belong to a cluster.
 pub(super) const NEWS_SINCE: u16 = 4;
 
+/// The first version whose nodes judge each other's data directories.
+pub(super) const LINEAGE_SINCE: u16 = 5;
+
 /// The semantics that a node of this version knows.
 pub(super) fn semantics_of(protocol: u16) -> u8 {
     match protocol {

@@ -12,8 +12,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use trilith::{Durability, Error, ErrorKind, Object, Result, Writer};
 
 use super::data_dir::DataDir;
@@ -21,15 +22,18 @@ use super::directory::{Directory, sync_folder};
 use super::failure::failure;
 use super::group_sync::GroupSync;
 use super::growth::Growth;
+use super::operations::Running;
 use super::{is_archive, kill_point};
-use crate::sys;
 use crate::workers::{Completion, Queue};
+use crate::{blocking, sys};
 
 /// A buffer this full goes to the page cache on append, so that a writer that never waits until its bytes are durable
 /// holds little. Archive files are written only when they are settled.
 const BUFFER_FULL: usize = 1 << 20;
 /// A buffer that one huge append has grown beyond this is let go.
 const BUFFER_KEPT: usize = 4 << 20;
+/// A write that takes longer than this is waiting for the disk.
+const MAX_LOCK_WAIT: Duration = Duration::from_millis(50);
 
 /// The [`trilith::Writer`] of a [`FileStorage`](super::FileStorage).
 pub struct FileWriter(Arc<AppendFile>);
@@ -163,8 +167,10 @@ impl AppendFile {
             (pending.end, pending.bytes.len() >= BUFFER_FULL)
         };
         if is_full && !is_archive(&self.object) {
-            // Into the page cache: a copy, not a wait.
-            self.write_out(&mut self.disk.lock())?;
+            // Into the page cache: a copy, not a wait. Behind a write that hangs, the bytes stay in the buffer.
+            if let Some(mut disk) = self.lock_disk() {
+                self.write_out(&mut disk)?;
+            }
         }
         Ok(end)
     }
@@ -174,13 +180,21 @@ impl AppendFile {
         self.written.load(Ordering::Acquire)
     }
 
+    /// Takes the right to write. A thread that must not block gives up if another write hangs, so that a stalled disk
+    /// takes one such thread and not all of them.
+    #[inline]
+    fn lock_disk(&self) -> Option<MutexGuard<'_, Disk>> {
+        self.disk
+            .try_lock()
+            .or_else(|| match blocking::is_allowed() {
+                true => Some(self.disk.lock()),
+                false => self.disk.try_lock_for(MAX_LOCK_WAIT),
+            })
+    }
+
     /// Sees that the first `upto` bytes are in the page cache.
     #[inline]
-    fn write_through(&self, upto: u64) -> Result<()> {
-        if self.written() >= upto {
-            return Ok(());
-        }
-        let mut disk = self.disk.lock();
+    fn write_through(&self, upto: u64, mut disk: MutexGuard<'_, Disk>) -> Result<()> {
         if self.written() < upto {
             self.write_out(&mut disk)?;
         }
@@ -198,6 +212,7 @@ impl AppendFile {
         {
             return Err(error.clone());
         }
+        let _timed = self.timed("writing");
         // Writes to a removed file succeed, and would be acknowledged.
         (self.dir.check_cached()).map_err(|error| failure("writing", &error))?;
         std::mem::swap(&mut self.pending.lock().bytes, &mut disk.spare);
@@ -259,7 +274,10 @@ impl AppendFile {
 
     /// Syncs the file, and its name once. A failure is kept: the file is never synced again.
     pub(super) fn sync(&self) -> Result<()> {
-        let outcome = self.sync_name().and_then(|()| self.file.sync_data());
+        let outcome = self.sync_name().and_then(|()| {
+            let _timed = self.timed("syncing");
+            self.file.sync_data()
+        });
         outcome.map_err(|error| {
             let at = self.group.synced();
             let error = failure("syncing", &error).on(self.object.clone()).at(at);
@@ -274,8 +292,13 @@ impl AppendFile {
         })
     }
 
+    fn timed(&self, action: &'static str) -> Option<Running<'_>> {
+        self.directory.operations.begin(action, Some(&self.object))
+    }
+
     fn sync_name(&self) -> io::Result<()> {
         if !self.is_name_synced.load(Ordering::Acquire) {
+            let _timed = self.timed("syncing the name");
             sync_folder(&self.dir, &self.folder)?;
             self.is_name_synced.store(true, Ordering::Release);
         }
@@ -305,7 +328,7 @@ struct Settle {
     to: Durability,
     /// Its place among the tasks that wait for a sync.
     ticket: Option<u64>,
-    /// The write and sync of an archive file.
+    /// The write and sync of an archive file, or of a file on which another write hangs.
     job: Option<Completion<()>>,
 }
 
@@ -315,7 +338,7 @@ impl AppendFile {
     fn settle_in_background(self: &Arc<Self>, upto: u64, to: Durability) -> Completion<()> {
         let file = Arc::clone(self);
         self.syncs.run(move || {
-            file.write_through(upto)?;
+            file.write_through(upto, file.disk.lock())?;
             match to {
                 Durability::Written => Ok(()),
                 Durability::Synced => file.sync_here(upto),
@@ -336,7 +359,7 @@ impl Future for Settle {
             ticket,
             job,
         } = &mut *self;
-        if is_archive(&file.object) {
+        if is_archive(&file.object) || job.is_some() {
             let job = job.get_or_insert_with(|| file.settle_in_background(*upto, *to));
             return Pin::new(job).poll(context);
         }
@@ -346,8 +369,12 @@ impl Future for Settle {
         if let Some(error) = file.sync_failure() {
             return Poll::Ready(Err(error));
         }
-        if let Err(error) = file.write_through(*upto) {
-            return Poll::Ready(Err(error));
+        if file.written() < *upto {
+            let Some(disk) = file.lock_disk() else {
+                let job = job.insert(file.settle_in_background(*upto, *to));
+                return Pin::new(job).poll(context);
+            };
+            file.write_through(*upto, disk)?;
         }
         match to {
             Durability::Written => Poll::Ready(Ok(())),

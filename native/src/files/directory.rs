@@ -19,6 +19,7 @@ use super::data_dir::DataDir;
 use super::durable::{create_folder, folder_of};
 use super::failure::failure;
 use super::kill_point::{self, Point};
+use super::operations::Operations;
 use super::read::{FileReader, Source};
 use super::tables::{Tables, open_file, with_descriptor};
 use super::{lock, names};
@@ -34,6 +35,7 @@ pub(super) struct Directory {
     commits: Mutex<()>,
     writers: Mutex<Writers>,
     tables: Tables,
+    pub(super) operations: Arc<Operations>,
 }
 
 /// The present writer of each object: an object has one.
@@ -52,6 +54,7 @@ impl Directory {
             commits: Mutex::default(),
             writers: Mutex::default(),
             tables: Tables::default(),
+            operations: Arc::default(),
         }
     }
 
@@ -129,6 +132,7 @@ impl Directory {
         let dir = self.locked()?;
         let _alone = self.commits.lock();
         let doing = "writing the manifest (META)";
+        let timed = self.operations.begin(doing, None);
         let new = Path::new(names::META_NEW);
         let file = open_file(&dir, new, OpenMode::Create);
         if let Err(error) = file.and_then(|file| fill_and_sync(&file, meta)) {
@@ -137,6 +141,8 @@ impl Directory {
             return Err(failure(doing, &error));
         }
         kill_point::reach(Point::Prepare);
+        drop(timed);
+        let _timed = self.operations.begin(doing, None);
         dir.run(|dir| dir.rename(new, names::META.as_ref()))
             .map_err(|error| failure(doing, &error))?;
         kill_point::reach(Point::Commit);
@@ -152,6 +158,7 @@ impl Directory {
     ) -> Result<FileWriter> {
         let (dir, name) = (self.locked()?, names::name_of(&object)?);
         let fail = |error: io::Error| failure("creating the file", &error).on(object.clone());
+        let _timed = self.operations.begin("creating the file", Some(&object));
         self.take_over(&object);
         if matches!(object, Object::Archive(_)) {
             dir.run(|dir| create_folder_in(dir, folder_of(&name)))
@@ -188,7 +195,11 @@ impl Directory {
         }
         file.set_len(cut_at).map_err(fail)?;
         // The whole file, not the cut alone: what an earlier process merely wrote counts as synced now.
+        let timed = || self.operations.begin("reopening the file", Some(&object));
+        let first = timed();
         file.sync_all().map_err(fail)?;
+        drop(first);
+        let _second = timed();
         sync_folder(&dir, folder_of(&name)).map_err(fail)?;
         self.writer(file, object, cut_at, syncs)
     }
@@ -251,6 +262,7 @@ impl Directory {
     }
 
     pub(super) fn open(&self, object: Object, reads: Arc<Queue>) -> Result<FileReader> {
+        let _timed = self.operations.begin("opening the file", Some(&object));
         let path = self.source_of(&object)?;
         let fail = |error: io::Error| failure("opening the file", &error).on(object.clone());
         let dir = self.readable().map_err(fail)?;
@@ -276,13 +288,20 @@ impl Directory {
             Some(written) => written,
             None => file.metadata().map_err(fail)?.len(),
         };
-        Ok(FileReader::new(source, object, len, reads))
+        Ok(FileReader::new(
+            source,
+            object,
+            len,
+            reads,
+            Arc::clone(&self.operations),
+        ))
     }
 
     pub(super) fn replace(&self, from: Object, to: Object) -> Result<()> {
         let dir = self.locked()?;
         let (old, new) = (names::name_of(&from)?, names::name_of(&to)?);
         let fail = |error: io::Error| failure("renaming the file", &error).on(from.clone());
+        let _timed = self.operations.begin("renaming the file", Some(&to));
         self.take_over(&to);
         // The writer of `from` goes on, in the same file under its new name.
         self.writers.lock().by_object.remove(&from);
@@ -303,6 +322,7 @@ impl Directory {
     pub(super) fn remove(&self, objects: Vec<Object>) -> Result<()> {
         let dir = self.locked()?;
         for object in objects {
+            let _timed = self.operations.begin("removing the file", Some(&object));
             let name = names::name_of(&object)?;
             self.take_over(&object);
             if let Some(below) = &self.below {

@@ -27,6 +27,7 @@ mod kill_point;
 mod lock;
 mod names;
 mod note;
+mod operations;
 mod read;
 mod tables;
 
@@ -37,6 +38,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use trilith::storage::Operation;
 use trilith::{Contents, Object, Result, Storage};
 
 pub use append::FileWriter;
@@ -197,10 +199,12 @@ impl Storage for FileStorage {
         }
         let is_archive = is_archive(&object);
         let syncs = self.queue_for(is_archive, &self.0.syncs);
+        // On a slow disk, the first sync of these must not take two fsyncs: the archive times it, and writes wait for that of a
+        // segment.
+        let syncs_name = !matches!(object, Object::Table(_));
         let created = self.run_for(is_archive, move |directory| {
             let writer = directory.create(object, syncs)?;
-            // The archive times each operation, so a slow disk must not make its first sync take two fsyncs.
-            if is_archive {
+            if syncs_name {
                 writer.sync_name()?;
             }
             Ok(writer)
@@ -252,9 +256,14 @@ impl Storage for FileStorage {
 
     fn check_owner(&self) -> impl Future<Output = Result<()>> + Send {
         self.run(|directory| {
+            let _timed = (directory.operations).begin("checking the data directory", None);
             let checked = directory.locked()?.check();
             checked.map_err(|error| failure("checking the store's lock", &error))
         })
+    }
+
+    fn oldest_operation(&self) -> Option<Operation> {
+        self.0.directory.operations.oldest()
     }
 
     fn room(&self) -> impl Future<Output = Result<Option<u64>>> + Send {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use trilith::{Error, Object, Reader, Result};
 
 use super::failure::failure;
+use super::operations::Operations;
 use super::tables::TableFile;
 use crate::workers::Queue;
 use crate::{blocking, sys};
@@ -48,16 +49,24 @@ struct ReadFile {
     /// Cleared when the system has said that it cannot read from the cache alone.
     can_try: AtomicBool,
     reads: Arc<Queue>,
+    operations: Arc<Operations>,
 }
 
 impl FileReader {
-    pub(super) fn new(source: Source, object: Object, len: u64, reads: Arc<Queue>) -> Self {
+    pub(super) fn new(
+        source: Source,
+        object: Object,
+        len: u64,
+        reads: Arc<Queue>,
+        operations: Arc<Operations>,
+    ) -> Self {
         Self(Arc::new(ReadFile {
             source,
             object,
             len,
             can_try: AtomicBool::new(true),
             reads,
+            operations,
         }))
     }
 }
@@ -94,6 +103,7 @@ impl ReadFile {
 
     fn read(&self, offset: u64, len: u32) -> Result<Bytes> {
         self.check(offset, len)?;
+        let _timed = self.operations.begin("reading", Some(&self.object));
         (self.source.open())
             .and_then(|file| sys::read_exact_at(&file, offset, len as usize))
             .map(Bytes::from)

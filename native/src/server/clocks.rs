@@ -1,21 +1,15 @@
 //! Whether this node's clock agrees with the others'. One that does not leads no ranges, which looks like idleness
-//! unless it is said.
+//! unless it is reported.
 
 use std::fmt::Display;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-use super::Member;
-use super::shared::Shared;
 
 /// As far as clocks may differ, in milliseconds: the ring gives no ranges to a node whose clock is further off.
 pub(crate) const APART_MS: u64 = 500;
 
-/// From one look to the next.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A clock is off once it has been for so long: a sign of life may have been late.
 const OFF_LEAST: Duration = Duration::from_secs(5);
-/// It is said again this often.
+/// How often the warning is repeated.
 const AGAIN_AFTER: Duration = Duration::from_secs(3600);
 
 /// That a clock is off the others', by how much it is ahead, and what to do.
@@ -28,16 +22,21 @@ pub(crate) fn of_clock(whose: impl Display, ahead_ms: i64) -> String {
     )
 }
 
-/// What has been said of the clock.
+/// Decides when a skewed clock is logged.
 #[derive(Default)]
-struct Said {
+pub struct SkewWarning {
     off_since: Option<Instant>,
     last: Option<Instant>,
 }
 
-impl Said {
-    /// What is to be said of a clock that is so far ahead now.
-    fn look(&mut self, ahead_ms: i64, now: Instant) -> Option<String> {
+impl SkewWarning {
+    /// Whether the clock has been skewed for long enough to be reported.
+    pub fn is_raised(&self) -> bool {
+        self.last.is_some()
+    }
+
+    /// The message to log, if any, for a clock that is so far ahead now.
+    pub fn check(&mut self, ahead_ms: i64, now: Instant) -> Option<String> {
         if ahead_ms.unsigned_abs() <= APART_MS {
             let was_told = self.last.is_some();
             *self = Self::default();
@@ -54,20 +53,6 @@ impl Said {
     }
 }
 
-/// Says in the log when this node's clock is off, and when it is not any more.
-pub async fn follow(member: Member, shared: Arc<Shared>) {
-    let mut said = Said::default();
-    loop {
-        if let Some(text) = said.look(member.bus.clock_ahead_ms(), Instant::now()) {
-            tracing::warn!("{text}");
-        }
-        tokio::select! {
-            () = shared.stopped() => return,
-            () = tokio::time::sleep(LOOK_EVERY) => {}
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -75,7 +60,7 @@ mod tests {
     #[test]
     fn a_clock_that_is_off_is_told_once_an_hour_and_when_it_agrees_again() {
         let began = Instant::now();
-        let mut said = Said::default();
+        let mut warning = SkewWarning::default();
         let mut told = Vec::new();
         for second in 0..8_000 {
             let ahead_ms = match second {
@@ -84,7 +69,7 @@ mod tests {
                 100..7_500 => -60_000,
                 _ => 400,
             };
-            let text = said.look(ahead_ms, began + Duration::from_secs(second));
+            let text = warning.check(ahead_ms, began + Duration::from_secs(second));
             told.extend(text.map(|text| (second, text)));
         }
         let seconds: Vec<_> = told.iter().map(|(second, _)| *second).collect();

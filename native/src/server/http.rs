@@ -2,7 +2,6 @@
 
 mod console;
 mod pages;
-mod readiness;
 // Other systems lack some of the metrics.
 #[cfg(target_os = "linux")]
 #[cfg(test)]
@@ -24,15 +23,14 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use trilith::ring::health::Condition;
 use trilith_session::clients::Origin;
 
 use super::Member;
-use super::metrics;
 use super::shared::Shared;
 use super::surroundings;
+use super::{health, metrics};
 use crate::task::boxed;
-
-pub(super) use readiness::Readiness;
 
 /// How many may watch at once.
 const CONNECTIONS_MAX: usize = 64;
@@ -42,23 +40,15 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves until the server stops.
 pub async fn serve(listener: Arc<TcpListener>, member: Member, shared: Arc<Shared>) {
-    let readiness = Arc::new(Readiness::new(&member));
-    let catching_up = async {
-        readiness.catch_up(&member).await;
-        std::future::pending().await
-    };
     let accepting = accept(&listener, |stream, origin| {
         let (member, shared) = (member.clone(), Arc::clone(&shared));
-        let readiness = Arc::clone(&readiness);
         async move {
-            let service =
-                service_fn(|request| answer(request, &origin, &readiness, &member, &shared));
+            let service = service_fn(|request| answer(request, &origin, &member, &shared));
             let connection = http1().serve_connection(TokioIo::new(stream), service);
             connection.with_upgrades().await
         }
     });
     tokio::select! {
-        () = catching_up => {}
         () = shared.stopped() => {}
         never = accepting => match never {},
     }
@@ -123,7 +113,6 @@ where
 async fn answer(
     request: Request<Incoming>,
     origin: &Origin,
-    readiness: &Readiness,
     member: &Member,
     shared: &Arc<Shared>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
@@ -139,8 +128,12 @@ async fn answer(
     Ok(match request.uri().path() {
         "/healthz" => text(StatusCode::OK, "ok\n"),
         "/readyz" => {
-            let (status, why) = readiness.answer(member, shared).await;
-            text(status, why)
+            let diagnosis = health::diagnose(member, shared);
+            let status = match diagnosis.condition {
+                Condition::Ready => StatusCode::OK,
+                _ => StatusCode::SERVICE_UNAVAILABLE,
+            };
+            text(status, health::explain(&diagnosis, member) + "\n")
         }
         "/metrics" => text(StatusCode::OK, metrics(member, shared).await),
         path if console::is_at(path) => console::open(request, origin, member, shared),

@@ -1,9 +1,12 @@
 //! A node as a process: from its settings to its end.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use super::{Config, Failure, Hint, LogFormat, Member, Server, human, mode, signalled};
 use crate::output::try_println;
+
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a node in the foreground: prints the startup banner, then serves until a signal or `SHUTDOWN` stops it.
 pub fn serve(config: Config) -> Result<(), Failure> {
@@ -35,7 +38,10 @@ pub fn serve(config: Config) -> Result<(), Failure> {
             tracing::info!(%address, node, mode = member.mode().name(), data = %config.data.display(), "ready for Redis clients");
         }
     }
-    runtime.block_on(server.run(member, stop))
+    let ended = runtime.block_on(server.run(member, stop));
+    // A task may hang on a stalled disk.
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    ended
 }
 
 fn banner(config: &Config, port: u16, member: &Member) -> Result<(), String> {

@@ -14,6 +14,7 @@ mod descriptors;
 mod foreign;
 #[doc(hidden)]
 pub mod fuzz;
+mod health;
 mod hint;
 mod host;
 mod http;
@@ -34,7 +35,6 @@ mod sensible;
 mod sentinel;
 mod sentinel_state;
 mod shared;
-mod standing;
 mod store;
 mod surroundings;
 #[cfg(test)]
@@ -186,7 +186,8 @@ impl Server {
     }
 
     /// Serves clients until `stop` completes or a client sends `SHUTDOWN`. Then transfers leadership to other nodes,
-    /// waits up to 10 seconds for connections to drain, and closes the store.
+    /// waits up to 10 seconds for connections to drain, and closes the store. Fails if the other members do not admit the
+    /// data directory.
     pub async fn run(self, member: Member, stop: impl Future<Output = ()>) -> Result<(), Failure> {
         let Self {
             entrances,
@@ -203,7 +204,7 @@ impl Server {
             Arc::clone(&shared),
             users,
         )));
-        tokio::spawn(boxed(standing::follow(member.clone(), Arc::clone(&shared))));
+        let mut watching = tokio::spawn(boxed(health::watch(member.clone(), Arc::clone(&shared))));
         tokio::spawn(boxed(lifecycle::follow_stale_ranges(
             member.clone(),
             Arc::clone(&shared),
@@ -212,7 +213,6 @@ impl Server {
             member.clone(),
             Arc::clone(&shared),
         )));
-        tokio::spawn(boxed(clocks::follow(member.clone(), Arc::clone(&shared))));
         tokio::spawn(boxed(leaderless::follow(
             member.clone(),
             Arc::clone(&shared),
@@ -252,7 +252,9 @@ impl Server {
             () = stop => shared.leave(),
             () = shared.asked_to_leave() => {}
             () = serving => {}
+            _expelled = &mut watching => shared.leave(),
         }
+        watching.abort();
         notify(Notice::Stopping);
         // A client that asks meanwhile is told which node has taken over, and does not lose a connection for it.
         member.step_down().await;
@@ -265,10 +267,11 @@ impl Server {
         tracing::info!("shutting down: no longer accepting connections");
         shared.drain(&member, None).await;
         following.abort();
-        member
-            .close()
-            .await
-            .map_err(|error| Failure::of_close(&error))
+        let closed = member.close().await;
+        match member.expulsion() {
+            Some(failure) => Err(failure),
+            None => closed.map_err(|error| Failure::of_close(&error)),
+        }
     }
 }
 

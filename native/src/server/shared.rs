@@ -1,6 +1,7 @@
 //! What all connections of the native server share besides the front end's state.
 
 use std::sync::OnceLock;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use trilith::sorted::SortedSet;
@@ -30,6 +31,8 @@ pub struct Extension {
     pub sentinel: Sentinel,
     /// Connections that spoke another protocol.
     pub foreign: ForeignConnections,
+    /// Whether the wall clock has been too far from those of the other members for a while.
+    pub is_clock_skewed: AtomicBool,
     /// The state of CONFIG REWRITE.
     pub rewrites: Rewrites,
 }
@@ -64,6 +67,7 @@ pub fn new_shared(config: Config, port: u16) -> Shared {
         member: OnceLock::new(),
         sentinel: Sentinel::default(),
         foreign: ForeignConnections::default(),
+        is_clock_skewed: AtomicBool::new(false),
         rewrites: Rewrites::default(),
     };
     Shared::new(Box::new(SystemHost::new()), live, default_rules, extension)

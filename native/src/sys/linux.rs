@@ -10,6 +10,18 @@ use std::time::Duration;
 use rustix::fs::{FallocateFlags, OFlags};
 use rustix::mm::Advice;
 
+/// Whether the peer has closed its side of a socket, even if input is left to read.
+#[cfg(feature = "server")]
+pub(crate) fn has_hung_up(socket: &socket2::SockRef<'_>) -> bool {
+    let mut polled = libc::pollfd {
+        fd: socket.as_raw_fd(),
+        events: libc::POLLRDHUP,
+        revents: 0,
+    };
+    // SAFETY: the pointer is to one `pollfd`, which outlives the call.
+    unsafe { libc::poll(&raw mut polled, 1, 0) > 0 }
+}
+
 /// The bytes, if all of them are in the page cache; `None` if not. `Unsupported` where the kernel or
 /// the file system cannot answer.
 pub(crate) fn read_cached(file: &File, offset: u64, len: usize) -> io::Result<Option<Vec<u8>>> {

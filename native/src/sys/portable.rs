@@ -66,3 +66,12 @@ pub(crate) fn end_with_this_thread(_command: &mut std::process::Command) {}
 
 /// Not possible for a single file.
 pub(crate) fn skip_access_times(_file: &File) {}
+
+/// Whether the peer has closed its side of a non-blocking socket. That shows only once all of its input has been read.
+#[cfg(feature = "server")]
+pub(crate) fn has_hung_up(socket: &socket2::SockRef<'_>) -> bool {
+    match socket.peek(&mut [std::mem::MaybeUninit::uninit()]) {
+        Ok(count) => count == 0,
+        Err(error) => error.kind() == io::ErrorKind::ConnectionReset,
+    }
+}

@@ -105,6 +105,8 @@ pub enum Input {
     Failed,
     /// The store accepts no writes for now, or does again. Pending records keep their order, and become durable then.
     ReadOnly(bool),
+    /// The store is an older copy of itself, so this replica may have forgotten entries and votes (rule 18).
+    RolledBack,
     /// A client's writes. All are appended, as consecutive entries, or none.
     Propose {
         /// The client's request.
@@ -113,6 +115,8 @@ pub enum Input {
         payloads: Vec<Bytes>,
         /// Replicas that must store them; never fewer than W.
         at_least: u8,
+        /// From this time on, by the monotonic clock, they are rejected (rule 17).
+        deadline_ms: u64,
     },
     /// Hold back writes until `Commit` or `Unfence`. Answered with the last applied entry, once all before are applied.
     Fence {
@@ -127,6 +131,8 @@ pub enum Input {
         payload: Bytes,
         /// Replicas that must store it; never fewer than W.
         at_least: u8,
+        /// From this time on, by the monotonic clock, it is rejected.
+        deadline_ms: u64,
     },
     /// End the fence without a write.
     Unfence,

@@ -7,7 +7,9 @@
 pub mod driver;
 pub mod effect;
 pub mod entry;
+pub mod health;
 mod ids;
+pub mod lineage;
 pub mod membership;
 pub mod message;
 pub mod meta;

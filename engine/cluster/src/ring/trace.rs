@@ -116,6 +116,11 @@ pub enum Event {
     },
     /// This replica may have forgotten entries.
     Amnesiac,
+    /// A follower lacks entries that it had reported as stored, and does not know it.
+    EntriesLost {
+        /// The node that holds it.
+        node: NodeId,
+    },
     /// This replica has caught up with a leader, and counts again.
     Remembered,
     /// This replica's state differs from the leader's log; entries were written to the lost-writes file.

@@ -10,7 +10,7 @@ use trilith_session::transaction::NO_REPLY;
 
 use super::wire::{SEND_BYTES, Wire};
 use super::{Connection, Slot, Slow};
-use crate::Host;
+use crate::{Host, Stream as _};
 use crate::watch::Stopwatch;
 
 /// A value from this size on is sent from where it lies instead of being copied among the replies.
@@ -57,7 +57,7 @@ impl<H: Host> Connection<H> {
         if self.has_watched {
             how = how.strong();
         }
-        let mut replies = self.host.execute_some(batch, how).await;
+        let mut replies = (self.host.execute_some(batch, how, &self.wire.stream.client())).await;
         if let Some(limit) = limit {
             let took = watch.elapsed::<H>(&self.shared.hub);
             if took >= limit {

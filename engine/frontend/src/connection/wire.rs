@@ -31,7 +31,7 @@ const AHEAD_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// See the module.
 pub struct Wire<H: Host> {
-    stream: H::Stream,
+    pub stream: H::Stream,
     shared: Arc<Shared<H>>,
     entry: Arc<Entry>,
     /// What has come and was not taken yet.

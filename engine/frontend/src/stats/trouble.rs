@@ -47,6 +47,11 @@ impl std::fmt::Display for Trouble {
     }
 }
 
+/// Whether a node's disk may keep it from applying what other nodes write.
+pub fn may_miss_changes<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> bool {
+    Trouble::of_node(driver).is_some() || driver.stall().is_some()
+}
+
 /// A storage error, for a message that gives its own advice on a full disk. Which write found the disk full is of no
 /// use to the reader.
 pub fn brief(error: &Error) -> String {

@@ -172,6 +172,7 @@ const GENERAL: &[Subcommand] = &[
     row("ring", "ranges", &[Admin, NoScript, Loading, Stale], 2, "", "Return the status of the replicas on this node, as JSON."),
     row("ring", "recover", &[Admin, NoScript, Loading, Stale], -3, "range [ANEW]", "Force this node's replica to lead a range whose other replicas are permanently lost. Writes that only those replicas held are lost. If no replica survives, ANEW recreates the range empty on this node; for the meta range, it uses the newest member list that this node knows."),
     row("ring", "remove", &[Admin, NoScript, Loading, Stale], 3, "node", "Permanently remove a drained or failed node from the cluster. Any replicas that it still held are rebuilt on other nodes."),
+    row("ring", "replace-after", &[Admin, NoScript, Loading, Stale], 3, "seconds", "Rebuild the replicas of a member that has been unreachable for this long on the other members; 0 turns this off."),
     row("ring", "status", &[Admin, NoScript, Loading, Stale], 2, "", "Return the members, quorums and rebalancing progress of the cluster, as JSON."),
     row("ring", "transfer", &[Admin, NoScript, Loading, Stale], -3, "range [node]", "Transfer leadership of a range from this node to another replica, optionally on the given node."),
     row("script", "debug", &[NoScript], 3, "YES | SYNC | NO", "Only NO is accepted: Trilith has no Lua debugger."),

@@ -132,7 +132,7 @@ pub(super) fn row_of(
     number_of: impl Fn(NodeId) -> Number,
 ) -> Option<(Kind, Row)> {
     let (kind, term, index) = match *event {
-        Event::Sent { .. } => return None,
+        Event::Sent { .. } | Event::EntriesLost { .. } => return None,
         Event::PreVote { term } => (Kind::PreVote, term, 0),
         Event::Campaign { term } => (Kind::Campaign, term, 0),
         Event::Voted { term, .. } => (Kind::Voted, term, 0),

@@ -77,7 +77,9 @@ impl Reported {
                 Body::Clock { .. } | Body::Committed { .. } => false,
                 _ => true,
             },
-            Said::Greeting | Said::Led(_) | Said::Quota(_) | Said::Waiting(_) => false,
+            Said::Greeting | Said::Led(_) | Said::Health(_) | Said::Quota(_) | Said::Waiting(_) => {
+                false
+            }
             _ => true,
         }
     }
@@ -90,12 +92,14 @@ pub(super) fn gist(said: &Said) -> Gist {
             let (name, index) = (message.body.name(), index_of(message));
             (name, Some(message.range), message.term, index)
         }
-        Said::Asked(asked) | Said::AskedInTerm { asked, .. } => ("write", Some(asked.range), 0, 0),
+        Said::Asked(asked) | Said::AskedInTerm { asked, .. } | Said::Request { asked, .. } => {
+            ("write", Some(asked.range), 0, 0)
+        }
         Said::Answered { .. } => ("written", None, 0, 0),
         Said::AskedToRead(asked) | Said::AskedToPage(asked) => ("read", Some(asked.range), 0, 0),
         Said::AnsweredRead { .. } | Said::Status { .. } => ("answer", None, 0, 0),
         Said::Map(map) => ("map", None, 0, map.version),
-        Said::Probe(range, _) => ("knock", Some(*range), 0, 0),
+        Said::Probe(range, _) | Said::Extend { range, .. } => ("knock", Some(*range), 0, 0),
         Said::Inquiry(inquiry) => ("knock", Some(inquiry.range), 0, 0),
         Said::Greeting
         | Said::Watches { .. }
@@ -103,7 +107,7 @@ pub(super) fn gist(said: &Said) -> Gist {
         | Said::LargeTransfer(_)
         | Said::Hold { .. }
         | Said::Pages(_) => ("greeting", None, 0, 0),
-        Said::Led(_) | Said::Quota(_) | Said::Waiting(_) => ("led", None, 0, 0),
+        Said::Led(_) | Said::Health(_) | Said::Quota(_) | Said::Waiting(_) => ("led", None, 0, 0),
     };
     Gist {
         kind: KINDS.iter().position(|kind| *kind == name).unwrap_or(0),
@@ -170,7 +174,7 @@ pub(super) fn view(said: &Said) -> MessageView {
     } = gist(said);
     let fields = match said {
         Said::Replica(message) => fields_of(message),
-        Said::Asked(asked) | Said::AskedInTerm { asked, .. } => vec![
+        Said::Asked(asked) | Said::AskedInTerm { asked, .. } | Said::Request { asked, .. } => vec![
             ("command", command_of(&asked.payload)),
             ("atLeast", asked.at_least.to_string()),
         ],
@@ -194,7 +198,8 @@ pub(super) fn view(said: &Said) -> MessageView {
         Said::LargeTransfer(bytes) => vec![("bytes", bytes.to_string())],
         Said::Quota(bytes) => vec![("quota", bytes.to_string())],
         Said::Hold { keys, .. } => vec![("keys", keys.len().to_string())],
-        Said::Greeting | Said::Pages(_) => Vec::new(),
+        Said::Health(report) => vec![("condition", report.condition.name().to_owned())],
+        Said::Greeting | Said::Pages(_) | Said::Extend { .. } => Vec::new(),
     };
     MessageView {
         kind: KINDS[kind],

@@ -219,7 +219,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 
     /// Syncs everything that has been appended so far.
-    pub(super) async fn sync_all(&self) -> Result<()> {
+    pub(crate) async fn sync_all(&self) -> Result<()> {
         while let Some(ticket) = self.wal.unsynced() {
             if let Err(error) = self.await_durable(ticket, Durability::Synced).await {
                 // The log's own error says more than that the outcome is unknown.

@@ -180,6 +180,17 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         self.core.await_durable(ticket, to).await
     }
 
+    /// Syncs everything that has been logged.
+    pub async fn sync_log(&self) -> Result<()> {
+        self.core.sync_all().await
+    }
+
+    /// The positions up to which the log is durable as the options require, and up to which it is synced.
+    pub fn log_positions(&self) -> (u64, u64) {
+        let wal = self.core.wal.lock();
+        (wal.durable().position, wal.synced_upto())
+    }
+
     /// Returns as soon as the ticket has to wait for a repair of the log, or for an error that stalls applying.
     pub async fn await_interruption(&self, ticket: Ticket) {
         let (core, counters) = (&*self.core, &self.core.context.counters);

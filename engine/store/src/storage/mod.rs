@@ -98,6 +98,17 @@ pub struct Contents {
     pub host_epoch: Option<u128>,
 }
 
+/// An I/O operation in progress, returned by [`Storage::oldest_operation`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Operation {
+    /// Distinguishes it from all other operations of the storage.
+    pub id: u64,
+    /// What it does, such as "syncing".
+    pub action: &'static str,
+    /// The object that it accesses, if there is exactly one.
+    pub object: Option<Object>,
+}
+
 /// Persistent storage for one store. Clones must refer to the same storage.
 ///
 /// Errors should name the operation, object and offset. The store reacts to their [`ErrorKind`]: in particular, report
@@ -188,6 +199,14 @@ pub trait Storage: Clone + MaybeSend + MaybeSync + 'static {
     /// `Lost` if the data was removed or has another owner. The store then rejects all reads and writes.
     fn check_owner(&self) -> impl Future<Output = Result<()>> + MaybeSend {
         std::future::ready(Ok(()))
+    }
+
+    /// Returns the oldest I/O operation in progress, other than those on archive objects. The default returns `None`.
+    ///
+    /// A node considers its disk stalled if the same operation is returned for too long, so each should be a single
+    /// request to the device, such as one fsync. This method must not block.
+    fn oldest_operation(&self) -> Option<Operation> {
+        None
     }
 
     /// Returns the free space in bytes, or `None` if it is unknown.

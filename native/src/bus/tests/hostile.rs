@@ -9,6 +9,7 @@ use crate::bus::handshake::{MAGIC, Session, Wanted, dial};
 
 pub(super) fn identity(node: u64, secret: Option<Secret>) -> Identity {
     Identity {
+        has_lineage: false,
         node: NodeId(node),
         announce: "127.0.0.1:1".into(),
         secret,

@@ -10,6 +10,7 @@ use trilith::ring::{META, NodeId, Quorum, RangeId};
 use trilith::slot::RANGE_COUNT;
 use trilith::{Error, ErrorKind};
 
+use super::status::Findings;
 use super::{ClusterSession, Topology, backup, parse_id, short_id, status};
 use crate::server::Member;
 
@@ -40,16 +41,7 @@ pub async fn answer(
     let topology = Topology::new(&view, member.address(), &reached);
     match row.name {
         "help" => row.help(),
-        "status" => {
-            let (trouble, warning) = (member.trouble(), member.warning());
-            Reply::text(status::status(
-                &view,
-                &topology,
-                trouble,
-                warning,
-                member.corruption(),
-            ))
-        }
+        "status" => Reply::text(status::status(&view, &topology, Findings::of(member))),
         "ranges" => Reply::text(status::ranges(&member.ranges())),
         "backup" => backup::answer(words, cluster_session, member).await,
         name => match operation(name, words, &view, &topology, &member.ranges()) {
@@ -131,6 +123,9 @@ fn proposal(name: &str, words: &[Bytes], view: &View) -> Result<Proposal, Reply>
         }
         ("quorum", [n, w, r]) => Ok(Proposal::Quorum(
             Quorum::new(number(n)?, number(w)?, number(r)?).map_err(|error| Reply::from(&error))?,
+        )),
+        ("replace-after", [seconds]) => Ok(Proposal::ReplaceAfter(
+            1000 * u64::from(number::<u32>(seconds)?),
         )),
         ("moving", words) => moving(words, map.moving).map(Proposal::Moving),
         _ => Err(Reply::SYNTAX),

@@ -2,12 +2,14 @@
 
 use serde::Serialize;
 use trilith::ring::driver::{RangeStatus, View};
+use trilith::ring::health::Condition;
 use trilith::ring::meta::{Map, MemberInfo, Moving};
 use trilith::ring::placement::State;
 use trilith::ring::{Mode, NodeId, Quorum, RangeId};
 
 use super::{Topology, Trouble, short_id};
 use crate::server::process::unix_time_us;
+use crate::server::{Member, health};
 
 #[derive(Serialize)]
 struct Status {
@@ -19,14 +21,41 @@ struct Status {
     moving: Option<Moving>,
     members: Vec<MemberStatus>,
     progress: ProgressStatus,
+    /// The setting of RING REPLACE-AFTER; 0 if it is off.
+    replace_after_s: u64,
+    #[serde(flatten)]
+    findings: Findings,
+    /// This node's clock, in milliseconds since the Unix epoch.
+    clock_ms: u64,
+}
+
+/// What only the node that replies knows of its health.
+#[derive(Default, Serialize)]
+pub struct Findings {
+    /// The name of its [`Condition`].
+    condition: &'static str,
+    /// The body of `/readyz`, if the node is not ready.
+    not_ready: Option<String>,
     /// What keeps this node from taking writes.
     trouble: Option<Trouble>,
     /// What soon will, unless an operator acts.
     warning: Option<String>,
     /// The corruption that reads have found in this node's files.
     corruption: Option<String>,
-    /// This node's clock, in milliseconds since the Unix epoch.
-    clock_ms: u64,
+}
+
+impl Findings {
+    pub fn of(member: &Member) -> Self {
+        let diagnosis = member.check_health();
+        let is_ready = diagnosis.condition == Condition::Ready;
+        Self {
+            condition: diagnosis.condition.name(),
+            not_ready: (!is_ready).then(|| health::explain(&diagnosis, member)),
+            trouble: member.trouble(),
+            warning: member.warning(),
+            corruption: member.corruption(),
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -44,6 +73,10 @@ struct MemberStatus {
     weight: u32,
     state: &'static str,
     silent: bool,
+    /// The condition that it last reported; null if it is silent or runs an older version.
+    condition: Option<&'static str>,
+    /// Whether it has failed repeatedly, and does not get its ranges back yet.
+    on_probation: bool,
     /// Ranges that clients are sent to it for.
     #[serde(rename = "masters")]
     leaders: usize,
@@ -81,13 +114,7 @@ struct RangeRow<'a> {
 }
 
 /// RING STATUS.
-pub fn status(
-    view: &View,
-    topology: &Topology<'_>,
-    trouble: Option<Trouble>,
-    warning: Option<String>,
-    corruption: Option<String>,
-) -> String {
+pub fn status(view: &View, topology: &Topology<'_>, findings: Findings) -> String {
     let map = view.map.as_ref();
     json(&Status {
         me: short_id(view.me),
@@ -95,16 +122,15 @@ pub fn status(
         mode: topology.mode(),
         quorum: map.map(|map| quorum(map.quorum)),
         moving: map.map(|map| map.moving),
-        members: map.map_or_else(Vec::new, |map| members(map, topology)),
+        members: map.map_or_else(Vec::new, |map| members(map, view, topology)),
         progress: ProgressStatus {
             led: view.progress.led,
             in_place: view.progress.in_place,
             moving: view.progress.moving,
             sent_bytes: view.progress.sent_bytes,
         },
-        trouble,
-        warning,
-        corruption,
+        replace_after_s: map.map_or(0, |map| map.replacements.after_ms / 1000),
+        findings,
         clock_ms: u64::try_from(unix_time_us() / 1000).unwrap_or(0),
     })
 }
@@ -117,7 +143,7 @@ fn quorum(quorum: Quorum) -> QuorumStatus {
     }
 }
 
-fn members(map: &Map, topology: &Topology<'_>) -> Vec<MemberStatus> {
+fn members(map: &Map, view: &View, topology: &Topology<'_>) -> Vec<MemberStatus> {
     let leaders = |node: NodeId| {
         let ranges = 0..map.mode.range_count();
         ranges
@@ -141,6 +167,8 @@ fn members(map: &Map, topology: &Topology<'_>) -> Vec<MemberStatus> {
             State::Draining => "draining",
         },
         silent: topology.is_silent(node),
+        condition: view.conditions.get(&node).map(|condition| condition.name()),
+        on_probation: view.on_probation.contains(&node),
         leaders: leaders(node),
         copies: copies(node),
     };

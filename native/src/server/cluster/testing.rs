@@ -34,6 +34,8 @@ pub fn map() -> Map {
 pub fn interleaved() -> View {
     let nodes = [A, B, C];
     View {
+        conditions: Default::default(),
+        on_probation: Vec::new(),
         me: A,
         map: Some(map()),
         routes: (0..RANGE_COUNT)

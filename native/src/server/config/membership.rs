@@ -21,6 +21,10 @@ pub struct Membership {
     /// that cluster. Set this on one node only.
     #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::No, env = "TRILITH_FOUNDER")]
     pub founder: Switch,
+    /// Let a new node take the place of a dead member that had its address, as after the loss of a volume. The address
+    /// must be given with --announce or --bind, and no member may have reached the old node for 10 seconds.
+    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::No, env = "TRILITH_REPLACE")]
+    pub replace: Switch,
     /// Mode of a new cluster; `cluster` if not set. An existing store keeps its mode, and a node that joins takes the
     /// cluster's. If this flag names the other one, the node does not start.
     #[arg(long, value_name = "MODE", value_parser = mode_parser(), env = "TRILITH_MODE")]

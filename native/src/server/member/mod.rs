@@ -2,12 +2,14 @@
 
 mod disk_usage;
 mod figures;
+mod lineage;
 mod stats;
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::runtime::Handle;
 use trilith::Result;
@@ -16,7 +18,7 @@ use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
 use trilith_frontend::eviction;
 
 use super::backups::Backups;
-use super::config::Config;
+use super::config::{Config, Switch};
 use super::recovery::{self, Ready};
 use super::room::Room;
 use super::store::store_options;
@@ -30,6 +32,9 @@ use crate::task::boxed;
 use crate::{FileStorage, NativeRuntime};
 
 pub use figures::Figures;
+use lineage::{Gate, LineageFiles};
+
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A running cluster node: its store, its replicas and its cluster bus. Clones share the same node.
 #[derive(Clone)]
@@ -41,6 +46,7 @@ pub struct Member {
     recovered: Option<Arc<str>>,
     pub(super) backups: Backups,
     last_map: Arc<LastMap>,
+    lineage: Arc<LineageFiles>,
     remembers_map: bool,
     room: Arc<Room>,
     pub(super) tokio: Handle,
@@ -95,6 +101,8 @@ impl Member {
             mode: membership.founding_mode(),
             shards: config.thread_count(),
             wal_retention: config.wal_retention,
+            stall_timeout: config.stall_timeout,
+            replaces: membership.replace == Switch::Yes,
             ..DriverOptions::new(address, Start::Found { quorum })
         };
         let ready = recovery::open(config, &founding).await?;
@@ -126,6 +134,7 @@ impl Member {
         tokio::spawn(boxed(
             Arc::clone(&this.room).follow(Arc::clone(&this.dir), unwritten),
         ));
+        tokio::spawn(boxed(Arc::clone(&this.lineage).follow(this.driver.clone())));
         let known = this.driver.clone();
         tokio::spawn(boxed(
             Arc::clone(&this.last_map).follow(move || known.view()),
@@ -158,18 +167,23 @@ impl Member {
             }
             return Err(failure);
         }
-        let bus = open_bus(config, port, bus, &store, &address, &last_map)?;
+        let lineage = Arc::new(LineageFiles::open(Arc::clone(&dir), &store));
+        let gate = Arc::new(Gate {
+            driver: OnceLock::new(),
+            lineage: lineage.lineage.clone(),
+            is_member: store.is_member(),
+        });
+        let bus = open_bus(config, port, bus, &store, &address, &last_map, &gate)?;
         if let Some(map) = &remembered {
             bus.learn(map);
         }
         // What the store has of the map may be older than what this node has heard.
         let remembers_map = remembered.is_some() || !store.is_member();
         // Nodes that look for a cluster, or for its members, are answered before this one has found its own.
-        let hearing = Arc::new(OnceLock::<Node>::new());
         bus.start({
-            let hearing = Arc::clone(&hearing);
+            let gate = Arc::clone(&gate);
             move |packets| {
-                let driver = hearing.get().cloned();
+                let driver = gate.driver.get().cloned();
                 async move {
                     if let Some(driver) = driver {
                         driver.receive(packets).await;
@@ -187,6 +201,8 @@ impl Member {
         let options = DriverOptions {
             start,
             mode,
+            lineage: lineage.lineage.clone(),
+            sightings: lineage.sightings(),
             ..founding.clone()
         };
         let driver = Driver::start(store, Arc::new(bus.clone()), options).await;
@@ -194,7 +210,7 @@ impl Member {
         if let Some(map) = &remembered {
             driver.remind(map);
         }
-        let _first = hearing.set(driver.clone());
+        let _first = gate.driver.set(driver.clone());
         bus.seek(config.membership.contacts());
         driver.catch_up().await;
         Ok(Self {
@@ -205,6 +221,7 @@ impl Member {
             recovered: recovered.map(Into::into),
             backups: Backups::default(),
             last_map,
+            lineage,
             remembers_map,
             room: Arc::default(),
             tokio: Handle::current(),
@@ -227,14 +244,46 @@ impl Member {
         self.remembers_map
     }
 
+    /// Why the other members have stopped this node, if they have.
+    pub fn expulsion(&self) -> Option<Failure> {
+        Some(lineage::expulsion(
+            self.driver.expulsion()?,
+            self.id(),
+            &self.dir,
+        ))
+    }
+
     /// Syncs and closes the store, then closes the cluster bus.
     ///
     /// # Errors
-    /// See [`Driver::close`].
+    /// See [`Driver::close`]. If the disk stalls, this gives up. What was written then survives as after a crash.
     pub async fn close(&self) -> Result<()> {
-        let closed = self.driver.close().await;
+        let closing = async {
+            self.lineage.update(&self.driver).await;
+            self.driver.close().await
+        };
+        let closed = tokio::select! {
+            biased;
+            closed = closing => closed,
+            error = self.await_stall() => {
+                // Dropping the store would wait for its threads.
+                std::mem::forget(self.clone());
+                Err(error)
+            }
+        };
         self.bus.close().await;
         closed
+    }
+
+    async fn await_stall(&self) -> trilith::Error {
+        loop {
+            tokio::time::sleep(STALL_CHECK_INTERVAL).await;
+            // A closed driver no longer checks by itself.
+            self.driver.check_health();
+            if let Some(error) = self.driver.stall() {
+                return error;
+            }
+        }
     }
 }
 
@@ -268,6 +317,7 @@ fn open_bus(
     store: &Opened<FileStorage, NativeRuntime>,
     address: &str,
     last_map: &Arc<LastMap>,
+    gate: &Arc<Gate>,
 ) -> Result<Bus, Failure> {
     let listen = bus_address(config, port)?;
     let secret = config.membership.secret_file.as_deref();
@@ -276,6 +326,7 @@ fn open_bus(
         announce: Some(address.into()),
         member_of: store.mode().filter(|_| store.is_member()),
         last_map: Some(Arc::clone(last_map)),
+        gatekeeper: Some(Arc::clone(gate) as _),
         secret: secret.map(Secret::read).transpose()?,
         tls: tls
             .map(|[certificate, key, authority]| Tls::read(certificate, key, authority))

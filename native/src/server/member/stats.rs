@@ -1,6 +1,7 @@
 //! Collects the statistics of a node.
 
 use trilith::ring::driver::DriverStats;
+use trilith::ring::health::Condition;
 use trilith_frontend::stats::{Figure, Stats, Trouble, describe_corruption, figures};
 
 use super::{Figures, Member, disk_usage};
@@ -26,6 +27,33 @@ impl Member {
             .await
             .unwrap_or(0);
         stats.more.extend(self.metrics(&self.driver.stats()));
+        stats.more.extend(self.health_metrics());
+    }
+
+    fn health_metrics(&self) -> Vec<Figure> {
+        let (condition, view) = (self.driver.check_health().condition, self.view());
+        let is = |wanted| u64::from(condition == wanted);
+        let replaced = (view.map.as_ref()).map_or(0, |map| map.replacements.replaced.len());
+        Vec::from(figures! {
+            /// 1 if `/readyz` returns 200.
+            gauge ready = is(Condition::Ready),
+            /// 1 if a disk operation has exceeded `stall-timeout`.
+            gauge disk_stalled = self.stall().is_some().into(),
+            /// 1 if this node's clock is too far from those of the other members for it to lead ranges.
+            gauge clock_skewed = is(Condition::ClockSkewed),
+            /// 1 if this node does not reach a leader that other members reach.
+            gauge cut_off = is(Condition::CutOff),
+            /// 1 if this node is being drained, or has been.
+            gauge drained = is(Condition::Drained),
+            /// 1 if the member that had this node's address before still has votes.
+            gauge replacing = is(Condition::Replacing),
+            /// 1 if this process was started on an older copy of the node's data directory.
+            gauge rolled_back = self.is_rolled_back().into(),
+            /// Members that have failed repeatedly, and do not get their ranges back yet.
+            gauge members_on_probation = view.on_probation.len() as u64,
+            /// Dead members that the cluster has replaced through `--replace` or `--replace-after` since it was created.
+            gauge members_replaced = replaced as u64,
+        })
     }
 
     fn metrics(&self, driven: &DriverStats) -> Vec<Figure> {

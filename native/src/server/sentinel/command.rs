@@ -6,6 +6,7 @@ use bytes::Bytes;
 use trilith::command::{Reply, Session, subcommand};
 use trilith::ring::NodeId;
 use trilith::ring::driver::View;
+use trilith::ring::health::Condition;
 use trilith_frontend::info;
 use trilith_frontend::leaderless::leader;
 
@@ -152,9 +153,12 @@ impl Report<'_> {
     fn sentinels(&self) -> Reply {
         let describe = |(&node, port): (&NodeId, &u16)| {
             let host = self.topology.endpoint(node).host;
-            let flags = match self.topology.is_silent(node) {
-                true => "s_down,sentinel,disconnected",
-                false => "sentinel",
+            let is_ready =
+                (self.view.conditions.get(&node)).is_none_or(|it| *it == Condition::Ready);
+            let flags = match (self.topology.is_silent(node), is_ready) {
+                (true, _) => "s_down,sentinel,disconnected",
+                (false, false) => "s_down,sentinel",
+                (false, true) => "sentinel",
             };
             fields([
                 // Older versions of go-redis connect to the name.
@@ -169,22 +173,47 @@ impl Report<'_> {
         Reply::Array(ports.iter().map(describe).collect())
     }
 
-    /// Counts voters, with or without a Sentinel port, because they elect the leader.
+    /// Counts voters, with or without a Sentinel port, because they elect the leader. Unlike a Redis master, the leader
+    /// takes a vote with it when it fails.
     fn check_quorum(&self) -> Reply {
-        let voters = failover::voters(self.member);
-        let is_usable = |node: &&NodeId| !self.topology.is_silent(**node);
-        let usable = voters.iter().filter(is_usable).count();
-        if usable < majority(&voters) {
+        let configuration = self
+            .member
+            .inspect(0, |replica| replica.configuration().voters.clone());
+        let (voters, needed) = configuration.map_or((Vec::new(), 1), |voters| {
+            let nodes = Vec::from_iter(voters.members.iter().map(|voter| voter.node));
+            (nodes, usize::from(voters.quorum.elect()))
+        });
+        let usable = Vec::from_iter(voters.iter().copied().filter(|&node| self.can_vote(node)));
+        let (count, total) = (usable.len(), voters.len());
+        let leader = leader(self.view);
+        let spare = usable.iter().filter(|&&node| Some(node) != leader).count();
+        if count < needed {
+            let quorum = match needed == majority(&voters) {
+                true => "A majority".to_owned(),
+                false => needed.to_string(),
+            };
             let text = format!(
-                "NOQUORUM {usable} usable Sentinels. A majority of the {} voters must be reachable to elect a leader",
-                voters.len()
+                "NOQUORUM {count} usable Sentinels. {quorum} of the {total} voters must be reachable to elect a leader"
             );
             return Reply::Error(text.into());
         }
-        let text = format!(
-            "OK {usable} usable Sentinels. Quorum and failover authorization can be reached"
-        );
-        Reply::Simple(text.into())
+        let outlook = match spare >= needed {
+            true => "Quorum and failover authorization can be reached",
+            false => {
+                "Quorum can be reached, but no other voter could be elected if the leader failed"
+            }
+        };
+        Reply::Simple(format!("OK {count} usable Sentinels. {outlook}").into())
+    }
+
+    /// Whether a node is a reachable member that can store a vote.
+    fn can_vote(&self, node: NodeId) -> bool {
+        let is_member = (self.view.map.iter()).any(|map| map.members.contains_key(&node));
+        let is_able =
+            |condition: &Condition| condition.is_fit() || *condition == Condition::ClockSkewed;
+        is_member
+            && !self.topology.is_silent(node)
+            && self.view.conditions.get(&node).is_none_or(is_able)
     }
 
     fn info(&self) -> Vec<(&'static str, String)> {

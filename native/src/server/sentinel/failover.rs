@@ -8,6 +8,7 @@ use trilith::ring::NodeId;
 use trilith::ring::meta::Proposal;
 use trilith::ring::replica::Replica;
 use trilith_frontend::leaderless::leader;
+use trilith_frontend::stats::may_miss_changes;
 
 use super::Request;
 use crate::server::Member;
@@ -38,7 +39,7 @@ pub(super) fn voters(member: &Member) -> Vec<NodeId> {
 
 /// Answers SENTINEL FAILOVER, once the new preferred leader leads.
 pub(super) async fn run(member: &Member) -> Reply {
-    if member.trouble().is_some() {
+    if may_miss_changes(member) {
         return UNWRITABLE;
     }
     let former_version = member.view().map.as_ref().map_or(0, |map| map.version);
@@ -153,7 +154,10 @@ pub(super) fn hand_over(member: &Member) {
         .as_ref()
         .is_some_and(|map| map.holders(0).first() == preferred.as_ref());
     // Writes wait during a handover, so none is offered to a node that has failed since it was chosen.
-    let can_take_over = member.inspect(0, Replica::has_better_leader) == Some(true);
+    // The operator's choice overrides a probation.
+    let is_on_probation = |node| view.on_probation.contains(&node) && !view.silent.contains(&node);
+    let can_take_over = member.inspect(0, Replica::has_better_leader) == Some(true)
+        || preferred.is_some_and(is_on_probation);
     if is_current && can_take_over {
         member.hand_over(0, preferred);
     }

@@ -1,18 +1,27 @@
 //! What Sentinels ask of other nodes, over the cluster bus.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use trilith::Durability;
 use trilith::command::Reply;
 use trilith::ring::NodeId;
+use trilith::sorted::SortedMap;
 use trilith_frontend::broadcast::Broadcast;
 
 use super::failover;
+use crate::node_files;
 use crate::server::Member;
 use crate::server::shared::Shared;
 
 /// How often the other nodes are asked for their Sentinel ports, which may change when they restart.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The file beside the store that has their ports.
+const FILE: &str = "sentinels";
+
+type Ports = SortedMap<NodeId, u16>;
 
 /// A request that every node answers, with or without a Sentinel port.
 #[derive(Debug, Serialize, Deserialize)]
@@ -21,7 +30,7 @@ pub enum Request {
     Port(String),
     /// Asks the leader to hand over to the preferred leader.
     HandOver,
-    /// Asks for a node's ID, or null if it cannot lead: it cannot write to its disk, or is shutting down.
+    /// Asks for a node's ID, or null if it is not fit to lead.
     Candidate,
     /// Asks the leader for the IDs of the followers whose clocks are skewed.
     Skewed,
@@ -48,26 +57,41 @@ impl Request {
                 failover::hand_over(member);
                 Reply::OK
             }
-            Self::Candidate if member.trouble().is_some() || shared.is_leaving() => Reply::Null,
+            Self::Candidate if !member.check_health().condition.is_fit() => Reply::Null,
             Self::Candidate => failover::encode_nodes(&[member.id()]),
             Self::Skewed => failover::encode_nodes(&failover::skewed_followers(member)),
         }
     }
 }
 
-/// Keeps the ports of the other Sentinels current. That of a member which is down is remembered. Never returns.
+/// Keeps the ports of the other Sentinels current. That of a member which is down is remembered, also across restarts.
+/// Never returns.
 pub(super) async fn discover(member: &Member, shared: &Shared) {
+    let mut saved =
+        node_files::read(member.dir.path(), FILE, "the saved Sentinel ports").unwrap_or_default();
+    (shared.extension.sentinel.ports).send_replace(Ports::clone(&saved));
     let request = Request::Port(shared.extension.config.sentinel.sentinel_name.clone());
     loop {
         let replies = request.send(member).await;
         let view = member.view();
-        let is_member = |node| (view.map.iter()).any(|map| map.members.contains_key(&node));
+        let is_member = |node| (view.map.iter()).all(|map| map.members.contains_key(&node));
         shared.extension.sentinel.ports.send_modify(|ports| {
             ports.extend(replies.iter().filter_map(node_and_port));
             ports.retain(|&node, port| *port != 0 && is_member(node));
         });
+        let ports = shared.extension.sentinel.ports.borrow().clone();
+        if ports != saved && save(member, ports.clone()).await {
+            saved = ports;
+        }
         tokio::time::sleep(DISCOVERY_INTERVAL).await;
     }
+}
+
+/// Returns whether the ports were saved. The store reports the state of the disk.
+async fn save(member: &Member, ports: Ports) -> bool {
+    let dir = Arc::clone(&member.dir);
+    let write = move || node_files::write(&dir, FILE, &ports, Durability::Synced);
+    matches!(tokio::task::spawn_blocking(write).await, Ok(Ok(())))
 }
 
 fn node_and_port(reply: &Reply) -> Option<(NodeId, u16)> {

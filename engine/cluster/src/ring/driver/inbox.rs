@@ -4,6 +4,7 @@ use super::Parts;
 use crate::ring::effect::Outcome;
 use crate::ring::ids::NodeId;
 use crate::ring::message::Body;
+use crate::ring::meta::Map;
 use crate::ring::node::{NodeInput, Packet, Said};
 use trilith_redis::command::Paging;
 use trilith_store::{Runtime, Storage};
@@ -15,7 +16,9 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
         if packet.to != self.env.id || self.env.is_closed() {
             return;
         }
-        self.cluster.note_packet(from, map_version);
+        if !self.cluster.note_packet(from, map_version) && self.rejects_replaced(from) {
+            return;
+        }
         let has_failed = self.env.failure().is_some();
         let mut shares: Vec<Vec<Said>> = vec![Vec::new(); self.shards.count()];
         let mut reads = Vec::new();
@@ -23,6 +26,12 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
             match said {
                 Said::Led(led) => {
                     if self.cluster.note_led(from, led) && !has_failed {
+                        self.shards.refresh_view_soon();
+                    }
+                }
+                Said::Health(report) => {
+                    let is_current = self.health.witness.observe(from, &report);
+                    if is_current && self.cluster.note_report(from, *report) && !has_failed {
                         self.shards.refresh_view_soon();
                     }
                 }
@@ -65,6 +74,18 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
         }
     }
 
+    /// Whether a node was replaced. It is then told only that, so that it stops before its replicas are destroyed.
+    #[cold]
+    fn rejects_replaced(&self, node: NodeId) -> bool {
+        let map = self.cluster.map();
+        let Some(map) = map.filter(|map| map.replacements.replaced.contains_key(&node)) else {
+            return false;
+        };
+        self.cluster
+            .notify(node, Said::Map(Box::new(Map::clone(&map))));
+        true
+    }
+
     /// Handles a message for the driver. Returns one that is for a shard.
     #[inline]
     fn deliver(&self, from: NodeId, said: Said) -> Option<Said> {
@@ -104,9 +125,11 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
                 }
                 shards.shard_of(message.range)
             }
-            Said::Asked(asked) | Said::AskedInTerm { asked, .. } => shards.shard_of(asked.range),
+            Said::Asked(asked) | Said::AskedInTerm { asked, .. } | Said::Request { asked, .. } => {
+                shards.shard_of(asked.range)
+            }
             Said::Inquiry(inquiry) => shards.shard_of(inquiry.range),
-            Said::Probe(range, _) => shards.shard_of(*range),
+            Said::Probe(range, _) | Said::Extend { range, .. } => shards.shard_of(*range),
             Said::Answered { request, .. } | Said::Status { request, .. } => {
                 shards.sender_of(*request)
             }

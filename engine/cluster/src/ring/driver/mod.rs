@@ -6,6 +6,7 @@
 mod admin;
 mod api;
 mod blocking;
+mod client;
 mod cluster;
 mod compat;
 mod consistency;
@@ -17,6 +18,7 @@ mod expiry;
 #[doc(hidden)]
 pub mod fuzz;
 mod handles;
+mod health;
 mod inbox;
 mod keyspace;
 mod log;
@@ -37,6 +39,7 @@ mod tests;
 pub use admin::status::RangeStatus;
 pub use api::Driver;
 pub use blocking::queues::{BlockedStats, Permit};
+pub use client::Client;
 pub use cluster::view::View;
 pub use consistency::Consistency;
 pub use dispatch::batch::Batch;
@@ -44,12 +47,13 @@ pub use env::counters::{DriverStats, StoreStats};
 pub use env::data_limit::{DataLimit, EvictionPolicy};
 pub use env::options::{DriverOptions, Exchange, NoPeers, Observer, Start, Transport};
 pub use env::service::{Imported, Service};
+pub use health::{Cause, Diagnosis, HostHealth, Majority, Predecessor};
 pub use open::Opened;
 
 pub(crate) use {
-    admin::Admin, blocking::Blocking, cluster::Cluster, dispatch::Dispatcher, env::Env,
-    eviction::Eviction, executor::Executor, expiry::Expiry, handles::Handles, keyspace::Keyspace,
-    log::Kind, log::Logs, log::Op, parts::Parts, remote::pages::RemotePages,
-    requests::RequestGroup, response::Failure, response::Response, rounds::Rounds,
-    rounds::backlog::Backlog, shards::Shard, shards::Shards, watches::Watches,
+    admin::Admin, blocking::Blocking, client::Caller, cluster::Cluster, dispatch::Dispatcher,
+    env::Env, eviction::Eviction, executor::Executor, expiry::Expiry, handles::Handles,
+    health::Health, keyspace::Keyspace, log::Kind, log::Logs, log::Op, parts::Parts,
+    remote::pages::RemotePages, requests::RequestGroup, response::Failure, response::Response,
+    rounds::Rounds, rounds::backlog::Backlog, shards::Shard, shards::Shards, watches::Watches,
 };

@@ -7,6 +7,7 @@ use super::shards::shard_of;
 use super::tick::tick_forever;
 use super::{DriverOptions, Env, Exchange, Parts, Shard, Start, Transport};
 use crate::ring::ids::{LogId, META, NodeId, RangeId};
+use crate::ring::lineage::Lineage;
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::meta::Map;
 use crate::ring::node::Node;
@@ -14,7 +15,7 @@ use crate::ring::quorum::Quorum;
 use crate::ring::replica::{self, Recovered};
 use crate::ring::store::RangeStore;
 use trilith_redis::Mode;
-use trilith_store::db::{Options as StoreOptions, Verified};
+use trilith_store::db::{Options as StoreOptions, Sync, Verified};
 use trilith_store::{Result, Runtime, Storage, Work};
 
 /// Applied entries that are kept for lagging replicas may take one part in this many of the store's memory.
@@ -63,6 +64,14 @@ impl<S: Storage, R: Runtime> Opened<S, R> {
     /// The store's mode; `None` if it is still to be chosen.
     pub fn mode(&self) -> Option<Mode> {
         self.store.is_used().then(|| self.store.mode())
+    }
+
+    /// Adds this start to the lineage of the data directory, which the host must then store durably.
+    pub fn record_start(&self, lineage: &mut Lineage) {
+        let (wal_end, _) = self.store.ranges().log_positions();
+        // A store without replicas has nothing to flag, and nothing to lose.
+        let lost_unsynced = !self.is_member() || self.recovered.iter().any(|it| it.state.amnesiac);
+        lineage.push(self.runtime.seed(), wal_end, lost_unsynced);
     }
 
     /// Reads everything that the store has written.
@@ -134,7 +143,7 @@ fn begin(range: RangeId, me: Member, configuration: &Configuration) -> Recovered
 pub(super) async fn start<S: Storage, R: Runtime>(
     opened: Opened<S, R>,
     transport: Arc<dyn Transport>,
-    options: DriverOptions,
+    mut options: DriverOptions,
 ) -> Result<Arc<Parts<S, R>>> {
     let Opened {
         runtime,
@@ -155,6 +164,9 @@ pub(super) async fn start<S: Storage, R: Runtime>(
         };
     }
     let map = read_map(&store).await?;
+    if options.lineage == Lineage::default() {
+        options.lineage = Lineage::unrecorded(runtime.seed());
+    }
     let env = Arc::new(Env::new(runtime, store, transport, options));
     let (store, options) = (&env.store, &env.options);
     let count = options.shards.clamp(1, usize::from(env.mode.range_count()));
@@ -163,6 +175,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     for index in 0..count {
         let mut node = Node::new(env.id, ring.clone(), env.runtime.seed());
         node.share(index as u64, count as u64);
+        node.set_token(options.lineage.current().token);
         shards.push(Shard::new(&env, node));
     }
     for (range, member) in destroyed {
@@ -206,6 +219,13 @@ fn ring_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
         uncommitted_bytes: (ring.uncommitted_bytes)
             .max(usize::from(is_standalone) * env.command_memory.max_bytes),
         announces_commits: is_standalone,
+        // Where writes are not synced, an append waits only for the occasional rotation of the WAL, which is three fsyncs.
+        append_ms: match options.store.sync {
+            Sync::Always => ring.append_ms,
+            Sync::EverySecond | Sync::No => {
+                (options.stall_timeout.as_millis() as u64).saturating_mul(3)
+            }
+        },
         ..ring.clone()
     }
 }

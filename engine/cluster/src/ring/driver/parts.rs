@@ -2,12 +2,13 @@
 
 use std::sync::{Arc, Weak};
 
+use super::executor::job::Deadline;
 use super::remote::calls::Procedure;
 use super::remote::reads::RemoteReads;
 use super::shards::{Listener, Upcall};
 use super::{
-    Admin, Blocking, Cluster, Dispatcher, Env, Eviction, Executor, Expiry, Handles, Keyspace, Logs,
-    RemotePages, Rounds, Shard, Shards, Watches,
+    Admin, Blocking, Cluster, Dispatcher, Env, Eviction, Executor, Expiry, Handles, Health,
+    Keyspace, Logs, RemotePages, Rounds, Shard, Shards, Watches,
 };
 use crate::ring::effect::{Outcome, Refusal};
 use crate::ring::node::{Call, NodeInput};
@@ -21,11 +22,10 @@ pub struct Parts<S: Storage, R: Runtime> {
     pub shards: Arc<Shards<S, R>>,
     pub logs: Arc<Logs<S, R>>,
     pub admin: Arc<Admin<S, R>>,
+    pub health: Health<S, R>,
     pub expiry: Arc<Expiry<S, R>>,
     pub eviction: Arc<Eviction<S, R>>,
     pub rounds: Arc<Rounds<S, R>>,
-    #[cfg(test)]
-    pub keyspace: Arc<Keyspace<S, R>>,
     pub pages: Arc<RemotePages<S, R>>,
     pub reads: Arc<RemoteReads<S, R>>,
     pub watches: Arc<Watches<S, R>>,
@@ -58,8 +58,10 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
             handles.env.store.commands().watch(blocking.watcher());
             handles.env.store.commands().watch(watches.watcher());
         }
+        let admin = Arc::new(Admin::new(&handles));
         Self {
-            admin: Arc::new(Admin::new(&handles)),
+            health: Health::new(&handles, &admin),
+            admin,
             reads: Arc::new(RemoteReads::new(&handles, &rounds, &keyspace, &pages)),
             env: handles.env,
             cluster: handles.cluster,
@@ -68,8 +70,6 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
             expiry,
             eviction,
             rounds,
-            #[cfg(test)]
-            keyspace,
             pages,
             watches,
             executor,
@@ -84,7 +84,11 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
         let procedure = postcard::from_bytes(&std::mem::take(&mut call.payload));
         self.env.spawn(async move {
             let result = match procedure {
-                Ok(Procedure::Run(job)) => executor.serve_job(range, job, call.origin).await,
+                Ok(Procedure::Run(job)) => {
+                    executor
+                        .serve_job(range, job, call.origin, Deadline::OfCall(request))
+                        .await
+                }
                 Ok(Procedure::Watch(watch)) => watches.serve(range, watch).await,
                 // It may be of a later version.
                 Err(_) => Err(Outcome::Refused(Refusal::Busy)),

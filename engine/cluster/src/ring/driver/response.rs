@@ -4,7 +4,7 @@
 use crate::ring::effect::Outcome;
 use trilith_redis::command::{Command, Reply};
 
-/// How long a request waits for its range to have a leader.
+/// How long a request waits for its range to have a leader, and how long after its arrival a write may be appended.
 pub const RETRY_TIMEOUT_MS: u64 = 5_000;
 
 /// The most bytes that are logged atomically.
@@ -34,6 +34,8 @@ pub enum Failure {
     NoLeader,
     /// Other commands take all the memory for commands in progress.
     TooBusy,
+    /// The client hung up during an outage, and its write was dropped.
+    Abandoned,
     /// The read did not run, and a later write of its pipeline may have taken effect.
     Overtaken,
     /// The command exceeds the quota of an entry and has had no effect. It may still fit an overlay.
@@ -58,6 +60,9 @@ impl From<Failure> for Reply {
             }
             Failure::TooBusy => {
                 "TRYAGAIN too many commands are in progress: nothing was written, try again"
+            }
+            Failure::Abandoned => {
+                "TRYAGAIN the connection was closed while this node could not serve it: nothing was written"
             }
             Failure::Overtaken => {
                 "TRYAGAIN the leader changed before this read ran, and a later write of the pipeline may have taken \

@@ -50,6 +50,10 @@ pub async fn tick_forever<S: Storage, R: Runtime>(parts: Weak<Parts<S, R>>, runt
 impl<S: Storage, R: Runtime> Parts<S, R> {
     fn tick(&self, tick: u64, last_flushes: &mut Option<u64>) {
         self.shards.check_store();
+        if tick.is_multiple_of(REFRESH) {
+            self.health.witness.check_map();
+            self.health.check();
+        }
         self.eviction.enforce();
         self.watches.maintain(tick.is_multiple_of(RENEW));
         if tick.is_multiple_of(RECLAIM) {

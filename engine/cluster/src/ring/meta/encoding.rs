@@ -9,6 +9,8 @@
 //! later ones         0 | semantics u8 | libraries | the same
 //! standalone mode    0 | 0 u8 | semantics u8 | libraries | the same
 //! ```
+//!
+//! From semantics 5 on, `replacements` follows.
 
 use std::fmt;
 
@@ -17,10 +19,12 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::map::{Map, MemberInfo, Moving, OLDEST_SEMANTICS};
+use super::replacement::Replacements;
 use crate::ring::ids::NodeId;
 use crate::ring::placement::Table;
 use crate::ring::quorum::Quorum;
 use trilith_redis::Mode;
+use trilith_redis::command::SEMANTICS_0_3;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// Stands in the place of the version where the semantics follow.
@@ -30,7 +34,7 @@ const MARKER: u64 = 0;
 const STANDALONE: u8 = 0;
 
 /// The fields of the longest layout.
-const FIELDS_MAX: usize = 11;
+const FIELDS_MAX: usize = 12;
 
 /// The map in formats that name their fields.
 #[derive(Serialize, Deserialize)]
@@ -50,6 +54,8 @@ struct Named {
     semantics: u8,
     #[serde(default)]
     libraries: SortedMap<String, Bytes>,
+    #[serde(default)]
+    replacements: Replacements,
 }
 
 fn oldest_semantics() -> u8 {
@@ -72,14 +78,30 @@ impl Serialize for Map {
             users,
             semantics,
             libraries,
+            replacements,
         } = self;
-        let fields = (version, members, table, quorum, moving, removed, users);
+        let last = Trailing((*semantics >= SEMANTICS_0_3).then_some(replacements));
+        let fields = (
+            version, members, table, quorum, moving, removed, users, last,
+        );
         if *mode == Mode::Standalone {
             (MARKER, STANDALONE, semantics, libraries, fields).serialize(serializer)
         } else if *semantics == OLDEST_SEMANTICS && libraries.is_empty() && *version != MARKER {
             fields.serialize(serializer)
         } else {
             (MARKER, semantics, libraries, fields).serialize(serializer)
+        }
+    }
+}
+
+/// A field that older layouts lack. Unlike `None`, its absence takes no byte.
+struct Trailing<'a>(Option<&'a Replacements>);
+
+impl Serialize for Trailing<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Some(field) => field.serialize(serializer),
+            None => serializer.serialize_unit(),
         }
     }
 }
@@ -126,6 +148,10 @@ impl<'de> Visitor<'de> for Positional {
             users: next(fields)?,
             semantics,
             libraries,
+            replacements: match semantics >= SEMANTICS_0_3 {
+                true => next(fields)?,
+                false => Replacements::default(),
+            },
         })
     }
 }

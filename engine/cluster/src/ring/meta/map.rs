@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::replacement::Replacements;
 use crate::ring::ids::{META, NodeId, RangeId};
 use crate::ring::placement::{Member, State, Table, place};
 use crate::ring::quorum::Quorum;
@@ -56,6 +57,8 @@ pub struct Map {
     pub semantics: u8,
     /// The code of libraries of functions, by name. The ring does not read it.
     pub libraries: SortedMap<String, Bytes>,
+    /// How dead members are replaced, and which were.
+    pub replacements: Replacements,
 }
 
 /// What the map says of a node.
@@ -126,6 +129,20 @@ pub enum Proposal {
     Libraries(Vec<LibraryChange>),
     /// Makes a holder the preferred leader. Only for standalone mode, which no node of older semantics can join.
     Prefer(NodeId),
+    /// Swaps a dead member for a new node, so that no range has fewer holders in between. This and the following need
+    /// semantics 5.
+    Replace {
+        /// The member.
+        dead: NodeId,
+        /// The new node.
+        node: NodeId,
+        /// What the map is to say of the new node; the state is ignored.
+        info: MemberInfo,
+    },
+    /// Removes a dead member, unless fewer than N would be left to hold replicas.
+    Retire(NodeId),
+    /// Sets [`Replacements::after_ms`].
+    ReplaceAfter(u64),
 }
 
 /// New rules for a user.
@@ -200,6 +217,9 @@ pub enum Refused {
     /// In cluster mode placement balances the leaders, and in standalone mode a learner cannot lead.
     #[error("the node is not a voter of a cluster in standalone mode")]
     NotVoter,
+    /// Ranges would have fewer than N replicas.
+    #[error("too few members would be left for the replication factor")]
+    TooFewMembers,
 }
 
 impl Map {
@@ -222,6 +242,7 @@ impl Map {
             users: SortedMap::new(),
             semantics: SEMANTICS,
             libraries: SortedMap::new(),
+            replacements: Replacements::default(),
         }
     }
 
@@ -245,15 +266,15 @@ impl Map {
         let before = self.clone();
         match proposal {
             Proposal::Found(newer) => self.catch_up_with(newer),
-            Proposal::Join { node, .. } if self.removed.contains(node) => {
+            Proposal::Join { node, .. } | Proposal::Replace { node, .. }
+                if self.removed.contains(node) =>
+            {
                 return Err(Refused::Removed);
             }
-            Proposal::Join { node, info } => {
-                let mut info = info.clone();
-                let present = self.members.get(node);
-                info.state = present.map_or(State::Active, |member| member.state);
-                self.members.insert(*node, info);
-            }
+            Proposal::Join { node, info } => self.insert(*node, info),
+            Proposal::Replace { dead, node, info } => self.replace(*dead, Some((*node, info)))?,
+            Proposal::Retire(dead) => self.replace(*dead, None)?,
+            Proposal::ReplaceAfter(after_ms) => self.replacements.after_ms = *after_ms,
             Proposal::Drain(node) => {
                 self.check_another_holds(*node)?;
                 let member = self.members.get_mut(node).ok_or(Refused::NoSuchNode)?;
@@ -294,6 +315,16 @@ impl Map {
             self.version = self.version.saturating_add(1);
         }
         Ok(())
+    }
+
+    /// Adds a member, or updates everything about it but its state.
+    pub(super) fn insert(&mut self, node: NodeId, info: &MemberInfo) {
+        let state = (self.members.get(&node)).map_or(State::Active, |member| member.state);
+        let info = MemberInfo {
+            state,
+            ..info.clone()
+        };
+        self.members.insert(node, info);
     }
 
     /// Takes over a newer map. A node that either of the two has removed stays removed.
@@ -358,7 +389,7 @@ impl Map {
     }
 
     /// The members that take replicas, by id.
-    fn active(&self) -> impl Iterator<Item = NodeId> {
+    pub fn active(&self) -> impl Iterator<Item = NodeId> {
         let members = self.members.iter();
         members.filter_map(|(&node, member)| (member.state == State::Active).then_some(node))
     }

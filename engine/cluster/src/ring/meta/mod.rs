@@ -7,10 +7,12 @@
 mod encoding;
 mod map;
 pub mod mover;
+mod replacement;
 mod state;
 
 pub use map::{
     Address, LibraryChange, Map, MemberInfo, Moving, OLDEST_SEMANTICS, Proposal, Refused,
     Replacement, UserChange,
 };
+pub use replacement::Replacements;
 pub use state::{apply_entry, decode_map, encode_map, encode_proposal};

@@ -3,10 +3,11 @@
 //! A batch of writes is one request, so that it keeps its order. A request is forwarded again only if it certainly had no
 //! effect. Each attempt has a number of its own, by which the leader recognizes a duplicate, and by which an answer from
 //! before a restart matches nothing. If no answer comes, the local replica's log may tell the outcome (`receipts`);
-//! otherwise it is unknown.
+//! otherwise it is unknown, which is reported only once the leader can no longer append the request (rule 17).
 
 use bytes::Bytes;
 
+use super::deadline::Deadline;
 use super::packet::{Forwarded, Inquiry, RequestKind, RequestStatus, Said};
 use super::receipts::{Receipts, Tracked};
 use super::{Node, NodeEffect};
@@ -46,6 +47,10 @@ pub(super) struct Sent {
     pub(super) has_riders: bool,
     /// The leader's answer, while the riders wait for the local replica.
     early_answer: Option<Outcome>,
+    /// Its client's deadline. Each attempt may have an earlier one.
+    deadline_ms: u64,
+    /// Until when the node that was asked last may append it.
+    valid_until_ms: u64,
     since_ms: u64,
     inquired_ms: u64,
     /// The nodes that were asked.
@@ -77,6 +82,7 @@ impl Sent {
         (request, range): (RequestId, RangeId),
         payloads: Vec<Bytes>,
         at_least: u8,
+        deadline_ms: u64,
     ) -> Self {
         Self {
             request,
@@ -86,6 +92,8 @@ impl Sent {
             at_least,
             has_riders: false,
             early_answer: None,
+            deadline_ms,
+            valid_until_ms: 0,
             since_ms: now.monotonic_ms,
             inquired_ms: now.monotonic_ms,
             asked: Vec::new(),
@@ -132,6 +140,7 @@ impl Node {
             request: sent.request,
             payloads: sent.payloads,
             at_least: sent.at_least,
+            deadline_ms: sent.deadline_ms,
         };
         self.step_range(now, sent.range, input, out);
     }
@@ -148,18 +157,36 @@ impl Node {
             return out.push(sent.answer(Outcome::NotLeader(None)));
         };
         sent.tracked = self.track(sent.range);
-        if sent.has_riders && !self.can_tell_outcome(&sent) {
+        let clock = self.others.clocks.get(&next);
+        // A node asks to join before any member reports to it.
+        let awaits_clock = clock.is_none() && self.has_deadlines() && sent.range != META;
+        if awaits_clock || (sent.has_riders && !self.can_tell_outcome(&sent)) {
             return out.push(sent.answer(Outcome::NotLeader(None)));
         }
+        sent.valid_until_ms = self.attempt_deadline_ms(&sent);
+        let deadline = clock.map(|clock| clock.deadline(sent.valid_until_ms));
         if !self.is_upgraded() {
             // Earlier versions know no batches. The driver submits the rest again.
             sent.payloads.truncate(1);
         }
         let number = self.forwards.next_number;
         self.forwards.next_number += self.forwards.stride;
-        self.packets.add(next, self.message_for(&sent, number));
+        self.packets
+            .add(next, self.message_for(&sent, number, deadline));
         sent.asked.push(next);
         self.forwards.sent.insert(number, sent);
+    }
+
+    /// The deadline that a leader is given for a request: not after its client's, or after this node stops waiting.
+    fn attempt_deadline_ms(&self, sent: &Sent) -> u64 {
+        let timeout_ms = match sent.kind == RequestKind::Call || self.can_tell_outcome(sent) {
+            true => TIMEOUT_MS,
+            false => SILENT_TIMEOUT_MS,
+        };
+        // The slack for this very request is not known here yet.
+        let bytes = sent.payloads.iter().map(|it| it.len() as u64).sum();
+        let slack_ms = self.others.slack_ms.max(self.options.transfer_ms(bytes));
+        sent.deadline_ms.min(sent.since_ms + timeout_ms + slack_ms)
     }
 
     /// Starts to track a request, if there is a replica here whose log can tell its outcome.
@@ -174,7 +201,7 @@ impl Node {
             .then(|| Tracked::new(term, replica.applied().index))
     }
 
-    fn message_for(&self, sent: &Sent, number: RequestId) -> Said {
+    fn message_for(&self, sent: &Sent, number: RequestId, deadline: Option<Deadline>) -> Said {
         let (first, more) = (&sent.payloads[0], sent.payloads[1..].to_vec());
         let payload = match (sent.kind, &sent.tracked) {
             (RequestKind::Write, Some(_)) => {
@@ -195,9 +222,20 @@ impl Node {
             payload,
             at_least: sent.at_least,
         };
-        match (sent.kind, sent.tracked.as_ref().map(Tracked::term)) {
-            (RequestKind::Write, None) if more.is_empty() => Said::Asked(asked),
-            (kind, term) => Said::AskedInTerm {
+        match (
+            sent.kind,
+            sent.tracked.as_ref().map(Tracked::term),
+            deadline,
+        ) {
+            (kind, term, Some(deadline)) => Said::Request {
+                asked,
+                more,
+                kind,
+                term,
+                deadline,
+            },
+            (RequestKind::Write, None, None) if more.is_empty() => Said::Asked(asked),
+            (kind, term, None) => Said::AskedInTerm {
                 asked,
                 more,
                 kind,
@@ -246,11 +284,29 @@ impl Node {
         match (status, &mut sent.tracked) {
             // A script may run for as long as its time limit allows.
             (RequestStatus::InProgress, _) if sent.kind == RequestKind::Call => {
-                sent.since_ms = now.monotonic_ms
+                sent.since_ms = now.monotonic_ms;
+                self.extend(number);
             }
             (RequestStatus::Ended { last }, Some(tracked)) => tracked.ends_by(last),
             _ => {}
         }
+    }
+
+    /// Postpones the deadline of a call in progress, as far as its client's deadline allows.
+    fn extend(&mut self, request: RequestId) -> Option<()> {
+        let until_ms = self.attempt_deadline_ms(self.forwards.sent.get(request)?);
+        let sent =
+            (self.forwards.sent.get_mut(request)).filter(|it| it.valid_until_ms < until_ms)?;
+        let (to, range) = (*sent.asked.last()?, sent.range);
+        let deadline = self.others.clocks.get(&to)?.deadline(until_ms);
+        sent.valid_until_ms = until_ms;
+        let extension = Said::Extend {
+            request,
+            range,
+            deadline,
+        };
+        self.packets.add(to, extension);
+        Some(())
     }
 
     /// Ends the requests that are ruled out or have timed out, and asks about those that are late.
@@ -299,7 +355,8 @@ impl Node {
             _ => TIMEOUT_MS + self.others.slack_ms,
         };
         let due_ms = self.pauses.due_ms(now.monotonic_ms);
-        (sent.since_ms + timeout_ms <= due_ms).then_some(Outcome::Unknown)
+        let is_void = sent.valid_until_ms <= now.monotonic_ms;
+        (is_void && sent.since_ms + timeout_ms <= due_ms).then_some(Outcome::Unknown)
     }
 
     /// Whether another node has turned out to lead the only term in which a request is valid. The node that was asked
@@ -312,6 +369,12 @@ impl Node {
         replica.term() == tracked.term()
             && replica.leader().is_some_and(is_other)
             && replica.configuration().writes_survive()
+    }
+
+    /// Until when a leader may append some request that has no answer yet.
+    pub fn forwarded_until_ms(&self) -> u64 {
+        let all = self.forwards.sent.iter();
+        all.map(|(_, sent)| sent.valid_until_ms).max().unwrap_or(0)
     }
 
     /// A node that may know about a range that is not here.

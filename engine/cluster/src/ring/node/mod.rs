@@ -4,7 +4,9 @@
 //! a leader wants one, and forwards clients' requests to the leader. Like a range it does no I/O: a driver carries out
 //! the effects.
 
+mod deadline;
 mod forward;
+mod interface;
 mod orphans;
 mod ownership;
 mod pace;
@@ -15,15 +17,12 @@ mod serve;
 mod steer;
 mod throttle;
 
-use bytes::Bytes;
-
-use super::effect::{Effect, Input, Now, Outcome, ReadLevel};
-use super::ids::{LogId, NodeId, RangeId, RequestId, Term};
-use super::membership::Member;
+use super::effect::{Effect, Input, Now, Outcome};
+use super::ids::{LogId, NodeId, RangeId};
 use super::message::{Body, Message};
 use super::replica::{Options, Recovered, Replica};
 use trilith_store::random::Random;
-use trilith_store::sorted::{SortedMap, SortedSet, sort_unstable};
+use trilith_store::sorted::{SortedMap, sort_unstable};
 
 use forward::{Forwards, Sent};
 use pace::Pace;
@@ -32,110 +31,25 @@ use serve::Served;
 use steer::{OWN, Steering};
 use throttle::Throttle;
 
+pub use deadline::{Deadline, PeerClock};
+pub use interface::{NodeEffect, NodeInput, Others};
 pub use packet::{
     Forwarded, ForwardedRead, Inquiry, OldestWaiter, Packet, PageRequest, RequestKind,
     RequestStatus, Said,
 };
-pub(crate) use pauses::Pauses;
+pub(crate) use pauses::{MAX_TICK_GAP_MS, Pauses};
 pub use serve::{Call, Origin};
 pub use steer::Progress;
 
-/// An input of a node.
-#[derive(Clone, Debug)]
-pub enum NodeInput {
-    /// Time has passed.
-    Tick,
-    /// A packet from another node.
-    Packet(Packet),
-    /// An input of a range: its storage has answered, or an operator asks for something.
-    Range(RangeId, Input),
-    /// The store accepts no writes for now, or does again.
-    ReadOnly(bool),
-    /// The node is shutting down, and is to be handed no leadership.
-    Stopping,
-    /// A client's writes, whichever node leads the range. A prefix of them takes effect, in order.
-    Write {
-        /// The client's request; no other pending one has this number.
-        request: RequestId,
-        /// The range that holds its keys.
-        range: RangeId,
-        /// The commands, at least one.
-        payloads: Vec<Bytes>,
-        /// Replicas that must store them; never fewer than W.
-        at_least: u8,
-        /// Whether their entries are [reported](NodeEffect::Appended), and applied on this node before the answer.
-        has_riders: bool,
-    },
-    /// A call for the driver of a range's leader, which is another node.
-    Call(Forwarded),
-    /// The driver has run another node's [`Call`].
-    Answer {
-        /// The call's number here.
-        request: RequestId,
-        /// Its outcome.
-        outcome: Outcome,
-    },
-    /// A client's read, answered here if this node holds the range.
-    Read {
-        /// The client's request.
-        request: RequestId,
-        /// The range that holds its keys.
-        range: RangeId,
-        /// How recent the answer has to be.
-        level: ReadLevel,
-    },
-}
-
-/// What a node asks its driver to do.
-#[derive(Clone, Debug)]
-pub enum NodeEffect {
-    /// Send a packet to another node.
-    Packet(Packet),
-    /// Carry out an effect of a range. Effects of different ranges are independent; those of one range are in order.
-    /// `Send` and `Reply` do not come here.
-    Range(RangeId, Effect),
-    /// Create a replica of a range, which begins empty, before any other effect of it.
-    Begin {
-        /// The range.
-        range: RangeId,
-        /// This replica.
-        me: Member,
-    },
-    /// A request's writes are consecutive entries. This precedes the effect that applies them here.
-    Appended {
-        /// The request.
-        request: RequestId,
-        /// Its range.
-        range: RangeId,
-        /// The first entry.
-        first: LogId,
-    },
-    /// Return the exclusive ownership of a range.
-    Reclaim(RangeId),
-    /// Run another node's call.
-    Call(Call),
-    /// Answer a client.
-    Reply {
-        /// Its request.
-        request: RequestId,
-        /// The answer.
-        outcome: Outcome,
-    },
-}
-
-/// What a driver knows of other nodes, beyond what their replicas say here.
-#[derive(Clone, Debug, Default)]
-pub struct Others {
-    /// The leader of each range, as that node says, and its term.
-    pub leaders: SortedMap<RangeId, (Term, NodeId)>,
-    /// Members that are not heard any more.
-    pub silent: SortedSet<NodeId>,
-    /// Ranges that the other shares of this node are moving.
-    pub moving: usize,
-    /// How much longer than usual they may take to answer, because a large value is in transit.
-    pub slack_ms: u64,
-    /// The part of that which each member gets from its followers. Silent members are left out.
-    pub leader_slack_ms: SortedMap<NodeId, u64>,
+/// What concerns all replicas of a node's process, including those that it begins later.
+#[derive(Debug, Default)]
+struct Process {
+    /// Identifies the process, and so its monotonic clock.
+    token: u64,
+    /// The store accepts no writes at present.
+    is_read_only: bool,
+    is_stalled: bool,
+    is_rolled_back: bool,
 }
 
 /// A node. See the module.
@@ -158,8 +72,7 @@ pub struct Node {
     others: Others,
     /// Which share of the node's ranges this is, and of how many.
     share: (u64, u64),
-    /// The store accepts no writes at present.
-    is_read_only: bool,
+    process: Process,
     /// Ranges that have something to hand out.
     touched: Vec<RangeId>,
     /// Whether the ranges that are led here have changed since that was last asked.
@@ -187,7 +100,7 @@ impl Node {
             pace: Pace::default(),
             others: Others::default(),
             share: (0, 1),
-            is_read_only: false,
+            process: Process::default(),
             touched: Vec::new(),
             leader_changed: false,
             effects: Vec::new(),
@@ -201,10 +114,16 @@ impl Node {
         self.forwards.share_numbers(place, of.max(1));
     }
 
+    /// Sets the token by which other nodes name this process in deadlines.
+    pub fn set_token(&mut self, token: u64) {
+        self.process.token = token;
+    }
+
     /// Notes what the driver has learned of other nodes.
     pub fn note_others(&mut self, others: Others) {
         for replica in self.ranges.values_mut() {
             replica.set_slack(others.slack_ms, &others.leader_slack_ms);
+            replica.set_standings(&others.standings);
         }
         self.others = others;
     }
@@ -238,8 +157,16 @@ impl Node {
             NodeInput::Packet(packet) => self.unpack(now, packet, out),
             NodeInput::Range(range, input) => self.step_range(now, range, input, out),
             NodeInput::ReadOnly(is_read_only) => {
-                self.is_read_only = is_read_only;
+                self.process.is_read_only = is_read_only;
                 self.step_all(now, &Input::ReadOnly(is_read_only), out);
+            }
+            NodeInput::Stalled(is_stalled) => {
+                self.process.is_stalled = is_stalled;
+                (self.ranges.values_mut()).for_each(|replica| replica.set_stalled(is_stalled));
+            }
+            NodeInput::RolledBack => {
+                self.process.is_rolled_back = true;
+                self.step_all(now, &Input::RolledBack, out);
             }
             NodeInput::Stopping => self.ranges.values_mut().for_each(Replica::set_stopping),
             NodeInput::Write {
@@ -248,20 +175,23 @@ impl Node {
                 payloads,
                 at_least,
                 has_riders,
+                deadline_ms,
             } => {
-                let mut sent = Sent::new(
-                    now,
-                    RequestKind::Write,
-                    (request, range),
-                    payloads,
-                    at_least,
-                );
+                let (kind, key) = (RequestKind::Write, (request, range));
+                let mut sent = Sent::new(now, kind, key, payloads, at_least, deadline_ms);
                 sent.has_riders = has_riders;
                 self.submit(now, sent, out)
             }
-            NodeInput::Call(asked) => {
+            NodeInput::Call(asked, deadline_ms) => {
                 let (key, payloads) = ((asked.request, asked.range), vec![asked.payload]);
-                let sent = Sent::new(now, RequestKind::Call, key, payloads, asked.at_least);
+                let sent = Sent::new(
+                    now,
+                    RequestKind::Call,
+                    key,
+                    payloads,
+                    asked.at_least,
+                    deadline_ms,
+                );
                 self.submit(now, sent, out)
             }
             NodeInput::Answer { request, outcome } => self.answer(request, outcome, out),
@@ -411,19 +341,12 @@ impl Node {
         for said in packet.said {
             match said {
                 Said::Replica(message) => self.hear(now, message, out),
-                Said::Asked(asked) => self.take_forwarded(
-                    now,
-                    packet.from,
-                    (asked, Vec::new()),
-                    (RequestKind::Write, None),
-                    out,
-                ),
-                Said::AskedInTerm {
-                    asked,
-                    more,
-                    kind,
-                    term,
-                } => self.take_forwarded(now, packet.from, (asked, more), (kind, term), out),
+                Said::Asked(_) | Said::AskedInTerm { .. } | Said::Request { .. } => {
+                    self.take_forwarded(now, packet.from, said, out)
+                }
+                Said::Extend {
+                    request, deadline, ..
+                } => self.take_extension(packet.from, request, deadline),
                 Said::Inquiry(inquiry) => self.take_inquiry(now, packet.from, inquiry),
                 Said::Status { request, status } => self.take_status(now, request, status),
                 Said::Map(map) => self.learn(*map),
@@ -434,6 +357,7 @@ impl Node {
                 }
                 // Handled by the driver.
                 Said::Led(_)
+                | Said::Health(_)
                 | Said::Quota(_)
                 | Said::LargeTransfer(_)
                 | Said::Hold { .. }
@@ -450,13 +374,13 @@ impl Node {
 
     fn hear(&mut self, now: Now, message: Message, out: &mut Vec<NodeEffect>) {
         if !self.ranges.contains_key(&message.range) {
-            self.begin_copy(&message, out);
+            self.begin_copy(now, &message, out);
         }
         self.step_range(now, message.range, Input::Message(message), out);
     }
 
     /// Begins a replica if a leader wants one here and there is none yet.
-    fn begin_copy(&mut self, message: &Message, out: &mut Vec<NodeEffect>) {
+    fn begin_copy(&mut self, now: Now, message: &Message, out: &mut Vec<NodeEffect>) {
         let from_leader = matches!(message.body, Body::Append(_) | Body::Chunk(_));
         let (range, me) = (message.range, message.to);
         let was_destroyed = self
@@ -470,7 +394,7 @@ impl Node {
             self.packets.add(gone.to.node, Said::Replica(gone));
         }
         // A founding member has its replica from the beginning, or has lost it for good.
-        if self.is_read_only
+        if self.process.is_read_only
             || !from_leader
             || was_destroyed
             || me.incarnation == LogId::default()
@@ -479,9 +403,14 @@ impl Node {
             return;
         }
         let seed = self.random.next();
-        let replica = Replica::empty(range, me, self.options.clone(), seed);
+        let mut replica = Replica::empty(range, me, self.options.clone(), seed);
+        replica.set_stalled(self.process.is_stalled);
         self.ranges.insert(range, replica);
         out.push(NodeEffect::Begin { range, me });
+        if self.process.is_rolled_back {
+            // The lost part of the store may have had this very replica.
+            self.step_range(now, range, Input::RolledBack, out);
+        }
     }
 
     // Queries of drivers, clients and observers.

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::deadline::Deadline;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::entry::EntryExt as _;
+use crate::ring::health::HealthReport;
 use crate::ring::ids::{Index, NodeId, RangeId, RequestId, Term};
 use crate::ring::membership::Member;
 use crate::ring::message::{Body, Message};
@@ -109,6 +111,30 @@ pub enum Said {
     AskedToPage(ForwardedRead),
     /// A request about such a reply.
     Pages(PageRequest),
+    /// The sender's health. From driver to driver. This and the following need semantics 5.
+    Health(Box<HealthReport>),
+    /// As `AskedInTerm`, with the time from which it must not take effect.
+    Request {
+        /// The request.
+        asked: Forwarded,
+        /// Further writes of the same batch.
+        more: Vec<Bytes>,
+        /// What its payload is.
+        kind: RequestKind,
+        /// The only term in which it may take effect, if the sender looks for it in the log.
+        term: Option<Term>,
+        /// Its deadline.
+        deadline: Deadline,
+    },
+    /// Postpones the deadline of a slow script that is in progress.
+    Extend {
+        /// The asking node's number of the request.
+        request: RequestId,
+        /// Its range.
+        range: RangeId,
+        /// The new deadline.
+        deadline: Deadline,
+    },
 }
 
 /// A request about a long reply that the receiver keeps under an id.
@@ -148,7 +174,7 @@ impl Said {
     /// The number of clients' commands that it carries.
     pub fn forwarded_count(&self) -> u64 {
         match self {
-            Self::AskedInTerm { more, .. } => 1 + more.len() as u64,
+            Self::AskedInTerm { more, .. } | Self::Request { more, .. } => 1 + more.len() as u64,
             Self::Asked(_) | Self::AskedToRead(_) | Self::AskedToPage(_) => 1,
             _ => 0,
         }
@@ -157,7 +183,9 @@ impl Said {
     /// The request for a leader that it carries, if any.
     pub fn forwarded(&self) -> Option<&Forwarded> {
         match self {
-            Self::Asked(asked) | Self::AskedInTerm { asked, .. } => Some(asked),
+            Self::Asked(asked) | Self::AskedInTerm { asked, .. } | Self::Request { asked, .. } => {
+                Some(asked)
+            }
             _ => None,
         }
     }

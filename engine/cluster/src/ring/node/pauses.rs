@@ -3,7 +3,7 @@
 //! Its clients' requests are then overdue, although their answers may be waiting in a socket. They get time to finish.
 
 /// A longer gap between two ticks is a pause.
-const MAX_GAP_MS: u64 = 1_000;
+pub(crate) const MAX_TICK_GAP_MS: u64 = 1_000;
 /// How long a node may need after a pause to find the leader and catch up.
 const GRACE_MS: u64 = 3_000;
 
@@ -43,7 +43,7 @@ impl Pauses {
 
     fn pause_since_tick_ms(&self, now_ms: u64) -> u64 {
         let gap_ms = now_ms.saturating_sub(self.ticked_ms.unwrap_or(now_ms));
-        if gap_ms > MAX_GAP_MS { gap_ms } else { 0 }
+        if gap_ms > MAX_TICK_GAP_MS { gap_ms } else { 0 }
     }
 }
 

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::packet::{Forwarded, Inquiry, RequestKind, RequestStatus, Said};
+use super::deadline::Deadline;
+use super::packet::{Inquiry, RequestKind, RequestStatus, Said};
 use super::{Node, NodeEffect};
 use crate::ring::effect::{Input, Now, Outcome};
 use crate::ring::ids::{NodeId, RangeId, RequestId, Term};
@@ -41,11 +42,20 @@ pub struct Origin {
     pub term: Term,
 }
 
+/// A request in progress.
+#[derive(Debug)]
+struct Open {
+    origin: NodeId,
+    /// Its number there.
+    number: RequestId,
+    deadline_ms: u64,
+}
+
 /// Other nodes' requests.
 #[derive(Debug, Default)]
 pub(super) struct Served {
     /// Those in progress, by their numbers here.
-    open: Queue<(NodeId, RequestId)>,
+    open: Queue<Open>,
     next: RequestId,
     heard: SortedMap<NodeId, Heard>,
     /// Requests that were reported to have ended, and when. They must not be accepted if they arrive after all.
@@ -98,10 +108,27 @@ impl Node {
         &mut self,
         now: Now,
         from: NodeId,
-        (asked, more): (Forwarded, Vec<Bytes>),
-        (kind, term): (RequestKind, Option<Term>),
+        said: Said,
         out: &mut Vec<NodeEffect>,
     ) {
+        // Nodes of version 0.1.0 send the first form, and those of 0.2.0 the second too.
+        let (asked, more, kind, term, deadline) = match said {
+            Said::Asked(asked) => (asked, Vec::new(), RequestKind::Write, None, None),
+            Said::AskedInTerm {
+                asked,
+                more,
+                kind,
+                term,
+            } => (asked, more, kind, term, None),
+            Said::Request {
+                asked,
+                more,
+                kind,
+                term,
+                deadline,
+            } => (asked, more, kind, term, Some(deadline)),
+            _ => return,
+        };
         let (number, range) = (asked.request, asked.range);
         if !self.served.accepts(now, from, number) {
             return;
@@ -118,13 +145,20 @@ impl Node {
         }
         let request = FOREIGN | self.served.next;
         self.served.next += 1;
-        self.served.open.insert(request, (from, number));
+        let deadline_ms = deadline.map_or(u64::MAX, |it| it.for_process(self.process.token));
+        let open = Open {
+            origin: from,
+            number,
+            deadline_ms,
+        };
+        self.served.open.insert(request, open);
         match kind {
             RequestKind::Write => {
                 let input = Input::Propose {
                     request,
                     payloads: [asked.payload].into_iter().chain(more).collect(),
                     at_least: asked.at_least,
+                    deadline_ms,
                 };
                 self.step_range(now, range, input, out);
             }
@@ -141,10 +175,30 @@ impl Node {
         }
     }
 
+    /// The deadline of a [`Call`] in progress, by the monotonic clock.
+    pub fn deadline_of(&self, call: RequestId) -> u64 {
+        self.served
+            .open
+            .get(call)
+            .map_or(0, |open| open.deadline_ms)
+    }
+
+    pub(super) fn take_extension(&mut self, from: NodeId, number: RequestId, deadline: Deadline) {
+        for (_, open) in self.served.open.iter_mut() {
+            if (open.origin, open.number) == (from, number) {
+                open.deadline_ms = (open.deadline_ms).max(deadline.for_process(self.process.token));
+            }
+        }
+    }
+
     /// Reports on requests whose answers are late. One that is not in progress was lost, or its answer was.
     pub(super) fn take_inquiry(&mut self, now: Now, from: NodeId, inquiry: Inquiry) {
-        let open = self.served.open.iter().filter(|(_, open)| open.0 == from);
-        let open: SortedSet<RequestId> = open.map(|(_, open)| open.1).collect();
+        let open = self
+            .served
+            .open
+            .iter()
+            .filter(|(_, open)| open.origin == from);
+        let open: SortedSet<RequestId> = open.map(|(_, open)| open.number).collect();
         let replica = self.ranges.get(&inquiry.range);
         let last = replica
             .filter(|replica| replica.is_leader() && Some(replica.term()) == inquiry.term)
@@ -170,7 +224,13 @@ impl Node {
         out: &mut Vec<NodeEffect>,
     ) {
         match self.served.open.remove(request) {
-            Some((node, request)) => self.packets.add(node, Said::Answered { request, outcome }),
+            Some(Open {
+                origin,
+                number: request,
+                ..
+            }) => self
+                .packets
+                .add(origin, Said::Answered { request, outcome }),
             None => out.push(NodeEffect::Reply { request, outcome }),
         }
     }

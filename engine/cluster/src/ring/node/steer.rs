@@ -9,6 +9,7 @@ use crate::ring::ids::{META, NodeId, RangeId, RequestId};
 use crate::ring::meta::{Map, Proposal, encode_proposal, mover};
 use crate::ring::replica::Replica;
 use trilith_redis::Mode;
+use trilith_redis::command::SEMANTICS_0_3;
 use trilith_store::sorted::SortedMap;
 
 /// How often a node checks whether its ranges are where the map wants them.
@@ -67,6 +68,11 @@ impl Node {
     /// Whether every member knows semantics 4.
     pub(super) fn is_upgraded(&self) -> bool {
         self.map().is_some_and(|map| map.semantics >= 4)
+    }
+
+    /// Whether every member reports its clock, and honours deadlines.
+    pub(super) fn has_deadlines(&self) -> bool {
+        self.map().is_some_and(|map| map.semantics >= SEMANTICS_0_3)
     }
 
     /// Notes a map, if it is newer than the known one.
@@ -162,6 +168,7 @@ impl Node {
                 request,
                 payloads: vec![payload],
                 at_least: 0,
+                deadline_ms: u64::MAX,
             };
             self.step_range(now, META, input, out);
         }

@@ -45,6 +45,15 @@ impl Table {
         Self::of_rows(rows)
     }
 
+    /// The same table with a node that holds nothing in the place of another.
+    pub(crate) fn substituted(&self, old: NodeId, new: NodeId) -> Self {
+        let mut rows = self.rows.clone();
+        for holder in rows.iter_mut().flatten().filter(|holder| **holder == old) {
+            *holder = new;
+        }
+        Self::of_rows(rows)
+    }
+
     pub(super) fn of_rows(rows: Vec<Vec<NodeId>>) -> Self {
         let table = Self { rows };
         debug_assert!(table.check().is_ok(), "{:?}", table.check());

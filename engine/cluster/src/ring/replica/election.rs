@@ -59,11 +59,16 @@ impl Replica {
         // If the disk is still storing this replica's last term or vote, it is too slow for another: a newer term would
         // only unseat a leader that is elected meanwhile.
         let is_stored = self.appends.has_settled(self.state_append);
-        if self.may_campaign() && !self.state.void && is_stored && !self.is_read_only {
+        if self.may_campaign() && is_stored && self.is_fit_to_lead() {
             self.campaign(true, false);
         } else {
             self.probe();
         }
+    }
+
+    /// Whether its state and its disk allow it to lead. A sole voter has no fitter rival to wait for.
+    pub(super) fn is_fit_to_lead(&self) -> bool {
+        !self.state.void && !self.is_read_only && (!self.disk.is_stalled || self.votes_alone())
     }
 
     /// Whether this replica votes, or does by the committed configuration: until the one that leaves it out is

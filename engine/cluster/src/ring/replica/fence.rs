@@ -90,11 +90,17 @@ impl Replica {
     }
 
     /// Appends the effects that were computed behind the fence, and then the writes that have waited.
-    pub(super) fn commit_fenced(&mut self, request: RequestId, payload: Bytes, at_least: u8) {
+    pub(super) fn commit_fenced(
+        &mut self,
+        request: RequestId,
+        payload: Bytes,
+        at_least: u8,
+        deadline_ms: u64,
+    ) {
         let Some(fence) = self.take_fence() else {
             return self.reply(request, Outcome::NotLeader(self.leader()));
         };
-        self.propose(request, vec![payload], at_least);
+        self.propose(request, vec![payload], at_least, deadline_ms);
         self.release(fence);
     }
 

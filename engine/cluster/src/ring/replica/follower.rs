@@ -255,11 +255,22 @@ impl Replica {
             self.write_lost(lost, behind);
         }
         self.state.void = true;
+        self.flag();
+        self.following.verified = 0;
+    }
+
+    /// Stops leading, campaigning and counting towards quorums, as the store lacks some of what this replica has promised.
+    pub(super) fn flag_rolled_back(&mut self) {
+        self.resign("its data directory was rolled back");
+        self.flag();
+    }
+
+    /// Flags this replica as one that may have forgotten entries (rule 9).
+    fn flag(&mut self) {
         self.state.amnesiac = true;
         self.record_state();
         self.following.nonce = Some(self.random.next());
         self.following.remembers_at = None;
-        self.following.verified = 0;
     }
 
     pub(super) fn write_lost(&mut self, mut entries: Vec<Arc<Entry>>, behind: LogId) {
@@ -290,7 +301,10 @@ impl Replica {
 
     /// Whether this replica follows a leader closely.
     pub fn is_current(&self) -> bool {
-        self.following.leader.is_some() && !self.is_far_behind() && !self.is_read_only
+        self.following.leader.is_some()
+            && !self.is_far_behind()
+            && !self.is_read_only
+            && !self.disk.is_stalled
     }
 
     /// Reports the entries after an index as applied, if the leader may be waiting for that to send more.

@@ -5,7 +5,7 @@ use super::{Replica, Role};
 use crate::ring::ids::NodeId;
 use crate::ring::membership::Member;
 use crate::ring::message::Body;
-use trilith_store::sorted::sort_short;
+use trilith_store::sorted::{SortedMap, sort_short};
 
 /// Election timeouts after which a handover that has not come about is called off.
 const HANDOVER_PATIENCE: u64 = 2;
@@ -15,6 +15,19 @@ pub(super) struct Handover {
     pub to: NodeId,
     pub until_ms: u64,
     pub asked: bool,
+}
+
+/// What the health of a follower's node means for its right to lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It may lead.
+    Fit,
+    /// It has failed repeatedly, and takes over only from a leader that has to leave (rule 20).
+    OnProbation,
+    /// It must not lead, but can vote.
+    Unfit,
+    /// It must not lead, and may be unable to store a vote.
+    Stalled,
 }
 
 impl Leadership {
@@ -28,6 +41,16 @@ impl Leadership {
 }
 
 impl Replica {
+    /// Tells a leader which followers are not [fit](Standing::Fit).
+    pub fn set_standings(&mut self, standings: &SortedMap<NodeId, Standing>) {
+        if let Role::Leader(leadership) = &mut self.role {
+            for follower in leadership.followers.values_mut() {
+                let standing = standings.get(&follower.member.node);
+                follower.standing = standing.copied().unwrap_or(Standing::Fit);
+            }
+        }
+    }
+
     pub(super) fn hand_over(&mut self, to: Option<NodeId>) {
         let best = to.or_else(|| self.best_successor());
         let now_ms = self.now.monotonic_ms;
@@ -61,10 +84,11 @@ impl Replica {
             configuration.is_staying(follower.member.node)
                 && follower.nonce.is_none()
                 && !follower.is_read_only
+                && matches!(follower.standing, Standing::Fit | Standing::OnProbation)
                 && self.has_heard(follower)
         });
         heard
-            .max_by_key(|follower| (!follower.has_declined, follower.stored))
+            .max_by_key(|it| (!it.has_declined, it.standing == Standing::Fit, it.stored))
             .map(|follower| follower.member.node)
     }
 
@@ -78,9 +102,10 @@ impl Replica {
             .is_some_and(|heard_ms| heard_ms + follower.slack_ms >= since_ms)
     }
 
-    /// Asks the successor to campaign once it has all entries and no write is pending here.
+    /// Asks the successor to campaign once it has all entries and no write is pending here. A stalled disk may never let
+    /// the writes finish, so the successor's log decides them instead.
     pub(super) fn drive_handover(&mut self) {
-        let last = self.log.last().index;
+        let (last, is_stalled) = (self.log.last().index, self.disk.is_stalled);
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
@@ -89,7 +114,9 @@ impl Replica {
         };
         let follower = leadership.followers.get(&handover.to);
         let ready = follower
-            .filter(|follower| follower.stored >= last && leadership.writes.is_empty())
+            .filter(|follower| {
+                follower.stored >= last && (is_stalled || leadership.writes.is_empty())
+            })
             .map(|follower| follower.member);
         if let Some(member) = ready
             && !handover.asked
@@ -117,11 +144,10 @@ impl Replica {
     /// Campaigns at the leader's request.
     pub(super) fn take_handover(&mut self, from: Member) {
         // Earlier versions cannot decode this reply, and would accept no writes until the handover times out.
-        if self.is_stopping && self.is_upgraded {
+        if (self.is_stopping || self.disk.is_stalled) && self.is_upgraded {
             return self.send(from, Body::HandoverDeclined);
         }
-        let may = self.may_campaign() && !self.state.void && !self.is_read_only;
-        if may && !self.is_leader() {
+        if self.may_campaign() && self.is_fit_to_lead() && !self.is_leader() {
             self.campaign(false, true);
         }
     }
@@ -174,11 +200,13 @@ impl Replica {
             .is_some_and(|node| node != self.me.node && self.could_lead(leadership, node, median))
     }
 
-    /// Whether a follower is heard, has forgotten nothing, accepts entries, and has a clock close to the members'
+    /// Whether a follower is heard and fit, has forgotten nothing, accepts entries, and has a clock close to the members'
     /// median.
     fn could_lead(&self, leadership: &Leadership, node: NodeId, median_skew_ms: i64) -> bool {
         leadership.followers.get(&node).is_some_and(|follower| {
-            let is_sound = follower.nonce.is_none() && !follower.is_read_only;
+            let is_sound = follower.nonce.is_none()
+                && !follower.is_read_only
+                && follower.standing == Standing::Fit;
             is_sound && !self.is_skewed(follower, median_skew_ms) && self.has_heard(follower)
         })
     }
@@ -212,8 +240,8 @@ impl Replica {
         }
         leadership.next_look_ms = now_ms + 1000;
         let median = leadership.median_skew_ms();
-        if self.is_read_only {
-            return self.hand_over_for_room();
+        if self.is_read_only || self.disk.is_stalled {
+            return self.hand_over_if_electable();
         }
         let is_off = median.unsigned_abs() > skew_ms;
         let Role::Leader(leadership) = &self.role else {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::catch_up::Unapplied;
 use super::fence::Fence;
-use super::handover::Handover;
+use super::handover::{Handover, Standing};
 use super::reads::Rounds;
 use super::scrub::Findings;
 use super::snapshots::Outgoing;
@@ -50,6 +50,8 @@ pub(super) struct Follower {
     pub member: Member,
     /// The last entry that it has stored.
     pub stored: Index,
+    /// The newest round when that was reported. Its answers to later rounds must not have less.
+    pub stored_in: u64,
     /// The entry to send next.
     pub next: Index,
     /// The last entry of each message that is under way.
@@ -83,6 +85,7 @@ pub(super) struct Follower {
     pub is_read_only: bool,
     /// It has declined a handover in this term.
     pub has_declined: bool,
+    pub standing: Standing,
     /// The newest round in which it reported a nonce.
     pub forgot_in: u64,
     /// The last nonce that was answered, and the log's last index at that time.
@@ -107,6 +110,7 @@ impl Follower {
         Self {
             member,
             stored: 0,
+            stored_in: 0,
             next,
             inflight: VecDeque::new(),
             unapplied: Unapplied::default(),
@@ -125,6 +129,7 @@ impl Follower {
             nonce: None,
             is_read_only: false,
             has_declined: false,
+            standing: Standing::Fit,
             forgot_in: 0,
             answered: None,
             skew_ms: 0,
@@ -220,11 +225,8 @@ impl Replica {
         let stays = self.breaks(Mutation::NeverStepDown) || self.stood_still;
         // A replica that votes alone stays: no other could take over, and pending requests would be answered as
         // unknown.
-        let own = self
-            .appends
-            .outstanding_since_ms()
-            .filter(|_| !self.votes_alone() && !self.stays_read_only());
-        if own.is_some_and(|since_ms| since_ms + election_ms + self.slack_ms <= now_ms) && !stays {
+        let is_hanging = self.has_append_older_than(self.options.append_ms + self.slack_ms);
+        if is_hanging && !self.votes_alone() && !self.stays_read_only() && !stays {
             return self.resign("its own append is outstanding");
         }
         // No replica follows a removed leader. All that it has accepted is committed, and answered once it is applied.

@@ -2,7 +2,7 @@
 //!
 //! A replica follows, campaigns or is the leader. Each file holds one concern of it: `election`, `follower`,
 //! `leadership`, `replication` and `catch_up` (the leader's side), `writes`, `fence`, `reads`, `snapshots` and `incoming`,
-//! `change`, `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`; `alone` grants a driver exclusive ownership of a
+//! `change`, `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`, `disk`; `alone` grants a driver exclusive ownership of a
 //! range with a single replica. `assertions` guards the commit index and the vote in every build, and `invariants` checks
 //! the whole state in tests and the simulator.
 //!
@@ -16,6 +16,7 @@ mod assertions;
 mod catch_up;
 mod change;
 mod clock;
+mod disk;
 mod election;
 mod fence;
 mod follower;
@@ -55,6 +56,7 @@ use trilith_store::random::Random;
 
 use appends::Appends;
 use clock::Reading;
+use disk::Disk;
 use election::Ballots;
 use follower::Following;
 use incoming::Chunks;
@@ -66,6 +68,7 @@ use scrub::Scrubs;
 use undecided::Undecided;
 
 pub use alone::Ownership;
+pub use handover::Standing;
 #[cfg(not(target_os = "unknown"))]
 pub use invariants::{InvariantChecks, Violations};
 pub use mutation::Mutation;
@@ -158,7 +161,8 @@ pub struct Replica {
     feed: Feed,
     /// The request that waits for this replica to become the whole range.
     recovering: Option<RequestId>,
-    /// The store accepts no writes at present.
+    disk: Disk,
+    /// Nothing can be stored at present.
     is_read_only: bool,
     /// The node is shutting down.
     is_stopping: bool,
@@ -259,6 +263,7 @@ impl Replica {
             scrubs: Scrubs::default(),
             feed: Feed::unlimited(),
             recovering: None,
+            disk: Disk::default(),
             is_read_only: false,
             is_stopping: false,
             ended: false,
@@ -328,7 +333,11 @@ impl Replica {
             Input::Message(message) => self.hear(message),
             Input::Settled { append } => self.settled(append),
             Input::Failed => self.fail(),
-            Input::ReadOnly(is_read_only) => self.note_read_only(is_read_only),
+            Input::ReadOnly(rejects_writes) => {
+                self.disk.rejects_writes = rejects_writes;
+                self.review_disk();
+            }
+            Input::RolledBack => self.flag_rolled_back(),
             Input::Propose {
                 request,
                 ref payloads,
@@ -342,13 +351,15 @@ impl Replica {
                 request,
                 payloads,
                 at_least,
-            } => self.propose(request, payloads, at_least),
+                deadline_ms,
+            } => self.propose(request, payloads, at_least, deadline_ms),
             Input::Fence { request } => self.raise_fence(request),
             Input::Commit {
                 request,
                 payload,
                 at_least,
-            } => self.commit_fenced(request, payload, at_least),
+                deadline_ms,
+            } => self.commit_fenced(request, payload, at_least, deadline_ms),
             Input::Unfence => self.lower_fence(),
             Input::Read { request, level } => self.read(request, level),
             Input::Elapse { request } => self.elapse(request),
@@ -387,6 +398,7 @@ impl Replica {
 
     fn tick(&mut self) {
         self.note_standstill();
+        self.review_disk();
         if matches!(self.role, Role::Leader(_)) {
             self.tick_leader();
         } else if self.now.monotonic_ms >= self.election_due_ms + self.slack_ms && !self.stood_still

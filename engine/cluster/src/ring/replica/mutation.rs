@@ -41,6 +41,22 @@ pub enum Mutation {
     MergeSnapshot,
     /// Rule 14: scripts run before the entries in front of the fence are applied.
     FenceUndrained,
+    /// Rule 16: a node whose disk has stalled keeps leading.
+    IgnoreStall,
+    /// Rule 16: a node that is cut off from a leader counts as ready.
+    ReadyWhenCutOff,
+    /// Rule 17: a leader appends writes whose deadline has passed.
+    AppendLate,
+    /// Rule 17: the writes of a client that hung up during an outage are executed.
+    IgnoreHangUp,
+    /// Rule 18: witnesses admit copied and rolled-back data directories.
+    AdmitCopies,
+    /// Rule 19: a new node counts as ready while its predecessor has the votes.
+    ReadyBeforeVoting,
+    /// Rule 19: a dead member is replaced while another one is missing.
+    ReplaceRashly,
+    /// Rule 20: a preferred leader gets its ranges back at once after every crash.
+    SkipProbation,
     /// The driver does not wake blocked clients when their keys change.
     SkipWakeUp,
     /// The driver runs the commands of a transaction one by one.
@@ -51,7 +67,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// Every switch.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 30] = [
         Self::CountUnsynced,
         Self::ElectByMajority,
         Self::CommitOlderTerms,
@@ -71,6 +87,14 @@ impl Mutation {
         Self::RunAhead,
         Self::MergeSnapshot,
         Self::FenceUndrained,
+        Self::IgnoreStall,
+        Self::ReadyWhenCutOff,
+        Self::AppendLate,
+        Self::IgnoreHangUp,
+        Self::AdmitCopies,
+        Self::ReadyBeforeVoting,
+        Self::ReplaceRashly,
+        Self::SkipProbation,
         Self::SkipWakeUp,
         Self::SplitTransactions,
         Self::IgnoreWatches,
@@ -97,6 +121,11 @@ impl Mutation {
             Self::RunAhead => 12,
             Self::MergeSnapshot => 13,
             Self::FenceUndrained => 14,
+            Self::IgnoreStall | Self::ReadyWhenCutOff => 16,
+            Self::AppendLate | Self::IgnoreHangUp => 17,
+            Self::AdmitCopies => 18,
+            Self::ReadyBeforeVoting | Self::ReplaceRashly => 19,
+            Self::SkipProbation => 20,
         }
     }
 }

@@ -15,6 +15,8 @@ pub struct Options {
     /// A replica that has not heard a leader for so long, and up to twice that by chance, campaigns. A leader that is
     /// not confirmed for so long steps down.
     pub election_ms: u64,
+    /// A leader whose own append is not durable after so long steps down.
+    pub append_ms: u64,
     /// A read that has not been confirmed by then is refused: the client may send it to another node.
     pub read_ms: u64,
     /// Bytes of applied entries that are kept for followers that lag.
@@ -67,6 +69,7 @@ impl Default for Options {
         Self {
             heartbeat_ms: 100,
             election_ms: 400,
+            append_ms: 400,
             read_ms: 2_000,
             keep_bytes: 1 << 20,
             uncommitted_bytes: 16 << 20,

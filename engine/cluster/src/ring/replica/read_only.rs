@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use super::handover::Standing;
 use super::leadership::Pace;
 use super::{Replica, Role};
 use crate::ring::effect::{Effect, Outcome, Refusal};
@@ -24,7 +25,7 @@ impl Replica {
             self.unproven = None;
             self.give_up_writes();
             self.reads.drop_waiting(&mut self.out);
-            self.hand_over_for_room();
+            self.hand_over_if_electable();
             if !self.may_read_alone() && self.is_only_member() {
                 // No other log can replace these entries, so they need not wait for an election.
                 self.commit_upto(self.appends.stored());
@@ -44,7 +45,7 @@ impl Replica {
     }
 
     /// Hands over, if a successor is sure to be elected without this replica's vote, which it cannot give.
-    pub(super) fn hand_over_for_room(&mut self) {
+    pub(super) fn hand_over_if_electable(&mut self) {
         if self.is_electable_elsewhere() {
             self.hand_over(None);
         }
@@ -60,9 +61,18 @@ impl Replica {
             let follower = leadership.followers.get(&member.node);
             follower.is_some_and(|follower| follower.ahead_ms >= Some(since_ms))
         };
-        let votes =
-            |member| member != self.me && (self.reaches(leadership, member) || is_ahead(member));
+        // A stalled follower still accepts entries, but cannot sync a vote.
+        let is_stalled = |member: Member| {
+            (leadership.followers.get(&member.node))
+                .is_some_and(|it| it.standing == Standing::Stalled)
+        };
+        let votes = |member| {
+            member != self.me
+                && !is_stalled(member)
+                && (self.reaches(leadership, member) || is_ahead(member))
+        };
         self.log.configuration().elects(votes)
+            && (!self.disk.is_stalled || self.best_successor().is_some())
     }
 
     /// Refuses a request that needs a log entry while the store accepts none. If another replica can take over, that

@@ -276,6 +276,10 @@ impl Replica {
         let now_ms = self.now.monotonic_ms;
         let wall_ms = self.now.wall_ms;
         let ignores = self.breaks(Mutation::IgnoreIncarnation);
+        let Role::Leader(leadership) = &self.role else {
+            return;
+        };
+        let round = leadership.rounds.newest();
         let Some(follower) = self.follower_mut(from.node) else {
             return;
         };
@@ -299,11 +303,11 @@ impl Replica {
         self.sample_clock(from.node, report);
         self.note_followers_store(from, report.is_read_only);
         if let Some(missing) = report.missing {
-            self.take_missing(from.node, missing, report.nonce.is_some());
+            self.take_missing(from.node, missing, report);
         } else if let Some(follower) = self.follower_mut(from.node)
             && report.stored > follower.stored
         {
-            follower.stored = report.stored;
+            (follower.stored, follower.stored_in) = (report.stored, round);
             follower.stalled = 0;
             follower.next = follower.next.max(report.stored + 1);
             while follower
@@ -350,7 +354,7 @@ impl Replica {
         }
     }
 
-    fn take_missing(&mut self, node: NodeId, missing: Missing, forgetful: bool) {
+    fn take_missing(&mut self, node: NodeId, missing: Missing, report: &Report) {
         let Some(follower) = self.follower_mut(node) else {
             return;
         };
@@ -361,9 +365,13 @@ impl Replica {
             follower.stored = 0;
             return self.begin_snapshot(node);
         }
-        if missing.behind < follower.stored && forgetful {
-            // Its machine has crashed, and entries that it had stored are gone.
-            follower.stored = missing.behind;
+        // Entries that it had stored are gone after a crash of its machine, or after a rollback that no witness has noticed.
+        let is_unaware = report.nonce.is_none()
+            && report.round > follower.stored_in
+            && missing.behind < missing.before
+            && missing.before <= follower.stored;
+        if report.nonce.is_some() || is_unaware {
+            follower.stored = follower.stored.min(missing.behind);
         }
         let next = (missing.behind + 1).max(follower.stored + 1);
         let is_news = missing.before + 1 >= next && next < follower.next
@@ -372,6 +380,9 @@ impl Replica {
             follower.next = next;
             follower.inflight.clear();
             follower.pace = Pace::Probe { sent: false };
+        }
+        if is_unaware {
+            self.notice(Event::EntriesLost { node });
         }
     }
 

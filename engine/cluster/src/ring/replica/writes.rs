@@ -48,11 +48,17 @@ impl Writes {
 }
 
 impl Replica {
-    pub(super) fn propose(&mut self, request: RequestId, payloads: Vec<Bytes>, at_least: u8) {
+    pub(super) fn propose(
+        &mut self,
+        request: RequestId,
+        payloads: Vec<Bytes>,
+        at_least: u8,
+        deadline_ms: u64,
+    ) {
         if self.holds_too_much() {
             self.trim();
         }
-        if let Err(refusal) = self.may_propose(&payloads, at_least) {
+        if let Err(refusal) = self.may_propose(&payloads, at_least, deadline_ms) {
             return self.reply(request, refusal);
         }
         let first = LogId {
@@ -97,10 +103,19 @@ impl Replica {
     }
 
     /// Checks everything for which a write can be refused, before it is appended.
-    fn may_propose(&self, payloads: &[Bytes], at_least: u8) -> Result<(), Outcome> {
+    fn may_propose(
+        &self,
+        payloads: &[Bytes],
+        at_least: u8,
+        deadline_ms: u64,
+    ) -> Result<(), Outcome> {
         let leadership = self.check_leads()?;
         self.check_writable()?;
-        if leadership.writes.bytes > self.options.uncommitted_bytes || self.holds_too_much() {
+        let is_late = self.now.monotonic_ms >= deadline_ms && !self.breaks(Mutation::AppendLate);
+        if is_late
+            || leadership.writes.bytes > self.options.uncommitted_bytes
+            || self.holds_too_much()
+        {
             return Err(Outcome::Refused(Refusal::Busy));
         }
         let configuration = self.log.configuration();

@@ -58,6 +58,7 @@ use trilith_store::ranges::{
     Replacement, Span, StoredHardState, StoredRange,
 };
 use trilith_store::sorted::SortedMap;
+use trilith_store::storage::Operation;
 use trilith_store::turns::Turns;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -224,6 +225,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     #[inline]
     pub(crate) fn holds_on_keys(&self) -> &holds::Holds {
         &self.inner.holds
+    }
+
+    /// The oldest I/O operation in progress on its own files.
+    pub fn oldest_operation(&self) -> Option<Operation> {
+        self.inner.storage.oldest_operation()
     }
 
     /// Its AOF and snapshots.

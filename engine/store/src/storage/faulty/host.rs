@@ -11,7 +11,7 @@ use super::plan::{OpKind, Ticket};
 use super::settle::{Settling, pause};
 use super::{Core, FaultyStorage, State};
 use crate::storage::memory::{past_end, slice};
-use crate::storage::{Contents, Durability, MaybeSend, Object, Reader, Storage, Writer};
+use crate::storage::{Contents, Durability, MaybeSend, Object, Operation, Reader, Storage, Writer};
 use crate::{Error, ErrorKind, Result};
 
 impl FaultyStorage {
@@ -193,6 +193,13 @@ impl Storage for FaultyStorage {
 
     fn allocation_bytes(&self) -> u64 {
         self.core.state.lock().disk.allocation_bytes
+    }
+
+    fn oldest_operation(&self) -> Option<Operation> {
+        let state = self.core.state.lock();
+        let mut held = state.held.values();
+        held.find(|it| !matches!(it.object, Some(Object::Archive(_))))
+            .cloned()
     }
 
     async fn room(&self) -> Result<Option<u64>> {

@@ -101,9 +101,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use self::disk::Disk;
-use super::Object;
 use super::hold::{Hold, Lock};
-use crate::sorted::{SortedMap, SortedSet};
+use super::{Object, Operation};
+use crate::sorted::SortedMap;
 use crate::{Error, ErrorKind, Result};
 
 pub use crash::CrashMode;
@@ -143,7 +143,7 @@ struct State {
     cold_reads: bool,
     pace: Option<Pace>,
     /// Operations that wait to be released, and the tasks to wake then.
-    held: SortedSet<u64>,
+    held: SortedMap<u64, Operation>,
     waiting: SortedMap<u64, Waker>,
 }
 
@@ -170,15 +170,20 @@ impl State {
         };
         let ticket = self.plan.decide(&op);
         self.operations += 1;
+        if ticket.hold {
+            let operation = Operation {
+                id: op.index,
+                action: kind.doing(),
+                object: op.objects.first().cloned(),
+            };
+            self.held.insert(op.index, operation);
+        }
         if !self.forgets {
             self.log.push(op);
         }
         if ticket.crash == Some(Moment::Before) {
             self.crash();
             return Err(self.fail(&ticket, lost(kind.doing())));
-        }
-        if ticket.hold {
-            self.held.insert(ticket.index);
         }
         Ok(ticket)
     }
@@ -331,7 +336,7 @@ impl FaultyStorage {
 
     /// Returns the indexes of the operations blocked by [`Fault::Hold`], in ascending order.
     pub fn held(&self) -> Vec<u64> {
-        self.core.state.lock().held.iter().copied().collect()
+        self.core.state.lock().held.keys().copied().collect()
     }
 
     /// Resumes an operation blocked by [`Fault::Hold`].

@@ -25,7 +25,7 @@ pub(super) async fn pause(core: &Arc<Core>, ticket: &Ticket) {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        if state.held.contains(&ticket.index) {
+        if state.held.contains_key(&ticket.index) {
             state.waiting.insert(ticket.index, context.waker().clone());
             return Poll::Pending;
         }

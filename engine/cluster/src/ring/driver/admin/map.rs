@@ -12,7 +12,7 @@ use crate::ring::ids::{META, NodeId};
 use crate::ring::meta::{Map, MemberInfo, OLDEST_SEMANTICS, Proposal, encode_proposal};
 use crate::ring::node::NodeInput;
 use crate::ring::placement::State;
-use trilith_redis::command::{Reply, SEMANTICS};
+use trilith_redis::command::{Reply, SEMANTICS, SEMANTICS_0_3};
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage, Work};
 
 /// How long a new map may take to reach this node and the others.
@@ -36,6 +36,10 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     pub fn must_keep(self: &Arc<Self>, map: &Map) -> bool {
         if map.version <= self.cluster.map_version() {
             return false;
+        }
+        // On a stalled disk, repetitions would pile up.
+        if self.keeping.fetch_max(map.version, SeqCst) >= map.version {
+            return true;
         }
         let (transport, map) = (self.env.transport.clone(), map.clone());
         let mut keeping = Box::pin(async move {
@@ -71,6 +75,12 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             let detail = "functions are unavailable until every member is upgraded";
             return Err(failed(ErrorKind::Failed, detail));
         }
+        if self.cluster.semantics() < SEMANTICS_0_3 && matches!(proposal, Proposal::ReplaceAfter(_))
+        {
+            let detail =
+                "dead members cannot be replaced automatically until every member is upgraded";
+            return Err(failed(ErrorKind::Invalid, detail));
+        }
         self.check_space_for(proposal)?;
         let began_ms = self.env.now_ms();
         let reply = loop {
@@ -84,6 +94,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
                 payloads,
                 at_least: 0,
                 has_riders: false,
+                deadline_ms: u64::MAX,
             };
             let group = RequestGroup::default();
             let timeout = (SHARD_TIMEOUT_MS, Outcome::Unknown);
@@ -142,14 +153,17 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         is_known()
     }
 
-    /// Proposes what the map lacks: this node's entry, if it is missing or out of date, or the end of an upgrade.
+    /// Proposes what the map lacks: this node's entry, if it is missing or out of date, the end of an upgrade, or the
+    /// removal of a dead member.
     pub fn update_map(self: &Arc<Self>) {
-        let info = self.cluster.map().and_then(|map| self.wants_to_be(&map));
-        let join = info.map(|info| Proposal::Join {
-            node: self.env.id,
-            info,
-        });
-        let Some(proposal) = join.or_else(|| self.upgrade()) else {
+        let Some(map) = self.cluster.map() else {
+            return;
+        };
+        let join = (self.wants_to_be(&map)).and_then(|info| self.admission(&map, info));
+        let Some(proposal) = join
+            .or_else(|| self.upgrade())
+            .or_else(|| self.retirement(&map))
+        else {
             return;
         };
         if self.is_updating_map.swap(true, SeqCst) {
@@ -159,8 +173,20 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         self.env.spawn(async move {
             match (this.propose(&proposal).await, proposal) {
                 (Ok(()), Proposal::Join { .. }) => {}
-                (Err(error), Proposal::Join { .. }) => {
+                (Err(error), Proposal::Join { .. } | Proposal::Replace { .. }) => {
                     tracing::warn!(%error, "cannot join the cluster yet")
+                }
+                (Ok(()), Proposal::Replace { dead, .. }) => tracing::warn!(
+                    member = %format_args!("{dead:016x}"),
+                    "replaced the unreachable member that had this node's address; its replicas are being rebuilt here"
+                ),
+                (Ok(()), Proposal::Retire(dead)) => tracing::warn!(
+                    member = %format_args!("{dead:016x}"),
+                    "removed a member that was unreachable for longer than replace-after; its replicas are being rebuilt \
+                     on the other members"
+                ),
+                (Err(error), Proposal::Retire(_)) => {
+                    tracing::warn!(%error, "cannot remove an unreachable member yet")
                 }
                 (Ok(()), _) => {
                     tracing::info!("all members are upgraded; older versions can no longer connect")
@@ -204,7 +230,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     }
 
     /// The address of this node. As long as its host is not known, the one in the map is kept.
-    fn address(&self, present: Option<&MemberInfo>) -> String {
+    pub(super) fn address(&self, present: Option<&MemberInfo>) -> String {
         let given = &self.env.options.address;
         if !given.starts_with(':') {
             return given.clone();

@@ -4,11 +4,12 @@ mod backup;
 mod map;
 mod readiness;
 mod recovery;
+mod replacement;
 pub mod status;
 mod stop;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use super::{Cluster, Env, Handles, Logs, Shards};
 use trilith_store::{Runtime, Storage};
@@ -19,8 +20,10 @@ pub struct Admin<S: Storage, R: Runtime> {
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     logs: Arc<Logs<S, R>>,
-    /// A proposal to join, or to complete an upgrade, is in progress.
+    /// A proposal of this node's own is in progress.
     is_updating_map: AtomicBool,
+    /// The newest version of the map that the host was asked to keep.
+    keeping: AtomicU64,
 }
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
@@ -31,6 +34,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             shards: Arc::clone(&handles.shards),
             logs: Arc::clone(&handles.logs),
             is_updating_map: AtomicBool::new(false),
+            keeping: AtomicU64::new(0),
         }
     }
 }

@@ -60,7 +60,10 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             self.shards.add_read(&group, range, STRONG);
         }
         let mut outcomes = group.all().await.into_iter();
-        ranges.retain(|_| !matches!(outcomes.next(), Some(Outcome::Read { .. })));
+        ranges.retain(|&range| {
+            let is_confirmed = matches!(outcomes.next(), Some(Outcome::Read { .. }));
+            !is_confirmed || self.shards.is(range, |replica| replica.state().amnesiac)
+        });
         ranges
     }
 

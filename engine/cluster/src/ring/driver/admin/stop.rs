@@ -2,6 +2,7 @@
 
 use super::Admin;
 use crate::ring::effect::Input;
+use crate::ring::health::Condition;
 use crate::ring::ids::RangeId;
 use crate::ring::membership::Member;
 use crate::ring::node::NodeInput;
@@ -15,11 +16,16 @@ const POLL_MS: u64 = 20;
 const LINGERING_MS: u64 = 100;
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
-    /// Ranges led here that another reachable voter can take over.
+    /// Ranges led here that another reachable and fit voter can take over.
     fn to_hand_over(&self) -> Vec<RangeId> {
         let view = self.cluster.view();
-        let is_there =
-            |voter: &Member| voter.node != self.env.id && !view.silent.contains(&voter.node);
+        let is_there = |voter: &Member| {
+            let is_fit = view
+                .conditions
+                .get(&voter.node)
+                .is_none_or(|it| it.is_fit());
+            voter.node != self.env.id && !view.silent.contains(&voter.node) && is_fit
+        };
         self.shards.select(&|replica| {
             replica.is_leader() && replica.configuration().voters.members.iter().any(is_there)
         })
@@ -31,6 +37,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
 
     pub async fn step_down(&self) {
         let (env, deadline_ms) = (&self.env, self.env.now_ms() + LEAVING_MS);
+        self.cluster.set_condition(Condition::Stopping);
+        self.shards.refresh_view();
         let mut ranges = self.to_hand_over();
         let led = ranges.clone();
         while !ranges.is_empty() && !env.is_overdue(deadline_ms) {

@@ -253,6 +253,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
                 && replica.configuration().is_voter(self.env.id)
                 && !replica.state().void
                 && !replica.is_read_only()
+                && !replica.is_stalled()
         })
     }
 }

@@ -6,10 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use parking_lot::Mutex;
 
 use super::Cluster;
+use super::reports::Peers;
 use super::view::View;
+use crate::ring::health::HealthReport;
 use crate::ring::ids::{NodeId, RangeId, Term};
 use crate::ring::meta::Map;
 use crate::ring::node::{Node, Others, Packet, Progress, Said};
+use crate::ring::replica::Standing;
+use trilith_redis::command::SEMANTICS_0_3;
 use trilith_store::sorted::{SortedMap, SortedSet, sort_cold};
 use trilith_store::{Runtime, Storage};
 
@@ -31,13 +35,29 @@ pub(super) struct Leaders {
     refreshed_ms: AtomicU64,
     /// Whether leadership or slack has changed since then.
     is_stale: AtomicBool,
+    /// Nodes that are no members, and have reported here since the last announcement. They get the next one.
+    listeners: Mutex<SortedSet<NodeId>>,
+}
+
+impl Leaders {
+    pub fn add_listener(&self, node: NodeId) {
+        self.listeners.lock().insert(node);
+    }
+
+    /// The ranges that this node last announced as led here, and their absent voters.
+    pub fn own(&self) -> (Vec<RangeId>, Vec<NodeId>) {
+        let published = self.published.lock();
+        let led = published.led.iter().map(|&(range, _)| range);
+        (led.collect(), published.report.absent_voters.clone())
+    }
 }
 
 #[derive(Default)]
 struct Published {
     /// What this node led.
     led: Vec<(RangeId, Term)>,
-    /// When to announce that again.
+    report: HealthReport,
+    /// When to announce both again.
     announce_ms: u64,
     /// The newest known term of each range: leaders of earlier terms do not count.
     terms: SortedMap<RangeId, Term>,
@@ -62,6 +82,8 @@ struct LocalReport {
     claims: Claims,
     terms: Vec<(RangeId, Term)>,
     led: Vec<(RangeId, Term)>,
+    /// The voters of those ranges.
+    voters: SortedSet<NodeId>,
     progress: Progress,
     /// The number of moving ranges in each shard.
     moving: Vec<usize>,
@@ -76,6 +98,12 @@ impl LocalReport {
             }
             if range.is_leader() {
                 self.led.push((range.id(), range.term()));
+                let configuration = range.configuration();
+                for side in configuration.outgoing.iter().chain([&configuration.voters]) {
+                    for voter in &side.members {
+                        self.voters.insert(voter.node);
+                    }
+                }
             }
         }
         let progress = node.progress();
@@ -118,7 +146,12 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         }
         published.drop_outdated(&local.terms, &mut claims);
         let silent = self.silent_members(map.as_deref(), now_ms);
-        let (others, mut moving) = (self.others(&claims, &silent), local.moving.into_iter());
+        let peers =
+            (map.as_ref()).map_or_else(Peers::default, |map| self.review_members(map, &silent));
+        let (others, mut moving) = (
+            self.others(&claims, &silent, &peers),
+            local.moving.into_iter(),
+        );
         visit_shards(&mut |node| {
             node.note_others(Others {
                 moving: local.progress.moving - moving.next().unwrap_or(0),
@@ -127,12 +160,19 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         });
 
         if let Some(map) = &map {
-            self.publish(map, &claims, silent, local.progress);
-            let is_due = local.led != published.led || now_ms >= published.announce_ms;
+            let is_absent =
+                |node: &NodeId| silent.contains(node) || !map.members.contains_key(node);
+            let absent_voters = local.voters.iter().copied().filter(is_absent).collect();
+            let report = self.report(peers.reaches.clone(), absent_voters);
+            self.publish(map, &claims, silent, peers, local.progress);
+            let is_due = local.led != published.led
+                || report.differs_from(&published.report)
+                || now_ms >= published.announce_ms;
             if is_due && self.env.failure().is_none() {
-                self.announce_led(map, &local.led);
+                self.announce(map, &local.led, &report);
                 published.announce_ms = now_ms + self.env.options.ring.election_ms / 2;
             }
+            published.report = report;
         }
         published.led = local.led;
     }
@@ -155,7 +195,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         let (me, mut silent) = (self.env.id, SortedSet::new());
         // Members only send to members: a node that is none hears from them only if it asks.
         if map.is_some_and(|map| map.members.contains_key(&me)) {
-            let timeout_ms = 2 * self.env.options.ring.election_ms + self.slack_ms();
+            let timeout_ms = self.silence_ms();
             for (&node, member) in self.members.lock().iter() {
                 if member.last_seen_ms + timeout_ms <= now_ms || self.env.transport.is_cut(node) {
                     silent.insert(node);
@@ -169,7 +209,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
     }
 
     /// What the shards have to know of other nodes.
-    fn others(&self, claims: &Claims, silent: &SortedSet<NodeId>) -> Others {
+    fn others(&self, claims: &Claims, silent: &SortedSet<NodeId>, peers: &Peers) -> Others {
         let elsewhere = claims.iter().filter(|(_, (_, node))| *node != self.env.id);
         let leader_slack_ms = (self.members.lock().iter())
             .filter(|(node, _)| !silent.contains(node))
@@ -181,10 +221,19 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             moving: 0,
             slack_ms: self.slack_ms(),
             leader_slack_ms,
+            standings: peers.standings.clone(),
+            clocks: peers.clocks.clone(),
         }
     }
 
-    fn publish(&self, map: &Map, claims: &Claims, silent: SortedSet<NodeId>, progress: Progress) {
+    fn publish(
+        &self,
+        map: &Map,
+        claims: &Claims,
+        silent: SortedSet<NodeId>,
+        peers: Peers,
+        progress: Progress,
+    ) {
         let rows = map.table.rows().enumerate();
         let routes = rows.map(|(range, holders)| {
             let is_heard = |node: &NodeId| !silent.contains(node);
@@ -195,11 +244,20 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             (route, leader.is_some())
         });
         let (routes, led): (Vec<NodeId>, Vec<bool>) = routes.unzip();
+        let mut conditions = peers.conditions;
+        conditions.insert(self.env.id, self.condition());
+        let waiting = peers
+            .standings
+            .iter()
+            .filter(|(_, it)| **it == Standing::OnProbation);
+        let on_probation: Vec<NodeId> = waiting.map(|(&node, _)| node).collect();
         let before = self.view();
         let is_same = before.map.as_ref().map(|map| map.version) == Some(map.version)
             && before.routes == routes
             && before.led == led
             && before.silent == silent
+            && before.conditions == conditions
+            && before.on_probation == on_probation
             && before.progress == progress;
         if !is_same {
             self.view.store(Arc::new(View {
@@ -208,21 +266,30 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
                 routes,
                 led,
                 silent,
+                conditions,
+                on_probation,
                 progress,
             }));
         }
     }
 
-    /// Tells every member what is led here. An empty list still shows that this node is alive.
-    fn announce_led(&self, map: &Map, led: &[(RangeId, Term)]) {
-        let mut said = vec![Said::Led(led.to_vec())];
-        said.extend(self.own_quota(map.semantics));
-        for &to in map.members.keys().filter(|&&node| node != self.env.id) {
+    /// Tells every member what is led here, and how this node is.
+    fn announce(&self, map: &Map, led: &[(RangeId, Term)], report: &HealthReport) {
+        let mut recipients = std::mem::take(&mut *self.leaders.listeners.lock());
+        recipients.extend(map.members.keys().copied());
+        for &to in recipients.iter().filter(|&&node| node != self.env.id) {
+            let mut said = Vec::new();
+            if map.semantics.max(self.env.transport.semantics_of(to)) >= SEMANTICS_0_3 {
+                // First, so that a new leader is not known before its clock is.
+                said.push(Said::Health(Box::new(report.clone())));
+            }
+            said.push(Said::Led(led.to_vec()));
+            said.extend(self.own_quota(map.semantics));
             self.send(Packet {
                 from: self.env.id,
                 to,
                 map_version: map.version,
-                said: said.clone(),
+                said,
             });
         }
     }

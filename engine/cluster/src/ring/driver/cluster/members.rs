@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::Cluster;
+use super::probation::Probation;
+use super::reports::Received;
 use crate::ring::ids::{NodeId, RangeId, Term};
 use crate::ring::meta::Map;
 use trilith_store::db::MIN_COMMAND_BYTES;
@@ -19,6 +21,10 @@ pub(super) struct Member {
     pub led: Vec<(RangeId, Term)>,
     /// The memory that one command may take there.
     quota: Option<u64>,
+    pub received: Option<Received>,
+    pub probation: Probation,
+    /// Since when no member has reached it.
+    pub unreached_since_ms: Option<u64>,
 }
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
@@ -36,11 +42,18 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         self.update_smallest_quota(&members);
     }
 
-    /// Records a packet from a node that uses this version of the map.
-    pub fn note_packet(&self, from: NodeId, map_version: u64) {
-        if let Some(member) = self.members.lock().get_mut(&from) {
-            (member.last_seen_ms, member.version) = (self.env.now_ms(), map_version);
-        }
+    /// Records a packet from a node that uses this version of the map. Returns whether the node is a member.
+    pub fn note_packet(&self, from: NodeId, map_version: u64) -> bool {
+        let mut members = self.members.lock();
+        let member = members.get_mut(&from);
+        member
+            .map(|it| (it.last_seen_ms, it.version) = (self.env.now_ms(), map_version))
+            .is_some()
+    }
+
+    /// How long a member may be silent before it counts as unreachable.
+    pub(super) fn silence_ms(&self) -> u64 {
+        2 * self.env.options.ring.election_ms + self.slack_ms()
     }
 
     /// Records what a member leads. Returns whether that has changed.

@@ -3,7 +3,9 @@
 pub mod leaders;
 mod members;
 pub mod messages;
+mod probation;
 mod quota;
+mod reports;
 mod slack;
 pub mod view;
 
@@ -15,6 +17,7 @@ use parking_lot::Mutex;
 
 use super::Env;
 use super::requests::Requests;
+use crate::ring::health::Condition;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::meta::Map;
 use leaders::Leaders;
@@ -30,6 +33,7 @@ pub struct Cluster<S: Storage, R: Runtime> {
     /// The newest map. The view has it a moment later, once the shards know it.
     map: Mutex<Option<Arc<Map>>>,
     view: ArcSwap<View>,
+    condition: Mutex<Condition>,
     leaders: Leaders,
     members: Mutex<SortedMap<NodeId, Member>>,
     /// The smallest quota that another member has announced, whether or not it is up now.
@@ -45,6 +49,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             env: Arc::clone(env),
             map: Mutex::default(),
             view: ArcSwap::from_pointee(View::unknown(env.id)),
+            condition: Mutex::default(),
             leaders: Leaders::default(),
             members: Mutex::default(),
             smallest_quota: AtomicU64::new(u64::MAX),

@@ -1,9 +1,10 @@
 //! What a node reports of the cluster, to clients that look for a key and to operators.
 
+use crate::ring::health::Condition;
 use crate::ring::ids::NodeId;
 use crate::ring::meta::Map;
 use crate::ring::node::Progress;
-use trilith_store::sorted::SortedSet;
+use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// What a node knows of the cluster at one moment.
 #[derive(Clone, Debug)]
@@ -20,6 +21,10 @@ pub struct View {
     pub led: Vec<bool>,
     /// Members that were not heard from for longer than an election takes.
     pub silent: SortedSet<NodeId>,
+    /// The conditions that this node and the reachable members have reported. Members of older versions report none.
+    pub conditions: SortedMap<NodeId, Condition>,
+    /// Members that have failed repeatedly, and do not get their ranges back yet.
+    pub on_probation: Vec<NodeId>,
     /// How far this node's ranges are from where the map wants them.
     pub progress: Progress,
 }
@@ -33,6 +38,8 @@ impl View {
             routes: Vec::new(),
             led: Vec::new(),
             silent: SortedSet::new(),
+            conditions: SortedMap::new(),
+            on_probation: Vec::new(),
             progress: Progress::default(),
         }
     }

@@ -12,6 +12,10 @@ pub struct Batch {
     pub(super) commands: Vec<Command>,
     /// The first commands, if they have their position in the log already.
     pub(super) executed: VecDeque<Executed>,
+    /// The last time at which the client was known to be connected, if it is watched.
+    pub(super) connected_ms: Option<u64>,
+    /// The client hung up during an outage.
+    pub(super) is_abandoned: bool,
 }
 
 /// A command that has its position in the log.
@@ -59,7 +63,7 @@ impl FromIterator<Command> for Batch {
     fn from_iter<I: IntoIterator<Item = Command>>(commands: I) -> Self {
         Self {
             commands: commands.into_iter().collect(),
-            executed: VecDeque::new(),
+            ..Self::default()
         }
     }
 }

@@ -10,9 +10,10 @@ use std::sync::Arc;
 
 use super::route::{NO_KEY, Route, Router, cross_slot_error};
 use super::{
-    Backlog, Cluster, Consistency, Env, Eviction, Executor, Failure, Handles, Keyspace, Logs,
-    Response, Rounds, Shards,
+    Backlog, Caller, Client, Cluster, Consistency, Env, Eviction, Executor, Failure, Handles,
+    Keyspace, Logs, Response, Rounds, Shards,
 };
+use crate::ring::replica::Mutation;
 use batch::{Batch, Executed};
 use trilith_redis::command::{Command, Encoder, Reply};
 use trilith_store::{Error, Runtime, Storage};
@@ -30,6 +31,7 @@ fn has_stopped(error: &Error) -> Reply {
 struct Execution<'a> {
     batch: &'a mut Batch,
     how: Consistency,
+    caller: Caller<'a>,
     backlog: Backlog,
 }
 
@@ -47,7 +49,7 @@ pub struct Dispatcher<S: Storage, R: Runtime> {
     shards: Arc<Shards<S, R>>,
     logs: Arc<Logs<S, R>>,
     rounds: Arc<Rounds<S, R>>,
-    keyspace: Arc<Keyspace<S, R>>,
+    pub keyspace: Arc<Keyspace<S, R>>,
     executor: Arc<Executor<S, R>>,
     eviction: Arc<Eviction<S, R>>,
     router: Router<S, R>,
@@ -85,15 +87,23 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
 
     /// Answers all of these commands.
     pub async fn execute(&self, commands: Vec<Command>, how: Consistency) -> Vec<Response> {
-        (self.execute_some(&mut commands.into_iter().collect(), how, false)).await
+        (self.execute_some(&mut commands.into_iter().collect(), how, None)).await
     }
 
-    /// Answers the commands of a batch, and removes them from it. If `is_resumable`, it may end once the replies are large.
+    /// The empty batch of a client that has just connected.
+    pub fn new_batch(&self) -> Batch {
+        Batch {
+            connected_ms: Some(self.env.now_ms()),
+            ..Batch::default()
+        }
+    }
+
+    /// Answers the commands of a batch, and removes them from it. That of a client may end once the replies are large.
     pub async fn execute_some(
         &self,
         batch: &mut Batch,
         mut how: Consistency,
-        is_resumable: bool,
+        client: Option<&dyn Client>,
     ) -> Vec<Response> {
         #[cfg(any(test, feature = "mutations"))]
         if let Some(responses) = self.mutate(&mut batch.commands, how).await {
@@ -108,11 +118,14 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             Box::pin(self.eviction.throttle(&batch.commands)).await;
         }
         let mut routes = self.router.route(&batch.commands, how);
-        let mut backlog = Backlog::new(is_resumable);
+        let mut backlog = Backlog::new(client.is_some());
         backlog.responses.reserve_exact(routes.len());
+        let caller = Caller::new(client.unwrap_or(&()), batch.is_abandoned);
+        self.check_client(batch, &caller);
         let mut execution = Execution {
             batch,
             how,
+            caller,
             backlog,
         };
         // A run of commands that can be submitted together finishes before the next one starts.
@@ -129,17 +142,38 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
                 execution.backlog.responses.pop();
             }
         }
-        execution
-            .batch
-            .commands
-            .drain(..execution.backlog.responses.len());
-        execution.backlog.responses
+        let Execution {
+            batch,
+            caller,
+            backlog,
+            ..
+        } = execution;
+        batch.commands.drain(..backlog.responses.len());
+        batch.is_abandoned = caller.is_gone();
+        backlog.responses
+    }
+
+    /// Checks whether the client has hung up, if an outage of this node may have delayed the writes of its batch.
+    #[inline]
+    fn check_client(&self, batch: &mut Batch, caller: &Caller<'_>) {
+        if let Some(connected_ms) = &mut batch.connected_ms
+            && !self.cluster.is_single_node()
+            && batch.commands.iter().any(Command::is_write)
+            && let now_ms = self.env.now_ms()
+            && self.env.outages.has_had_since(*connected_ms, now_ms)
+            && !self.env.options.ring.breaks(Mutation::IgnoreHangUp)
+        {
+            caller.check();
+            *connected_ms = now_ms;
+        }
     }
 
     /// Answers the next command, and some of those that can be submitted with it.
     async fn execute_run(&self, execution: &mut Execution<'_>, routes: &[Route]) {
         let (route, how, first) = (routes[0], execution.how, execution.next());
-        let len = || 1 + (routes[1..].iter().take_while(|it| route.batches_with(**it))).count();
+        let is_gone = execution.caller.is_gone();
+        let joins = |next: &&Route| !is_gone && route.batches_with(**next);
+        let len = || 1 + routes[1..].iter().take_while(joins).count();
         let (executed, commands) = (
             execution.batch.executed.pop_front(),
             &execution.batch.commands[first..],
@@ -148,12 +182,17 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             (Some(Executed::Done(response)), ..) => response,
             (Some(Executed::Read(read)), ..) => read.await,
             (_, Some(error), _) => Ok(has_stopped(&error)),
+            _ if is_gone && commands[0].is_write() => Err(Failure::Abandoned),
             (.., Route::Range(_) | Route::Scatter) => {
                 return self.execute_on_ranges(execution, &routes[..len()]).await;
             }
             (.., Route::Overlay { is_slow }) => {
-                let (run, backlog) = (&commands[..len()], &mut execution.backlog);
-                return Box::pin(self.executor.execute(run, how, is_slow, backlog)).await;
+                let (run, caller, backlog) = (
+                    &commands[..len()],
+                    &execution.caller,
+                    &mut execution.backlog,
+                );
+                return Box::pin(self.executor.execute(run, how, is_slow, caller, backlog)).await;
             }
             (.., Route::Keyspace) => Ok(Box::pin(self.keyspace.execute(&commands[0], how)).await),
             (.., Route::CrossSlot) => Ok(cross_slot_error(&commands[0])),

@@ -159,7 +159,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         if !self.cluster.is_upgraded() {
             Box::pin(self.executor.compat.await_scripts(&ops)).await;
         }
-        self.rounds.run(ops, how, backlog).await;
+        self.rounds.run(ops, how, &execution.caller, backlog).await;
         let mut parts = backlog.take_parts().into_iter();
         for scattered in &all_scattered {
             let (index, parts) = (scattered.index, parts.by_ref().take(scattered.parts.len()));

@@ -5,7 +5,9 @@ pub mod data_limit;
 pub mod memory;
 mod notices;
 pub mod options;
+mod outages;
 pub mod service;
+mod stall;
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -22,7 +24,9 @@ use crate::ring::store::RangeStore;
 use counters::Counters;
 use memory::CommandMemory;
 use options::{DriverOptions, Transport};
+use outages::Outages;
 use service::Service;
+use stall::Stall;
 use trilith_redis::Mode;
 use trilith_redis::command::Task;
 use trilith_store::{Error, ErrorKind, MaybeSend, Runtime, Storage, Work};
@@ -38,6 +42,8 @@ pub struct Env<S: Storage, R: Runtime> {
     pub options: DriverOptions,
     pub counters: Counters,
     pub command_memory: CommandMemory,
+    pub stall: Stall,
+    pub outages: Outages,
     pauses: Mutex<Pauses>,
     is_read_only: AtomicBool,
     failure: Mutex<Option<Error>>,
@@ -61,6 +67,8 @@ impl<S: Storage, R: Runtime> Env<S, R> {
             command_memory: CommandMemory::new(options.store.memory_bytes),
             options,
             counters: Counters::default(),
+            stall: Stall::default(),
+            outages: Outages::default(),
             pauses: Mutex::default(),
             is_read_only: AtomicBool::new(false),
             failure: Mutex::default(),
@@ -96,7 +104,9 @@ impl<S: Storage, R: Runtime> Env<S, R> {
 
     /// Records a tick. A gap between ticks reveals a pause of the process.
     pub fn note_tick(&self) {
-        self.pauses.lock().tick(self.now_ms());
+        let now_ms = self.now_ms();
+        self.pauses.lock().tick(now_ms);
+        self.outages.note_tick(now_ms);
     }
 
     pub async fn sleep_ms(&self, time_ms: u64) {
@@ -130,14 +140,14 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         self.failure.lock().clone()
     }
 
-    /// Records that the storage has failed. False if the node had stopped already.
-    pub fn set_failure(&self, error: Error) -> bool {
+    /// Records why the node has to stop, and has that logged. False if it had stopped already.
+    pub fn set_failure(&self, error: Error, log: fn(&Error)) -> bool {
         let mut failure = self.failure.lock();
         if self.is_closed() || failure.is_some() {
             return false;
         }
         // Logged first, because a thread that sees the failure may report its consequences.
-        tracing::error!(%error, "node has stopped because its storage failed");
+        log(&error);
         *failure = Some(error);
         true
     }

@@ -35,6 +35,12 @@ impl Counters {
                     "replicas differ and no majority agrees; compare the range with a backup"
                 );
             }
+            Effect::Trace(Event::EntriesLost { node }) => tracing::warn!(
+                range = %name(range),
+                node = %format_args!("{node:016x}"),
+                "replica lacks entries that it had acknowledged, and is sent them again; check whether that node's data \
+                 directory was restored from a copy"
+            ),
             _ => {}
         }
     }

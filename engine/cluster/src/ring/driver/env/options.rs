@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::data_limit::DataLimit;
 use crate::ring::effect::{Effect, Input};
 use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::lineage::{Lineage, Sighting};
 use crate::ring::membership::Member;
 use crate::ring::meta::Map;
 use crate::ring::node::Packet;
@@ -16,6 +17,7 @@ use crate::ring::replica::{self, Recovered};
 use crate::ring::trace::Event;
 use trilith_redis::Mode;
 use trilith_redis::command::{SEMANTICS, Task};
+use trilith_store::sorted::SortedMap;
 use trilith_store::{MaybeSend, MaybeSync, db};
 
 /// Carries packets to other nodes. May lose, delay and duplicate them; must neither block nor call the driver.
@@ -111,6 +113,15 @@ pub struct DriverOptions {
     pub start: Start,
     /// The mode of the cluster that it founds alone or joins. A store that has had replicas keeps its own mode.
     pub mode: Mode,
+    /// Whether, as a new node, it replaces a dead member that has its `address`, which must then name a host.
+    pub replaces: bool,
+    /// The starts on its data directory, with this one: see [`Opened::record_start`](crate::ring::driver::Opened::record_start).
+    /// Empty if the host does not keep them.
+    pub lineage: Lineage,
+    /// What [`Driver::sightings`](crate::ring::driver::Driver::sightings) last returned before this start.
+    pub sightings: SortedMap<NodeId, Sighting>,
+    /// How long one disk operation may take before the disk counts as stalled.
+    pub stall_timeout: Duration,
     /// Shards that its ranges are divided among: as many as there are processors.
     pub shards: usize,
     /// Time between the scrub of one range that it leads and that of the next.
@@ -137,6 +148,10 @@ impl DriverOptions {
             weight: 1,
             start,
             mode: Mode::Cluster,
+            replaces: false,
+            lineage: Lineage::default(),
+            sightings: SortedMap::new(),
+            stall_timeout: Duration::from_secs(5),
             shards: 1,
             // All 256 ranges in about ten minutes.
             scrub_every: Duration::from_millis(2_500),

@@ -1,11 +1,12 @@
 //! The commit path of everything that runs on an overlay: speculate if that pays, lock, run, commit.
 
 use super::Executor;
-use super::job::{JobBatch, Progress, Reach};
+use super::job::{Deadline, Job, JobBatch, Progress, Reach};
 use super::run::Ran;
 use crate::ring::driver::log::{RangeLog, ReadPoint};
 use crate::ring::driver::response::{Abort, RETRY};
 use crate::ring::ids::RangeId;
+use crate::ring::replica::Mutation;
 use trilith_redis::command::{Command, Receipt, read_set_holds};
 use trilith_store::sorted::SortedSet;
 use trilith_store::{Runtime, Storage};
@@ -72,8 +73,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let exclusive = log.exclusive(ranges).await?;
         let (now, time_ms) = (&exclusive.point, exclusive.point.time_ms);
         for job in batch.0 {
-            // Its node has sent it again by now.
-            if job.origin.is_some_and(|it| Some(it.term) != now.term) {
+            // Its node has sent it again by now, or its client has been told that it has failed.
+            let is_late = !log.is_solo() && self.deadline_ms(job, ranges[0]) <= self.env.now_ms();
+            if is_late || job.origin.is_some_and(|it| Some(it.term) != now.term) {
                 job.fail(&RETRY);
             }
         }
@@ -82,12 +84,29 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             _ => self.run(batch, time_ms, None).await?,
         };
         self.add_receipts(batch, &mut ran);
-        (exclusive.commit(&mut ran.effects, batch.consistency())).await?;
+        let writers = batch
+            .0
+            .iter()
+            .zip(&ran.progress)
+            .filter(|(_, it)| it.has_written);
+        let deadline_ms = writers
+            .map(|(job, _)| self.deadline_ms(job, ranges[0]))
+            .min();
+        let (effects, how) = (&mut ran.effects, batch.consistency());
+        (exclusive.commit(effects, how, deadline_ms.unwrap_or(u64::MAX))).await?;
         if log.is_solo() {
             // The effects are applied, so the replies stand even if this fails.
             self.logs.log_expiry(&ran.effects.expired_in, time_ms).await;
         }
         Ok(ran.progress)
+    }
+
+    fn deadline_ms(&self, job: &Job, range: RangeId) -> u64 {
+        match job.deadline {
+            _ if self.env.options.ring.breaks(Mutation::AppendLate) => u64::MAX,
+            Deadline::At(at_ms) => at_ms,
+            Deadline::OfCall(call) => self.shards.lock(range).node.deadline_of(call),
+        }
     }
 
     /// Runs a batch while other writes continue. Returns nothing if the run cannot be validated later.

@@ -12,7 +12,7 @@ use crate::ring::driver::keyspace::scan_cache::ScanCache;
 use crate::ring::driver::remote::calls::{Returned, encode};
 use crate::ring::driver::response::Abort;
 use crate::ring::effect::Outcome;
-use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::ids::{NodeId, RangeId, RequestId};
 use crate::ring::node::Origin;
 use trilith_redis::command::{Built, Command, Reply, SearchResult, SearchResults, Task};
 
@@ -28,6 +28,21 @@ pub enum Reach {
     Nothing,
 }
 
+/// Until when a job's effects may be appended.
+#[derive(Clone, Copy, Debug)]
+pub enum Deadline {
+    /// A time by the monotonic clock.
+    At(u64),
+    /// That of this call. The job's client is connected to another node, which may postpone it.
+    OfCall(RequestId),
+}
+
+impl Default for Deadline {
+    fn default() -> Self {
+        Self::At(u64::MAX)
+    }
+}
+
 /// Commands of one client, in their order.
 #[derive(Default)]
 pub struct Job {
@@ -38,8 +53,7 @@ pub struct Job {
     pub is_slow: bool,
     /// Present if another node looks for the job's receipt in the log.
     pub origin: Option<Origin>,
-    /// Whether its client is connected to another node.
-    pub is_forwarded: bool,
+    pub deadline: Deadline,
     pub slow: Mutex<SlowJob>,
     /// What it has found out while other writes continued, for the run that holds them back.
     pub scans: Mutex<ScanCache>,
@@ -91,14 +105,26 @@ pub enum Need {
 pub struct JobBatch<'a>(pub &'a [Arc<Job>]);
 
 impl Job {
-    pub fn new(reach: Reach, commands: Vec<Command>, how: Consistency, is_slow: bool) -> Self {
+    pub fn new(
+        reach: Reach,
+        commands: Vec<Command>,
+        how: Consistency,
+        is_slow: bool,
+        deadline: Deadline,
+    ) -> Self {
         Self {
             reach,
             commands,
             how,
             is_slow,
+            deadline,
             ..Self::default()
         }
+    }
+
+    /// Whether its client is connected to another node.
+    pub fn is_forwarded(&self) -> bool {
+        matches!(self.deadline, Deadline::OfCall(_))
     }
 
     /// Without a result, the task that took the job was dropped on the way.

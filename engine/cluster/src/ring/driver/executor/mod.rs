@@ -23,18 +23,18 @@ use async_lock::Semaphore;
 use parking_lot::Mutex;
 
 use super::compat::follower::FollowerScripts;
-use super::response::NOT_UPGRADED;
+use super::response::{Abort, NOT_UPGRADED};
 use super::rounds::retry::Attempts;
 use super::route::{Route, cross_slot_error, range_of};
 use super::{
-    Backlog, Cluster, Consistency, Env, Handles, Keyspace, Logs, RemotePages, Rounds, Shards,
-    Watches,
+    Backlog, Caller, Cluster, Consistency, Env, Handles, Keyspace, Logs, RemotePages, Rounds,
+    Shards, Watches,
 };
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
 use build::Builders;
 use holds::KeyHolds;
-use job::{Job, JobBatch, Progress, Reach};
+use job::{Deadline, Job, JobBatch, Progress, Reach};
 use trilith_redis::command::{Command, Reply, Task};
 use trilith_store::turns::{Turn, Turns};
 use trilith_store::{Runtime, Storage};
@@ -103,9 +103,10 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         mut commands: &[Command],
         how: Consistency,
         mut is_slow: bool,
+        caller: &Caller<'_>,
         backlog: &mut Backlog,
     ) {
-        let mut attempts = Attempts::default();
+        let mut attempts = self.first_attempt(is_slow);
         while let [first, others @ ..] = commands
             && !backlog.is_full()
         {
@@ -116,19 +117,27 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 |next: &&Command| !is_slow && (can_span || self.reach_of(next, false) == reach);
             let job = &commands[..=others.iter().take_while(is_alike).count()];
             let before = backlog.responses.len();
-            let ended = match reach {
-                Err(reply) => Ok(Progress::repeat(reply, 1)),
-                Ok(Reach::Range(range)) if self.compat.must_log(first) => {
+            // A slow job may run for as long as its own limit allows.
+            let deadline = self.rounds.deadline_after(&attempts, caller);
+            let deadline = deadline.map(|at_ms| if is_slow { u64::MAX } else { at_ms });
+            let ended = match (reach, deadline) {
+                (Err(reply), _) => Ok(Progress::repeat(reply, 1)),
+                (_, Err(failure)) => {
+                    job.iter().for_each(|_| backlog.push(Err(failure.clone())));
+                    Ok(Progress::default())
+                }
+                (Ok(Reach::Range(range)), _) if self.compat.must_log(first) => {
                     backlog.push(Box::pin(self.compat.log_watched(range, first, how)).await);
                     Ok(Progress::default())
                 }
-                Ok(Reach::Range(range))
+                (Ok(Reach::Range(range)), Ok(deadline_ms))
                     if self.cluster.is_upgraded() && !self.shards.leads(range) =>
                 {
-                    Box::pin(self.forward_job(range, job, how, is_slow)).await
+                    Box::pin(self.forward_job(range, job, how, is_slow, deadline_ms)).await
                 }
-                Ok(reach) => {
-                    (self.run_job(&Job::new(reach, job.into(), how, is_slow).into())).await
+                (Ok(reach), Ok(deadline_ms)) => {
+                    let job = Job::new(reach, job.into(), how, is_slow, Deadline::At(deadline_ms));
+                    self.run_own_job(&job.into()).await
                 }
             };
             match ended {
@@ -145,8 +154,29 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 }
             }
             commands = &commands[backlog.responses.len() - before..];
-            attempts = Attempts::default();
+            attempts = self.first_attempt(is_slow);
         }
+    }
+
+    fn first_attempt(&self, is_slow: bool) -> Attempts {
+        match is_slow || self.cluster.is_single_node() {
+            true => Attempts::default(),
+            false => Attempts::arriving(self.env.now_ms()),
+        }
+    }
+
+    /// Runs a job of this node's client. It is given up if it hangs on the disk after the range has got another leader.
+    async fn run_own_job(self: &Arc<Self>, job: &Arc<Job>) -> Result<Progress, Outcome> {
+        let is_deposed = || matches!(job.reach, Reach::Range(range) if !self.shards.leads(range));
+        let ran = self
+            .env
+            .unless_stalled(self.run_job(job), &is_deposed)
+            .await;
+        ran.unwrap_or_else(|| {
+            // Keeps another task from running it.
+            job.fail(&Abort::Outcome(Outcome::Unknown));
+            Err(Outcome::Unknown)
+        })
     }
 
     fn reach_of(&self, command: &Command, can_span: bool) -> Result<Reach, Reply> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Executor;
-use super::job::{Job, Progress, Reach};
+use super::job::{Deadline, Job, Progress, Reach};
 use crate::ring::driver::Consistency;
 use crate::ring::driver::remote::calls::{ExportedJob, Procedure, Returned, encode};
 use crate::ring::driver::response::MAX_ATOMIC_BYTES;
@@ -27,6 +27,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         commands: &[Command],
         how: Consistency,
         is_slow: bool,
+        deadline_ms: u64,
     ) -> Result<Progress, Outcome> {
         let slow_script = commands[0].first_script().filter(|_| is_slow);
         let _running = slow_script.map(|script| script.runs_remotely());
@@ -35,7 +36,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 Ok(job) => Procedure::Run(job),
                 Err(reply) => return Ok(Progress::repeat(reply, 1)),
             };
-            let returned = job.call(&self.logs.replicated, range, how.w).await?;
+            let returned = job
+                .call(&self.logs.replicated, range, how.w, deadline_ms)
+                .await?;
             if let Returned::<Vec<Reply>>::Ran {
                 mut replies,
                 node,
@@ -65,6 +68,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         range: RangeId,
         exported: ExportedJob,
         origin: Option<Origin>,
+        deadline: Deadline,
     ) -> Result<Bytes, Outcome> {
         // The host is still starting.
         let service = (self.env.service.get()).ok_or(Outcome::Refused(Refusal::Busy))?;
@@ -83,8 +87,13 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         }
         let job = Arc::new(Job {
             origin,
-            is_forwarded: true,
-            ..Job::new(Reach::Range(range), commands, how, exported.is_slow)
+            ..Job::new(
+                Reach::Range(range),
+                commands,
+                how,
+                exported.is_slow,
+                deadline,
+            )
         });
         let progress = self.run_job(&job).await?;
         let result = job.encode_result(self.env.id, &progress);

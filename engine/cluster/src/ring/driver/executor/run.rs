@@ -105,7 +105,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let mut overlay = self.env.store.overlay();
         let (mut ran, mut reply, reads, pagers) = overlay.run(&scope, run).await?;
         overlay.attach(&mut reply, pagers);
-        if job.is_forwarded {
+        if job.is_forwarded() {
             self.pages.export(&mut reply);
         }
         self.env.counters.note_reads(reads.hits, reads.misses);

@@ -13,7 +13,9 @@ use parking_lot::Mutex;
 
 use super::cluster::messages::REQUEST_TIMEOUT_MS;
 use super::response::{RETRY_TIMEOUT_MS, error_of_parts, into_reply};
-use super::{Backlog, Cluster, Consistency, Env, Failure, Handles, Logs, Op, Rounds, Shards};
+use super::{
+    Backlog, Caller, Cluster, Consistency, Env, Failure, Handles, Logs, Op, Rounds, Shards,
+};
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{META, NodeId, RangeId};
 use crate::ring::node::{ForwardedRead, Said};
@@ -89,7 +91,9 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 _ => None,
             };
             if elsewhere.is_none() {
-                if let Some(reply) = self.read_keys_here(command, level).await {
+                let (read, is_shared) =
+                    (self.read_keys_here(command, level), || self.is_replicated());
+                if let Some(Some(reply)) = self.env.unless_stalled(read, &is_shared).await {
                     return reply;
                 }
                 // In cluster mode, other nodes serve other keys.
@@ -108,6 +112,11 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             tries += 1;
             self.env.sleep_ms(RETRY_MS).await;
         }
+    }
+
+    /// Whether other nodes serve the same keys.
+    fn is_replicated(&self) -> bool {
+        self.env.mode == Mode::Standalone && !self.cluster.is_single_node()
     }
 
     /// Has another node count or scan the keys that it serves.
@@ -190,7 +199,9 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         // Atomic on a single node, so that no crash, backup or archive has only a part of it.
         let is_atomic = self.cluster.is_single_node();
         ops.iter_mut().for_each(|op| op.continues = is_atomic);
-        self.rounds.run(ops, how, &mut backlog).await;
+        self.rounds
+            .run(ops, how, &Caller::internal(), &mut backlog)
+            .await;
         error_of_parts(command, &backlog.responses).map_or(Reply::OK, into_reply)
     }
 

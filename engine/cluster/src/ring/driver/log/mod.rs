@@ -98,11 +98,17 @@ enum Lock<'a, S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> Exclusive<'_, S, R> {
-    /// Logs the effects atomically, lets other writes continue, and waits until the effects are applied.
-    pub async fn commit(self, effects: &mut Effects, how: Consistency) -> Result<(), Abort> {
+    /// Logs the effects atomically, lets other writes continue, and waits until the effects are applied. A replicated
+    /// log rejects them from `deadline_ms` on.
+    pub async fn commit(
+        self,
+        effects: &mut Effects,
+        how: Consistency,
+        deadline_ms: u64,
+    ) -> Result<(), Abort> {
         match self.lock {
             Lock::Gate(log, closed) => log.commit(closed, &self.point, effects).await,
-            Lock::Fence(fence) => fence.commit(effects, how).await,
+            Lock::Fence(fence) => fence.commit(effects, how, deadline_ms).await,
         }
     }
 }

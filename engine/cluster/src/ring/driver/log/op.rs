@@ -32,6 +32,8 @@ pub struct Op<'a> {
     pub outcome: Option<Outcome>,
     /// The range's clock has been moved forward for it.
     pub has_elapsed: bool,
+    /// From this time on, by the monotonic clock, a write is not appended.
+    pub deadline_ms: u64,
     /// How many attempts have failed.
     pub tries: usize,
     /// The node to ask next.
@@ -58,6 +60,7 @@ impl Op<'_> {
             kind: Kind::Write,
             outcome: None,
             has_elapsed: false,
+            deadline_ms: u64::MAX,
             tries: 0,
             hint: None,
             short_since_ms: None,

@@ -88,10 +88,11 @@ impl Procedure {
         log: &Replicated<S, R>,
         range: RangeId,
         at_least: u8,
+        deadline_ms: u64,
     ) -> Result<T, Outcome> {
         let payload = encode(&self);
         drop(self);
-        match log.call(range, payload, at_least).await {
+        match log.call(range, payload, at_least, deadline_ms).await {
             Outcome::Returned(result) => postcard::from_bytes(&result).or(Err(Outcome::Unknown)),
             outcome => Err(outcome),
         }

@@ -2,6 +2,7 @@
 //! happens in its order, and everything else concurrently.
 
 pub mod backlog;
+mod deadline;
 mod judge;
 pub mod read;
 pub mod retry;
@@ -13,10 +14,12 @@ use bytes::Bytes;
 use super::env::memory::{COMMAND_BYTES, Reservation};
 use super::response::{NOT_UPGRADED, RETRY_TIMEOUT_MS};
 use super::{
-    Cluster, Consistency, Env, Expiry, Failure, Handles, Kind, Logs, Op, Response, Shards,
+    Caller, Cluster, Consistency, Env, Expiry, Failure, Handles, Kind, Logs, Op, Response, Shards,
 };
+use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
 use backlog::Backlog;
+use deadline::set_deadline;
 use judge::Judge;
 use trilith_redis::command::{Bounds, Command, Quota, Reply, bounded_payload};
 use trilith_store::sorted::SortedMap;
@@ -46,7 +49,13 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     }
 
     /// Runs the operations of the backlog's current run, and sets their responses there.
-    pub async fn run(&self, mut ops: Vec<Op<'_>>, how: Consistency, backlog: &mut Backlog) {
+    pub async fn run(
+        &self,
+        mut ops: Vec<Op<'_>>,
+        how: Consistency,
+        caller: &Caller<'_>,
+        backlog: &mut Backlog,
+    ) {
         if ops.is_empty() {
             return;
         }
@@ -60,15 +69,26 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             return (ops.iter()).for_each(|op| backlog.set(op.index, Err(Failure::TooBusy)));
         };
         self.prepare(&mut ops, backlog).await;
-        let mut pause_ms = 0;
+        let (mut pause_ms, mut lacked_leader) = (0, false);
         while !ops.is_empty() {
             let mut round = self.next_round(&mut ops, how);
             if self.env.keeps_reserve() {
                 Box::pin(self.logs.solo.await_ownership(&round, judge.began_ms)).await;
             }
-            let writes = round.iter().filter(|op| op.kind == Kind::Write);
-            writes.for_each(|op| backlog.note_write(op.index));
+            if round.iter().any(|op| op.kind == Kind::Write) {
+                let deadline = self.deadline(judge.began_ms, bytes, lacked_leader, caller);
+                set_deadline(&mut round, deadline, backlog);
+            }
             self.logs.propose(&mut round, how).await;
+            lacked_leader = round
+                .iter()
+                .any(|op| matches!(op.outcome, Some(Outcome::NotLeader(_))));
+            if round
+                .iter()
+                .any(|op| matches!(op.outcome, Some(Outcome::Unknown)))
+            {
+                Box::pin(self.await_forwarded()).await;
+            }
             let mut judged = judge.round(round, backlog).await;
             // Retries go before the later operations of their ranges.
             judged.again.append(&mut ops);
@@ -85,7 +105,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     pub async fn run_one(&self, op: Op<'_>, how: Consistency) -> Response {
         let mut backlog = Backlog::new(false);
         backlog.begin_run(1, Vec::new());
-        self.run(vec![op], how, &mut backlog).await;
+        self.run(vec![op], how, &Caller::internal(), &mut backlog)
+            .await;
         backlog.responses.swap_remove(0)
     }
 
@@ -192,7 +213,13 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         if bytes == 0 {
             return;
         }
-        let mut ready = store.admit(bytes).await;
+        // A member with a stalled disk soon leads nothing, and then has no reason to hold back writes.
+        let has_peers = || !self.cluster.is_single_node();
+        let admitted = self
+            .env
+            .unless_stalled(store.admit(bytes), &has_peers)
+            .await;
+        let mut ready = admitted.unwrap_or(Ok(()));
         if ready.is_ok() && store.should_read_ahead(ops.len()) {
             // Entries of other ranges are read ahead by each of their replicas.
             let is_local = |op: &&Op<'_>| is_write(op) && self.logs.solo.owns(op.range);

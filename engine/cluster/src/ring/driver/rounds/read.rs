@@ -11,7 +11,7 @@ pub enum Read {
     Answer(Reply),
     /// A key may have expired: the log's clock has to move forward first.
     Elapses,
-    /// The replica that was read is being replaced, or a clock has just stepped back.
+    /// The replica that was read is being replaced, its disk has stalled, or a clock has just stepped back.
     Again,
 }
 
@@ -27,7 +27,9 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     ) -> Result<Read> {
         let (at_least, time_ms) = (strong_at.unwrap_or(0), || self.logs.time_of(range));
         let read = (self.env.store).read_in(range, command, at_least, time_ms, paging);
-        let Some(seen) = read.await? else {
+        let is_replicated = || self.cluster.next_holder(range, 0).is_some();
+        let seen = self.env.unless_stalled(read, &is_replicated).await;
+        let Some(seen) = seen.unwrap_or(Ok(None))? else {
             return Ok(Read::Again);
         };
         self.env.counters.note_reads(seen.hits, seen.misses);
@@ -47,7 +49,10 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     pub(super) fn is_outdated(&self, range: RangeId, read_at: LogId, how: Consistency) -> bool {
         // A void replica has another history. So may one with a full disk, which cannot find out; it reports no changes.
         let is_comparable = self.shards.is(range, |replica| {
-            !replica.state().void && !replica.is_read_only() && replica.may_be_stale(how.level())
+            !replica.state().void
+                && !replica.is_read_only()
+                && !replica.is_stalled()
+                && replica.may_be_stale(how.level())
         });
         // The store reports a change before the replica learns that it is applied.
         is_comparable

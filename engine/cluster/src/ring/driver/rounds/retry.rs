@@ -2,7 +2,7 @@
 
 use super::Rounds;
 use crate::ring::driver::response::RETRY_TIMEOUT_MS;
-use crate::ring::driver::{Failure, Response};
+use crate::ring::driver::{Caller, Failure, Response};
 use crate::ring::effect::{Invalid, Outcome, Refusal};
 use trilith_redis::command::{Reply, STORAGE_FULL};
 use trilith_store::{Runtime, Storage};
@@ -14,8 +14,8 @@ const MAX_BACKOFF_MS: u64 = 16;
 
 const NOREPLICAS: Reply = Reply::error("NOREPLICAS not enough replicas to write");
 const READ_ONLY: Reply = Reply::error(
-    "READONLY the leader for this key is rejecting writes, and nothing was written: free space on its disk, and \
-     writes resume automatically",
+    "READONLY the leader for this key is rejecting writes, and nothing was written: free space on its disk or check \
+     that it responds, and writes resume automatically",
 );
 const TOO_MANY_REPLICAS: Reply =
     Reply::error("ERR the requested consistency needs more replicas than the range has");
@@ -23,9 +23,21 @@ const TOO_MANY_REPLICAS: Reply =
 /// The failed attempts of one request.
 #[derive(Default)]
 pub struct Attempts {
-    first_failure_ms: Option<u64>,
+    /// When its time began to run: at its arrival or else, as for a slow script, at its first failure.
+    began_ms: Option<u64>,
     short_since_ms: Option<u64>,
     pause_ms: u64,
+    lacked_leader: bool,
+}
+
+impl Attempts {
+    /// For a write whose turn has just come.
+    pub fn arriving(now_ms: u64) -> Self {
+        Self {
+            began_ms: Some(now_ms),
+            ..Self::default()
+        }
+    }
 }
 
 impl<S: Storage, R: Runtime> Rounds<S, R> {
@@ -83,10 +95,19 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         is_late
     }
 
+    /// The [deadline](Self::deadline) for the next attempt at a request.
+    pub fn deadline_after(&self, attempts: &Attempts, caller: &Caller<'_>) -> Result<u64, Failure> {
+        let began_ms = attempts.began_ms.unwrap_or_else(|| self.env.now_ms());
+        self.deadline(began_ms, 0, attempts.lacked_leader, caller)
+    }
+
     /// Waits for the next attempt after one with this outcome. Returns the client's response if there is to be none.
     pub async fn retry(&self, outcome: &Outcome, attempts: &mut Attempts) -> Option<Response> {
-        // The first attempt may have been a slow script.
-        let began_ms = *attempts.first_failure_ms.get_or_insert(self.env.now_ms());
+        let began_ms = *attempts.began_ms.get_or_insert(self.env.now_ms());
+        attempts.lacked_leader = matches!(outcome, Outcome::NotLeader(_));
+        if *outcome == Outcome::Unknown {
+            self.await_forwarded().await;
+        }
         let response = self.judge_write(outcome, &mut attempts.short_since_ms, began_ms);
         if response.is_none() {
             self.back_off(&mut attempts.pause_ms).await;

@@ -194,9 +194,21 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
 
     /// Stops everything on this node, because its storage has failed.
     pub fn fail(&self, error: Error) {
-        if !self.env.set_failure(error) {
-            return;
+        let log =
+            |error: &Error| tracing::error!(%error, "node has stopped because its storage failed");
+        if self.env.set_failure(error, log) {
+            self.stop_replicas();
         }
+    }
+
+    /// Stops everything on this node, for a reason that the host reports.
+    pub fn stop(&self, error: Error) {
+        if self.env.set_failure(error, |_| ()) {
+            self.stop_replicas();
+        }
+    }
+
+    fn stop_replicas(&self) {
         for shard in &self.all {
             let mut out = Outbox::default();
             shard.lock().stop(self.env.now(), &mut out);

@@ -149,7 +149,7 @@ fn large_replies_to_forwarded_reads_come_a_few_at_a_time() {
     let mut batch: crate::ring::driver::Batch = (0..100).map(|_| command("GET large")).collect();
     while !batch.is_empty() {
         let replies =
-            (cluster.runtime).block_on(node.execute_some(&mut batch, Consistency::default()));
+            (cluster.runtime).block_on(node.execute_some(&mut batch, Consistency::default(), &()));
         assert!(replies.len() < 25, "{}", replies.len());
         assert!(replies.iter().all(|reply| matches!(reply, Reply::Bulk(_))));
     }
@@ -191,10 +191,12 @@ fn a_job_from_an_earlier_term_has_no_effect() {
                 is_slow,
                 true,
             );
-            let served =
-                cluster
-                    .runtime
-                    .block_on(driver.executor.serve_job(0, job.unwrap(), Some(origin)));
+            let served = cluster.runtime.block_on(driver.executor.serve_job(
+                0,
+                job.unwrap(),
+                Some(origin),
+                Default::default(),
+            ));
             assert_eq!(served.is_ok(), is_valid);
             assert_eq!(
                 cluster.ask(leader, "DEL n"),

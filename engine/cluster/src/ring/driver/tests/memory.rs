@@ -78,7 +78,7 @@ fn a_batch_of_large_reads_ends_early_and_never_before_a_write_that_has_run() {
         while !batch.is_empty() {
             let running = cluster
                 .node(0)
-                .execute_some(&mut batch, Consistency::default());
+                .execute_some(&mut batch, Consistency::default(), &());
             parts.push(cluster.runtime.block_on(running));
         }
         assert!(parts.len() > 4, "{nodes} nodes: {} parts", parts.len());
@@ -96,7 +96,7 @@ fn parts_of(cluster: &Cluster, lines: impl Iterator<Item = String>) -> Vec<usize
     while !batch.is_empty() {
         let running = cluster
             .node(0)
-            .execute_some(&mut batch, Consistency::default());
+            .execute_some(&mut batch, Consistency::default(), &());
         let replies = cluster.runtime.block_on(running);
         assert!(!replies.iter().any(Reply::is_error));
         parts.push(replies.len());

@@ -105,7 +105,7 @@ fn large_reads_between_writes_wait_until_there_is_room_for_their_replies() {
     let mut batch: Batch = (0..30).flat_map(pair).collect();
     let mut values = Vec::new();
     while !batch.is_empty() {
-        let running = (cluster.node(0)).execute_some(&mut batch, Consistency::default());
+        let running = (cluster.node(0)).execute_some(&mut batch, Consistency::default(), &());
         let replies = cluster.runtime.block_on(running);
         assert!(replies.len() <= 20, "{}", replies.len());
         values.extend(replies.into_iter().filter_map(|reply| match reply {
@@ -128,7 +128,7 @@ fn a_write_carries_only_a_few_of_the_large_reads_after_it() {
     let lines = std::iter::once("INCR {a}n").chain(["GET {a}large"; 200]);
     let (mut batch, mut answered): (Batch, _) = (lines.map(command).collect(), 0);
     while !batch.is_empty() {
-        let running = (cluster.node(leader)).execute_some(&mut batch, Consistency::default());
+        let running = (cluster.node(leader)).execute_some(&mut batch, Consistency::default(), &());
         let replies = cluster.runtime.block_on(running);
         assert!(replies.len() <= 33, "{}", replies.len());
         assert!(!replies.iter().any(|reply| matches!(reply, Reply::Error(_))));

@@ -7,7 +7,7 @@ use trilith_store::storage::faulty::CrashMode;
 fn lagging(cluster: &Cluster, place: usize) -> Vec<RangeId> {
     let node = cluster.node(place);
     let ranges = node.ranges().iter().map(|status| status.range).collect();
-    cluster.runtime.block_on(node.lagging(ranges))
+    cluster.runtime.block_on(node.parts.admin.lagging(ranges))
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn a_scan_that_loses_every_cursor_ends_and_skips_nothing() {
     let keys = long.chain(short).collect();
     let cluster = filled(&keys);
     let found = scan_all(&cluster, 20, |page| {
-        *cluster.node(0).parts.keyspace.cursors.lock() = Cursors::default();
+        *cluster.node(0).parts.dispatcher.keyspace.cursors.lock() = Cursors::default();
         // Deleting what was returned must not shift the position.
         if let Some(key) = page.first() {
             cluster.ask(0, &format!("DEL {key}"));

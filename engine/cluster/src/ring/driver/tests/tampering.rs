@@ -38,7 +38,12 @@ fn a_forwarded_job_without_commands_is_rejected() {
     let (leader, _) = cluster.leader_and_follower();
     for is_slow in [false, true] {
         let job = ExportedJob::new(&[], Consistency::default(), is_slow, true).unwrap();
-        let serving = cluster.node(leader).parts.executor.serve_job(0, job, None);
+        let serving =
+            cluster
+                .node(leader)
+                .parts
+                .executor
+                .serve_job(0, job, None, Default::default());
         assert!(cluster.runtime.block_on(serving).is_err());
     }
     assert_eq!(cluster.eval(leader, "INCR n"), Reply::Int(1));

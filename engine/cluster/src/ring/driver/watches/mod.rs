@@ -165,7 +165,9 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
             };
             let registered = match self.shards.leads(range) || !self.cluster.is_upgraded() {
                 true => self.register(range, call, u64::MAX).await,
-                false => (Procedure::Watch(call).call(&self.logs.replicated, range, 0)).await,
+                false => {
+                    (Procedure::Watch(call).call(&self.logs.replicated, range, 0, u64::MAX)).await
+                }
             };
             if let Ok((node, marks)) = registered {
                 if node != self.env.id {

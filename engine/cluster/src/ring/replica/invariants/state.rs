@@ -207,8 +207,8 @@ fn check_writes(replica: &Replica, leadership: &Leadership) -> Check {
         "the size of the pending writes is their sum",
     )?;
     require(
-        writes.is_empty() || (!replica.is_read_only && replica.asked_successor().is_none()),
-        "no write is pending on a read-only store, or once a successor campaigns",
+        writes.is_empty() || !replica.is_read_only,
+        "no write is pending on a read-only store",
     )
 }
 

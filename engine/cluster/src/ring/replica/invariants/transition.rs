@@ -132,6 +132,11 @@ fn check_leader(before: &Summary, replica: &Replica) -> Check {
         !before.has_asked_successor || replica.asked_successor().is_none() || last == before.last,
         "a leader appends nothing while its successor campaigns",
     )?;
+    let has_just_asked = !before.has_asked_successor && replica.asked_successor().is_some();
+    require(
+        !has_just_asked || leadership.writes.is_empty() || replica.disk.is_stalled,
+        "only a stalled leader hands over with pending writes",
+    )?;
     // Entries that the driver has logged under exclusive ownership are not held, and are commands.
     let may_be_command = |index| log.entry(index).is_none_or(|entry| entry.is_command());
     let stays_fenced = before.is_fenced && replica.is_fenced();

@@ -240,6 +240,7 @@ impl Cluster {
         let write = self.requests + 1;
         let payload = command.encode(write);
         self.ask(node, Asked::Write(write), |request| Input::Propose {
+            deadline_ms: u64::MAX,
             request,
             payloads: vec![payload],
             at_least,

@@ -72,7 +72,12 @@ impl<S: Storage, R: Runtime> Replicated<S, R> {
 
 impl<S: Storage, R: Runtime> Fence<'_, S, R> {
     /// Logs the effects or, if there are none, confirms that the run has read the newest state.
-    pub async fn commit(mut self, effects: &mut Effects, how: Consistency) -> Result<(), Abort> {
+    pub async fn commit(
+        mut self,
+        effects: &mut Effects,
+        how: Consistency,
+        deadline_ms: u64,
+    ) -> Result<(), Abort> {
         let (log, range, term) = (self.log, self.range, self.term);
         // A key that has expired by the clock must also have by the log, or the next leader could revive it (rule 11).
         let elapses = !effects.expired_in.is_empty() && !log.env.is_read_only();
@@ -104,6 +109,7 @@ impl<S: Storage, R: Runtime> Fence<'_, S, R> {
             request,
             payload,
             at_least: how.w,
+            deadline_ms,
         };
         // The input lowers the fence, and is stepped before the next await.
         self.is_up = false;

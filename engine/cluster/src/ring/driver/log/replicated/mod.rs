@@ -31,15 +31,22 @@ impl<S: Storage, R: Runtime> Replicated<S, R> {
     }
 
     /// Makes one attempt to have the driver of a range's leader, which is another node, serve a call.
-    pub async fn call(&self, range: RangeId, payload: Bytes, at_least: u8) -> Outcome {
+    pub async fn call(
+        &self,
+        range: RangeId,
+        payload: Bytes,
+        at_least: u8,
+        deadline_ms: u64,
+    ) -> Outcome {
         let _large = self.cluster.announce_write(payload.len()).await;
         let call = |request| {
-            NodeInput::Call(Forwarded {
+            let asked = Forwarded {
                 request,
                 range,
                 payload,
                 at_least,
-            })
+            };
+            NodeInput::Call(asked, deadline_ms)
         };
         // The node times it out, unless the leader reports that it is in progress.
         let (group, timeout) = (RequestGroup::default(), (u64::MAX, Outcome::Unknown));

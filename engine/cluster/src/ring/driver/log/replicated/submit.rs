@@ -112,8 +112,10 @@ impl<S: Storage, R: Runtime> Submitted<S, R> {
         let (first, how) = (&ops[due[0]], self.how);
         let (range, level) = (first.range, how.level());
         // Every other attempt is made here, in case no other node can be reached.
-        let is_slow =
-            |it: &Replica| it.is_far_behind() && !how.weak && first.tries.is_multiple_of(2);
+        let is_slow = |it: &Replica| {
+            let is_stalled = it.is_stalled() && !it.is_leader();
+            (is_stalled || it.is_far_behind() && !how.weak) && first.tries.is_multiple_of(2)
+        };
         let fallback = match first.kind {
             Kind::Write => Outcome::Unknown,
             _ if first.hint.is_some() || shard.node.range(range).is_none_or(is_slow) => {
@@ -121,7 +123,9 @@ impl<S: Storage, R: Runtime> Submitted<S, R> {
             }
             Kind::Read | Kind::Elapse => Outcome::NotLeader(None),
         };
-        let deadline_ms = now.monotonic_ms + SHARD_TIMEOUT_MS;
+        // The outcome of a client's write must not be reported as unknown while it can still be appended.
+        let appends_until_ms = Some(first.deadline_ms).filter(|&it| it != u64::MAX);
+        let deadline_ms = (now.monotonic_ms + SHARD_TIMEOUT_MS).max(appends_until_ms.unwrap_or(0));
         let request = shard.requests.add(&self.group, deadline_ms, fallback);
         let read = NodeInput::Read {
             request,
@@ -187,6 +191,7 @@ impl<S: Storage, R: Runtime> Submitted<S, R> {
             payloads,
             at_least: how.w,
             has_riders,
+            deadline_ms: ops[due[0]].deadline_ms,
         };
         (input, len)
     }

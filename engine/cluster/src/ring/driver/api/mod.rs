@@ -1,5 +1,7 @@
 //! The interface of a running node to its host.
 
+mod health;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,8 +9,8 @@ use bytes::Bytes;
 use super::open::{self, Opened};
 use super::response::{into_replies, into_reply};
 use super::{
-    Batch, BlockedStats, Consistency, DataLimit, DriverOptions, DriverStats, Op, Parts, Permit,
-    RangeStatus, Service, Transport, View,
+    Batch, BlockedStats, Client, Consistency, DataLimit, DriverOptions, DriverStats, Op, Parts,
+    Permit, RangeStatus, Service, Transport, View,
 };
 use crate::ring::effect::Input;
 use crate::ring::ids::{NodeId, RangeId};
@@ -18,7 +20,7 @@ use crate::ring::replica::Replica;
 use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Encoder, Reply, Watch, Watcher};
-use trilith_store::{Error, Result, Runtime, Storage};
+use trilith_store::{Result, Runtime, Storage};
 
 /// A running node. Clones share it.
 pub struct Driver<S: Storage, R: Runtime> {
@@ -172,12 +174,6 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.admin.catch_up().await;
     }
 
-    /// Those of `ranges` whose replica on this node is needed for a quorum, and cannot be confirmed to have applied
-    /// everything that was committed before this call.
-    pub async fn lagging(&self, ranges: Vec<RangeId>) -> Vec<RangeId> {
-        self.parts.admin.lagging(ranges).await
-    }
-
     /// Waits until the replica of a range on this node has applied every write that was acknowledged before this call.
     /// Returns false if that cannot be confirmed within five seconds.
     pub async fn await_applied(&self, range: RangeId) -> bool {
@@ -190,10 +186,25 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         into_replies(self.parts.dispatcher.execute(batch, how).await)
     }
 
+    /// An empty batch for a client that has just connected, to be used for all of its commands.
+    pub fn new_batch(&self) -> Batch {
+        self.parts.dispatcher.new_batch()
+    }
+
     /// As [`execute`](Self::execute), but may end early once the replies take much memory. At least the first command
     /// is answered. The others stay in `batch`, to be passed again before any other command of the client.
-    pub async fn execute_some(&self, batch: &mut Batch, how: Consistency) -> Vec<Reply> {
-        into_replies(self.parts.dispatcher.execute_some(batch, how, true).await)
+    pub async fn execute_some(
+        &self,
+        batch: &mut Batch,
+        how: Consistency,
+        client: &dyn Client,
+    ) -> Vec<Reply> {
+        into_replies(
+            self.parts
+                .dispatcher
+                .execute_some(batch, how, Some(client))
+                .await,
+        )
     }
 
     /// Runs a command that [may block](Command::may_block): if it finds nothing, waits until it does or its timeout has
@@ -335,17 +346,6 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Numbers about the node.
     pub fn stats(&self) -> DriverStats {
         self.parts.env.counters.stats(self.store())
-    }
-
-    /// The storage failure that has stopped the node, if any. The node must then be reopened.
-    pub fn failure(&self) -> Option<Error> {
-        self.parts.env.failure()
-    }
-
-    /// Why the node takes no writes at present, if the reason may pass by itself: its disk is full, or its log is being
-    /// repaired.
-    pub fn trouble(&self) -> Option<Error> {
-        self.parts.env.store.trouble()
     }
 
     /// Shuts the node down cleanly: it hands over what it leads, and closes its store.

@@ -1,0 +1,71 @@
+//! Periods in which this node could not serve its clients: it was suspended, its disk had stalled, or it was cut off.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use crate::ring::node::MAX_TICK_GAP_MS;
+
+/// An outage is taken to last this much longer, in which the host accepts the connections that have queued up.
+const BACKLOG_MS: u64 = 500;
+/// TCP retransmits at least this often, so input that arrives later was not held up by the outage.
+const MAX_RETRANSMISSION_MS: u64 = 120_000;
+
+/// When the last outage ended. Every batch of writes reads this, so it has no lock.
+#[derive(Default)]
+pub struct Outages {
+    ticked_ms: AtomicU64,
+    until_ms: AtomicU64,
+    /// The first tick after the last suspension.
+    resumed_ms: AtomicU64,
+}
+
+impl Outages {
+    pub fn note_tick(&self, now_ms: u64) {
+        if self.is_suspended(now_ms) {
+            self.prolong(now_ms);
+            self.resumed_ms.store(now_ms, Relaxed);
+        }
+        self.ticked_ms.store(now_ms, Relaxed);
+    }
+
+    /// Records that there is an outage now.
+    pub fn prolong(&self, now_ms: u64) {
+        self.until_ms.fetch_max(now_ms + BACKLOG_MS, Relaxed);
+    }
+
+    /// Whether there was an outage after this time, recently enough to have delayed a client's input.
+    #[inline]
+    pub fn has_had_since(&self, since_ms: u64, now_ms: u64) -> bool {
+        // After a suspension, clients' tasks may run before the first tick does.
+        let is_suspended = self.is_suspended(now_ms);
+        let until_ms = self.until_ms.load(Relaxed);
+        is_suspended || (since_ms < until_ms && now_ms < until_ms + MAX_RETRANSMISSION_MS)
+    }
+
+    pub fn was_suspended_since(&self, since_ms: u64, now_ms: u64) -> bool {
+        self.is_suspended(now_ms) || since_ms < self.resumed_ms.load(Relaxed)
+    }
+
+    #[inline]
+    fn is_suspended(&self, now_ms: u64) -> bool {
+        let ticked_ms = self.ticked_ms.load(Relaxed);
+        ticked_ms != 0 && now_ms > ticked_ms + MAX_TICK_GAP_MS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_suspension_counts_before_and_after_the_first_tick_but_not_for_later_connections() {
+        let outages = Outages::default();
+        outages.note_tick(1_000);
+        assert!(!outages.has_had_since(500, 1_020));
+        assert!(outages.has_had_since(500, 9_000));
+        (9_000..200_000).step_by(25).for_each(|now_ms| {
+            outages.note_tick(now_ms);
+            assert_eq!(outages.has_had_since(9_010, now_ms), now_ms < 129_500);
+            assert!(!outages.has_had_since(9_500, now_ms));
+        });
+    }
+}

@@ -1,0 +1,190 @@
+//! Decides the [`Condition`] of this node (rule 16). Readiness probes, the status, Sentinel, the metrics and the other
+//! members all read this one decision.
+
+mod catch_up;
+mod reach;
+mod succession;
+mod witness;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::{Admin, Cluster, Env, Handles, Shards, View};
+use crate::ring::health::Condition;
+use crate::ring::ids::NodeId;
+use crate::ring::meta::Map;
+use crate::ring::node::NodeInput;
+use crate::ring::replica::Mutation;
+use catch_up::CatchUp;
+pub use reach::Majority;
+pub use succession::Predecessor;
+use succession::Succession;
+use trilith_store::{Error, Runtime, Storage};
+pub use witness::Witness;
+
+/// How long a node may be cut off from a leader before it is not ready. Several elections fit into this time.
+const CUT_OFF_MS: u64 = 5_000;
+
+/// What only the host can know of a node's health.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HostHealth {
+    /// The wall clock has been too far from those of the other members for a while.
+    pub is_clock_skewed: bool,
+    /// The disk has less free space than the store is about to need.
+    pub is_low_on_space: bool,
+    /// The host cannot serve clients yet.
+    pub is_starting: bool,
+}
+
+/// The condition of a node, with the details of its cause.
+#[derive(Clone, Debug)]
+pub struct Diagnosis {
+    /// The condition.
+    pub condition: Condition,
+    /// The details.
+    pub cause: Cause,
+}
+
+/// The details of a [`Condition`].
+#[derive(Clone, Debug)]
+pub enum Cause {
+    /// The condition has none.
+    None,
+    /// The error of a failed, read-only or stalled store.
+    Storage(Error),
+    /// The member that this node replaces.
+    Predecessor(Predecessor),
+    /// How many nodes are reachable.
+    Minority(Majority),
+    /// The leader that only others reach.
+    Unreachable(NodeId),
+    /// It is the host that has yet to catch up.
+    Starting,
+}
+
+/// Assesses this node, and judges the processes of other members.
+pub struct Health<S: Storage, R: Runtime> {
+    env: Arc<Env<S, R>>,
+    cluster: Arc<Cluster<S, R>>,
+    shards: Arc<Shards<S, R>>,
+    admin: Arc<Admin<S, R>>,
+    pub witness: Witness<S, R>,
+    pub host: Mutex<HostHealth>,
+    catch_up: Arc<CatchUp>,
+    succession: Mutex<Succession>,
+    /// Locked during a check, so that conditions are published in the order of their assessments.
+    cut_off_since_ms: Mutex<Option<u64>>,
+}
+
+impl<S: Storage, R: Runtime> Health<S, R> {
+    pub fn new(handles: &Handles<S, R>, admin: &Arc<Admin<S, R>>) -> Self {
+        Self {
+            env: Arc::clone(&handles.env),
+            cluster: Arc::clone(&handles.cluster),
+            shards: Arc::clone(&handles.shards),
+            admin: Arc::clone(admin),
+            witness: Witness::new(handles),
+            host: Mutex::default(),
+            catch_up: Arc::default(),
+            succession: Mutex::default(),
+            cut_off_since_ms: Mutex::default(),
+        }
+    }
+
+    /// Assesses the node now, and acts on a change.
+    pub fn check(&self) -> Diagnosis {
+        if self.env.check_disk() {
+            let stalled = || NodeInput::Stalled(self.env.stall.is_stalled());
+            (self.shards).step_each(|shard, now| shard.step(now, stalled()));
+        }
+        let (view, mut cut_off_since_ms) = (self.cluster.view(), self.cut_off_since_ms.lock());
+        let (condition, cause) = self.assess(&view, &mut cut_off_since_ms);
+        if !view.is_single_node() {
+            self.note_outage(condition, &view);
+        }
+        let has_changed = self.cluster.set_condition(condition);
+        drop(cut_off_since_ms);
+        if has_changed {
+            self.shards.refresh_view_soon();
+        }
+        Diagnosis { condition, cause }
+    }
+
+    /// Makes the node unready until its replicas have caught up again.
+    pub fn fall_behind(&self) {
+        self.catch_up.invalidate();
+    }
+
+    fn assess(&self, view: &View, cut_off_since_ms: &mut Option<u64>) -> (Condition, Cause) {
+        let unreachable = self.unreachable_leader(view);
+        let now_ms = self.env.now_ms();
+        *cut_off_since_ms = unreachable.and(cut_off_since_ms.or(Some(now_ms)));
+        let is_cut_off = cut_off_since_ms.is_some_and(|since_ms| now_ms >= since_ms + CUT_OFF_MS)
+            && !self.env.options.ring.breaks(Mutation::ReadyWhenCutOff);
+        if let Some(unfit) = self.unfitness() {
+            return unfit;
+        }
+        let Some(map) = &view.map else {
+            return (Condition::Joining, Cause::None);
+        };
+        if let Some(outside) = self.membership(map) {
+            outside
+        } else if self.host.lock().is_low_on_space {
+            (Condition::LowOnSpace, Cause::None)
+        } else if let Some(majority) = self.lacking_majority(view, map) {
+            (Condition::NoMajority, Cause::Minority(majority))
+        } else if let Some(leader) = unreachable.filter(|_| is_cut_off) {
+            (Condition::CutOff, Cause::Unreachable(leader))
+        } else {
+            match (self.has_caught_up(view), self.host.lock().is_starting) {
+                (_, true) => (Condition::CatchingUp, Cause::Starting),
+                (false, _) => (Condition::CatchingUp, Cause::None),
+                (true, _) => (Condition::Ready, Cause::None),
+            }
+        }
+    }
+
+    /// Why the node must not lead, if it must not.
+    fn unfitness(&self) -> Option<(Condition, Cause)> {
+        let of_storage =
+            |condition, error: Option<Error>| Some((condition, Cause::Storage(error?)));
+        if self.cluster.condition() == Condition::Stopping {
+            return Some((Condition::Stopping, Cause::None));
+        }
+        let is_skewed = self.host.lock().is_clock_skewed;
+        of_storage(Condition::Failed, self.env.failure())
+            .or_else(|| of_storage(Condition::Stalled, self.env.stall.error()))
+            .or_else(|| of_storage(Condition::ReadOnly, self.env.store.trouble()))
+            .or(is_skewed.then_some((Condition::ClockSkewed, Cause::None)))
+    }
+
+    /// Why the node is not a full member, if it is not.
+    fn membership(&self, map: &Map) -> Option<(Condition, Cause)> {
+        let me = self.env.id;
+        if map.removed.contains(&me) {
+            Some((Condition::Removed, Cause::None))
+        } else if let Some(predecessor) = self.voting_predecessor(map) {
+            Some((Condition::Replacing, Cause::Predecessor(predecessor)))
+        } else if !map.members.contains_key(&me) {
+            Some((Condition::Joining, Cause::None))
+        } else {
+            (map.is_draining(me)).then_some((Condition::Drained, Cause::None))
+        }
+    }
+
+    /// Records a condition in which the replicas here fall behind, and clients may give up.
+    fn note_outage(&self, condition: Condition, view: &View) {
+        let is_outage = match condition {
+            Condition::Stalled | Condition::CutOff => true,
+            Condition::NoMajority => view.led.contains(&false),
+            _ => false,
+        };
+        if is_outage {
+            self.env.outages.prolong(self.env.now_ms());
+        }
+        if is_outage || condition == Condition::ReadOnly {
+            self.fall_behind();
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! A new node at the address of a dead member is not ready while that member has votes (rule 19). An orchestrator would
+//! otherwise count it as a replacement, and stop the next node.
+
+use super::Health;
+use crate::ring::ids::NodeId;
+use crate::ring::meta::Map;
+use crate::ring::replica::{Mutation, Replica};
+use trilith_store::{Runtime, Storage};
+
+/// The member that had this node's address before, and how far its replacement has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Predecessor {
+    /// It is still a member, and an operator has to remove it.
+    NeedsRemoval(NodeId),
+    /// It is still a member, and this node will replace it if it stays silent.
+    Awaited(NodeId),
+    /// It has been removed, and its votes are being moved.
+    Removed(NodeId),
+}
+
+/// What this process has found out about its predecessor.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Succession {
+    #[default]
+    Unknown,
+    Follows(NodeId),
+    /// It has none, or one without votes. This is final: a later node at the same address must not make this one unready.
+    Complete,
+}
+
+impl<S: Storage, R: Runtime> Health<S, R> {
+    /// This node's predecessor, as long as that has votes.
+    pub(super) fn voting_predecessor(&self, map: &Map) -> Option<Predecessor> {
+        let (me, mut succession) = (self.env.id, self.succession.lock());
+        let known = match *succession {
+            _ if self.env.options.ring.breaks(Mutation::ReadyBeforeVoting) => return None,
+            Succession::Complete => return None,
+            Succession::Follows(node) => Some(node),
+            Succession::Unknown => None,
+        };
+        if let Some(node) = self.admin.predecessor(map) {
+            *succession = Succession::Follows(node);
+            return Some(match self.admin.will_replace(map) {
+                true => Predecessor::Awaited(node),
+                false => Predecessor::NeedsRemoval(node),
+            });
+        }
+        let mut replaced = map.replacements.replaced.iter();
+        let recorded = replaced.find_map(|(&dead, new)| (*new == Some(me)).then_some(dead));
+        let removed = recorded.or(known.filter(|node| map.removed.contains(node)));
+        let voting = removed.filter(|node| match self.cluster.absent_voters() {
+            Some(absent) => absent.contains(node),
+            None => self.lacks_votes(map),
+        });
+        if voting.is_none() && self.cluster.condition() == crate::ring::health::Condition::Ready {
+            *succession = Succession::Complete;
+        }
+        voting.map(Predecessor::Removed)
+    }
+
+    /// Whether some range of which the map makes this node a voter does not count it as one yet.
+    fn lacks_votes(&self, map: &Map) -> bool {
+        let votes = |replica: &Replica| {
+            let configuration = replica.configuration();
+            configuration.is_voter(self.env.id) && !configuration.is_joint()
+        };
+        let mut ranges = self.env.mode.ranges();
+        ranges
+            .any(|range| map.holders(range).contains(&self.env.id) && !self.shards.is(range, votes))
+    }
+}

@@ -1,0 +1,111 @@
+//! Replacing dead members in the map (rule 19). `driver/admin/replacement.rs` decides when.
+
+use serde::{Deserialize, Serialize};
+
+use super::map::{Map, MemberInfo, Refused};
+use crate::ring::ids::NodeId;
+use trilith_store::sorted::SortedMap;
+
+/// The part of the map that concerns replacements.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replacements {
+    /// How long a member may be unreachable before its replicas are rebuilt on the others; 0 for ever.
+    pub after_ms: u64,
+    /// The removed members that no operator has named, each with the new node that took its address, if one did. Their
+    /// data directories are left untouched if they return.
+    pub replaced: SortedMap<NodeId, Option<NodeId>>,
+}
+
+impl Map {
+    /// Removes a dead member, and gives its replicas to its successor or else to the other members.
+    pub(super) fn replace(
+        &mut self,
+        dead: NodeId,
+        successor: Option<(NodeId, &MemberInfo)>,
+    ) -> Result<(), Refused> {
+        let new = successor.map(|(node, _)| node);
+        if self.replacements.replaced.get(&dead) == Some(&new) {
+            return Ok(());
+        }
+        if !self.members.contains_key(&dead) || new == Some(dead) {
+            return Err(Refused::NoSuchNode);
+        }
+        match successor {
+            Some((node, info)) => {
+                if !self.table.rows().flatten().any(|&holder| holder == node) {
+                    self.table = self.table.substituted(dead, node);
+                }
+                self.insert(node, info);
+            }
+            None if !self.can_spare(dead) => return Err(Refused::TooFewMembers),
+            None => {}
+        }
+        self.members.remove(&dead);
+        self.removed.insert(dead);
+        self.replacements.replaced.insert(dead, new);
+        Ok(())
+    }
+
+    /// Whether the other members are enough to hold N replicas of every range.
+    pub fn can_spare(&self, member: NodeId) -> bool {
+        let has_weight = |node: &NodeId| self.members.get(node).is_some_and(|it| it.weight > 0);
+        let others = self
+            .active()
+            .filter(|node| *node != member && has_weight(node));
+        others.count() >= usize::from(self.quorum.replicas())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ring::Quorum;
+    use crate::ring::meta::{Proposal, decode_map, encode_map};
+    use trilith_redis::Mode;
+
+    fn map_of(mode: Mode, count: u64) -> Map {
+        let quorum = Quorum::new(3, 2, 2).unwrap();
+        let mut map = Map::alone(NodeId(1), "1:6379".into(), String::new(), quorum).in_mode(mode);
+        for id in 2..=count {
+            let join = Proposal::join(NodeId(id), format!("{id}:6379"), String::new());
+            map.apply(&join).unwrap();
+        }
+        map
+    }
+
+    fn replace(map: &Map, dead: u64, node: u64) -> Proposal {
+        Proposal::Replace {
+            dead: NodeId(dead),
+            node: NodeId(node),
+            info: map.members.get(&NodeId(dead)).unwrap().clone(),
+        }
+    }
+
+    #[test]
+    fn a_successor_gets_exactly_the_replicas_of_the_dead_member_in_one_change() {
+        for (mode, count) in [
+            (Mode::Cluster, 3),
+            (Mode::Cluster, 5),
+            (Mode::Standalone, 4),
+        ] {
+            let before = map_of(mode, count);
+            let (mut map, proposal) = (before.clone(), replace(&before, 2, 9));
+            map.apply(&proposal).unwrap();
+            map.apply(&proposal).unwrap();
+            assert_eq!(map.version, before.version + 1);
+            assert_eq!(map.table, before.table.substituted(NodeId(2), NodeId(9)));
+            assert!(map.removed.contains(&NodeId(2)));
+            assert_eq!(map.apply(&replace(&before, 2, 8)), Err(Refused::NoSuchNode));
+            assert_eq!(decode_map(&encode_map(&map)).unwrap(), Some(map));
+        }
+    }
+
+    #[test]
+    fn a_member_is_retired_only_while_the_others_make_up_n() {
+        let mut map = map_of(Mode::Cluster, 4);
+        map.apply(&Proposal::Retire(NodeId(4))).unwrap();
+        let before = map.clone();
+        let outcome = map.apply(&Proposal::Retire(NodeId(3)));
+        assert_eq!((outcome, map), (Err(Refused::TooFewMembers), before));
+    }
+}

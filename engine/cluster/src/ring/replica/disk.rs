@@ -1,0 +1,42 @@
+//! A replica whose disk has stalled (rule 16).
+//!
+//! It hands over its leadership and does not campaign. It rejects nothing that could still succeed, because the other
+//! nodes' disks may be no better: only once one of its own appends hangs does it become read-only (`read_only`).
+
+use super::Replica;
+
+/// The state of the node's storage.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Disk {
+    /// The store rejects writes, as on a full disk.
+    pub rejects_writes: bool,
+    /// An operation has exceeded the stall timeout.
+    pub is_stalled: bool,
+}
+
+impl Replica {
+    /// Records whether the disk has stalled. The replica acts on it at its next tick.
+    pub fn set_stalled(&mut self, is_stalled: bool) {
+        self.disk.is_stalled = is_stalled && !self.breaks(super::Mutation::IgnoreStall);
+    }
+
+    /// Whether its disk has stalled, so that another node should serve its reads.
+    pub fn is_stalled(&self) -> bool {
+        self.disk.is_stalled
+    }
+
+    /// Makes the replica read-only or writable, and hands over its leadership, as the state of the disk requires.
+    pub(super) fn review_disk(&mut self) {
+        let is_hanging =
+            self.disk.is_stalled && self.has_append_older_than(self.options.election_ms);
+        self.note_read_only(self.disk.rejects_writes || is_hanging);
+        if self.disk.is_stalled {
+            self.hand_over_if_electable();
+        }
+    }
+
+    pub(super) fn has_append_older_than(&self, age_ms: u64) -> bool {
+        let since_ms = self.appends.outstanding_since_ms();
+        since_ms.is_some_and(|since_ms| since_ms + age_ms <= self.now.monotonic_ms)
+    }
+}
