@@ -31,9 +31,7 @@ fn ring_status_is_one_object() {
     let status = status::status(
         &view,
         &Topology::new(&view, ADDRESS, &reached),
-        None,
-        None,
-        None,
+        status::Findings::default(),
     );
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(status["me"], "00000000000000a1");
@@ -50,7 +48,8 @@ fn ring_status_is_one_object() {
         status["members"][2],
         serde_json::json!({
             "id": "00000000000000c3", "address": "127.0.0.1:7002", "zone": "west", "weight": 1,
-            "state": "active", "silent": true, "masters": 64, "copies": 256
+            "state": "active", "silent": true, "condition": null, "on_probation": false,
+            "masters": 64, "copies": 256
         })
     );
     assert_eq!(
