@@ -1,6 +1,7 @@
 //! What each crash leaves.
 
 use super::*;
+use crate::sorted::SortedSet;
 
 const MODES: [CrashMode; 2] = [CrashMode::ProcessKilled, CrashMode::PowerLoss];
 
