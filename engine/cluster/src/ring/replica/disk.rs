@@ -12,6 +12,8 @@ pub(super) struct Disk {
     pub rejects_writes: bool,
     /// An operation has exceeded the stall timeout.
     pub is_stalled: bool,
+    /// When the replica last became read-only.
+    pub read_only_since_ms: u64,
 }
 
 impl Replica {
@@ -30,7 +32,7 @@ impl Replica {
         let is_hanging =
             self.disk.is_stalled && self.has_append_older_than(self.options.election_ms);
         self.note_read_only(self.disk.rejects_writes || is_hanging);
-        if self.disk.is_stalled {
+        if self.is_read_only || self.disk.is_stalled {
             self.hand_over_if_electable();
         }
     }

@@ -27,7 +27,7 @@ pub enum Standing {
     /// It must not lead, but can vote.
     Unfit,
     /// It must not lead, and may be unable to store a vote.
-    Stalled,
+    Unwritable,
 }
 
 impl Leadership {
@@ -227,7 +227,7 @@ impl Replica {
         skewed.map(|follower| follower.member.node).collect()
     }
 
-    /// Once a second, hands leadership over if placement, the clocks or a full disk call for it.
+    /// Once a second, hands leadership over if placement or the clocks call for it.
     pub(super) fn look_around(&mut self) {
         let (now_ms, skew_ms) = (self.now.monotonic_ms, self.options.skew_ms);
         let last = self.log.last().index;
@@ -240,8 +240,9 @@ impl Replica {
         }
         leadership.next_look_ms = now_ms + 1000;
         let median = leadership.median_skew_ms();
+        // `review_disk` hands these over.
         if self.is_read_only || self.disk.is_stalled {
-            return self.hand_over_if_electable();
+            return;
         }
         let is_off = median.unsigned_abs() > skew_ms;
         let Role::Leader(leadership) = &self.role else {

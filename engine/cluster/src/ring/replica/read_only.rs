@@ -25,7 +25,7 @@ impl Replica {
             self.unproven = None;
             self.give_up_writes();
             self.reads.drop_waiting(&mut self.out);
-            self.hand_over_if_electable();
+            self.disk.read_only_since_ms = self.now.monotonic_ms;
             if !self.may_read_alone() && self.is_only_member() {
                 // No other log can replace these entries, so they need not wait for an election.
                 self.commit_upto(self.appends.stored());
@@ -45,14 +45,17 @@ impl Replica {
     }
 
     /// Hands over, if a successor is sure to be elected without this replica's vote, which it cannot give.
+    ///
+    /// Disks of the same size fill up together, so only followers count that have had room since this one had none. A
+    /// successor that is not elected would be left in a newer term, and its node without a leader.
     pub(super) fn hand_over_if_electable(&mut self) {
-        if self.is_electable_elsewhere() {
+        if self.is_electable_by_those_heard_after(self.disk.read_only_since_ms) {
             self.hand_over(None);
         }
     }
 
-    /// Whether the other replicas are enough to elect one of them.
-    fn is_electable_elsewhere(&self) -> bool {
+    /// Whether the other replicas that have reported after this time are enough to elect one of them.
+    fn is_electable_by_those_heard_after(&self, after_ms: u64) -> bool {
         let Role::Leader(leadership) = &self.role else {
             return false;
         };
@@ -61,14 +64,15 @@ impl Replica {
             let follower = leadership.followers.get(&member.node);
             follower.is_some_and(|follower| follower.ahead_ms >= Some(since_ms))
         };
-        // A stalled follower still accepts entries, but cannot sync a vote.
-        let is_stalled = |member: Member| {
-            (leadership.followers.get(&member.node))
-                .is_some_and(|it| it.standing == Standing::Stalled)
+        // A stalled follower still accepts entries, and a full one may not have reported to this leader yet.
+        let can_store_vote = |member: Member| {
+            leadership.followers.get(&member.node).is_some_and(|it| {
+                it.standing != Standing::Unwritable && it.heard_ms.max(it.ahead_ms) > Some(after_ms)
+            })
         };
         let votes = |member| {
             member != self.me
-                && !is_stalled(member)
+                && can_store_vote(member)
                 && (self.reaches(leadership, member) || is_ahead(member))
         };
         self.log.configuration().elects(votes)
@@ -81,7 +85,7 @@ impl Replica {
         if !self.is_read_only {
             return Ok(());
         }
-        if self.is_electable_elsewhere() {
+        if self.is_electable_by_those_heard_after(0) {
             return Err(Outcome::NotLeader(None));
         }
         Err(Outcome::Refused(Refusal::ReadOnly))

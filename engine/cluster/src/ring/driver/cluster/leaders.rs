@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use parking_lot::Mutex;
 
 use super::Cluster;
-use super::reports::Peers;
 use super::view::View;
-use crate::ring::health::HealthReport;
+use crate::ring::health::{Condition, HealthReport};
 use crate::ring::ids::{NodeId, RangeId, Term};
 use crate::ring::meta::Map;
-use crate::ring::node::{Node, Others, Packet, Progress, Said};
+use crate::ring::node::{Node, Others, Packet, PeerClock, Progress, Said};
 use crate::ring::replica::Standing;
 use trilith_redis::command::SEMANTICS_0_3;
 use trilith_store::sorted::{SortedMap, SortedSet, sort_cold};
@@ -74,6 +73,15 @@ impl Published {
         claims
             .retain(|range, (term, _)| self.terms.get(range).is_none_or(|newest| *term >= *newest));
     }
+}
+
+/// What the health of the other members means for this node.
+#[derive(Default)]
+pub(super) struct Peers {
+    pub conditions: SortedMap<NodeId, Condition>,
+    pub standings: SortedMap<NodeId, Standing>,
+    pub clocks: SortedMap<NodeId, PeerClock>,
+    pub reaches: Vec<(NodeId, u64)>,
 }
 
 /// What the replicas on this node know.

@@ -1,10 +1,11 @@
 //! The other members: when each was last seen, and what it has announced.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::Cluster;
 use super::probation::Probation;
-use super::reports::Received;
+use crate::ring::health::HealthReport;
 use crate::ring::ids::{NodeId, RangeId, Term};
 use crate::ring::meta::Map;
 use trilith_store::db::MIN_COMMAND_BYTES;
@@ -25,6 +26,13 @@ pub(super) struct Member {
     pub probation: Probation,
     /// Since when no member has reached it.
     pub unreached_since_ms: Option<u64>,
+}
+
+/// The last report of a member.
+#[derive(Clone)]
+pub(super) struct Received {
+    pub report: Arc<HealthReport>,
+    pub at_ms: u64,
 }
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::Cluster;
-use super::members::Member;
+use super::leaders::Peers;
+use super::members::{Member, Received};
 use crate::ring::health::{Condition, HealthReport};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::lineage::WalPosition;
@@ -12,22 +13,6 @@ use crate::ring::node::PeerClock;
 use crate::ring::replica::{Mutation, Standing};
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{Runtime, Storage};
-
-/// The last report of a member.
-#[derive(Clone)]
-pub(super) struct Received {
-    pub report: Arc<HealthReport>,
-    at_ms: u64,
-}
-
-/// What the health of the other members means for this node.
-#[derive(Default)]
-pub(super) struct Peers {
-    pub conditions: SortedMap<NodeId, Condition>,
-    pub standings: SortedMap<NodeId, Standing>,
-    pub clocks: SortedMap<NodeId, PeerClock>,
-    pub reaches: Vec<(NodeId, u64)>,
-}
 
 impl Member {
     fn condition(&self) -> Option<Condition> {
@@ -153,7 +138,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
     ) -> HealthReport {
         let (written, synced) = self.env.store.ranges().log_positions();
         HealthReport {
-            run: self.env.options.lineage.current(),
+            run: self.env.options.health.lineage.current(),
             monotonic_ms: self.env.now_ms(),
             condition: self.condition(),
             position: WalPosition { written, synced },
@@ -166,7 +151,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 impl Peers {
     fn add(&mut self, node: NodeId, member: &Member, is_on_probation: bool, is_reachable: bool) {
         let standing = match member.condition() {
-            Some(Condition::Stalled) => Standing::Stalled,
+            Some(Condition::Stalled | Condition::ReadOnly) => Standing::Unwritable,
             Some(condition) if !condition.is_fit() => Standing::Unfit,
             _ if is_on_probation => Standing::OnProbation,
             _ => Standing::Fit,
