@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use trilith::ring::node::Packet;
-
 use trilith::ring::lineage::{Claim, Verdict};
+use trilith::ring::node::Packet;
 
 use super::frame::{Kind, Opener, Seal, Sealer};
 use super::handshake::Hello;
@@ -48,12 +47,12 @@ pub fn hear(pieces: &[&[u8]]) -> Heard {
                 let kept = (frame.kind as u8, frame.payload.clone());
                 heard.frames.push(kept);
                 match frame.kind {
-                Kind::Admission => {
-                    if let Ok(claim) = postcard::from_bytes::<Claim>(&frame.payload) {
-                        claim.lineage.clone().push(0, 0, false);
+                    Kind::Admission => {
+                        if let Ok(claim) = postcard::from_bytes::<Claim>(&frame.payload) {
+                            claim.lineage.clone().push(0, 0, false);
+                        }
+                        let _verdict = postcard::from_bytes::<Verdict>(&frame.payload);
                     }
-                    let _verdict = postcard::from_bytes::<Verdict>(&frame.payload);
-                }
                     Kind::Last | Kind::Part | Kind::Alive => return gather.take(frame).map(Some),
                     Kind::Message | Kind::MessagePart | Kind::Resume => incoming.receive(frame)?,
                     Kind::Ack => outgoing.acknowledge(&frame.payload)?,
@@ -78,14 +77,15 @@ pub fn frames<'a>(of: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
     let mut sealer = Sealer::new(Seal::Checksum);
     let mut bytes = Vec::new();
     for (kind, payload) in of {
-        let kind = match kind % 7 {
+        let kind = match kind % 8 {
             0 => Kind::Last,
             1 => Kind::Part,
             2 => Kind::Alive,
             3 => Kind::Message,
             4 => Kind::MessagePart,
             5 => Kind::Resume,
-            _ => Kind::Ack,
+            6 => Kind::Ack,
+            _ => Kind::Admission,
         };
         sealer.put(&mut bytes, kind, payload);
     }

@@ -27,6 +27,7 @@ use trilith::ring::health::Condition;
 use trilith_session::clients::Origin;
 
 use super::Member;
+use super::diagnosis::explain;
 use super::shared::Shared;
 use super::surroundings;
 use super::{health, metrics};
@@ -133,7 +134,7 @@ async fn answer(
                 Condition::Ready => StatusCode::OK,
                 _ => StatusCode::SERVICE_UNAVAILABLE,
             };
-            text(status, health::explain(&diagnosis, member) + "\n")
+            text(status, explain(&diagnosis, member) + "\n")
         }
         "/metrics" => text(StatusCode::OK, metrics(member, shared).await),
         path if console::is_at(path) => console::open(request, origin, member, shared),

@@ -11,6 +11,7 @@ mod config;
 pub(crate) mod config_file;
 mod config_rewrite;
 mod descriptors;
+mod diagnosis;
 mod foreign;
 #[doc(hidden)]
 pub mod fuzz;

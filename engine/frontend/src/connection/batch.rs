@@ -10,8 +10,8 @@ use trilith_session::transaction::NO_REPLY;
 
 use super::wire::{SEND_BYTES, Wire};
 use super::{Connection, Slot, Slow};
-use crate::{Host, Stream as _};
 use crate::watch::Stopwatch;
+use crate::{Host, Stream as _};
 
 /// A value from this size on is sent from where it lies instead of being copied among the replies.
 const COPY_BYTES_MAX: usize = 64 * 1024;
@@ -57,7 +57,10 @@ impl<H: Host> Connection<H> {
         if self.has_watched {
             how = how.strong();
         }
-        let mut replies = (self.host.execute_some(batch, how, &self.wire.stream.client())).await;
+        let mut replies = (self
+            .host
+            .execute_some(batch, how, &self.wire.stream.client()))
+        .await;
         if let Some(limit) = limit {
             let took = watch.elapsed::<H>(&self.shared.hub);
             if took >= limit {

@@ -9,7 +9,7 @@ use trilith::ring::{Mode, NodeId, Quorum, RangeId};
 
 use super::{Topology, Trouble, short_id};
 use crate::server::process::unix_time_us;
-use crate::server::{Member, health};
+use crate::server::{Member, diagnosis::explain};
 
 #[derive(Serialize)]
 struct Status {
@@ -50,7 +50,7 @@ impl Findings {
         let is_ready = diagnosis.condition == Condition::Ready;
         Self {
             condition: diagnosis.condition.name(),
-            not_ready: (!is_ready).then(|| health::explain(&diagnosis, member)),
+            not_ready: (!is_ready).then(|| explain(&diagnosis, member)),
             trouble: member.trouble(),
             warning: member.warning(),
             corruption: member.corruption(),

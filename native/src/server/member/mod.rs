@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use trilith::Result;
 use trilith::ring::Quorum;
-use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
+use trilith::ring::driver::{Driver, DriverOptions, HealthOptions, Opened, Start, Transport};
 use trilith_frontend::eviction;
 
 use super::backups::Backups;
@@ -101,8 +101,11 @@ impl Member {
             mode: membership.founding_mode(),
             shards: config.thread_count(),
             wal_retention: config.wal_retention,
-            stall_timeout: config.stall_timeout,
-            replaces: membership.replace == Switch::Yes,
+            health: HealthOptions {
+                stall_timeout: config.stall_timeout,
+                replaces: membership.replace == Switch::Yes,
+                ..HealthOptions::default()
+            },
             ..DriverOptions::new(address, Start::Found { quorum })
         };
         let ready = recovery::open(config, &founding).await?;
@@ -201,8 +204,11 @@ impl Member {
         let options = DriverOptions {
             start,
             mode,
-            lineage: lineage.lineage.clone(),
-            sightings: lineage.sightings(),
+            health: HealthOptions {
+                lineage: lineage.lineage.clone(),
+                sightings: lineage.sightings(),
+                ..founding.health.clone()
+            },
             ..founding.clone()
         };
         let driver = Driver::start(store, Arc::new(bus.clone()), options).await;

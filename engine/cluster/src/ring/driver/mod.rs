@@ -45,7 +45,9 @@ pub use consistency::Consistency;
 pub use dispatch::batch::Batch;
 pub use env::counters::{DriverStats, StoreStats};
 pub use env::data_limit::{DataLimit, EvictionPolicy};
-pub use env::options::{DriverOptions, Exchange, NoPeers, Observer, Start, Transport};
+pub use env::options::{
+    DriverOptions, Exchange, HealthOptions, NoPeers, Observer, Start, Transport,
+};
 pub use env::service::{Imported, Service};
 pub use health::{Cause, Diagnosis, HostHealth, Majority, Predecessor};
 pub use open::Opened;

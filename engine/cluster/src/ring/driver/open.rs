@@ -164,8 +164,8 @@ pub(super) async fn start<S: Storage, R: Runtime>(
         };
     }
     let map = read_map(&store).await?;
-    if options.lineage == Lineage::default() {
-        options.lineage = Lineage::unrecorded(runtime.seed());
+    if options.health.lineage == Lineage::default() {
+        options.health.lineage = Lineage::unrecorded(runtime.seed());
     }
     let env = Arc::new(Env::new(runtime, store, transport, options));
     let (store, options) = (&env.store, &env.options);
@@ -175,7 +175,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     for index in 0..count {
         let mut node = Node::new(env.id, ring.clone(), env.runtime.seed());
         node.share(index as u64, count as u64);
-        node.set_token(options.lineage.current().token);
+        node.set_token(options.health.lineage.current().token);
         shards.push(Shard::new(&env, node));
     }
     for (range, member) in destroyed {
@@ -223,7 +223,7 @@ fn ring_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
         append_ms: match options.store.sync {
             Sync::Always => ring.append_ms,
             Sync::EverySecond | Sync::No => {
-                (options.stall_timeout.as_millis() as u64).saturating_mul(3)
+                (options.health.stall_timeout.as_millis() as u64).saturating_mul(3)
             }
         },
         ..ring.clone()

@@ -23,7 +23,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     /// to it by chance, while the member is alive elsewhere.
     pub fn will_replace(&self, map: &Map) -> bool {
         let options = &self.env.options;
-        options.replaces
+        options.health.replaces
             && !options.address.starts_with(':')
             && !map.members.contains_key(&self.env.id)
             && map.semantics >= SEMANTICS_0_3

@@ -113,15 +113,8 @@ pub struct DriverOptions {
     pub start: Start,
     /// The mode of the cluster that it founds alone or joins. A store that has had replicas keeps its own mode.
     pub mode: Mode,
-    /// Whether, as a new node, it replaces a dead member that has its `address`, which must then name a host.
-    pub replaces: bool,
-    /// The starts on its data directory, with this one: see [`Opened::record_start`](crate::ring::driver::Opened::record_start).
-    /// Empty if the host does not keep them.
-    pub lineage: Lineage,
-    /// What [`Driver::sightings`](crate::ring::driver::Driver::sightings) last returned before this start.
-    pub sightings: SortedMap<NodeId, Sighting>,
-    /// How long one disk operation may take before the disk counts as stalled.
-    pub stall_timeout: Duration,
+    /// How it detects and repairs failures.
+    pub health: HealthOptions,
     /// Shards that its ranges are divided among: as many as there are processors.
     pub shards: usize,
     /// Time between the scrub of one range that it leads and that of the next.
@@ -148,10 +141,7 @@ impl DriverOptions {
             weight: 1,
             start,
             mode: Mode::Cluster,
-            replaces: false,
-            lineage: Lineage::default(),
-            sightings: SortedMap::new(),
-            stall_timeout: Duration::from_secs(5),
+            health: HealthOptions::default(),
             shards: 1,
             // All 256 ranges in about ten minutes.
             scrub_every: Duration::from_millis(2_500),
@@ -159,6 +149,31 @@ impl DriverOptions {
             data_limit: DataLimit::default(),
             part_bytes: 256 << 10,
             observer: None,
+        }
+    }
+}
+
+/// The options for a node's health and that of its peers (rules 16, 18 and 19).
+#[derive(Clone, Debug)]
+pub struct HealthOptions {
+    /// Whether, as a new node, it replaces a dead member that has its address, which must then name a host.
+    pub replaces: bool,
+    /// The starts on its data directory, with this one: see [`Opened::record_start`](crate::ring::driver::Opened::record_start).
+    /// Empty if the host does not keep them.
+    pub lineage: Lineage,
+    /// What [`Driver::sightings`](crate::ring::driver::Driver::sightings) last returned before this start.
+    pub sightings: SortedMap<NodeId, Sighting>,
+    /// How long one disk operation may take before the disk counts as stalled.
+    pub stall_timeout: Duration,
+}
+
+impl Default for HealthOptions {
+    fn default() -> Self {
+        Self {
+            replaces: false,
+            lineage: Lineage::default(),
+            sightings: SortedMap::new(),
+            stall_timeout: Duration::from_secs(5),
         }
     }
 }

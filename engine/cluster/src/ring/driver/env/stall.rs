@@ -77,7 +77,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
     /// Times the oldest disk operation. Returns whether the disk has stalled or recovered since the last call.
     pub fn check_disk(&self) -> bool {
         let context = self.store.ranges().context();
-        let timeout_ms = (self.options.stall_timeout.as_millis() as u64).max(1);
+        let timeout_ms = (self.options.health.stall_timeout.as_millis() as u64).max(1);
         let operation = self.store.oldest_operation();
         if !self.stall.update(operation, self.now_ms(), timeout_ms) {
             return false;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 use super::Health;
 use crate::ring::driver::{Admin, View};
-use crate::ring::ids::RangeId;
-use trilith_store::{Runtime, Storage};
+use crate::ring::ids::{META, RangeId};
+use trilith_store::{Runtime, Storage, Work};
 
 /// The pause before leaders are asked again.
 const RETRY_MS: u64 = 100;
@@ -32,7 +32,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
     pub(super) fn has_caught_up(&self, view: &View) -> bool {
         let generation = self.catch_up.generation.load(SeqCst);
         // A node that is the whole cluster has applied its log before it serves.
-        if view.is_single_node() && self.shards.leads(crate::ring::META) {
+        if view.is_single_node() && self.shards.leads(META) {
             self.catch_up.confirmed.store(generation + 1, SeqCst);
         }
         if self.catch_up.confirmed.load(SeqCst) > generation {
@@ -41,20 +41,18 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         if !view.is_single_node() && !self.catch_up.is_running.swap(true, SeqCst) {
             let (state, env) = (Arc::clone(&self.catch_up), Arc::clone(&self.env));
             let (admin, mut ranges) = (Arc::clone(&self.admin), self.shards.select(&|_| true));
-            self.env
-                .runtime
-                .spawn(trilith_store::Work::Ring, async move {
-                    let mut knows_map = false;
-                    while env.stop_reason().is_none() {
-                        knows_map = knows_map || admin.confirm_map().await;
-                        if knows_map && are_current(&admin, &mut ranges).await {
-                            state.confirmed.fetch_max(generation + 1, SeqCst);
-                            break;
-                        }
-                        env.sleep_ms(RETRY_MS).await;
+            self.env.runtime.spawn(Work::Ring, async move {
+                let mut knows_map = false;
+                while env.stop_reason().is_none() {
+                    knows_map = knows_map || admin.confirm_map().await;
+                    if knows_map && are_current(&admin, &mut ranges).await {
+                        state.confirmed.fetch_max(generation + 1, SeqCst);
+                        break;
                     }
-                    state.is_running.store(false, SeqCst);
-                });
+                    env.sleep_ms(RETRY_MS).await;
+                }
+                state.is_running.store(false, SeqCst);
+            });
         }
         false
     }

@@ -2,6 +2,7 @@
 //! members all read this one decision.
 
 mod catch_up;
+mod diagnosis;
 mod reach;
 mod succession;
 mod witness;
@@ -12,13 +13,11 @@ use parking_lot::Mutex;
 
 use super::{Admin, Cluster, Env, Handles, Shards, View};
 use crate::ring::health::Condition;
-use crate::ring::ids::NodeId;
 use crate::ring::meta::Map;
 use crate::ring::node::NodeInput;
 use crate::ring::replica::Mutation;
 use catch_up::CatchUp;
-pub use reach::Majority;
-pub use succession::Predecessor;
+pub use diagnosis::{Cause, Diagnosis, Majority, Predecessor};
 use succession::Succession;
 use trilith_store::{Error, Runtime, Storage};
 pub use witness::Witness;
@@ -35,32 +34,6 @@ pub struct HostHealth {
     pub is_low_on_space: bool,
     /// The host cannot serve clients yet.
     pub is_starting: bool,
-}
-
-/// The condition of a node, with the details of its cause.
-#[derive(Clone, Debug)]
-pub struct Diagnosis {
-    /// The condition.
-    pub condition: Condition,
-    /// The details.
-    pub cause: Cause,
-}
-
-/// The details of a [`Condition`].
-#[derive(Clone, Debug)]
-pub enum Cause {
-    /// The condition has none.
-    None,
-    /// The error of a failed, read-only or stalled store.
-    Storage(Error),
-    /// The member that this node replaces.
-    Predecessor(Predecessor),
-    /// How many nodes are reachable.
-    Minority(Majority),
-    /// The leader that only others reach.
-    Unreachable(NodeId),
-    /// It is the host that has yet to catch up.
-    Starting,
 }
 
 /// Assesses this node, and judges the processes of other members.

@@ -1,23 +1,12 @@
 //! Whether this node reaches the nodes that it needs to serve clients.
 
-use super::Health;
+use super::{Health, Majority};
 use crate::ring::driver::View;
 use crate::ring::ids::NodeId;
 use crate::ring::meta::Map;
 use crate::ring::replica::Replica;
 use trilith_redis::Mode;
 use trilith_store::{Runtime, Storage};
-
-/// How many of the nodes that make up majorities are reachable, this one included.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Majority {
-    /// Those that are reachable.
-    pub reachable: usize,
-    /// All of them.
-    pub total: usize,
-    /// Whether these are the voters of a standalone cluster. Otherwise they are the members that hold replicas.
-    pub are_voters: bool,
-}
 
 impl<S: Storage, R: Runtime> Health<S, R> {
     /// The count of reachable nodes, if they are no majority. Drained members and the learners of a standalone cluster

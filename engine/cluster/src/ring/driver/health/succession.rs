@@ -1,22 +1,12 @@
 //! A new node at the address of a dead member is not ready while that member has votes (rule 19). An orchestrator would
 //! otherwise count it as a replacement, and stop the next node.
 
-use super::Health;
+use super::{Health, Predecessor};
+use crate::ring::health::Condition;
 use crate::ring::ids::NodeId;
 use crate::ring::meta::Map;
 use crate::ring::replica::{Mutation, Replica};
 use trilith_store::{Runtime, Storage};
-
-/// The member that had this node's address before, and how far its replacement has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Predecessor {
-    /// It is still a member, and an operator has to remove it.
-    NeedsRemoval(NodeId),
-    /// It is still a member, and this node will replace it if it stays silent.
-    Awaited(NodeId),
-    /// It has been removed, and its votes are being moved.
-    Removed(NodeId),
-}
 
 /// What this process has found out about its predecessor.
 #[derive(Clone, Copy, Default)]
@@ -52,7 +42,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
             Some(absent) => absent.contains(node),
             None => self.lacks_votes(map),
         });
-        if voting.is_none() && self.cluster.condition() == crate::ring::health::Condition::Ready {
+        if voting.is_none() && self.cluster.condition() == Condition::Ready {
             *succession = Succession::Complete;
         }
         voting.map(Predecessor::Removed)

@@ -43,7 +43,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             cluster: Arc::clone(&handles.cluster),
             shards: Arc::clone(&handles.shards),
             started_ms: handles.env.now_ms(),
-            sightings: Mutex::new(handles.env.options.sightings.clone()),
+            sightings: Mutex::new(handles.env.options.health.sightings.clone()),
             rivals: Mutex::default(),
             is_rolled_back: AtomicBool::new(false),
             is_flagged: Arc::default(),
@@ -77,7 +77,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
 
     pub fn claim(&self) -> Claim {
         Claim {
-            lineage: self.env.options.lineage.clone(),
+            lineage: self.env.options.health.lineage.clone(),
             is_flagged: self.is_flagged.load(SeqCst),
         }
     }
@@ -165,7 +165,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     }
 
     fn is_established(&self) -> bool {
-        let me = (self.env.id, self.env.options.lineage.current().token);
+        let me = (self.env.id, self.env.options.health.lineage.current().token);
         self.env.now_ms() >= self.started_ms + ESTABLISHED_MS
             && (self.cluster.reports().values()).any(|report| report.reaches.contains(&me))
     }

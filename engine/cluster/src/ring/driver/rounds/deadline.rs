@@ -64,26 +64,24 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     }
 }
 
-/// Gives the writes of a round their deadline, or else removes them and sets their responses.
-#[inline]
-pub(super) fn set_deadline(
-    round: &mut Vec<Op<'_>>,
-    deadline: Result<u64, Failure>,
-    backlog: &mut Backlog,
-) {
-    round.retain_mut(|op| match (op.kind, &deadline) {
-        (Kind::Write, Ok(deadline_ms)) => {
-            op.deadline_ms = *deadline_ms;
-            backlog.note_write(op.index);
-            true
-        }
-        (Kind::Write, Err(failure)) => {
-            backlog.set(op.index, Err(failure.clone()));
-            false
-        }
-        (Kind::Read | Kind::Elapse, _) => {
-            op.rides &= deadline.is_ok();
-            true
-        }
-    });
+impl Backlog {
+    /// Gives the writes of a round their deadline, or else removes them and sets their responses.
+    #[inline]
+    pub(super) fn set_deadline(&mut self, round: &mut Vec<Op<'_>>, deadline: Result<u64, Failure>) {
+        round.retain_mut(|op| match (op.kind, &deadline) {
+            (Kind::Write, Ok(deadline_ms)) => {
+                op.deadline_ms = *deadline_ms;
+                self.note_write(op.index);
+                true
+            }
+            (Kind::Write, Err(failure)) => {
+                self.set(op.index, Err(failure.clone()));
+                false
+            }
+            (Kind::Read | Kind::Elapse, _) => {
+                op.rides &= deadline.is_ok();
+                true
+            }
+        });
+    }
 }

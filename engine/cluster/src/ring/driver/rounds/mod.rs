@@ -19,7 +19,6 @@ use super::{
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
 use backlog::Backlog;
-use deadline::set_deadline;
 use judge::Judge;
 use trilith_redis::command::{Bounds, Command, Quota, Reply, bounded_payload};
 use trilith_store::sorted::SortedMap;
@@ -77,7 +76,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             }
             if round.iter().any(|op| op.kind == Kind::Write) {
                 let deadline = self.deadline(judge.began_ms, bytes, lacked_leader, caller);
-                set_deadline(&mut round, deadline, backlog);
+                backlog.set_deadline(&mut round, deadline);
             }
             self.logs.propose(&mut round, how).await;
             lacked_leader = round

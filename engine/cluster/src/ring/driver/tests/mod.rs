@@ -19,6 +19,7 @@ mod field_expiry;
 mod forwarding;
 mod full_disk;
 mod gate;
+mod health;
 mod joins;
 mod large_values;
 mod load;
@@ -129,6 +130,8 @@ struct Cluster {
     memory_bytes: usize,
     wal_retention: u64,
     has_aof: bool,
+    /// Whether they replace a silent member at their address.
+    replaces: bool,
     /// The rule that they break.
     mutation: Option<Mutation>,
 }
@@ -177,6 +180,7 @@ impl Cluster {
             memory_bytes: 4 << 20,
             wal_retention: 1 << 30,
             has_aof: false,
+            replaces: false,
             mutation: None,
         };
         let quorum = Quorum::new(n, w, r).unwrap();
@@ -225,6 +229,10 @@ impl Cluster {
             mode: self.mode,
             shards: self.shards,
             wal_retention: self.wal_retention,
+            health: super::HealthOptions {
+                replaces: self.replaces,
+                ..Default::default()
+            },
             ring: replica::Options {
                 mutation: self.mutation,
                 ..replica::Options::default()

@@ -74,9 +74,10 @@ fn every_broken_rule_is_noticed_by_walks() {
         Mutation::IgnoreReceipts,
         Mutation::FenceUndrained,
     ];
+    // So do the rules from 16 on, which concern whole nodes.
     let mutations = Mutation::ALL
         .iter()
-        .filter(|mutation| mutation.rule() != 0 && !directed.contains(mutation));
+        .filter(|mutation| (1..16).contains(&mutation.rule()) && !directed.contains(mutation));
     let mut missed = Vec::new();
     for &mutation in mutations {
         match noticed(mutation, 150) {
