@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
-use trilith::command::{Reply, Shape, Source, fuzz};
+use trilith::command::{Reply, SEMANTICS_0_3, Shape, Source, fuzz};
 use trilith::random::Random;
 use trilith::ring::effect::{self, ReadLevel};
+use trilith::ring::health::{Condition, HealthReport};
+use trilith::ring::lineage::{Claim, Lineage, Verdict};
 use trilith::ring::message::{Body, Message, ScrubSpan};
 use trilith::ring::meta::{Proposal, encode_map, encode_proposal};
 use trilith::ring::node::{
-    Forwarded, ForwardedRead, Inquiry, OldestWaiter, Packet, PageRequest, RequestKind,
+    Deadline, Forwarded, ForwardedRead, Inquiry, OldestWaiter, Packet, PageRequest, RequestKind,
     RequestStatus, Said,
 };
 use trilith::ring::{LogId, Mode, NodeId};
@@ -30,6 +32,14 @@ pub fn write_all() -> Outcome {
     packet("pages", pages(), &[])?;
     packet("notices", notices(), &[])?;
     packet("replication", replication(), &[])?;
+    let mut lineage = Lineage::default();
+    lineage.push(5, 100, false);
+    let claim = postcard::to_allocvec(&Claim {
+        lineage,
+        is_flagged: false,
+    })?;
+    let verdict = postcard::to_allocvec(&Verdict::Copy("127.0.0.1:6379".into()))?;
+    packet("health", health(), &[(7, &claim), (7, &verdict)])?;
     let resume = [&[1; 16][..], &[0; 9], b"\x04\0\0\0news"].concat();
     packet(
         "gap",
@@ -56,6 +66,7 @@ pub fn write_all() -> Outcome {
         &[1],
         encode_proposal(&Proposal::Prefer(NodeId(2))),
     )?;
+    replacements()?;
     calls()?;
     results()?;
     broadcasts()
@@ -153,6 +164,60 @@ fn notices() -> Vec<Said> {
             keys: vec![2, 3],
         },
     ]
+}
+
+fn health() -> Vec<Said> {
+    let deadline = Deadline {
+        token: 5,
+        at_ms: 6_000,
+    };
+    let report = HealthReport {
+        condition: Condition::CatchingUp,
+        reaches: vec![(NodeId(2), 5)],
+        absent_voters: vec![NodeId(3)],
+        ..HealthReport::default()
+    };
+    let extend = Said::Extend {
+        request: 7,
+        range: 3,
+        deadline,
+    };
+    let mut said = vec![Said::Health(report.into()), extend];
+    said.extend(forwarding().into_iter().filter_map(|said| match said {
+        Said::AskedInTerm {
+            asked,
+            more,
+            kind,
+            term,
+        } => Some(Said::Request {
+            asked,
+            more,
+            kind,
+            term,
+            deadline,
+        }),
+        _ => None,
+    }));
+    said
+}
+
+fn replacements() -> Outcome {
+    let mut replaced = map(3);
+    replaced.semantics = SEMANTICS_0_3;
+    replaced.replacements.after_ms = 600_000;
+    (replaced.replacements.replaced).insert(NodeId(9), Some(NodeId(2)));
+    write("cluster", "replaced", &[0], encode_map(&replaced))?;
+    let replace = Proposal::Replace {
+        dead: NodeId(2),
+        node: NodeId(4),
+        info: replaced.members[&NodeId(2)].clone(),
+    };
+    let proposals = [
+        ("replace", replace),
+        ("retire", Proposal::Retire(NodeId(2))),
+        ("replace-after", Proposal::ReplaceAfter(600_000)),
+    ];
+    (proposals.iter()).try_for_each(|(name, it)| write("cluster", name, &[1], encode_proposal(it)))
 }
 
 fn replication() -> Vec<Said> {
