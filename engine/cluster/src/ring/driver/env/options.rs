@@ -180,6 +180,7 @@ impl Default for HealthOptions {
 
 /// What a node does if its store belongs to no cluster.
 #[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "a node has one")]
 pub enum Start {
     /// It founds one, of which it is the only node.
     Found {
