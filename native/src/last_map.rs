@@ -96,12 +96,6 @@ impl LastMap {
     }
 }
 
-/// Copies the file beside a store that was copied. None, or one that cannot be read, is left out.
-#[cfg(feature = "operate")]
-pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    read(from).map_or(Ok(()), |map| write(to, &map))
-}
-
 /// Replaces the file as a whole, so that after a crash either map is there.
 pub fn write(data: &Path, map: &Map) -> io::Result<()> {
     write_in(&DataDir::open(data)?, map)

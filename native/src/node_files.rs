@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use trilith::Durability;
 
-use crate::files::DataDir;
+use crate::files::{DataDir, NODE_FILES};
 use crate::sys::OpenMode;
 
 /// Reads the file `name`.json in `data`. Returns `None` if it is missing or, with a warning about `what`, invalid.
@@ -29,7 +29,22 @@ pub(crate) fn write(
     write_bytes(dir, name, &serde_json::to_vec_pretty(value)?, to)
 }
 
+/// Copies the files that exist to a copy of their store. Without its lineage, the other members would take a directory
+/// that has merely been moved for an older copy.
+#[cfg(feature = "operate")]
+pub(crate) fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
+    let to = DataDir::open(to)?;
+    for name in NODE_FILES {
+        match fs::read(from.join(format!("{name}.json"))) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            bytes => write_bytes(&to, name, &bytes?, Durability::Synced)?,
+        }
+    }
+    Ok(())
+}
+
 fn write_bytes(dir: &DataDir, name: &str, bytes: &[u8], to: Durability) -> io::Result<()> {
+    debug_assert!(NODE_FILES.contains(&name), "{name} is not in NODE_FILES");
     let (draft, name) = (format!("{name}.new"), format!("{name}.json"));
     let mut file = dir.run(|dir| dir.open_file(draft.as_ref(), OpenMode::CreatePrivate))?;
     file.write_all(bytes)?;

@@ -32,8 +32,8 @@ const PLACING: &str = "recovery.placing";
 const ASIDE: &str = "ASIDE";
 /// What is to be said of it all; it goes to that folder too.
 const REPORT: &str = "recovery.txt";
-/// What lies beside a store that belongs to it.
-const BESIDE: [&str; 3] = ["archive", "cluster.json", names::META_NEW];
+/// What lies beside a store that belongs to it, apart from the [`names::NODE_FILES`].
+const BESIDE: [&str; 2] = ["archive", names::META_NEW];
 
 /// How long the lock is waited for: its holder in this process may be about to release it.
 const LOCKED_FOR: Duration = Duration::from_secs(10);
@@ -109,6 +109,9 @@ impl Exchange {
         }
         for name in BESIDE {
             move_into(&self.root, name, &aside)?;
+        }
+        for name in names::NODE_FILES {
+            move_into(&self.root, &format!("{name}.json"), &aside)?;
         }
         sys::sync_dir(&aside)?;
         sys::sync_dir(&self.root)
@@ -214,6 +217,9 @@ mod tests {
             "000001.table",
             "archive/dump.rdb",
             "cluster.json",
+            "lineage.json",
+            "sightings.json",
+            "sentinels.json",
             "notes",
         ] {
             write(&root.join(name), "old");
@@ -232,6 +238,10 @@ mod tests {
         }
         for name in ["META", "000001.table", "archive/dump.rdb", "cluster.json"] {
             assert_eq!(read(&root.join("aside").join(name)), "old", "{name}");
+        }
+        for name in ["lineage.json", "sightings.json", "sentinels.json"] {
+            assert_eq!(read(&root.join("aside").join(name)), "old", "{name}");
+            assert!(!root.join(name).exists(), "{name}");
         }
         assert_eq!(read(&root.join("aside").join(REPORT)), "report");
         assert_eq!(read(&root.join("notes")), "old", "somebody else's");

@@ -43,6 +43,8 @@ use trilith::{Contents, Object, Result, Storage};
 
 pub use append::FileWriter;
 pub use exchange::{Exchange, go_on};
+#[cfg(feature = "server")]
+pub(crate) use names::NODE_FILES;
 pub use read::FileReader;
 #[cfg(feature = "server")]
 pub(crate) use tables::MAX_OPEN_TABLES;

@@ -10,7 +10,8 @@
 //! archive/NAME       a file of the archive; NAME may have folders
 //! ```
 //!
-//! While a store is exchanged for a recovered one there are folders besides: see `exchange`.
+//! While a store is exchanged for a recovered one there are folders besides: see `exchange`. A node keeps small JSON
+//! files here too: see [`NODE_FILES`].
 //!
 //! A file whose name reads as none of these is not the store's and is left alone.
 
@@ -27,6 +28,8 @@ pub(super) const META: &str = "META";
 pub(super) const META_NEW: &str = "META.new";
 /// Where a tool builds its output within an existing directory: see `draft`.
 pub(super) const STAGING: &str = "trilith.unfinished";
+/// The JSON files of a node, without their extension. They are copied with its store, and set aside with it.
+pub(crate) const NODE_FILES: [&str; 4] = ["cluster", "lineage", "sightings", "sentinels"];
 const ARCHIVE: &str = "archive";
 /// What a file is called while it is being written by this storage itself.
 const UNFINISHED: &str = ".new";

@@ -6,7 +6,7 @@ use super::{MEMORY_BYTES, check_directory};
 use crate::archive::Reading;
 use crate::block_on;
 use crate::files::draft::Draft;
-use crate::last_map;
+use crate::node_files;
 use crate::operate::{Problem, put_out};
 
 const NOTES: &str = "\
@@ -52,9 +52,9 @@ pub fn checkpoint(args: &CheckpointArgs) -> Result<(), Problem> {
         };
         made.map_err(fail)?;
         closed.map_err(fail)?;
-        last_map::copy(&args.data, &draft.path()).map_err(|error| {
+        node_files::copy_all(&args.data, &draft.path()).map_err(|error| {
             Problem::failed(
-                format!("cannot copy the cluster map of {from} to {to}: {error}"),
+                format!("cannot copy the cluster map and lineage of {from} to {to}: {error}"),
                 "check free disk space and permissions",
             )
         })?;
