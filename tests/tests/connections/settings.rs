@@ -99,6 +99,36 @@ fn a_file_of_settings_is_read_and_written() {
     assert_eq!(say(&mut client, "CONFIG GET timeout"), "[timeout 400]");
 }
 
+#[test]
+fn replace_and_stall_timeout_come_from_the_file_and_are_immutable() {
+    for text in [
+        "replace = \"yes\"\nstall-timeout = \"1m\"\n",
+        "replace yes\nstall-timeout 60\n",
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("settings");
+        fs::write(&path, text).unwrap();
+        let server = start(directory.path(), &["--config", path.to_str().unwrap()]);
+        let mut client = server.connect().unwrap();
+        for (name, value, other) in [("replace", "yes", "no"), ("stall-timeout", "60", "9")] {
+            let rejected = say(&mut client, &format!("CONFIG SET {name} {other}"));
+            assert!(
+                rejected.ends_with("can't set immutable config"),
+                "{rejected}"
+            );
+            let shown = say(&mut client, &format!("CONFIG GET {name}"));
+            assert_eq!(shown, format!("[{name} {value}]"));
+        }
+        assert_eq!(say(&mut client, "CONFIG SET timeout 400"), "OK");
+        assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+        let written = fs::read_to_string(&path).unwrap();
+        assert!(
+            written.starts_with(text) && written.contains("400"),
+            "{written}"
+        );
+    }
+}
+
 /// As a service runs: by a user that may write to its own directory only.
 fn start_as_nobody(directory: &Path, settings: &Path) -> Server {
     const NOBODY: u32 = 65_534;

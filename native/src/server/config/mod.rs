@@ -349,6 +349,15 @@ impl Config {
             ("dir", self.data.display().to_string()),
             ("mode", mode.to_string()),
             ("port", self.port.to_string()),
+            (
+                "replace",
+                if self.membership.replace == Switch::Yes {
+                    "yes"
+                } else {
+                    "no"
+                }
+                .to_owned(),
+            ),
             ("stall-timeout", self.stall_timeout.as_secs().to_string()),
             ("threads", self.thread_count().to_string()),
             ("tls-protocols", self.tls.tls_protocols.name().to_owned()),
