@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::id::RangeName;
+use super::replace_after::Delay;
 use crate::server::{AppendFsync, parse_size};
 
 const AFTER_HELP: &str = "\
@@ -48,7 +49,7 @@ pub enum ClusterAction {
     Resume(At),
     /// Temporarily transfer the leadership of a range to another replica.
     Transfer(TransferArgs),
-    /// Change the replication factor, write quorum or read quorum.
+    /// Change the replication factor, the quorums, or when dead members are replaced.
     Set(SetArgs),
     /// Change the rate limits for rebalancing.
     Rate(RateArgs),
@@ -154,7 +155,7 @@ pub struct StatusArgs {
     #[command(flatten)]
     pub at: At,
 
-    /// Refresh every second until rebalancing is done, all members are up and all replicas have caught up.
+    /// Refresh every second until rebalancing is done, all members are ready and all replicas have caught up.
     #[arg(long)]
     pub watch: bool,
 }
@@ -189,6 +190,10 @@ pub struct DrainArgs {
     #[arg(value_name = "ID")]
     pub node: String,
 
+    /// Skip the 5-second delay, on a terminal, before a drain that leaves fewer than N active members.
+    #[arg(long)]
+    pub yes: bool,
+
     /// The node to ask.
     #[command(flatten)]
     pub at: At,
@@ -205,7 +210,7 @@ pub struct RemoveArgs {
     #[arg(value_name = "ID")]
     pub node: String,
 
-    /// Confirm the removal; without this flag, only report what would be lost.
+    /// Confirm the removal; without this flag, only report what would be lost and what redundancy would be left.
     #[arg(long)]
     pub yes: bool,
 
@@ -245,11 +250,11 @@ pub struct TransferArgs {
     pub at: At,
 }
 
-/// Other quorums; what is not named stays as it is.
+/// Other settings of the cluster; what is not named stays as it is.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SetArgs {
     /// Replication factor: number of replicas of each range (1-9).
-    #[arg(long, required_unless_present_any = ["w", "r"])]
+    #[arg(long, required_unless_present_any = ["w", "r", "replace_after"])]
     pub n: Option<u8>,
 
     /// Write quorum: replicas that must store a write before it is acknowledged (1-N).
@@ -259,6 +264,11 @@ pub struct SetArgs {
     /// Read quorum (1-N); reads are linearizable if W + R > N.
     #[arg(long)]
     pub r: Option<u8>,
+
+    /// Remove a member that has been unreachable for this long, such as 10m, and rebuild its replicas on the others; or
+    /// `off`. Needs more than N members.
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true)]
+    pub replace_after: Option<Delay>,
 
     /// Skip the 5-second delay, on a terminal, before a change that puts acknowledged writes at risk.
     #[arg(long)]
@@ -412,6 +422,8 @@ mod tests {
             "recover",
             "set",
             "set --n three",
+            "set --replace-after",
+            "set --replace-after soon",
             "rate",
             "rate --at-once 0",
             "rate --bytes-per-second fast",
@@ -424,6 +436,8 @@ mod tests {
         }
         for words in [
             "set --w 3",
+            "set --replace-after 10m",
+            "set --n 5 --replace-after off",
             "rate --at-once 2",
             "rate --concurrency 2",
             "ranges --troubled",

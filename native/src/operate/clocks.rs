@@ -1,4 +1,4 @@
-//! Whether members' clocks agree. A node whose clock is off leads nothing, and cannot tell by itself that it is.
+//! Measures how far the members' clocks are apart. Whether that makes a node unfit, the node decides itself.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,23 +1,46 @@
 //! Members that go: drained first, or dead.
 
 use serde_json::json;
-use trilith::ring::Quorum;
+use trilith::ring::{Mode, Quorum};
 
 use super::Answer;
 use super::args::{DrainArgs, RemoveArgs};
 use super::id::{Id, RangeName, resolve};
 use super::problem::Problem;
 use super::ranges::{Ranges, name_all};
-use super::show::{self, count};
+use super::redundancy::{self, Outlook};
+use super::show::count;
 use super::status::Member;
 use super::survey::{Cluster, Survey};
 use super::wait::until_settled;
+use super::warning;
 
-/// Moves everything away from a node.
+/// Moves everything away from a node. Says first what redundancy will be left, because a drain cannot be cancelled.
 pub fn drain(args: &DrainArgs) -> Result<Answer, Problem> {
+    drain_for(args, |outlook| {
+        // Programs find it in the answer.
+        if !args.at.json {
+            warning::say(&outlook.text);
+        }
+        if outlook.loses_voters && !args.yes {
+            warning::allow_cancelling(
+                "a drain cannot be undone, and this one leaves no redundancy",
+            );
+        }
+    })
+}
+
+/// As [`drain`]. `tell` is called before anything is changed.
+fn drain_for(args: &DrainArgs, tell: impl FnOnce(&Outlook)) -> Result<Answer, Problem> {
     let cluster = Cluster::at(&args.at);
-    let status = cluster.status()?;
+    let before = cluster.survey()?;
+    let status = &before.status;
     let id = resolve(&args.node, &status.members, &cluster.at)?;
+    let outlook = Outlook::without(&before, id);
+    // The node rejects the drain of its last active member.
+    if outlook.members > 0 {
+        tell(&outlook);
+    }
     let doing = format!("draining node {id}");
     cluster.order(&cluster.at, &["RING", "DRAIN", &id.to_string()], &doing)?;
     let survey = until_settled(&cluster, status.version, &doing, args.wait)?;
@@ -32,7 +55,7 @@ pub fn drain(args: &DrainArgs) -> Result<Answer, Problem> {
         ),
     };
     text.extend(survey.as_ref().and_then(shortage));
-    let json = json!({"drained": id, "done": survey.is_some()});
+    let json = json!({"drained": id, "done": survey.is_some(), "redundancy": outlook.json()});
     Ok(Answer { text, json })
 }
 
@@ -47,10 +70,15 @@ pub fn remove(args: &RemoveArgs) -> Result<Answer, Problem> {
             "connect to another member with --at HOST:PORT",
         ));
     }
+    let outlook = Outlook::without(&survey, id);
     if !args.yes {
         let ranges = Ranges::ask(&cluster, &survey.status);
         return Err(Problem::usage(
-            Loss::of(&survey, &ranges, id).text(),
+            format!(
+                "{}\n{}",
+                Loss::of(&survey, &ranges, id).text(),
+                outlook.text
+            ),
             format!(
                 "to confirm: trilith cluster remove {id} --yes --at {}",
                 cluster.at
@@ -69,13 +97,19 @@ pub fn remove(args: &RemoveArgs) -> Result<Answer, Problem> {
             cluster.at
         ),
     };
-    text.extend(settled.as_ref().and_then(shortage));
-    let json = json!({"removed": id, "done": settled.is_some()});
+    match &settled {
+        Some(survey) => text.extend(shortage(survey)),
+        None if outlook.loses_voters => {
+            text.push_str(outlook.text.lines().next().unwrap_or_default())
+        }
+        None => {}
+    }
+    let json = json!({"removed": id, "done": settled.is_some(), "redundancy": outlook.json()});
     Ok(Answer { text, json })
 }
 
 fn shortage(survey: &Survey) -> Option<String> {
-    show::shortage(&survey.status).map(|text| format!("{text}\n"))
+    redundancy::shortage(&survey.status).map(|text| format!("{text}\n"))
 }
 
 /// What the removal of a node takes away.
@@ -83,6 +117,8 @@ struct Loss<'a> {
     member: Option<&'a Member>,
     id: Id,
     is_alive: bool,
+    /// Whether other members get new replicas in place of its own. In standalone mode, all have every key already.
+    is_rebuilt: bool,
     /// Ranges that it has a replica of.
     held: usize,
     /// Those of them of which too few other replicas are at hand to elect a leader.
@@ -99,6 +135,8 @@ impl<'a> Loss<'a> {
             member: survey.status.members.iter().find(|member| member.id == id),
             id,
             is_alive: survey.heard.get(&id).is_some_and(Result::is_ok),
+            is_rebuilt: survey.status.mode == Mode::Cluster
+                && redundancy::has_spare(&survey.status),
             held: 0,
             stuck: Vec::new(),
             alone: Vec::new(),
@@ -136,9 +174,10 @@ impl<'a> Loss<'a> {
         let copies = count(self.held as u64, "range");
         match self.held {
             0 => text.push_str("It holds no replicas."),
-            _ => text.push_str(&format!(
+            _ if self.is_rebuilt => text.push_str(&format!(
                 "It holds replicas of {copies}; they will be rebuilt from the remaining replicas."
             )),
+            _ => text.push_str(&format!("It holds replicas of {copies}.")),
         }
         let is_drained = self.held == 0 && self.member.is_some_and(Member::is_draining);
         if self.is_alive && !is_drained {
@@ -190,6 +229,7 @@ mod tests {
         cluster.unsettle(2);
         let answer = drain(&DrainArgs {
             node: "3c".into(),
+            yes: true,
             at: cluster.at(),
             wait: Wait::default(),
         })
@@ -213,7 +253,13 @@ mod tests {
         };
         let node = "2b".into();
         let at = cluster.at();
-        let answer = drain(&DrainArgs { node, at, wait }).unwrap();
+        let answer = drain(&DrainArgs {
+            node,
+            yes: true,
+            at,
+            wait,
+        })
+        .unwrap();
         assert_eq!(answer.json["done"], false);
     }
 
@@ -227,7 +273,14 @@ mod tests {
         };
         let node = "2b".into();
         let at = cluster.at();
-        let problem = drain(&DrainArgs { node, at, wait }).map(drop).unwrap_err();
+        let problem = drain(&DrainArgs {
+            node,
+            yes: true,
+            at,
+            wait,
+        })
+        .map(drop)
+        .unwrap_err();
         assert_eq!(problem.exit_code(), 1);
         assert!(
             problem.failure.what.contains("did not finish within 1 s"),
@@ -248,6 +301,8 @@ mod tests {
             "{what}"
         );
         assert!(!what.contains("DATA LOSS"), "{what}");
+        assert!(what.contains("one voter and no failover"), "{what}");
+        assert!(!what.contains("rebuilt"), "{what}");
         assert!(problem.failure.remedy.contains("--yes"), "{problem}");
     }
 
@@ -281,5 +336,22 @@ mod tests {
         let problem = removal(&cluster, "1a", true).map(drop).unwrap_err();
         assert_eq!(problem.exit_code(), 2);
         assert_eq!(cluster.orders(), [""; 0]);
+    }
+
+    #[test]
+    fn a_drain_says_what_is_left_before_it_begins() {
+        let cluster = FakeCluster::new(3);
+        let args = DrainArgs {
+            node: "3c".into(),
+            yes: false,
+            at: cluster.at(),
+            wait: Wait::default(),
+        };
+        let mut told = None;
+        let tell = |outlook: &Outlook| told = Some((outlook.loses_voters, cluster.orders()));
+        let answer = drain_for(&args, tell).unwrap();
+        assert_eq!(told, Some((true, Vec::new())));
+        let left = json!({"active_members": 2, "quorum": {"n": 1, "w": 1, "r": 1}});
+        assert_eq!(answer.json["redundancy"], left);
     }
 }

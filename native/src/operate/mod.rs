@@ -9,6 +9,7 @@ mod client;
 mod clocks;
 #[doc(hidden)]
 pub mod fuzz;
+mod health;
 mod id;
 mod link;
 mod members;
@@ -19,6 +20,9 @@ mod price;
 mod problem;
 mod ranges;
 mod recover;
+mod redundancy;
+mod remarks;
+mod replace_after;
 mod settings;
 mod show;
 mod start;
@@ -29,6 +33,7 @@ pub(crate) mod table;
 mod testing;
 mod transfer;
 mod wait;
+mod warning;
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -115,7 +120,7 @@ fn status(at: &At) -> Result<Answer, Problem> {
     })
 }
 
-/// The status again and again, in place, until every range is where it belongs, every member is there, and no replica
+/// The status again and again, in place, until every range is where it belongs, every member is ready, and no replica
 /// is behind: until the next node may be stopped.
 fn watch(args: &StatusArgs) -> Result<(), Problem> {
     let cluster = Cluster::at(&args.at);

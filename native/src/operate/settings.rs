@@ -1,8 +1,4 @@
-//! N, W and R, and how replicas are moved.
-
-use std::io::{IsTerminal, Write};
-use std::thread::sleep;
-use std::time::Duration;
+//! N, W and R, replace-after, and how replicas are moved.
 
 use serde_json::json;
 use trilith::ring::Quorum;
@@ -10,43 +6,33 @@ use trilith::ring::Quorum;
 use super::Answer;
 use super::args::{At, RateArgs, RebalanceArgs, SetArgs};
 use super::problem::Problem;
-use super::status::{Moving, Triple};
+use super::status::{Moving, Status, Triple};
 use super::survey::Cluster;
 use super::wait::until_settled;
-use super::{price, show};
+use super::{price, redundancy, replace_after, show, warning};
 
-/// How long a choice by which more may be lost than before can be reconsidered at a terminal.
-const RECONSIDER: Duration = Duration::from_secs(5);
-
-/// Changes N, W and R; what is not named stays. Says what that costs before it is done.
+/// Changes N, W, R and replace-after; what is not named stays. Says what new quorums cost before they are set.
 pub fn set(args: &SetArgs) -> Result<Answer, Problem> {
     set_for(args, |told, loses_more| {
         // Programs find it in the answer.
         if !args.at.json {
-            say(told);
+            warning::say(told);
         }
-        let (input, output) = (std::io::stdin(), std::io::stderr());
-        if loses_more && !args.yes && input.is_terminal() && output.is_terminal() {
-            say(&format!(
-                "Warning: with these quorums, the failure of one node can lose acknowledged writes. Continuing \
-                 in {} s; press Ctrl-C to cancel, or pass --yes to skip this delay.",
-                RECONSIDER.as_secs()
-            ));
-            sleep(RECONSIDER);
+        if loses_more && !args.yes {
+            warning::allow_cancelling(
+                "with these quorums, the failure of one node can lose acknowledged writes",
+            );
         }
     })
-}
-
-/// Beside the answer, which scripts may read.
-fn say(text: &str) {
-    // Text that cannot be written does not stop the command.
-    let _unread = writeln!(std::io::stderr(), "{text}");
 }
 
 /// As [`set`]. `tell` hears what the choice costs, and whether more may be lost than before, and then it is made.
 fn set_for(args: &SetArgs, tell: impl FnOnce(&str, bool)) -> Result<Answer, Problem> {
     let cluster = Cluster::at(&args.at);
     let status = cluster.status()?;
+    if let (Some(delay), [None, None, None]) = (args.replace_after, [args.n, args.w, args.r]) {
+        return replace_after::set(&cluster, &status, delay);
+    }
     let now = status.quorum;
     let wanted = Triple {
         n: args.n.unwrap_or(now.n),
@@ -67,21 +53,28 @@ fn set_for(args: &SetArgs, tell: impl FnOnce(&str, bool)) -> Result<Answer, Prob
     let told = format!("{wanted}\nConsistency: {promise}\nFault tolerance: {price}");
     let before = Quorum::new(now.n, now.w, now.r).ok();
     tell(&told, price::loses_more(before, quorum));
+    // First, because older versions reject it.
+    let planned = Status {
+        quorum: wanted,
+        ..status.clone()
+    };
+    let set_delay = |delay| replace_after::set(&cluster, &planned, delay);
+    let delay = args.replace_after.map(set_delay).transpose()?;
     let [n, w, r] = [wanted.n, wanted.w, wanted.r].map(|number| number.to_string());
     let doing = format!("setting {wanted}");
     cluster.order(&cluster.at, &["RING", "QUORUM", &n, &w, &r], &doing)?;
     let survey = until_settled(&cluster, status.version, &doing, args.wait)?;
-    let text = match survey.map(|survey| show::shortage(&survey.status)) {
+    let mut text = match survey.map(|survey| redundancy::shortage(&survey.status)) {
         Some(None) => format!("{wanted} is now in effect for every range.\n"),
         Some(Some(shortage)) => format!("{wanted} is configured, but not in effect.\n{shortage}\n"),
         None => format!("{wanted} is configured; the ranges switch to it in the background.\n"),
     };
-    let json = json!({
-        "quorum": wanted,
-        "done": !args.wait.no_wait,
-        "promise": promise,
-        "price": price,
-    });
+    text.extend(delay.as_ref().map(|answer| answer.text.as_str()));
+    let mut json = delay.map_or_else(|| json!({}), |answer| answer.json);
+    json["quorum"] = json!(wanted);
+    json["done"] = json!(!args.wait.no_wait);
+    json["promise"] = json!(promise);
+    json["price"] = json!(price);
     Ok(Answer { text, json })
 }
 
@@ -187,6 +180,7 @@ mod tests {
             n: None,
             w: Some(w),
             r: Some(r),
+            replace_after: None,
             yes: false,
             at: cluster.at(),
             wait: Wait::default(),
@@ -319,5 +313,57 @@ mod tests {
         let cluster = FakeCluster::new(2);
         let text = setting(&cluster, 2, 2).unwrap().text;
         assert!(text.contains("configured, but not in effect"), "{text}");
+    }
+
+    fn set_delay(cluster: &FakeCluster, n: Option<u8>, delay: &str) -> Result<Answer, Problem> {
+        let args = SetArgs {
+            n,
+            w: None,
+            r: None,
+            replace_after: Some(delay.parse().unwrap()),
+            yes: false,
+            at: cluster.at(),
+            wait: Wait::default(),
+        };
+        set_for(&args, |_, _| assert!(n.is_some(), "no quorum was named"))
+    }
+
+    #[test]
+    fn replace_after_leaves_the_quorums_alone_and_reports_a_missing_spare() {
+        let cluster = FakeCluster::new(3);
+        let answer = set_delay(&cluster, None, "10m").unwrap();
+        let lack = "no effect without a spare member: with N=3 it needs 4 active members";
+        assert!(answer.text.contains(lack), "{}", answer.text);
+        assert_eq!(
+            answer.json,
+            json!({"replace_after_s": 600, "has_spare": false})
+        );
+        let text = set_delay(&cluster, None, "off").unwrap().text;
+        assert!(!text.contains("spare"), "{text}");
+        let orders = ["0: RING REPLACE-AFTER 600", "0: RING REPLACE-AFTER 0"];
+        assert_eq!(cluster.orders(), orders);
+    }
+
+    #[test]
+    fn the_spare_is_counted_with_the_replication_factor_that_is_set_too() {
+        let cluster = FakeCluster::new(3);
+        let Answer { text, json } = set_delay(&cluster, Some(2), "1h").unwrap();
+        assert!(text.contains("unreachable for 1h is removed"), "{text}");
+        assert!(
+            json["has_spare"] == true && json["quorum"]["n"] == 2,
+            "{json}"
+        );
+        let orders = ["0: RING REPLACE-AFTER 3600", "0: RING QUORUM 2 2 2"];
+        assert_eq!(cluster.orders(), orders);
+    }
+
+    #[test]
+    fn nothing_is_set_if_a_part_is_invalid_or_the_node_is_too_old() {
+        let cluster = FakeCluster::new(3);
+        assert!(set_delay(&cluster, Some(1), "1h").is_err());
+        cluster.downgrade();
+        let problem = set_delay(&cluster, Some(2), "1h").map(drop).unwrap_err();
+        assert!(problem.failure.what.contains("older version"), "{problem}");
+        assert_eq!(cluster.orders(), [""; 0]);
     }
 }

@@ -8,7 +8,10 @@ use trilith::sorted::SortedMap;
 
 use super::clocks;
 use super::id::digits_needed;
-use super::status::{Member, Moving, Status, Triple, Trouble};
+use super::redundancy::in_effect;
+use super::remarks::remarks;
+use super::replace_after::Delay;
+use super::status::{Member, Moving, Trouble};
 use super::survey::Survey;
 use super::table::{Cell, Paint, Table, Tone, plain};
 use crate::server::human;
@@ -36,6 +39,9 @@ pub fn status(survey: &Survey, paint: Paint) -> String {
         ),
     };
     let _ = writeln!(text, "rebalancing limit: {}", speed(&status.moving));
+    if let Some(seconds) = status.replace_after_s.filter(|_| status.members.len() > 1) {
+        let _ = writeln!(text, "replace-after: {}", Delay(seconds));
+    }
     let (verdict, tone) = verdict(survey);
     let _ = writeln!(text, "{}", paint.text(&verdict, tone));
     text.push('\n');
@@ -61,11 +67,13 @@ pub fn verdict(survey: &Survey) -> (String, Tone) {
         1 => format!("; 1 member is {state}"),
         _ => format!("; {members} members are {state}"),
     };
-    let but = clause(dead, "unreachable") + &clause(troubled, "rejecting writes");
+    let but = clause(dead, "unreachable")
+        + &clause(troubled, "rejecting writes")
+        + &clause(survey.unready(), "not ready");
     if survey.is_settled() {
         let (state, tone) = match in_effect(&survey.status).n {
             1 => ("online, with no redundancy", Tone::Warn),
-            _ if dead > 0 => ("in place", Tone::Warn),
+            _ if !but.is_empty() => ("in place", Tone::Warn),
             _ => ("in place", Tone::Good),
         };
         let tone = if troubled > 0 { Tone::Bad } else { tone };
@@ -173,152 +181,27 @@ pub fn nodes(survey: &Survey, paint: Paint) -> String {
 }
 
 fn state(survey: &Survey, member: &Member) -> Cell {
-    let answers = survey.heard.get(&member.id).is_some_and(Result::is_ok);
-    if let Some(trouble) = survey.trouble(member.id) {
-        let what = match (trouble.stopped, trouble.full) {
-            (true, _) => "stopped",
-            (false, true) => "disk full",
-            (false, false) => "read-only",
-        };
-        return Cell::new(format!("{}, {what}", member.state), Tone::Bad);
-    }
-    let (what, tone) = match (member.silent, answers) {
-        (true, false) => (Some("unreachable"), Tone::Bad),
-        (true, true) => (Some("partitioned"), Tone::Bad),
-        (false, false) => (Some("no reply"), Tone::Warn),
-        (false, true) if member.is_draining() => (None, Tone::Warn),
-        (false, true) => (None, Tone::Good),
+    let reach = match (member.silent, survey.reply(member.id).is_some()) {
+        (true, false) => Some(("unreachable", Tone::Bad)),
+        (true, true) => Some(("partitioned", Tone::Bad)),
+        (false, false) => Some(("no reply", Tone::Warn)),
+        (false, true) => None,
     };
-    match what {
-        Some(what) => Cell::new(format!("{}, {what}", member.state), tone),
-        None => Cell::new(&member.state, tone),
-    }
-}
-
-/// What an operator should know of, and what to do about it.
-fn remarks(survey: &Survey) -> Vec<String> {
-    let status = &survey.status;
-    let digits = digits_needed(status.members.iter().map(|member| member.id));
-    let dead = survey.dead();
-    // Where so many are away, nodes are more likely to be elsewhere than lost, and none could be removed.
-    let is_cut_off = dead > 0 && 2 * dead >= status.members.len();
-    let mut remarks = Vec::new();
-    let lost = survey.without_leader();
-    if is_cut_off {
-        remarks.push(missing(dead, status.members.len()));
-    } else if lost > 0 && dead > 0 {
-        remarks.push(format!(
-            "no leader for {}: if this persists, too many replicas are down. Restart the unreachable nodes or, \
-             if they are permanently lost, run: trilith cluster recover all",
-            count(lost, "range")
-        ));
-    }
-    for member in &status.members {
-        let id = member.id.prefix(digits);
-        let heard = survey.heard.get(&member.id);
-        if let Some(trouble) = survey.trouble(member.id) {
-            remarks.push(trouble_of(id, trouble));
-        } else if survey.is_dead(member) {
-            if !is_cut_off {
-                remarks.push(format!(
-                    "node {id} is unreachable. If it is permanently lost, run: trilith cluster remove {id}"
-                ));
-            }
-        } else if member.silent {
-            remarks.push(format!(
-                "node {id} is reachable from here, but not from the queried node: check the network between them"
-            ));
-        } else if let Some(Err(why)) = heard {
-            remarks.push(format!(
-                "node {id} is in contact with the cluster, but cannot be queried from here at {}: {why}",
-                member.address
-            ));
-        } else if member.is_draining() && survey.is_settled() {
-            remarks.push(format!(
-                "node {id} is drained. Stop it, then run: trilith cluster remove {id} --yes"
-            ));
-        }
-    }
-    for (id, heard) in &survey.heard {
-        let Ok(told) = heard else { continue };
-        let warning = told.warning.iter().filter(|_| told.trouble.is_none());
-        let notes = warning.chain(&told.corruption);
-        remarks.extend(notes.map(|note| format!("node {}: {note}", id.prefix(digits))));
-    }
-    if !status.members.iter().any(|member| member.id == status.me) {
-        remarks.push(format!(
-            "the queried node, {}, has been removed from the cluster; to rejoin, start it with an empty data \
-             directory",
-            status.me
-        ));
-    }
-    let off = clocks::off(survey).into_iter();
-    remarks.extend(off.map(|(id, ahead_ms)| clocks::remark(id.prefix(digits), ahead_ms)));
-    remarks.extend(shortage(status));
-    if status.moving.paused {
-        remarks.push("rebalancing is paused. To resume: trilith cluster resume".to_owned());
-    }
-    remarks
-}
-
-fn missing(dead: usize, members: usize) -> String {
-    let unreachable = match dead {
-        1 => "is unreachable at its last known address",
-        _ => "are unreachable at their last known addresses",
+    let problems = match survey.trouble(member.id) {
+        Some(Trouble { stopped: true, .. }) => [Some(("stopped", Tone::Bad)), None],
+        Some(Trouble { full: true, .. }) => [Some(("disk full", Tone::Bad)), None],
+        Some(_) => [Some(("read-only", Tone::Bad)), None],
+        None => [reach, survey.problem(member.id).map(|it| (it, Tone::Bad))],
     };
-    format!(
-        "{dead} of {members} members {unreachable}. Start any that are stopped. If they are running, their \
-         addresses may have changed: restart one of them with --join HOST:PORT of another. Only if their disks \
-         are permanently lost, run: trilith cluster recover all"
-    )
-}
-
-fn trouble_of(id: impl std::fmt::Display, trouble: &Trouble) -> String {
-    let what = &trouble.what;
-    match (trouble.stopped, trouble.full) {
-        (true, _) => format!(
-            "node {id} has stopped after a storage failure ({what}): check its disk, then restart it"
-        ),
-        (false, true) => format!(
-            "node {id} is rejecting writes because its disk is full ({what}): free some space, and writes resume \
-             automatically"
-        ),
-        (false, false) => format!(
-            "node {id} is temporarily rejecting writes ({what}): if this persists, check its log"
-        ),
+    let probation = (survey.is_on_probation(member.id) && !survey.is_dead(member))
+        .then_some(("on probation", Tone::Warn));
+    let mut text = member.state.clone();
+    let mut tone = member.is_draining().then_some(Tone::Warn);
+    for (what, severity) in problems.into_iter().chain([probation]).flatten() {
+        text = format!("{text}, {}", what.replace('_', " "));
+        tone = tone.filter(|tone| *tone == Tone::Bad).or(Some(severity));
     }
-}
-
-/// Members that can hold replicas.
-fn active(status: &Status) -> usize {
-    let holds = |member: &&Member| !member.is_draining() && member.weight > 0;
-    status.members.iter().filter(holds).count()
-}
-
-/// The quorums that ranges settle on: with fewer than N members, each has a single voter.
-fn in_effect(status: &Status) -> Triple {
-    match active(status) < usize::from(status.quorum.n) {
-        true => Triple { n: 1, w: 1, r: 1 },
-        false => status.quorum,
-    }
-}
-
-/// What it means that there are fewer members than replicas should be.
-pub fn shortage(status: &Status) -> Option<String> {
-    let (n, active) = (status.quorum.n, active(status));
-    let risk = match active {
-        0 | 1 => "each range has a single replica, so losing its disk loses the data",
-        _ => {
-            "each range has a single voter. Its other replicas are asynchronous and cannot take over, so losing a \
-             node makes its ranges unavailable and can lose acknowledged writes"
-        }
-    };
-    (active < usize::from(n)).then(|| {
-        format!(
-            "no redundancy: N={n} needs {n} active members and the cluster has {active}. Until more nodes join \
-             (trilith serve --join HOST:PORT), {risk}"
-        )
-    })
+    Cell::new(text, tone.unwrap_or(Tone::Good))
 }
 
 /// `1 member`, `2 members`.
@@ -340,7 +223,10 @@ pub fn status_json(survey: &Survey) -> Value {
             let told = heard.and_then(|heard| heard.as_ref().ok());
             value["answers"] = json!(told.is_some());
             value["error"] = json!(heard.and_then(|heard| heard.as_ref().err()));
-            value["trouble"] = json!(survey.trouble(member.id));
+            value["condition"] = json!(survey.condition(member.id));
+            value["not_ready"] = json!(told.and_then(|status| status.not_ready.as_ref()));
+            value["on_probation"] = json!(survey.is_on_probation(member.id));
+            value["trouble"] = json!(told.and_then(|status| status.trouble.as_ref()));
             value["corruption"] = json!(told.and_then(|status| status.corruption.as_ref()));
             value["clock_ahead_ms"] = json!(off.get(&member.id).copied().unwrap_or(0));
             value["version"] = json!(told.map(|status| status.version));
@@ -354,6 +240,7 @@ pub fn status_json(survey: &Survey) -> Value {
         "mode": status.mode,
         "quorum": status.quorum,
         "moving": status.moving,
+        "replace_after_s": status.replace_after_s,
         "members": members,
         "ranges": survey.ranges(),
         "without_master": survey.without_leader(),
@@ -375,6 +262,7 @@ mod tests {
             "3 members, cluster map version 7\n\
              replication: N=3, W=2, R=2\n\
              rebalancing limit: 64.00M/s and 4 ranges at a time per node\n\
+             replace-after: off\n\
              all 257 ranges are in place\n\
              \n\
              node    address         zone  state   leaders  replicas  in place   sent\n\
@@ -424,7 +312,8 @@ mod tests {
         );
         assert!(
             text.ends_with(
-                "\nnode 3c0000 is unreachable. If it is permanently lost, run: trilith cluster remove 3c0000\n"
+                "\nnode 3c0000 is unreachable. If its data is lost, start an empty node at 127.0.0.1:7003 with \
+                 --replace yes. To continue without it, run: trilith cluster remove 3c0000\n"
             ),
             "{text}"
         );
@@ -465,12 +354,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_nodes_that_answer_is_told() {
+    fn what_is_wrong_with_older_nodes_that_answer_is_told() {
         let mut survey = testing::survey();
         testing::told(&mut survey, 0).ahead_ms = Some(60_000);
         testing::told(&mut survey, 1).ahead_ms = Some(0);
         testing::told(&mut survey, 2).ahead_ms = Some(1);
         testing::told(&mut survey, 2).warning = Some("disk full: free some space".into());
+        (0..3).for_each(|at| testing::told(&mut survey, at).condition = None);
         survey.status.members.remove(0);
         let text = status(&survey, Paint::OFF);
         for line in [
@@ -494,6 +384,7 @@ mod tests {
             })
         };
         testing::told(&mut survey, 1).trouble = trouble(false, true, "full: no space");
+        testing::told(&mut survey, 1).condition = Some("read_only".into());
         let text = status(&survey, Paint::OFF);
         assert!(
             text.contains("\nall 257 ranges are in place; 1 member is rejecting writes\n"),
@@ -511,6 +402,7 @@ mod tests {
         assert_eq!(status_json(&survey)["members"][1]["trouble"]["full"], true);
         survey.status.members[2].silent = true;
         testing::told(&mut survey, 2).trouble = trouble(true, false, "failed: an error");
+        testing::told(&mut survey, 2).condition = None;
         let text = status(&survey, Paint::OFF);
         assert!(
             text.contains("; 2 members are rejecting writes\n"),

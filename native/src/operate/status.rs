@@ -25,6 +25,15 @@ pub struct Status {
     pub members: Vec<Member>,
     /// How far the ranges are that it leads.
     pub progress: Progress,
+    /// The delay after which a dead member is replaced; 0 if that is off. Older versions have no such setting.
+    #[serde(default)]
+    pub replace_after_s: Option<u64>,
+    /// The name of its condition. Older versions report none, and later ones may have other names.
+    #[serde(default)]
+    pub condition: Option<String>,
+    /// The body of its `/readyz`, if it is not ready.
+    #[serde(default)]
+    pub not_ready: Option<String>,
     /// What keeps it from taking writes.
     #[serde(default)]
     pub trouble: Option<Trouble>,
@@ -115,6 +124,12 @@ pub struct Member {
     /// Whether the node that answers has heard nothing of it for longer than an election takes.
     #[serde(default)]
     pub silent: bool,
+    /// The condition that it last reported to the node that answers.
+    #[serde(default)]
+    pub condition: Option<String>,
+    /// Whether the node that answers has seen it fail repeatedly, and does not give it its ranges back yet.
+    #[serde(default)]
+    pub on_probation: bool,
     /// Ranges that it leads or should lead.
     #[serde(default)]
     #[serde(rename = "masters")]
@@ -132,6 +147,11 @@ impl Member {
     /// Whether it is to give up all that it holds.
     pub fn is_draining(&self) -> bool {
         self.state == "draining"
+    }
+
+    /// Whether placement gives it replicas.
+    pub fn takes_replicas(&self) -> bool {
+        !self.is_draining() && self.weight > 0
     }
 }
 

@@ -11,7 +11,7 @@ use super::client::{Client, Patience, advice, in_words};
 use super::clocks;
 use super::id::Id;
 use super::problem::Problem;
-use super::status::{CopyStatus, Member, Progress, Status, Trouble};
+use super::status::{CopyStatus, Member, Progress, Status};
 
 /// A cluster, by one of its nodes.
 pub struct Cluster {
@@ -57,7 +57,7 @@ impl Cluster {
             ))
         });
         heard.insert(status.me, Ok(status.clone()));
-        Ok(Survey { status, heard })
+        Ok(Survey::new(status, heard))
     }
 
     /// The replicas that every node has, as far as they answer.
@@ -239,6 +239,18 @@ pub struct Survey {
 }
 
 impl Survey {
+    /// A node that is not a member hears from no member regularly, and lists none as silent. A member's list is used then.
+    fn new(mut status: Status, heard: SortedMap<Id, Result<Status, String>>) -> Self {
+        let is_member = status.members.iter().any(|member| member.id == status.me);
+        let witness = heard.values().flatten().find(|it| it.me != status.me);
+        if let Some(witness) = witness.filter(|_| !is_member) {
+            for member in &mut status.members {
+                member.silent = (witness.members.iter()).any(|it| it.id == member.id && it.silent);
+            }
+        }
+        Self { status, heard }
+    }
+
     /// How many ranges there are: every one of the ring has a node that is asked for it, and meta comes on top.
     pub fn ranges(&self) -> u64 {
         let of_keys: u64 = self
@@ -291,26 +303,6 @@ impl Survey {
             && progress.in_place >= progress.led
     }
 
-    /// What keeps a member from taking writes, if it says so.
-    pub fn trouble(&self, member: Id) -> Option<&Trouble> {
-        let heard = self.heard.get(&member)?.as_ref().ok()?;
-        heard.trouble.as_ref()
-    }
-
-    /// How many members say that they take no writes.
-    pub fn troubled(&self) -> u64 {
-        let members = self.heard.keys();
-        members.filter(|&&id| self.trouble(id).is_some()).count() as u64
-    }
-
-    /// Whether, besides, every member is there and takes writes.
-    pub fn is_complete(&self) -> bool {
-        let is_there = |member: &Member| {
-            !member.silent && self.heard.get(&member.id).is_some_and(Result::is_ok)
-        };
-        self.troubled() == 0 && self.is_settled() && self.status.members.iter().all(is_there)
-    }
-
     /// How many members are [dead](Self::is_dead).
     pub fn dead(&self) -> usize {
         let members = self.status.members.iter();
@@ -326,6 +318,18 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::operate::testing::{self, NODES};
+
+    #[test]
+    fn a_node_that_is_not_a_member_is_not_asked_who_is_silent() {
+        for (is_member, dead) in [(true, 0), (false, 1)] {
+            let mut survey = testing::survey();
+            testing::told(&mut survey, 1).members[2].silent = true;
+            survey.heard.insert(NODES[2], Err("timed out".into()));
+            (survey.status.members).retain(|it| is_member || it.id != NODES[0]);
+            assert_eq!(Survey::new(survey.status, survey.heard).dead(), dead);
+        }
+    }
 
     #[test]
     fn a_node_without_a_map_has_no_status() {

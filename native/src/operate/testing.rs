@@ -38,6 +38,8 @@ pub fn member(id: u64, address: &str) -> Member {
         weight: 1,
         state: "active".into(),
         silent: false,
+        condition: None,
+        on_probation: false,
         leaders: 0,
         copies: 0,
     }
@@ -68,6 +70,9 @@ pub fn survey() -> Survey {
                 moving: 0,
                 sent_bytes: 1024,
             },
+            replace_after_s: Some(0),
+            condition: Some("ready".into()),
+            not_ready: None,
             trouble: None,
             warning: None,
             corruption: None,
@@ -84,6 +89,28 @@ pub fn survey() -> Survey {
 /// What a member has said, to be changed.
 pub fn told(survey: &mut Survey, at: usize) -> &mut Status {
     survey.heard.get_mut(&NODES[at]).unwrap().as_mut().unwrap()
+}
+
+/// Makes a member unreachable.
+pub fn kill(survey: &mut Survey, at: usize) {
+    let member = &mut survey.status.members[at];
+    member.silent = true;
+    survey.heard.insert(member.id, Err("timed out".into()));
+}
+
+/// Adds members that lead nothing, up to `count`.
+pub fn grow(survey: &mut Survey, count: usize) {
+    for at in survey.status.members.len()..count {
+        let id = (0x1a + 0x11 * at as u64) << 56;
+        let member = member(id, &format!("127.0.0.1:{}", 7001 + at));
+        let status = Status {
+            me: member.id,
+            progress: Progress::default(),
+            ..survey.status.clone()
+        };
+        survey.heard.insert(member.id, Ok(status));
+        survey.status.members.push(member);
+    }
 }
 
 /// A replica of a range whose voters are all three, the first of them its leader.
@@ -122,6 +149,7 @@ struct State {
     commit: [u64; 3],
     orders: Vec<String>,
     refusal: Option<String>,
+    is_old: bool,
 }
 
 impl FakeCluster {
@@ -142,6 +170,7 @@ impl FakeCluster {
             commit: [12; 3],
             orders: Vec::new(),
             refusal: None,
+            is_old: false,
         }));
         for (node, listener) in listeners.into_iter().enumerate() {
             let state = Arc::clone(&state);
@@ -177,6 +206,11 @@ impl FakeCluster {
 
     pub fn refuse(&self, text: &str) {
         self.state.lock().refusal = Some(text.into());
+    }
+
+    /// The nodes reply as those of 0.2.0 do.
+    pub fn downgrade(&self) {
+        self.state.lock().is_old = true;
     }
 
     pub fn set_last(&self, node: usize, last: u64) {
@@ -317,6 +351,9 @@ impl State {
                 moving,
                 sent_bytes: 0,
             },
+            replace_after_s: (!self.is_old).then_some(0),
+            condition: (!self.is_old).then(|| "ready".into()),
+            not_ready: None,
             trouble: None,
             warning: None,
             corruption: None,

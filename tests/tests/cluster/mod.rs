@@ -5,6 +5,8 @@
 mod collections;
 #[cfg(unix)]
 mod local;
+#[cfg(unix)]
+mod members;
 mod readiness;
 mod redirects;
 mod scripts;

@@ -58,8 +58,9 @@ pub(super) fn check(config: &Config, what: &str) -> Result<(), Failure> {
             "{what}; cannot recover from the archive, because {why} and the other nodes may have newer data"
         ),
         format!(
-            "start a new node with an empty --data directory and --join HOST:PORT, then run `trilith cluster remove \
-             {id} --yes`; if no other node is left, run `trilith restore --from {data} --into NEW`"
+            "start a new node at this address with an empty --data directory, --join HOST:PORT and --replace yes, or \
+             elsewhere and then run `trilith cluster remove {id} --yes`; if no other node is left, run `trilith \
+             restore --from {data} --into NEW`"
         ),
     ))
 }
