@@ -1,7 +1,7 @@
 // The console against three real nodes, of which one is killed.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { expectTexts, SETTLED_MS, withConsole } from './console.mjs';
+import { awaitBalance, expectTexts, SETTLED_MS, withConsole } from './console.mjs';
 import { view } from './visit.mjs';
 
 const ask = async (page, line, answer) => {
@@ -75,6 +75,14 @@ test('one of three nodes is killed: it is shown as down, and the rest goes on', 
 
     process.kill(nodes[0].pid, 'SIGKILL');
     await page.getByRole('alert').getByText(/^Cannot reach the node/).waitFor();
+  }));
+
+test('a node that is not ready is shown with its condition and its reason', () =>
+  withConsole(async (page, { nodes }) => {
+    await awaitBalance(page);
+    for (const { pid } of nodes.slice(1)) process.kill(pid, 'SIGKILL');
+    await stateOf(page, 1).getByText('no majority').waitFor();
+    await page.getByRole('alert').getByText(/^Node 1 .* is not ready: no majority: 1 of 3 members are reachable\.$/).waitFor();
   }));
 
 test('a password is asked for, and other sites are kept out', () =>

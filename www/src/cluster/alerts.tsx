@@ -13,9 +13,11 @@ const alertsOf = (model: Console): string[] => {
     const node = `Node ${number} (${member.address})`;
     if (isDown) return `${node} is down.`;
     if (!heard) return `${node} does not reply to the console: ${why}.`;
-    const { trouble, corruption } = heard.status;
+    const { trouble, condition, not_ready, corruption } = heard.status;
     if (trouble) return `${node} rejects writes: ${trouble.what}.`;
-    return corruption ? `${node}: ${corruption}.` : [];
+    // A drain is no failure.
+    const reason = condition !== 'drained' && not_ready;
+    return [reason && ` is not ready: ${reason}`, corruption && `: ${corruption}`].flatMap((text) => (text ? `${node}${text}.` : []));
   });
   const leaderless = survey.masters.filter((leader) => leader === 0).length;
   const unavailable = leaderless === survey.masters.length ? 'All keys' : `The keys of ${counted(leaderless, 'range')}`;

@@ -16,11 +16,15 @@ const figure = ({ heard }: Seen, name: string, write: (value: number) => string)
 
 const keysOf = (node: Seen): string => (node.heard ? count([...databasesOf(node).values()].reduce((sum, keys) => sum + keys, 0)) : '–');
 
-const stateOf = ({ isDown, heard, member }: Seen): string => {
-  if (!heard) return isDown ? 'down' : 'no reply';
-  const { trouble } = heard.status;
+const stateOf = ({ isDown, heard, member }: Seen, survey: Survey | undefined): string => {
+  if (isDown) return 'down';
+  const { trouble, condition = 'ready' } = heard?.status ?? { condition: member.condition ?? undefined };
   if (trouble) return trouble.stopped ? 'stopped' : 'read-only';
-  return member.state;
+  if (condition !== 'ready' && condition !== 'drained') return condition.replaceAll('_', ' ');
+  if (!heard) return 'no reply';
+  // No node knows of its own probation.
+  const isOnProbation = survey?.nodes.some((node) => node.heard?.status.members.some(({ id, on_probation }) => on_probation && id === member.id));
+  return isOnProbation ? 'on probation' : member.state;
 };
 
 const Row = ({ model, node }: { model: Console; node: Seen }) => {
@@ -34,7 +38,7 @@ const Row = ({ model, node }: { model: Console; node: Seen }) => {
           <span class="small soft mono">{member.address}</span>
         </button>
       </th>
-      <td data-state>{stateOf(node)}</td>
+      <td data-state>{stateOf(node, model.survey.value)}</td>
       <td>{leads}</td>
       <td>{keysOf(node)}</td>
       <td>{figure(node, 'used_memory', bytes)}</td>

@@ -9,6 +9,10 @@ export interface Member {
   state: 'joining' | 'active' | 'draining';
   /** The node that answers has not heard of it for longer than an election takes. */
   silent: boolean;
+  /** What it last reported to the node that answers. Null if it is silent, and absent from older nodes. */
+  condition?: string | null;
+  /** The node that answers has seen it fail repeatedly. Absent from older nodes. */
+  on_probation?: boolean;
   masters: number;
   copies: number;
 }
@@ -31,6 +35,10 @@ export interface Status {
   moving: { paused: boolean; bytes_per_second: number; at_once: number } | null;
   members: Member[];
   progress: Progress;
+  /** Its health, such as `ready` or `cut_off`. Absent from older nodes. */
+  condition?: string;
+  /** The body of its /readyz, if it is not ready. */
+  not_ready?: string | null;
   /** What keeps it from taking writes. */
   trouble: { stopped: boolean; full: boolean; what: string } | null;
   /** The corruption that reads have found in its files. Absent from older nodes. */
