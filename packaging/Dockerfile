@@ -19,6 +19,8 @@ VOLUME /data
 # Redis clients, HTTP (console and metrics), cluster bus.
 EXPOSE 6379 6380 16379
 ENV TRILITH_DATA=/data TRILITH_BIND=0.0.0.0 TRILITH_HTTP_BIND=0.0.0.0
+# In a cluster, a node with an empty volume replaces the dead member that had its TRILITH_ANNOUNCE.
+ENV TRILITH_REPLACE=yes
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["trilith"]
 CMD ["serve"]

@@ -12,6 +12,8 @@ x-node: &node
   environment: &environment
     TRILITH_REQUIREPASS: ${TRILITH_REQUIREPASS:?choose a password}
     TRILITH_SECRET_FILE: /run/secrets/trilith
+    # A node that has lost its volume announces the same name, and so replaces its former self.
+    TRILITH_REPLACE: "yes"
     TRILITH_JOIN: node-1:6379,node-2:6389,node-3:6399
     TRILITH_CLIENT_HOST: 127.0.0.1
   secrets:

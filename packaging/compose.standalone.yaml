@@ -17,6 +17,8 @@ x-node: &node
     TRILITH_SENTINEL_PORT: 26379
     TRILITH_REQUIREPASS: ${TRILITH_REQUIREPASS:?choose a password}
     TRILITH_SECRET_FILE: /run/secrets/trilith
+    # A node that has lost its volume announces the same name, and so replaces its former self.
+    TRILITH_REPLACE: "yes"
     TRILITH_JOIN: node-1:6379,node-2:6379,node-3:6379
   networks:
     default:

@@ -7,6 +7,8 @@ services:
     environment:
       TRILITH_REQUIREPASS: ${TRILITH_REQUIREPASS:?choose a password}
       TRILITH_MEMORY: 512mb
+      # Matters once this node is one of a cluster, with TRILITH_JOIN and TRILITH_ANNOUNCE.
+      TRILITH_REPLACE: "yes"
       # The host that is announced to cluster clients. Remove this line if they run in containers.
       TRILITH_CLIENT_HOST: 127.0.0.1
     ports:

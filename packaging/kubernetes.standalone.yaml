@@ -10,7 +10,7 @@
 # Clients connect to trilith-clients:6379. Clients in this namespace can instead use Sentinel at trilith-clients:26379, with
 # the master name `mymaster` and the same password.
 # To add nodes: kubectl scale statefulset trilith --replicas 5.
-# Before scaling down, drain and remove the nodes with the highest ordinals (docs/deployment.md#kubernetes).
+# Before scaling down, drain the nodes with the highest ordinals, and remove them afterwards (docs/deployment.md#kubernetes).
 
 # The service for clients. It routes to ready nodes only.
 apiVersion: v1
@@ -92,11 +92,12 @@ spec:
           image: trilith:0.2.0
           command: ["/bin/sh", "-c"]
           # The first pod bootstraps the cluster if none of the listed nodes belongs to one, and otherwise joins it. To start
-          # with fewer than three replicas, shorten the list.
+          # with fewer than three replicas, shorten the list. A pod that has lost its volume keeps its name, and so replaces
+          # its former self.
           args:
             - |
               [ "$POD" != trilith-0 ] || founder="--founder yes"
-              exec trilith serve --announce "$POD.trilith:6379" --secret-file /secrets/bus $founder \
+              exec trilith serve --announce "$POD.trilith:6379" --replace yes --secret-file /secrets/bus $founder \
                 --mode standalone --sentinel-port 26379 \
                 --join trilith-0.trilith:6379,trilith-1.trilith:6379,trilith-2.trilith:6379
           env:

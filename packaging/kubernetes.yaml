@@ -8,7 +8,7 @@
 #   kubectl apply -f packaging/kubernetes.yaml
 #
 # Clients connect to trilith-clients:6379. To grow: kubectl scale statefulset trilith --replicas 5. Before scaling down,
-# drain and remove the nodes with the highest ordinals (docs/deployment.md#kubernetes).
+# drain the nodes with the highest ordinals, and remove them afterwards (docs/deployment.md#kubernetes).
 
 # The service for clients. It routes to ready nodes only.
 apiVersion: v1
@@ -88,11 +88,12 @@ spec:
           image: trilith:0.2.0
           command: ["/bin/sh", "-c"]
           # The first pod bootstraps the cluster if none of the listed nodes belongs to one, and otherwise joins it. To start
-          # with fewer than three replicas, shorten the list.
+          # with fewer than three replicas, shorten the list. A pod that has lost its volume keeps its name, and so replaces
+          # its former self.
           args:
             - |
               [ "$POD" != trilith-0 ] || founder="--founder yes"
-              exec trilith serve --announce "$POD.trilith:6379" --secret-file /secrets/bus $founder \
+              exec trilith serve --announce "$POD.trilith:6379" --replace yes --secret-file /secrets/bus $founder \
                 --join trilith-0.trilith:6379,trilith-1.trilith:6379,trilith-2.trilith:6379
           env:
             - name: POD

@@ -6,6 +6,7 @@ mod client;
 mod nodes;
 mod packaging;
 
+use serde_json::Value;
 use trilith_tests::cluster::await_some;
 use trilith_tests::namespaces::{Place, enter};
 use trilith_tests::skip;
@@ -98,22 +99,25 @@ fn a_stateful_set_that_was_scaled_to_nothing_comes_back_in_any_order() {
 }
 
 #[test]
-fn a_founder_that_has_lost_its_store_joins_the_others() {
+fn a_founder_that_has_lost_its_store_replaces_its_former_self() {
     in_namespaces(|| {
         let mut nodes = Nodes::new(stateful_set());
         // The others are new as well, and there before it.
         nodes.start([1000, 0, 500]);
         nodes.await_complete();
         nodes.write();
+        let before = nodes.members(1).unwrap();
         nodes.stop_all();
         nodes.lose_store(0);
         // It is there first, and must not take the silence of the others for a reason to found another cluster.
         nodes.start([0, 2000, 3000]);
         await_some("its place in the cluster", PATIENCE, || {
             let members = nodes.members(0)?;
-            (members.len() == 4).then_some(())
+            let is_new = |member: &&Value| before.iter().all(|old| old["id"] != member["id"]);
+            (members.iter().filter(is_new).count() == 1).then_some(())
         })
         .unwrap();
+        nodes.await_complete();
         nodes.compare();
     });
 }

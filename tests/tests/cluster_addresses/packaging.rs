@@ -91,3 +91,24 @@ fn the_kubernetes_files_of_the_two_modes_differ_in_nothing_else() {
     }
     assert_eq!(standalone, settings("kubernetes.yaml"));
 }
+
+#[test]
+fn every_deployment_replaces_dead_members_and_every_member_has_a_stable_address() {
+    for (name, setting, addresses) in [
+        ("Dockerfile", "ENV TRILITH_REPLACE=yes", 0),
+        ("compose.yaml", "TRILITH_REPLACE: \"yes\"", 0),
+        ("compose.cluster.yaml", "TRILITH_REPLACE: \"yes\"", 3),
+        ("compose.standalone.yaml", "TRILITH_REPLACE: \"yes\"", 3),
+        ("kubernetes.yaml", "$POD.trilith:6379\" --replace yes", 0),
+        ("trilith.service", " --replace yes", 0),
+    ] {
+        let text = read(name);
+        let mut lines = text.lines().filter(|line| !line.trim().starts_with('#'));
+        assert!(lines.any(|line| line.contains(setting)), "{name}");
+        assert_eq!(
+            text.matches("TRILITH_ANNOUNCE: node-").count(),
+            addresses,
+            "{name}"
+        );
+    }
+}
