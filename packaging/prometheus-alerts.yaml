@@ -30,6 +30,86 @@ groups:
           summary: "{{ $value }} members are unreachable. Another failure may cause an outage."
           description: "Run `trilith cluster status` to find them."
 
+      - alert: TrilithNodeNotReady
+        expr: trilith_ready == 0 unless trilith_drained == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The node is not ready for clients."
+          description: "/readyz and `trilith cluster status` show the reason."
+
+      - alert: TrilithNodeCutOff
+        expr: trilith_cut_off == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The node cannot reach a leader that other members reach."
+          description: "/readyz names the leader. Check the network between the two."
+
+      - alert: TrilithClockSkewed
+        expr: trilith_clock_skewed == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The node leads no ranges, because its clock differs from the other members' clocks."
+          description: "Check NTP on its host."
+
+      - alert: TrilithNodeDrained
+        expr: trilith_drained == 1
+        for: 15m
+        labels:
+          severity: info
+        annotations:
+          summary: "The node is draining, or is drained and still running."
+          description: "Once it holds no replicas, stop it and run `trilith cluster remove`."
+
+      - alert: TrilithReplacementPending
+        expr: trilith_replacing == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The member that had this node's address still has votes. Another failure may cause an outage."
+          description: "/readyz shows whether replicas are being rebuilt, or which step is needed."
+
+      - alert: TrilithMemberReplaced
+        expr: delta(trilith_members_replaced[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A dead member was replaced automatically."
+          description: "Find out why it failed. After replace-after, add a node to have a spare again."
+
+      - alert: TrilithMemberOnProbation
+        # A probation can be as short as five seconds.
+        expr: max_over_time(trilith_members_on_probation[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A member has failed repeatedly."
+          description: "`trilith cluster status` and this node's log name it. Read that member's log."
+
+      - alert: TrilithDataDirectoryRolledBack
+        # The metric stays 1 until the next restart.
+        expr: trilith_rolled_back == 1 and trilith_uptime_seconds < 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "The node was started on an older copy of its data directory."
+          description: "It catches up by itself. Find out what restored the copy, and use an empty directory instead."
+
+      - alert: TrilithDiskStalled
+        expr: trilith_disk_stalled == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A disk operation hangs."
+          description: "The node hands over its ranges if it can, and recovers by itself. Check the disk; the node's log names the file."
+
       - alert: TrilithDiskFull
         expr: trilith_disk_full == 1
         for: 1m

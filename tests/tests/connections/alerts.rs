@@ -10,10 +10,19 @@ use super::private::Authority;
 use super::trial::{Trial, await_that, say, scrape};
 
 /// A metric, its values per minute during a fault, and the only alert that may fire then.
-const FAULTS: [(&str, &str, &str); 24] = [
+const FAULTS: [(&str, &str, &str); 33] = [
     ("up", "0+0x20", "NodeDown"),
     ("ranges_without_master", "1+0x20", "RangesWithoutLeader"),
     ("members_silent", "1+0x20", "MemberUnreachable"),
+    ("ready", "0+0x20", "NodeNotReady"),
+    ("cut_off", "1+0x20", "NodeCutOff"),
+    ("clock_skewed", "1+0x20", "ClockSkewed"),
+    ("drained", "1+0x20", "NodeDrained"),
+    ("replacing", "1+0x20", "ReplacementPending"),
+    ("members_replaced", "0+0x9 1+0x10", "MemberReplaced"),
+    ("members_on_probation", "0+0x9 1 0+0x9", "MemberOnProbation"),
+    ("rolled_back", "1+0x20", "DataDirectoryRolledBack"),
+    ("disk_stalled", "1+0x20", "DiskStalled"),
     ("disk_full", "1+0x20", "DiskFull"),
     ("disk_free_bytes", "1+0x20", "DiskLow"),
     ("read_only", "1+0x20", "ReadOnly"),
@@ -70,6 +79,7 @@ fn healthy_page() -> String {
             "disk_free_bytes",
             "certificate_expiry",
             "without_master 0\n",
+            "trilith_ready 1\n",
         ]
         .iter()
         .all(|part| page.contains(part))
@@ -85,6 +95,8 @@ fn case(page: &str, fault: Option<(&str, &str, &str)>) -> Value {
         let name = series.trim_start_matches("trilith_").split('{').next();
         let values = match fault {
             Some((metric, values, _)) if name == Some(metric) => values.to_owned(),
+            // A drained node is not ready either.
+            Some(("drained", ..)) if name == Some("ready") => "0+0x20".to_owned(),
             _ => format!("{value}+0x20"),
         };
         json!({"series": series, "values": values})
