@@ -110,12 +110,12 @@ impl Refusal {
             Self::Version => "upgrade the older node",
             Self::Secret | Self::Proof => "give all nodes the same --secret-file",
             Self::Itself => {
-                "if this node took over the address of a dead node, remove the dead node with `trilith cluster \
-                 remove`; if its data directory was copied from another node, restart it with an empty one"
+                "if this node took over the address of a dead node without --replace yes, remove the dead node with \
+                 `trilith cluster remove`; if its data directory was copied from another node, restart it with an empty one"
             }
             Self::Stranger => {
-                "if the expected node is gone, remove it with `trilith cluster remove`; otherwise check whether two \
-                 nodes announce the same address"
+                "if the expected node is gone, remove it with `trilith cluster remove`, unless the new one has --replace \
+                 yes; otherwise check whether two nodes announce the same address"
             }
             Self::Malformed => {
                 "check that only nodes of this cluster connect to the cluster bus port"
