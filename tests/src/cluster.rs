@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::server::{Server, ServerOptions, binary};
+use crate::server::{Server, ServerOptions, binary, cluster_port};
 use crate::{Client, Reply};
 
 /// How long a planned stop of a node may take.
@@ -174,8 +174,7 @@ impl Cluster {
             let [n, w, r] = [n, w, r].map(|number| number.to_string());
             options = options.arguments(["--n", &n, "--w", &w, "--r", &r]);
         } else {
-            let contact = self.running().first().copied().unwrap_or(0);
-            options = options.arguments(["--join", &self.address(contact).to_string()]);
+            options = self.joining(options);
         }
         if let Some(machine) = self.options.machines.get(number) {
             let within = machine.within.iter().map(String::as_str);
@@ -189,6 +188,11 @@ impl Cluster {
             return options;
         }
         options.arguments(["--zone", &zones[number % zones.len()]])
+    }
+
+    fn joining(&self, options: ServerOptions) -> ServerOptions {
+        let contact = self.running().first().copied().unwrap_or(0);
+        options.arguments(["--join", &self.address(contact).to_string()])
     }
 
     /// Sets how servers are started from now on.
@@ -232,6 +236,11 @@ impl Cluster {
     /// A new connection to a node.
     pub fn connect(&self, number: usize) -> io::Result<Client> {
         Client::connect(self.address(number))
+    }
+
+    /// A node's server, while it runs.
+    pub fn server(&self, number: usize) -> Option<&Server> {
+        self.nodes[number].server.as_ref()
     }
 
     /// A node's process.
@@ -308,6 +317,25 @@ impl Cluster {
     pub fn restart(&mut self, number: usize) -> io::Result<()> {
         let options = self.options_again(number);
         self.nodes[number].server = Some(options.start(&self.data(number))?);
+        Ok(())
+    }
+
+    /// Starts a node again with the store that it had, at another port.
+    pub fn restart_elsewhere(&mut self, number: usize) -> io::Result<()> {
+        let node = &mut self.nodes[number];
+        node.port = cluster_port()?;
+        node.address.set_port(node.port);
+        self.restart(number)
+    }
+
+    /// Starts a new node in the place of one whose store is gone. It has the same number and address, and another id.
+    pub fn replace(&mut self, number: usize) -> io::Result<()> {
+        let mut options = self.options_again(number);
+        if number == 0 {
+            options = self.joining(options);
+        }
+        self.nodes[number].server = Some(options.start(&self.data(number))?);
+        self.nodes[number].id = self.learn_id(number)?;
         Ok(())
     }
 

@@ -19,6 +19,7 @@ mod majority;
 mod passwords;
 mod released;
 mod server;
+mod sick_nodes;
 mod sim;
 mod soak;
 mod standalone;

@@ -14,7 +14,7 @@ mod kills;
 mod load;
 mod partition;
 mod pause;
-mod proxies;
+pub mod proxies;
 mod recorder;
 mod trial;
 mod turn;

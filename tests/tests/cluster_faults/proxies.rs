@@ -5,8 +5,8 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ pub struct Proxies {
 
 struct State {
     announced: Vec<SocketAddr>,
-    cut: AtomicUsize,
+    /// The ends of the link that is cut. If the second is `NOBODY`, all links of the first are.
+    cut: Mutex<[usize; 2]>,
     ended: AtomicBool,
 }
 
@@ -55,7 +56,7 @@ impl Proxies {
         let announced = machines.iter().filter_map(|machine| machine.announce);
         let state = Arc::new(State {
             announced: announced.collect(),
-            cut: AtomicUsize::new(NOBODY),
+            cut: Mutex::new([NOBODY; 2]),
             ended: AtomicBool::new(false),
         });
         for (place, listener) in listeners.into_iter().enumerate() {
@@ -74,12 +75,17 @@ impl Proxies {
 
     /// Holds back what a node and others say to each other from now on. Clients still reach it.
     pub fn cut(&self, node: usize) {
-        self.state.cut.store(node, Relaxed);
+        self.cut_link(node, NOBODY);
+    }
+
+    /// Holds back only what these two nodes say to each other.
+    pub fn cut_link(&self, node: usize, other: usize) {
+        *self.state.cut.lock().unwrap() = [node, other];
     }
 
     /// Lets it all through again, with what was held back.
     pub fn mend(&self) {
-        self.state.cut.store(NOBODY, Relaxed);
+        self.cut(NOBODY);
     }
 }
 
@@ -173,8 +179,9 @@ impl State {
     /// Waits while one of these is cut off.
     fn wait(&self, ends: [usize; 2]) {
         let is_held = || {
-            let cut = self.cut.load(Relaxed);
-            cut != NOBODY && ends.contains(&cut) && !self.ended.load(Relaxed)
+            let [node, other] = *self.cut.lock().unwrap();
+            let is_cut = ends.contains(&node) && (other == NOBODY || ends.contains(&other));
+            node != NOBODY && is_cut && !self.ended.load(Relaxed)
         };
         while is_held() {
             sleep(LOOK_EVERY);

@@ -30,7 +30,7 @@ mod siege;
 mod startup;
 mod tracking;
 mod transactions;
-mod trial;
+pub mod trial;
 mod unread_replies;
 mod users;
 mod watching;

@@ -1,0 +1,200 @@
+//! A write that its client has given up, or whose outcome was unknown, never overwrites a later acknowledged one.
+
+use std::net::Shutdown;
+use std::ops::Range;
+use std::thread::sleep;
+use std::time::Duration;
+
+use trilith_tests::client::encode;
+use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
+
+use super::nodes::Nodes;
+use super::*;
+use crate::cluster_faults::proxies::Proxies;
+
+/// Longer than the gap between ticks by which a process notices that it was suspended.
+const FREEZE: Duration = Duration::from_secs(2);
+
+/// In cluster mode, every node leads some of this many keys.
+const KEYS: usize = 24;
+
+/// The ways to write a value. A test uses each for several keys.
+#[derive(Clone, Copy)]
+enum Write {
+    Set,
+    Transaction,
+    Script,
+    Push,
+}
+
+/// A key, and how it is written.
+struct Target(String, Write);
+
+impl Target {
+    fn all(round: &str) -> Vec<Self> {
+        let writes = [Write::Set, Write::Transaction, Write::Script, Write::Push];
+        let numbered = writes.into_iter().cycle().zip(0..KEYS);
+        Vec::from_iter(numbered.map(|(write, number)| Self(format!("{round}-{number}"), write)))
+    }
+
+    /// Sends the write of the old value. Returns how many replies it has.
+    fn send_old(&self, client: &mut Client) -> Range<usize> {
+        let key = self.0.as_str();
+        let script = "return redis.call('SET', KEYS[1], 'paid')";
+        let commands = match self.1 {
+            Write::Set => vec![vec!["SET", key, "paid"]],
+            Write::Transaction => vec![vec!["MULTI"], vec!["SET", key, "paid"], vec!["EXEC"]],
+            Write::Script => vec![vec!["EVAL", script, "1", key]],
+            Write::Push => vec![vec!["RPUSH", key, "paid"]],
+        };
+        let bytes = Vec::from_iter(commands.iter().flat_map(|command| encode(command)));
+        client.send(&bytes).unwrap();
+        0..commands.len()
+    }
+
+    fn write_new(&self, nodes: &Nodes, node: usize) {
+        let command = match self.1 {
+            Write::Push => "RPUSH",
+            _ => "SET",
+        };
+        nodes.retry(node, &format!("{command} {} shipped", self.0));
+    }
+
+    #[track_caller]
+    fn assert_new(&self, nodes: &Nodes, node: usize) {
+        let read = match self.1 {
+            Write::Push => format!("LINDEX {} -1", self.0),
+            _ => format!("GET {}", self.0),
+        };
+        assert_eq!(text(nodes.retry(node, &read)), "shipped", "{read}");
+    }
+}
+
+/// One connection for each target, all of which the node has accepted.
+fn connect_all(nodes: &Nodes, node: usize) -> Vec<Client> {
+    let connect = |_| {
+        let mut client = nodes.connect(node).unwrap();
+        assert_eq!(text(call(&mut client, "PING")), "PONG");
+        client
+    };
+    (0..KEYS).map(connect).collect()
+}
+
+/// Sends the old writes, and closes the connections.
+fn give_up(targets: &[Target], clients: impl IntoIterator<Item = Client>) {
+    for (target, mut client) in targets.iter().zip(clients) {
+        target.send_old(&mut client);
+    }
+}
+
+/// Waits until a node has dealt with all earlier connections, and checks the targets.
+#[track_caller]
+fn assert_not_overwritten<'a>(
+    nodes: &Nodes,
+    node: usize,
+    targets: impl IntoIterator<Item = &'a Target>,
+) {
+    await_that("the end of the old connections", || {
+        text(nodes.retry(node, "CLIENT LIST")).lines().count() == 1
+    });
+    nodes.await_health();
+    nodes.await_writable(node);
+    for target in targets {
+        target.assert_new(nodes, node);
+    }
+}
+
+fn freeze(nodes: &Nodes, node: usize) {
+    let [open, queued] = ["open", "queued"].map(|round| Target::all(&format!("{round}-{node}")));
+    let (clients, mut patient) = (connect_all(nodes, node), nodes.connect(node).unwrap());
+    nodes.pause(node).unwrap();
+    give_up(&open, clients);
+    // These connections wait in the listen queue.
+    give_up(&queued, (0..KEYS).map(|_| nodes.connect(node).unwrap()));
+    patient.send(b"SET patient waited\r\n").unwrap();
+    sleep(FREEZE);
+    nodes.await_writable(2);
+    for target in open.iter().chain(&queued) {
+        target.write_new(nodes, 2);
+    }
+    nodes.resume(node).unwrap();
+    // A former leader may append the write before it learns of its successor.
+    let reply = text(patient.receive().unwrap());
+    assert!(reply == "OK" || reply.starts_with("UNKNOWN"), "{reply}");
+    drop(patient);
+    assert_not_overwritten(nodes, node, open.iter().chain(&queued));
+}
+
+#[test]
+fn writes_that_were_given_up_during_a_freeze_are_dropped() {
+    in_both_modes(|mode| {
+        let nodes = Nodes::start(mode, 3);
+        // In standalone mode these are a follower and the leader.
+        freeze(&nodes, 1);
+        freeze(&nodes, 0);
+    });
+}
+
+/// Sends the old writes at once, and returns how many had an unknown outcome.
+fn count_unknown(targets: &[Target], mut clients: Vec<Client>) -> usize {
+    let send = |(target, client): (&Target, &mut Client)| target.send_old(client);
+    let counts = Vec::from_iter(targets.iter().zip(&mut clients).map(send));
+    let is_unknown = |(replies, client): (Range<usize>, &mut Client)| {
+        let last = replies.filter_map(|_| client.receive().ok()).last();
+        matches!(last, Some(Reply::Error(error)) if error.starts_with("UNKNOWN"))
+    };
+    let outcomes = counts.into_iter().zip(&mut clients).map(is_unknown);
+    outcomes.filter(|&is_unknown| is_unknown).count()
+}
+
+/// The proxies deliver what they have held back when the partition ends. Returns whether any write was in flight.
+fn partition(nodes: &Nodes, proxies: &Proxies, node: usize, round: usize) -> bool {
+    let [unknown, closed] = ["unknown", "closed"].map(|it| Target::all(&format!("{it}-{round}")));
+    let clients = connect_all(nodes, node);
+    proxies.cut(node);
+    let count = count_unknown(&unknown, clients);
+    nodes.await_readiness(node, "no majority");
+    nodes.await_writable(2);
+    // These wait for a leader, which the node finds before their time is up.
+    give_up(&closed, (0..KEYS).map(|_| nodes.connect(node).unwrap()));
+    sleep(Duration::from_millis(500));
+    for target in unknown.iter().chain(&closed) {
+        target.write_new(nodes, 2);
+    }
+    proxies.mend();
+    assert_not_overwritten(nodes, node, unknown.iter().chain(&closed));
+    count > 0
+}
+
+#[test]
+fn writes_that_a_partition_has_held_back_do_not_overtake_later_ones() {
+    in_both_modes(|mode| {
+        let proxies = Proxies::new(3).unwrap();
+        let server = ServerOptions::default().appendfsync("everysec");
+        let cluster = ClusterOptions::default().machines(proxies.machines());
+        let nodes = Nodes::start_with(mode, 3, server, cluster);
+        let mut rounds = 0..;
+        for node in if is_long() { &[1, 0][..] } else { &[1] } {
+            // On a busy machine, the node may notice the partition before the writes arrive.
+            let mut attempts = rounds.by_ref().take(3);
+            assert!(attempts.any(|round| partition(&nodes, &proxies, *node, round)));
+        }
+    });
+}
+
+/// As `nc` does at the end of its input.
+#[test]
+fn a_client_that_closes_its_side_gets_the_replies_of_a_healthy_node() {
+    let nodes = Nodes::start(Mode::Standalone, 3);
+    let is_served = |node: usize| {
+        let mut client = nodes.connect(node).unwrap();
+        client.send(b"SET key 1\r\nINCR key\r\n").unwrap();
+        let (stream, mut replies) = client.split();
+        stream.shutdown(Shutdown::Write).unwrap();
+        [(); 2].map(|()| replies.receive().ok()) == [Some(Reply::ok()), Some(Reply::Integer(2))]
+    };
+    // A process that a busy machine has not scheduled for a second counts as suspended.
+    for node in 0..3 {
+        await_that("ten replies in a row", || (0..10).all(|_| is_served(node)));
+    }
+}

@@ -1,0 +1,163 @@
+//! Old copies of data directories: at a member's address they catch up, and elsewhere they do not start.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use trilith_tests::server::cluster_port;
+use trilith_tests::{Reply, Server};
+
+use super::load::Load;
+use super::nodes::Nodes;
+use super::*;
+use crate::archive::live::copy;
+
+/// Copies a node's directory while the node is stopped, and starts the node again.
+fn copy_stopped(nodes: &mut Nodes, node: usize, name: &str) -> PathBuf {
+    let path = nodes.directory.path().join(name);
+    nodes.stop(node).unwrap();
+    copy(&nodes.data(node), &path).unwrap();
+    nodes.restart(node);
+    nodes.await_health();
+    path
+}
+
+/// Copies the directory of a running node at one instant, as a snapshot of its volume does.
+fn snapshot(nodes: &Nodes, node: usize, name: &str) -> PathBuf {
+    let path = nodes.directory.path().join(name);
+    nodes.pause(node).unwrap();
+    await_that("a copy", || {
+        let _absent = fs::remove_dir_all(&path);
+        copy(&nodes.data(node), &path).is_ok()
+    });
+    nodes.resume(node).unwrap();
+    path
+}
+
+/// Waits until the other members have seen a node store more writes. It reports them with its next heartbeats.
+fn move_on(nodes: &Nodes, load: &Load) {
+    for _ in 0..5 {
+        load.await_progress(&nodes.running());
+    }
+}
+
+fn restore(nodes: &mut Nodes, load: &Load, node: usize, old: &Path) {
+    move_on(nodes, load);
+    nodes.kill(node).unwrap();
+    fs::remove_dir_all(nodes.data(node)).unwrap();
+    fs::rename(old, nodes.data(node)).unwrap();
+    nodes.restart(node);
+    nodes.await_log(node, "this data directory is an older copy");
+    assert_eq!(nodes.metric(node, "rolled_back"), 1);
+    nodes.await_health();
+    load.verify(nodes, node);
+}
+
+#[test]
+fn a_node_that_is_restored_from_an_old_copy_says_so_and_catches_up() {
+    in_both_modes(|mode| {
+        let mut nodes = Nodes::start(mode, 3);
+        let load = Load::start(&nodes);
+        let stopped = copy_stopped(&mut nodes, 1, "stopped");
+        restore(&mut nodes, &load, 1, &stopped);
+        let running = snapshot(&nodes, 0, "running");
+        restore(&mut nodes, &load, 0, &running);
+
+        // The two that were restored are a majority.
+        nodes.kill(2).unwrap();
+        nodes.await_writable(0);
+        load.verify(&nodes, 1);
+    });
+}
+
+/// Starts a server on a copy, at an address of its own.
+fn start_copy(nodes: &Nodes, path: &Path) -> io::Result<Server> {
+    nodes.options.clone().in_cluster().start(path)
+}
+
+/// Waits for a server to fail, and returns its output.
+#[track_caller]
+pub fn await_failure(started: io::Result<Server>) -> String {
+    match started {
+        Ok(mut server) => {
+            let status = server.await_exit(PATIENCE).unwrap();
+            assert_eq!(status.code(), Some(1), "{}", server.output());
+            server.output()
+        }
+        Err(error) => error.to_string(),
+    }
+}
+
+/// Asserts that the running nodes list all members at their addresses, and have not been told of a rollback.
+#[track_caller]
+fn assert_undisturbed(nodes: &Nodes) {
+    for node in nodes.running() {
+        for member in 0..3 {
+            let row = nodes.member(node, nodes.id(member)).unwrap();
+            assert_eq!(row["address"], nodes.address(member).to_string());
+        }
+        assert_eq!(nodes.metric(node, "rolled_back"), 0);
+        nodes.await_writable(node);
+    }
+}
+
+#[test]
+fn a_copy_that_starts_elsewhere_exits_with_advice_but_the_original_may_move() {
+    in_standalone_or_both(|mode| {
+        let mut nodes = Nodes::start(mode, 3);
+        let load = Load::start(&nodes);
+        let stopped = copy_stopped(&mut nodes, 1, "stopped");
+        let running = snapshot(&nodes, 0, "running");
+        move_on(&nodes, &load);
+        let copies = [1, 0].map(|node| start_copy(&nodes, [&running, &stopped][node]));
+        for (node, started) in [1, 0].into_iter().zip(copies) {
+            let (output, id) = (await_failure(started), nodes.id(node));
+            let address = nodes.address(node);
+            assert!(output.contains(&format!("copy of node {id}")), "{output}");
+            assert!(output.contains(&format!(" {address}\n")), "{output}");
+            assert!(output.contains("with an empty data directory"), "{output}");
+        }
+        assert_undisturbed(&nodes);
+
+        nodes.stop(1).unwrap();
+        let output = await_failure(start_copy(&nodes, &stopped));
+        let cause = format!("is an older copy of node {}", nodes.id(1));
+        assert!(output.contains(&cause), "{output}");
+        assert_undisturbed(&nodes);
+
+        nodes.configure(1).restart_elsewhere(1).unwrap();
+        nodes.await_health();
+        assert_undisturbed(&nodes);
+        load.verify(&nodes, 1);
+    });
+}
+
+/// As when a staging system is made from snapshots of the production volumes, and told of its own nodes.
+#[test]
+fn copies_of_all_nodes_do_not_harm_the_original_cluster() {
+    in_standalone_or_both(|mode| {
+        let mut nodes = Nodes::start(mode, 3);
+        let load = Load::start(&nodes);
+        let paths = [0, 1, 2].map(|node| snapshot(&nodes, node, &format!("copy-{node}")));
+        let ports = [(); 3].map(|()| cluster_port().unwrap());
+        let join = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
+        let options = nodes.options.clone().arguments(["--join", &join]);
+        let copies = [0, 1, 2].map(|node| options.clone().port(ports[node]).start(&paths[node]));
+        // Copies that find each other before a member has judged them form a cluster of their own.
+        for copy in copies.iter().flatten() {
+            await_that("the end of a copy, or a write", || {
+                let reply = copy
+                    .connect()
+                    .and_then(|mut it| it.call(&["SET", "staging", "1"]));
+                reply.is_ok_and(|it| it == Reply::ok()) || copy.output().contains("copy of node")
+            });
+        }
+        // A member that starts knows only what it has stored.
+        nodes.kill(0).unwrap();
+        nodes.restart(0);
+        nodes.await_health();
+        assert_undisturbed(&nodes);
+        assert_eq!(nodes.retry(0, "GET staging"), Reply::Nil);
+        load.verify(&nodes, 0);
+    });
+}

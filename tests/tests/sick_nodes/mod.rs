@@ -1,0 +1,80 @@
+//! Nodes that fail without dying: disks hang, processes freeze, single links drop, and volumes come back empty or old.
+//!
+//! A test waits for conditions and asserts no durations, so a busy machine only slows it down. The variations that take
+//! longest run only with `TRILITH_LONG=1`.
+#![cfg(target_os = "linux")]
+
+mod disks;
+mod late_writes;
+mod lineage;
+mod load;
+mod nodes;
+mod readiness;
+mod replacement;
+mod stalls;
+
+use std::thread;
+use std::time::Duration;
+
+use trilith_tests::cluster::await_some;
+use trilith_tests::{Client, Reply};
+
+const PATIENCE: Duration = Duration::from_secs(90);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    Standalone,
+    Cluster,
+}
+
+fn is_long() -> bool {
+    std::env::var_os("TRILITH_LONG").is_some()
+}
+
+/// Runs a scenario in both modes at once, since it mostly waits.
+fn in_both_modes(scenario: impl Fn(Mode) + Sync) {
+    thread::scope(|scope| {
+        for mode in [Mode::Standalone, Mode::Cluster] {
+            let (thread, scenario) = (thread::Builder::new().name(format!("{mode:?}")), &scenario);
+            thread.spawn_scoped(scope, move || scenario(mode)).unwrap();
+        }
+    });
+}
+
+/// Runs a scenario in standalone mode, and in a long run also in cluster mode.
+fn in_standalone_or_both(scenario: impl Fn(Mode) + Sync) {
+    match is_long() {
+        true => in_both_modes(scenario),
+        false => scenario(Mode::Standalone),
+    }
+}
+
+#[track_caller]
+fn await_that(what: &str, mut holds: impl FnMut() -> bool) {
+    await_some(what, PATIENCE, || holds().then_some(())).unwrap();
+}
+
+/// Asserts that something holds throughout a period.
+#[track_caller]
+fn assert_throughout(what: &str, period: Duration, mut holds: impl FnMut() -> bool) {
+    let violation = await_some(what, period, || (!holds()).then_some(()));
+    assert!(violation.is_err(), "it does not hold that {what}");
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+#[track_caller]
+fn call(client: &mut Client, line: &str) -> Reply {
+    client.call(&words(line)).unwrap()
+}
+
+#[track_caller]
+fn text(reply: Reply) -> String {
+    match reply {
+        Reply::Simple(text) | Reply::Error(text) => text,
+        Reply::Bulk(bytes) => String::from_utf8(bytes).unwrap(),
+        other => panic!("{other:?}"),
+    }
+}
