@@ -228,6 +228,7 @@ impl Server {
     /// The body of its response to `/readyz`: `ready`, or the reason why not.
     pub fn readiness(&self) -> io::Result<String> {
         let mut stream = TcpStream::connect(self.http)?;
+        stream.set_read_timeout(Some(Duration::from_secs(30)))?;
         stream
             .write_all(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
         let mut response = String::new();

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use super::standby::Standby;
 use super::{Config, Failure, Hint, LogFormat, Member, Server, human, mode, signalled};
 use crate::output::try_println;
 
@@ -10,15 +11,18 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a node in the foreground: prints the startup banner, then serves until a signal or `SHUTDOWN` stops it.
 pub fn serve(config: Config) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(config.thread_count())
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder
         .thread_stack_size(crate::threads::STACK_BYTES)
         .on_thread_start(crate::allocator::enable_thread_cache)
-        .enable_all()
-        .build()
+        .enable_all();
+    let (runtime, standby) = Standby::build(&mut builder, config.thread_count())
         .map_err(|error| Failure::of_runtime(&error))?;
     let mut server = runtime.block_on(Server::bind(config.clone()))?;
     let member = runtime.block_on(server.open())?;
+    let store = member.store().clone();
+    let watchdog = (standby.watch(move || store.oldest_operation()))
+        .map_err(|error| Failure::of_runtime(&error))?;
     // Until here, a stop signal exits at once: a replay, a recovery or the wait for other nodes may take long.
     let stop = signalled();
     match config.log_format {
@@ -39,6 +43,7 @@ pub fn serve(config: Config) -> Result<(), Failure> {
         }
     }
     let ended = runtime.block_on(server.run(member, stop));
+    drop(watchdog);
     // A task may hang on a stalled disk.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     ended

@@ -36,6 +36,7 @@ mod sensible;
 mod sentinel;
 mod sentinel_state;
 mod shared;
+mod standby;
 mod store;
 mod surroundings;
 #[cfg(test)]
