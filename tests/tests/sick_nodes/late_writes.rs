@@ -16,7 +16,7 @@ use crate::cluster_faults::proxies::Proxies;
 const FREEZE: Duration = Duration::from_secs(2);
 
 /// In cluster mode, every node leads some of this many keys.
-const KEYS: usize = 24;
+const KEYS: usize = 25;
 
 /// The ways to write a value. A test uses each for several keys.
 #[derive(Clone, Copy)]
@@ -25,6 +25,8 @@ enum Write {
     Transaction,
     Script,
     Push,
+    /// It would take the new value out of its queue.
+    BlockingPop,
 }
 
 /// A key, and how it is written.
@@ -32,7 +34,13 @@ struct Target(String, Write);
 
 impl Target {
     fn all(round: &str) -> Vec<Self> {
-        let writes = [Write::Set, Write::Transaction, Write::Script, Write::Push];
+        let writes = [
+            Write::Set,
+            Write::Transaction,
+            Write::Script,
+            Write::Push,
+            Write::BlockingPop,
+        ];
         let numbered = writes.into_iter().cycle().zip(0..KEYS);
         Vec::from_iter(numbered.map(|(write, number)| Self(format!("{round}-{number}"), write)))
     }
@@ -46,6 +54,7 @@ impl Target {
             Write::Transaction => vec![vec!["MULTI"], vec!["SET", key, "paid"], vec!["EXEC"]],
             Write::Script => vec![vec!["EVAL", script, "1", key]],
             Write::Push => vec![vec!["RPUSH", key, "paid"]],
+            Write::BlockingPop => vec![vec!["BLPOP", key, "1"]],
         };
         let bytes = Vec::from_iter(commands.iter().flat_map(|command| encode(command)));
         client.send(&bytes).unwrap();
@@ -54,7 +63,7 @@ impl Target {
 
     fn write_new(&self, nodes: &Nodes, node: usize) {
         let command = match self.1 {
-            Write::Push => "RPUSH",
+            Write::Push | Write::BlockingPop => "RPUSH",
             _ => "SET",
         };
         nodes.retry(node, &format!("{command} {} shipped", self.0));
@@ -63,10 +72,10 @@ impl Target {
     #[track_caller]
     fn assert_new(&self, nodes: &Nodes, node: usize) {
         let read = match self.1 {
-            Write::Push => format!("LINDEX {} -1", self.0),
+            Write::Push | Write::BlockingPop => format!("LINDEX {} -1", self.0),
             _ => format!("GET {}", self.0),
         };
-        assert_eq!(text(nodes.retry(node, &read)), "shipped", "{read}");
+        assert_eq!(nodes.retry(node, &read), Reply::bulk("shipped"), "{read}");
     }
 }
 

@@ -5,6 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use trilith_store::MaybeSync;
 
+/// A shorter wait for a leader is a handover, which a healthy node has too.
+pub const BRIEF_MS: u64 = 200;
+
 /// The connection of a client.
 pub trait Client: MaybeSync {
     /// Whether the client has closed its side, even if input is left to read. It is asked only after an outage, because

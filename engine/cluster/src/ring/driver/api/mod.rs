@@ -9,8 +9,8 @@ use bytes::Bytes;
 use super::open::{self, Opened};
 use super::response::{into_replies, into_reply};
 use super::{
-    Batch, BlockedStats, Client, Consistency, DataLimit, DriverOptions, DriverStats, Op, Parts,
-    Permit, RangeStatus, Service, Transport, View,
+    Batch, BlockedStats, Client, Consistency, DataLimit, DriverOptions, DriverStats, Failure, Op,
+    Parts, Permit, RangeStatus, Service, Transport, View,
 };
 use crate::ring::effect::Input;
 use crate::ring::ids::{NodeId, RangeId};
@@ -207,11 +207,19 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         )
     }
 
+    /// The reply to a blocking write whose client has hung up during an outage (rule 17). Such a command must not be run:
+    /// the element that it takes would be lost. `batch` is the client's.
+    pub fn reject_abandoned(&self, batch: &mut Batch, client: &dyn Client) -> Option<Reply> {
+        let is_abandoned = self.parts.dispatcher.is_abandoned(batch, client);
+        is_abandoned.then(|| Failure::Abandoned.into())
+    }
+
     /// Runs a command that [may block](Command::may_block): if it finds nothing, waits until it does or its timeout has
     /// passed. [`execute`](Self::execute) tries such a command only once.
     ///
-    /// `cancel` is first polled when the wait begins. Once it is ready, the wait ends with its reply, unless a pop that
-    /// is under way gets an element. Dropping the returned future instead may lose the elements of such pops.
+    /// `cancel` is first polled when the wait begins, or after a wait for a leader. Once it is ready, the wait ends with
+    /// its reply, unless a pop that is under way gets an element. Dropping the returned future instead may lose the
+    /// elements of such pops.
     pub async fn execute_blocking(
         &self,
         command: Command,

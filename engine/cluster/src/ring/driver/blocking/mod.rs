@@ -9,12 +9,13 @@ mod fairness;
 pub mod queues;
 mod waiters;
 
-use std::future::{pending, poll_fn};
+use std::future::{pending, poll_fn, ready};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use super::client::BRIEF_MS;
 use super::response::{into_replies, into_reply};
 use super::route::{CROSSSLOT, Route};
 use super::{Cluster, Consistency, Dispatcher, Env, Failure, Handles, Response, Shards};
@@ -92,13 +93,14 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             permit,
         };
         let ticket = self.waiters.join(request.clone());
-        if let Some(reply) = self.try_first(&request, &ticket).await {
+        let mut cancel = pin!(cancel);
+        if let Some(reply) = self.try_first(&request, &ticket, cancel.as_mut()).await {
             return reply;
         }
         ticket.begin_waiting();
         let end = pin!(async {
             let timeout = self.time_out(began, wait.timeout_ms);
-            until(pin!(cancel), timeout)
+            until(cancel, timeout)
                 .await
                 .err()
                 .unwrap_or(Reply::NullArray)
@@ -132,7 +134,12 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
 
     /// Answers a new client at once, if it need not wait. A pop is sent only if a key has more elements than waiting
     /// clients: it must not overtake them, and idle workers must not fill the log.
-    async fn try_first(&self, request: &Request, ticket: &Ticket<'_>) -> Option<Reply> {
+    async fn try_first(
+        &self,
+        request: &Request,
+        ticket: &Ticket<'_>,
+        cancel: Pin<&mut impl Future<Output = Reply>>,
+    ) -> Option<Reply> {
         let (wait, how) = (&request.wait, request.how);
         if matches!(wait.source, Source::List | Source::SortedSet) {
             let probes = wait
@@ -151,6 +158,13 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         }
         if let Some(denial) = request.denial() {
             return Some(denial);
+        }
+        // The client may have given up while the probes waited for a leader (rule 17).
+        if !self.cluster.is_single_node()
+            && self.env.now_ms() >= request.since_ms + BRIEF_MS
+            && let Err(reply) = until(cancel, ready(())).await
+        {
+            return Some(reply);
         }
         Wait::found(into_reply(self.execute_one(wait.command(), how).await))
     }

@@ -121,7 +121,9 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         let mut backlog = Backlog::new(client.is_some());
         backlog.responses.reserve_exact(routes.len());
         let caller = Caller::new(client.unwrap_or(&()), batch.is_abandoned);
-        self.check_client(batch, &caller);
+        if !self.cluster.is_single_node() && batch.commands.iter().any(Command::is_write) {
+            self.check_client(batch, &caller);
+        }
         let mut execution = Execution {
             batch,
             how,
@@ -153,12 +155,19 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         backlog.responses
     }
 
+    /// Whether a write that does not go through its client's batch has to be dropped, as those in the batch would be.
+    pub fn is_abandoned(&self, batch: &mut Batch, client: &dyn Client) -> bool {
+        let caller = Caller::new(client, batch.is_abandoned);
+        self.check_client(batch, &caller);
+        batch.is_abandoned = caller.is_gone();
+        batch.is_abandoned
+    }
+
     /// Checks whether the client has hung up, if an outage of this node may have delayed the writes of its batch.
     #[inline]
     fn check_client(&self, batch: &mut Batch, caller: &Caller<'_>) {
         if let Some(connected_ms) = &mut batch.connected_ms
             && !self.cluster.is_single_node()
-            && batch.commands.iter().any(Command::is_write)
             && let now_ms = self.env.now_ms()
             && self.env.outages.has_had_since(*connected_ms, now_ms)
             && !self.env.options.ring.breaks(Mutation::IgnoreHangUp)

@@ -2,13 +2,11 @@
 
 use super::Rounds;
 use super::backlog::Backlog;
+use crate::ring::driver::client::BRIEF_MS;
 use crate::ring::driver::response::RETRY_TIMEOUT_MS;
 use crate::ring::driver::{Caller, Failure, Kind, Op};
 use crate::ring::replica::Mutation;
 use trilith_store::{Runtime, Storage};
-
-/// A shorter wait for a leader is a handover, which a healthy node has too.
-const BRIEF_MS: u64 = 200;
 
 impl<S: Storage, R: Runtime> Rounds<S, R> {
     /// The deadline for the next attempt at writes of this size, whose turn came at `began_ms`.
