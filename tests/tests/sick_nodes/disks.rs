@@ -11,9 +11,11 @@ use trilith_tests::{ServerOptions, skip};
 /// A call waits while the file `CONTROL/PID.KIND` exists, for at most as many milliseconds as that file has bytes.
 const LIBRARY: &str = r#"
 #define _GNU_SOURCE
+#include <dirent.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -67,6 +69,13 @@ ssize_t pread64(int file, void *bytes, size_t length, off64_t offset) {
     return next_syscall(SYS_pread64, file, bytes, length, offset);
 }
 
+DIR *opendir(const char *path) {
+    DIR *(*next)(const char *) = dlsym(RTLD_NEXT, "opendir");
+    if (strncmp(path, "/proc/", 6) != 0)
+        delay("List");
+    return next(path);
+}
+
 /* While reads are delayed, nothing is found in the page cache. */
 long without_cache(long, long, long, long, long, long, long) __asm__("syscall");
 
@@ -87,6 +96,7 @@ pub enum Call {
     Sync,
     Write,
     Read,
+    List,
 }
 
 /// The disks of the servers that preload the library.

@@ -1,5 +1,6 @@
 //! A node whose disk hangs gives way and recovers by itself. One whose disk is merely slow keeps its ranges.
 
+use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -212,6 +213,23 @@ fn a_single_node_reports_its_stall_and_completes_the_write_afterwards() {
         }
         assert_eq!(nodes.call(0, "GET count"), Reply::bulk("2"));
     });
+}
+
+#[test]
+fn scrapes_of_a_stalled_node_leave_no_threads_waiting_for_its_disk() {
+    let Some(disks) = Disks::new() else { return };
+    let nodes = start(Mode::Standalone, 1, disks.server());
+    let (pid, mut client) = (nodes.pid(0), nodes.connect(0).unwrap());
+    disks.hang(pid, Call::Sync);
+    disks.hang(pid, Call::List);
+    client.send(b"SET key value\r\n").unwrap();
+    await_stall(&nodes, 0, "sync");
+    let threads = || fs::read_dir(format!("/proc/{pid}/task")).unwrap().count();
+    let before = threads();
+    for _ in 0..10 {
+        assert_eq!(nodes.metric(0, "disk_stalled"), 1);
+    }
+    assert!(threads() < before + 10);
 }
 
 /// With the default `appendfsync` and `stall-timeout`.

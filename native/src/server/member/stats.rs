@@ -19,6 +19,15 @@ impl Member {
     pub(in crate::server) async fn add_stats(&self, stats: &mut Stats) {
         stats.warning = self.warning();
         stats.disk_full |= stats.warning.is_some();
+        // A stalled disk would delay the metrics that report it, and keep a thread for each request.
+        if self.stall().is_none() {
+            self.add_disk_usage(stats).await;
+        }
+        stats.more.extend(self.metrics(&self.driver.stats()));
+        stats.more.extend(self.health_metrics());
+    }
+
+    async fn add_disk_usage(&self, stats: &mut Stats) {
         // With the log and the archive, where the file system tells.
         if let Some(bytes) = disk_usage::taken_bytes(self.dir.path()).await {
             stats.disk_bytes = bytes;
@@ -26,8 +35,6 @@ impl Member {
         stats.space.archived = disk_usage::taken_bytes(&self.dir.path().join("archive"))
             .await
             .unwrap_or(0);
-        stats.more.extend(self.metrics(&self.driver.stats()));
-        stats.more.extend(self.health_metrics());
     }
 
     fn health_metrics(&self) -> Vec<Figure> {
