@@ -11,6 +11,7 @@ use super::disks::{Call, Disks};
 use super::load::Load;
 use super::nodes::Nodes;
 use super::*;
+use crate::cluster_faults::proxies::Proxies;
 
 fn start(mode: Mode, count: usize, server: ServerOptions) -> Nodes {
     let server = server.arguments(["--stall-timeout", "2"]);
@@ -96,6 +97,25 @@ fn writes_go_on_while_a_node_hangs_in_a_write() {
         let with_threads = |server: ServerOptions| server.arguments(["--threads", threads]);
         survive_in_both_modes(|it| with_threads(it).appendfsync("everysec"), Call::Write);
     }
+}
+
+/// A write that hangs can have the same effect as the cut, if its thread was serving that follower's connection.
+#[test]
+fn a_stalled_leader_hands_over_although_it_reaches_only_one_follower() {
+    let Some(disks) = Disks::new() else { return };
+    let proxies = Proxies::new(3).unwrap();
+    let server = disks.server().appendfsync("everysec");
+    let server = server.arguments(["--stall-timeout", "2"]);
+    let cluster = ClusterOptions::default().machines(proxies.machines());
+    let nodes = Nodes::start_with(Mode::Standalone, 3, server, cluster);
+    let load = Load::start(&nodes);
+    proxies.cut_link(0, 1);
+    disks.hang(nodes.pid(0), Call::Sync);
+    await_that("the handover", || {
+        nodes.led_by(1).len() + nodes.led_by(2).len() > 0
+    });
+    load.await_progress(&[1, 2]);
+    load.verify(&nodes, 1);
 }
 
 #[test]

@@ -24,6 +24,9 @@ pub enum Standing {
     Fit,
     /// It has failed repeatedly, and takes over only from a leader that has to leave (rule 20).
     OnProbation,
+    /// Only other members reach it, so it can vote for one of them. This is reported only while this node's disk has
+    /// stalled, because the thread that hangs may be the one that serves a connection.
+    Detached,
     /// It must not lead, but can vote.
     Unfit,
     /// It must not lead, and may be unable to store a vote.

@@ -75,7 +75,11 @@ impl Replica {
                 && can_store_vote(member)
                 && (self.reaches(leadership, member) || is_ahead(member))
         };
-        self.log.configuration().elects(votes)
+        let is_detached = |member: Member| {
+            (leadership.followers.get(&member.node))
+                .is_some_and(|it| it.standing == Standing::Detached && it.nonce.is_none())
+        };
+        (self.log.configuration()).elects(|member| votes(member) || is_detached(member))
             && (!self.disk.is_stalled || self.best_successor().is_some())
     }
 

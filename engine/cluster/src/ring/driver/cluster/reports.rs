@@ -105,6 +105,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         // A node that is cut off itself would blame all others.
         let is_heard = |node: &NodeId| *node == self.env.id || reports.contains_key(node);
         let has_majority = 2 * map.active().filter(is_heard).count() > map.active().count();
+        let is_stalled = self.condition() == Condition::Stalled;
         let mut peers = Peers::default();
         for (&node, member) in self.members.lock().iter_mut() {
             let is_reached = is_heard(&node) || reports.values().any(|it| it.reaches(node));
@@ -126,6 +127,11 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             let skips = self.env.options.ring.breaks(Mutation::SkipProbation);
             let is_waiting = member.probation.is_waiting(now_ms) && !skips;
             peers.add(node, member, is_waiting, !silent.contains(&node));
+            let is_linked = || reports.get(&node).is_some_and(|it| it.reaches(self.env.id));
+            if is_stalled && is_reached && condition.is_some_and(Condition::is_fit) && !is_linked()
+            {
+                peers.standings.insert(node, Standing::Detached);
+            }
         }
         peers
     }
