@@ -1,6 +1,8 @@
 //! A new node at the address of a dead member is not ready while that member has votes (rule 19). An orchestrator would
 //! otherwise count it as a replacement, and stop the next node.
 
+use std::iter::successors;
+
 use super::{Health, Predecessor};
 use crate::ring::health::Condition;
 use crate::ring::ids::NodeId;
@@ -8,37 +10,47 @@ use crate::ring::meta::Map;
 use crate::ring::replica::{Mutation, Replica};
 use trilith_store::{Runtime, Storage};
 
-/// What this process has found out about its predecessor.
-#[derive(Clone, Copy, Default)]
+/// What this process has found out about its predecessors.
 pub(super) enum Succession {
-    #[default]
-    Unknown,
-    Follows(NodeId),
+    /// The members that it has seen at its address.
+    Follows(Vec<NodeId>),
     /// It has none, or one without votes. This is final: a later node at the same address must not make this one unready.
     Complete,
+}
+
+impl Default for Succession {
+    fn default() -> Self {
+        Self::Follows(Vec::new())
+    }
 }
 
 impl<S: Storage, R: Runtime> Health<S, R> {
     /// This node's predecessor, as long as that has votes.
     pub(super) fn voting_predecessor(&self, map: &Map) -> Option<Predecessor> {
         let (me, mut succession) = (self.env.id, self.succession.lock());
-        let known = match *succession {
+        let known = match &mut *succession {
             _ if self.env.options.ring.breaks(Mutation::ReadyBeforeVoting) => return None,
             Succession::Complete => return None,
-            Succession::Follows(node) => Some(node),
-            Succession::Unknown => None,
+            Succession::Follows(known) => known,
         };
         if let Some(node) = self.admin.predecessor(map) {
-            *succession = Succession::Follows(node);
+            if !known.contains(&node) {
+                known.push(node);
+            }
             return Some(match self.admin.will_replace(map) {
                 true => Predecessor::Awaited(node),
                 false => Predecessor::NeedsRemoval(node),
             });
         }
-        let mut replaced = map.replacements.replaced.iter();
-        let recorded = replaced.find_map(|(&dead, new)| (*new == Some(me)).then_some(dead));
-        let removed = recorded.or(known.filter(|node| map.removed.contains(node)));
-        let voting = removed.filter(|node| match self.cluster.absent_voters() {
+        // A predecessor may have been lost before it had taken over from its own.
+        let replaced = &map.replacements.replaced;
+        let replaced_by = |node: &NodeId| {
+            (replaced.iter()).find_map(|(&dead, new)| (*new == Some(*node)).then_some(dead))
+        };
+        let recorded = successors(replaced_by(&me), replaced_by).take(replaced.len());
+        let named = known.iter().copied();
+        let mut removed = recorded.chain(named.filter(|node| map.removed.contains(node)));
+        let voting = removed.find(|node| match self.cluster.absent_voters() {
             Some(absent) => absent.contains(node),
             None => self.lacks_votes(map),
         });

@@ -74,6 +74,30 @@ fn a_new_node_is_not_ready_while_its_predecessor_has_the_vote() {
 }
 
 #[test]
+fn a_new_node_is_not_ready_while_the_predecessor_of_its_predecessor_has_the_vote() {
+    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    cluster.replaces = true;
+    let moving = cluster.map(0).moving;
+    let paused = true;
+    cluster.propose(Proposal::Moving(crate::ring::meta::Moving {
+        paused,
+        ..moving
+    }));
+    let [first, _] = [(); 2].map(|()| {
+        let dead = cluster.wipe(2);
+        cluster.await_map("it is replaced", |map| map.removed.contains(&dead));
+        dead
+    });
+    cluster.pass(5_000);
+    assert!(cluster.range(0, 0).unwrap().voters.contains(&first));
+    assert_eq!(cluster.condition(2), Condition::Replacing);
+    cluster.propose(Proposal::Moving(moving));
+    cluster.await_all_ready();
+    cluster.kill(0);
+    assert!(cluster.writes_within(1, 8_000));
+}
+
+#[test]
 fn a_replacement_needs_ten_seconds_of_silence_and_a_majority() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
     cluster.replaces = true;
