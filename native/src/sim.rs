@@ -96,7 +96,8 @@ pub struct SimArgs {
 
     /// Faults to inject: `all`, `none`, or a comma-separated list of loss, delay, duplicate, reorder, clog, one-way,
     /// partition, pause, crash, power, bit-rot, state-rot, eio, enospc, slow-disk, clock-jump, clock-skew, clock-step,
-    /// disk-swap, members, starve. Faults that the quorums cannot tolerate are skipped unless `--beyond` is set.
+    /// disk-swap, members, starve, stall, freeze, link, wipe, replace-after, rollback, clone. Faults that the quorums cannot
+    /// tolerate are skipped unless `--beyond` is set.
     #[arg(long, default_value = "all", value_name = "LIST")]
     pub faults: String,
 

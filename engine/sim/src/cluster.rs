@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use super::TestRuntime;
 use super::digest::Digest;
 use super::invariants::Invariants;
@@ -14,7 +16,8 @@ use super::machine::Machine;
 use super::network::Network;
 use super::proposals::Proposals;
 use super::wire::{Node, Output, Outputs, Wire};
-use trilith_cluster::ring::driver::{Driver, DriverOptions, Opened, Start};
+use trilith_cluster::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
+use trilith_cluster::ring::lineage::Lineage;
 use trilith_cluster::ring::meta::{Map, Proposal};
 use trilith_cluster::ring::placement::Table;
 #[cfg(not(target_os = "unknown"))]
@@ -23,7 +26,7 @@ use trilith_cluster::ring::{NodeId, Quorum};
 use trilith_redis::Mode;
 use trilith_store::random::Random;
 use trilith_store::storage::faulty::CrashMode;
-use trilith_store::{MaybeSend, Result, Runtime, Work};
+use trilith_store::{FaultyStorage, MaybeSend, Result, Runtime, Work};
 
 /// Owns a [`Cluster`], and handles its scheduled events and the output of its nodes.
 pub(super) trait Controller: Sized {
@@ -33,6 +36,8 @@ pub(super) trait Controller: Sized {
     const TICK_US: u64;
     /// Whether nodes also report what each replica logs and applies.
     const OBSERVES_REPLICAS: bool;
+    /// Whether machines keep a [`Directory`](super::directory::Directory).
+    const KEEPS_DIRECTORIES: bool;
 
     fn cluster(&mut self) -> &mut Cluster<Self>;
 
@@ -137,7 +142,8 @@ impl<C: Controller> Cluster<C> {
         let map = initial_map(&self.machines, quorum, ranges)?.in_mode(self.mode());
         for (index, store) in stores.into_iter().enumerate() {
             self.machines[index].start = Start::FoundTogether { map: map.clone() };
-            let start = Driver::start(store, Arc::new(self.wire(index)), self.node_options(index));
+            let (wire, options) = (Arc::new(self.wire(index)), self.node_options(index));
+            let start = start_opened(store, wire, options, self.lineage(index));
             let result = self.runtime.block_on(start);
             self.finish_boot(index, &result);
             result?;
@@ -154,8 +160,19 @@ impl<C: Controller> Cluster<C> {
         Wire::new(&self.outputs, index, self.machines[index].life)
     }
 
-    fn node_options(&self, index: usize) -> DriverOptions {
+    /// A process that belongs to no machine.
+    pub(super) fn new_process(&self) -> TestRuntime {
+        self.runtime.process()
+    }
+
+    fn lineage(&self, index: usize) -> Option<Arc<Mutex<Lineage>>> {
+        C::KEEPS_DIRECTORIES.then(|| Arc::clone(&self.machines[index].directory.lineage))
+    }
+
+    pub(super) fn node_options(&self, index: usize) -> DriverOptions {
         DriverOptions {
+            replaces: self.machines[index].replaces,
+            sightings: self.machines[index].directory.sightings.clone(),
             address: self.machines[index].address(),
             start: self.machines[index].start.clone(),
             observer: Some(Arc::new(self.wire(index))),
@@ -193,11 +210,9 @@ impl<C: Controller> Cluster<C> {
         let disk = machine.paced_disk(self.random.next());
         let process = machine.process.clone();
         let (wire, options) = (self.wire(index), self.node_options(index));
+        let lineage = self.lineage(index);
         self.machines[index].process.spawn(Work::Ring, async move {
-            let start = async {
-                let store = Opened::open(disk, process, options.store.clone()).await?;
-                Driver::start(store, Arc::new(wire.clone()), options).await
-            };
+            let start = start(disk, process, Arc::new(wire.clone()), options, lineage);
             wire.emit(Output::Started(start.await));
         });
     }
@@ -210,6 +225,9 @@ impl<C: Controller> Cluster<C> {
             // Replicas that group entries differently must end with the same bytes, which scrubs check.
             let entries = [1, 2, 5, 256][(index + machine.life as usize) % 4];
             node.store().ranges().set_max_step_entries(entries);
+            if let Some(map) = (machine.directory.map.as_ref()).filter(|_| C::KEEPS_DIRECTORIES) {
+                node.remind(map);
+            }
             (machine.id, machine.node) = (Some(node.id()), Some(node.clone()));
         }
     }
@@ -220,7 +238,23 @@ impl<C: Controller> Cluster<C> {
         if let Some(node) = machine.id {
             self.outputs.set_up(node, false);
         }
+        if C::KEEPS_DIRECTORIES {
+            // A server stores each map durably before it uses it.
+            if let Some(map) = machine.node.as_ref().and_then(|it| it.view().map.clone()) {
+                machine.directory.map = Some(map);
+            }
+            if mode.loses_power() {
+                machine.directory.lose_power();
+            }
+        }
         machine.crash(mode);
+    }
+
+    /// Tells a machine's transport whether it has a connection to another machine.
+    pub(super) fn set_connected(&self, index: usize, peer: usize, is_connected: bool) {
+        if let Some(node) = self.machines[peer].id {
+            self.outputs.set_connected(index, node, is_connected);
+        }
     }
 
     /// Runs a task on a machine's node, and passes its result to [`Controller::handle_output`].
@@ -310,6 +344,32 @@ impl<C: Controller> Drop for Cluster<C> {
         self.runtime.kill_all();
         self.machines.iter_mut().for_each(Machine::end_tasks);
     }
+}
+
+/// Starts a node on a disk, and adds that start to the lineage if one is kept.
+pub(super) async fn start(
+    disk: FaultyStorage,
+    process: TestRuntime,
+    transport: Arc<dyn Transport>,
+    options: DriverOptions,
+    lineage: Option<Arc<Mutex<Lineage>>>,
+) -> Result<Node> {
+    let store = Opened::open(disk, process, options.store.clone()).await?;
+    start_opened(store, transport, options, lineage).await
+}
+
+fn start_opened(
+    store: Opened<FaultyStorage, TestRuntime>,
+    transport: Arc<dyn Transport>,
+    mut options: DriverOptions,
+    lineage: Option<Arc<Mutex<Lineage>>>,
+) -> impl Future<Output = Result<Node>> {
+    if let Some(lineage) = lineage {
+        let mut lineage = lineage.lock();
+        store.record_start(&mut lineage);
+        options.lineage = lineage.clone();
+    }
+    Driver::start(store, transport, options)
 }
 
 fn initial_map(machines: &[Machine], quorum: Quorum, ranges: u16) -> Result<Map> {

@@ -3,7 +3,7 @@
 //! that may block. No client may call `Driver::execute`, which the server does not use for its clients' commands.
 
 use super::wire::Node;
-use trilith_cluster::ring::driver::{Batch, Consistency};
+use trilith_cluster::ring::driver::{Batch, Client, Consistency};
 use trilith_redis::command::{Command, Encoder, Protocol, Reply, ReplyStream};
 use trilith_redis::resp::read_reply;
 
@@ -17,9 +17,20 @@ pub(super) async fn execute_observed(
     node: &Node,
     pipeline: Vec<Command>,
     how: Consistency,
+    observe: impl FnMut(&Reply),
+) -> Vec<Reply> {
+    execute_for((&(), node.new_batch()), node, pipeline, how, observe).await
+}
+
+/// Like [`execute_observed`], for a client that may hang up, and the batch that its connection began with.
+pub(super) async fn execute_for(
+    (client, mut batch): (&dyn Client, Batch),
+    node: &Node,
+    pipeline: Vec<Command>,
+    how: Consistency,
     mut observe: impl FnMut(&Reply),
 ) -> Vec<Reply> {
-    let (mut batch, mut replies) = (Batch::default(), Vec::new());
+    let mut replies = Vec::new();
     for command in pipeline {
         match batch.is_empty().then(|| execute_now(node, &command, how)) {
             Some(Some(reply)) => replies.push(reply),
@@ -31,7 +42,7 @@ pub(super) async fn execute_observed(
         ..how
     };
     while !batch.is_empty() {
-        for reply in node.execute_some(&mut batch, how, &()).await {
+        for reply in node.execute_some(&mut batch, how, client).await {
             observe(&reply);
             replies.push(receive(reply).await);
         }

@@ -52,28 +52,56 @@ named_enum! {
         Members => "members",
         /// A machine is overloaded: flushes, and perhaps compactions, get no processor time while the node serves.
         Starve => "starve",
+        /// A disk's syncs, writes, reads or all of its operations hang.
+        Stall => "stall",
+        /// A process stops running, often for longer than a write may take.
+        Freeze => "freeze",
+        /// The link between two machines loses or holds back everything for seconds, in one direction or both.
+        Link => "link",
+        /// A machine comes back with an empty disk, and its new node replaces the old one without an operator.
+        Wipe => "wipe",
+        /// A machine is down for longer than `replace-after`, and then returns with its old disk.
+        ReplaceAfter => "replace-after",
+        /// A machine's disk is copied, and later replaced by that copy.
+        Rollback => "rollback",
+        /// A machine's disk is copied, and the copy is later started at another address.
+        Clone => "clone",
     }
 }
 
 impl FaultKind {
-    /// Its longest duration in milliseconds.
-    fn max_duration_ms(self) -> u64 {
+    /// Its shortest duration in milliseconds.
+    fn min_duration_ms(self) -> u64 {
+        match self {
+            Self::Freeze | Self::ReplaceAfter => 3_000,
+            _ => 50,
+        }
+    }
+
+    /// By how many milliseconds it may last longer.
+    fn spread_ms(self) -> u64 {
         match self {
             Self::Loss | Self::Delay | Self::Duplicate | Self::Reorder => 2_000,
             Self::Clog | Self::OneWay | Self::Partition => 1_200,
             Self::Pause => 1_500,
-            Self::Crash | Self::Power | Self::DiskSwap | Self::Eio => 800,
+            Self::Crash | Self::Power | Self::DiskSwap | Self::Wipe | Self::Eio => 800,
             Self::Enospc | Self::SlowDisk => 1_200,
             Self::ClockJump | Self::ClockSkew | Self::ClockStep => 3_000,
             Self::BitRot | Self::StateRot | Self::Members => 100,
             // Longer than requests to destroy replicas gather.
             Self::Starve => 5_000,
+            Self::Stall | Self::ReplaceAfter | Self::Rollback | Self::Clone => 7_000,
+            // Longer than a patient client waits.
+            Self::Freeze | Self::Link => 10_000,
         }
     }
 
     /// Whether it removes a node for good, or changes which nodes hold a range.
     pub(super) fn changes_members(self) -> bool {
-        matches!(self, Self::DiskSwap | Self::BitRot | Self::Members)
+        matches!(
+            self,
+            Self::DiskSwap | Self::BitRot | Self::Members | Self::Wipe | Self::ReplaceAfter
+        )
     }
 
     /// How often it comes, compared with others: severe faults come less often.
@@ -81,6 +109,7 @@ impl FaultKind {
         match self {
             Self::Power | Self::Crash | Self::Members => 4,
             Self::BitRot | Self::StateRot | Self::Eio | Self::Enospc => 1,
+            Self::Freeze | Self::Wipe | Self::ReplaceAfter => 1,
             // These have a schedule of their own.
             Self::ClockStep => 0,
             _ => 2,
@@ -139,7 +168,12 @@ impl Fault {
                 is_it
             });
             if let Some(&kind) = chosen {
-                faults.push(Self::draw(kind, at_ms, &mut random));
+                let fault = Self::draw(kind, at_ms, &mut random);
+                faults.push(fault);
+                // Progress is checked only while a sick machine is the only fault.
+                if matches!(kind, FaultKind::Stall | FaultKind::Freeze) && random.coin() {
+                    at_ms += fault.for_ms;
+                }
             }
             at_ms += 1 + random.below(2 * BETWEEN_MS);
         }
@@ -152,7 +186,7 @@ impl Fault {
     fn draw(kind: FaultKind, at_ms: u64, random: &mut Random) -> Self {
         Self {
             at_ms,
-            for_ms: 50 + random.below(kind.max_duration_ms()),
+            for_ms: kind.min_duration_ms() + random.below(kind.spread_ms()),
             kind,
             seed: random.next() >> 32,
         }

@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::directory::Directory;
 use super::faults::{Fault, FaultKind};
 use super::machine::poll_now;
 use super::network::{ALL_MACHINES, LinkFault};
@@ -23,6 +24,8 @@ pub(super) enum Undo {
     /// Only if it is still the same process.
     Resume(usize, u64),
     Disk(usize),
+    Stall(usize),
+    ReplaceAfter,
     Drift(usize),
     ClockStep,
     Starve(usize),
@@ -71,10 +74,12 @@ impl Simulation {
                 let id = network.begin_between(LinkFault::Cut, some | 1, !(some | 1));
                 Some(Undo::Link(id))
             }
-            FaultKind::Pause => {
+            FaultKind::Link => self.break_link(index, random),
+            FaultKind::Pause | FaultKind::Freeze => {
                 let machine = &mut self.cluster.machines[index];
                 (machine.node.is_some() && !machine.is_paused).then(|| {
                     machine.pause();
+                    self.clients.note_pause(index, self.cluster.now_us);
                     Undo::Resume(index, machine.life)
                 })
             }
@@ -121,7 +126,27 @@ impl Simulation {
                 }
                 Some(Undo::Starve(index))
             }
+            FaultKind::Stall => self.stall(index, random),
+            FaultKind::Wipe => self.wipe(index, fault),
+            FaultKind::ReplaceAfter => self.abandon(index, fault),
+            // These count as faults once the copy is used.
+            FaultKind::Rollback | FaultKind::Clone => {
+                self.back_up(index, fault, random.fork());
+                None
+            }
         }
+    }
+
+    /// Breaks the link from a machine to one other. TCP would deliver what was sent meanwhile, unless it gives up.
+    fn break_link(&mut self, index: usize, random: &mut Random) -> Option<Undo> {
+        let count = self.cluster.machines.len();
+        let other = (count > 1).then(|| (index + 1 + random.index(count - 1)) % count)?;
+        let fault = [LinkFault::Cut, LinkFault::Clog][random.index(2)];
+        let network = &mut self.cluster.network;
+        Some(Undo::Link(match random.coin() {
+            true => network.begin(fault, 1 << index, 1 << other),
+            false => network.begin_between(fault, 1 << index, 1 << other),
+        }))
     }
 
     /// Ends a fault.
@@ -132,12 +157,12 @@ impl Simulation {
                 self.deliver(released);
             }
             Some(Undo::Resume(index, life)) => {
-                let machine = &mut self.cluster.machines[index];
-                if machine.life == life && machine.is_paused {
-                    machine.resume();
+                if self.cluster.machines[index].life == life {
+                    self.resume(index);
                 }
             }
-            Some(Undo::Disk(index)) => self.repair_disk(index),
+            Some(Undo::Disk(index) | Undo::Stall(index)) => self.repair_disk(index),
+            Some(Undo::ReplaceAfter) => self.health.replacements.end(),
             Some(Undo::Starve(index)) => self.cluster.machines[index].unstarve(),
             Some(Undo::Drift(index)) => {
                 self.drifts_ms.remove(&index);
@@ -152,11 +177,20 @@ impl Simulation {
         }
     }
 
+    fn resume(&mut self, index: usize) {
+        if self.cluster.machines[index].is_paused {
+            self.cluster.machines[index].resume();
+            self.clients.note_resumption(index, self.cluster.now_us);
+        }
+    }
+
     pub(super) fn repair_disk(&mut self, index: usize) {
         let machine = &self.cluster.machines[index];
         machine.slowness.store(1, Relaxed);
         machine.disk.set_full(false);
         machine.disk.set_plan(Plan::new());
+        machine.disk.set_cold_reads(false);
+        machine.disk.release_all();
         self.steward.failing.remove(&index);
     }
 
@@ -207,15 +241,22 @@ impl Simulation {
         Some(Undo::Nothing)
     }
 
-    /// Replaces a machine's disk: it comes back as a new node with an empty disk.
+    /// Replaces a machine's disk: it comes back as a new node with an empty disk, and the operator removes the old one.
     pub(super) fn swap_disk(&mut self, index: usize, for_ms: u64) {
+        let old = self.empty_disk(index, for_ms);
+        self.steward.dead.extend(old);
+    }
+
+    /// Restarts a machine with an empty disk. Returns the node that it had.
+    pub(super) fn empty_disk(&mut self, index: usize, for_ms: u64) -> Option<NodeId> {
         self.kill(index, CrashMode::PowerLoss, for_ms);
-        let contacts = self.cluster.contacts(index);
-        if let Some(old) = self.cluster.machines[index].wipe(contacts) {
-            self.cluster.invariants.rot.is_gone(old);
-            self.steward.dead.push(old);
-        }
         self.steward.rotten.take_if(|rotten| *rotten == index);
+        let contacts = self.cluster.contacts(index);
+        let machine = &mut self.cluster.machines[index];
+        (machine.directory, machine.replaces) = (Directory::default(), false);
+        let old = machine.wipe(contacts)?;
+        self.cluster.invariants.rot.is_gone(old);
+        Some(old)
     }
 
     fn rot(&mut self, index: usize, random: &mut Random) -> Option<Undo> {
@@ -318,15 +359,15 @@ impl Simulation {
         let released = self.cluster.network.heal(self.cluster.now_us);
         self.deliver(released);
         self.drifts_ms.clear();
+        self.health.replacements.end();
+        self.health.copies.discard_backups();
         self.end_clock_steps();
         for index in 0..self.cluster.machines.len() {
             self.repair_disk(index);
             let machine = &mut self.cluster.machines[index];
             machine.unstarve();
             machine.skew(-machine.skew_ms);
-            if machine.is_paused {
-                machine.resume();
-            }
+            self.resume(index);
             if self.steward.rotten == Some(index) {
                 // The operator replaces the disk that the scrubber has reported.
                 self.swap_disk(index, 50);

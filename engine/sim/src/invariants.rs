@@ -296,6 +296,13 @@ impl Invariants {
         facts.copies.entry(node).or_default().last = Some(LogId::default());
     }
 
+    /// Forgets what a node has made durable, as its disk was replaced by an older copy.
+    pub(super) fn roll_back(&mut self, node: NodeId) {
+        for facts in self.ranges.values_mut() {
+            facts.copies.remove(&node);
+        }
+    }
+
     /// Records that a replica has applied entries.
     pub(super) fn applied(
         &mut self,

@@ -1,7 +1,9 @@
 //! The verdict: the checkers' findings on what clients saw, and whether replicas are equal in the end.
 
+use super::checkers::overtaking::{self, Doubt};
 use super::checkers::{
-    Key, Op, Outcome as Ended, Reply as Seen, Value, Verdict, durability, expiry, linearizable,
+    History, Key, Op, OpId, Outcome as Ended, Reply as Seen, Value, Verdict, durability, expiry,
+    linearizable,
 };
 use super::cluster::Cluster;
 use super::keys::Kind;
@@ -15,6 +17,8 @@ use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// Choices that a search for an order may make.
 const BUDGET: u64 = 2_000_000;
+/// A write is appended within this time of its arrival, or never. The values here are too small to earn any slack.
+const WRITE_BOUND_US: u64 = 5_000_000;
 /// The client that reads everything in the end.
 const LAST_CLIENT: u32 = u32::MAX;
 
@@ -35,11 +39,14 @@ impl Simulation {
             true => self.broken_guarantees(&lost, &verdict),
             false => Vec::new(),
         };
+        wrong.extend(late_writes(
+            history,
+            &self.clients.doubts,
+            self.setup.promises(),
+        ));
         let unnamed = self.unnamed(&lost);
         // After a restart, a process no longer has in memory what is in its tables, so it cannot list those writes.
-        let forgets = |kind: &str| {
-            ["crash", "power", "eio", "enospc", "disk-swap", "bit-rot"].contains(&kind)
-        };
+        let forgets = |kind: &str| ["crash", "clone"].contains(&kind) || takes_files(kind);
         if !self.inflicted.keys().any(|kind| forgets(kind)) {
             wrong.extend(unnamed.iter().cloned());
         }
@@ -61,6 +68,9 @@ impl Simulation {
             evicted: commands().map(Commands::evicted).sum(),
             expired_fields: commands().map(Commands::expired_fields).sum(),
             transactions,
+            unknown: self.clients.doubts.len() as u64,
+            replaced: (self.cluster.newest_map())
+                .map_or(0, |map| map.replacements.replaced.len() as u64),
             lost: lost.len() as u64,
             unnamed: unnamed.len() as u64,
             stale: stale.len() as u64,
@@ -145,8 +155,6 @@ impl Simulation {
 
     /// Lost writes that no lost-writes file lists.
     fn unnamed(&self, lost: &[durability::LostWrite]) -> Vec<String> {
-        let takes_files =
-            |kind: &str| ["disk-swap", "bit-rot", "power", "eio", "enospc"].contains(&kind);
         if self.inflicted.keys().any(|kind| takes_files(kind)) {
             return Vec::new();
         }
@@ -177,6 +185,31 @@ impl Simulation {
         }
         unnamed
     }
+}
+
+/// Whether a kind of fault may destroy a lost-writes file.
+fn takes_files(kind: &str) -> bool {
+    let of_disks = ["disk-swap", "bit-rot", "power", "eio", "enospc"];
+    of_disks.contains(&kind) || ["wipe", "replace-after", "rollback"].contains(&kind)
+}
+
+/// Describes the writes with an unknown outcome that have overtaken later ones. No quorum allows that.
+pub(super) fn late_writes(
+    history: &History,
+    doubts: &SortedMap<OpId, Doubt>,
+    trusts_reads: bool,
+) -> Vec<String> {
+    let rules = overtaking::Rules {
+        bound_us: WRITE_BOUND_US,
+        trusts_reads,
+    };
+    let describe = |found: overtaking::Overtaking| {
+        let [late, overtaken] = [found.late, found.overtaken].map(|op| &history.operations()[op]);
+        let doubt = doubts.get(&found.late);
+        format!("a write took effect after a later one: {late:?} ({doubt:?}) follows {overtaken:?}")
+    };
+    let found = overtaking::check(history, doubts, rules);
+    found.into_iter().map(describe).collect()
 }
 
 /// The leader's reply to a read, if there is a leader; a replica with another reply is a violation.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker};
 
 use super::TestRuntime;
+use super::directory::Directory;
 use super::disk::paced;
 use super::named_enum::named_enum;
 use super::wire::Node;
@@ -27,6 +28,7 @@ pub(super) struct Machine {
     /// Its node, running or not; none until a fresh disk has been opened.
     pub(super) id: Option<NodeId>,
     pub(super) disk: FaultyStorage,
+    pub(super) directory: Directory,
     /// A factor on the delays of its disk.
     pub(super) slowness: Arc<AtomicU64>,
     pub(super) process: TestRuntime,
@@ -44,6 +46,8 @@ pub(super) struct Machine {
     pub(super) backlog: Vec<Packet>,
     /// How its node starts on a disk that belongs to no cluster.
     pub(super) start: Start,
+    /// Whether such a node replaces the member that had its address.
+    pub(super) replaces: bool,
 }
 
 /// An empty disk.
@@ -60,6 +64,7 @@ impl Machine {
             number,
             id: None,
             disk: blank_disk(),
+            directory: Directory::default(),
             slowness: Arc::new(AtomicU64::new(1)),
             process: runtime.process(),
             life: 0,
@@ -71,6 +76,7 @@ impl Machine {
             skew_ms: 0,
             backlog: Vec::new(),
             start,
+            replaces: false,
         }
     }
 

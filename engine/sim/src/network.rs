@@ -29,6 +29,12 @@ struct Rule {
     to: u64,
 }
 
+impl Rule {
+    fn covers(&self, from: usize, to: usize) -> bool {
+        (self.from >> from) & (self.to >> to) & 1 == 1
+    }
+}
+
 /// A packet with its destination machine and arrival time.
 pub(super) struct Arrival {
     pub(super) at_us: u64,
@@ -115,6 +121,14 @@ impl Network {
         self.held.clear();
     }
 
+    /// Whether packets get through between two machines, in both directions.
+    pub(super) fn is_open(&self, one: usize, other: usize) -> bool {
+        !self.rules.iter().any(|rule| {
+            matches!(rule.fault, LinkFault::Cut | LinkFault::Clog)
+                && (rule.covers(one, other) || rule.covers(other, one))
+        })
+    }
+
     /// Sends a packet. It arrives once, twice or not at all.
     pub(super) fn send(
         &mut self,
@@ -125,10 +139,7 @@ impl Network {
     ) -> Vec<Arrival> {
         let (mut loss, mut delay_us, mut duplication, mut reorders) = (0, 0, 0, false);
         let mut clog = None;
-        for rule in &self.rules {
-            if (rule.from >> from) & 1 == 0 || (rule.to >> to) & 1 == 0 {
-                continue;
-            }
+        for rule in self.rules.iter().filter(|rule| rule.covers(from, to)) {
             match rule.fault {
                 LinkFault::Loss(permille) => loss = loss.max(permille),
                 LinkFault::Delay(us) => delay_us = delay_us.max(us),

@@ -22,11 +22,12 @@ pub(super) struct Proposals {
 }
 
 impl Proposals {
-    /// Queues a proposal. It replaces an equal one, and a quorum change replaces any earlier quorum change.
+    /// Queues a proposal. It replaces an equal one, and a change of a setting replaces any earlier one.
     pub(super) fn add(&mut self, proposal: Proposal) {
         self.pending
             .retain(|pending| match (&pending.proposal, &proposal) {
-                (Proposal::Quorum(_), Proposal::Quorum(_)) => false,
+                (Proposal::Quorum(_), Proposal::Quorum(_))
+                | (Proposal::ReplaceAfter(_), Proposal::ReplaceAfter(_)) => false,
                 (old, new) => old != new,
             });
         self.last_id += 1;

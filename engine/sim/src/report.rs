@@ -29,6 +29,10 @@ pub struct Report {
     pub expired_fields: u64,
     /// The results of the clients that run multi-key transactions.
     pub transactions: TransactionCounts,
+    /// Writes with an unknown outcome, each of which was checked against the later ones.
+    pub unknown: u64,
+    /// Members that the cluster has replaced without an operator.
+    pub replaced: u64,
     /// Acknowledged writes that are gone.
     pub lost: u64,
     /// Of these, writes that no lost-writes file lists.

@@ -143,6 +143,9 @@ impl Setup {
         }
         match kind {
             FaultKind::DiskSwap | FaultKind::BitRot | FaultKind::StateRot => !alone,
+            FaultKind::Wipe | FaultKind::ReplaceAfter => !alone,
+            // A node that joins meanwhile is no witness, and one that dies is a second loss.
+            FaultKind::Rollback => !alone && self.scenario == Scenario::Storm,
             FaultKind::Power | FaultKind::Eio | FaultKind::Enospc => {
                 !alone || self.sync == Sync::Always
             }

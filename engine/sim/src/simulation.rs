@@ -8,6 +8,7 @@ use super::clock_steps::ClockSteps;
 use super::cluster::{Cluster, Controller};
 use super::faults::Fault;
 use super::growth::Growth;
+use super::health::{DIAL_INTERVAL_US, Health};
 use super::inflict::Undo;
 use super::invariants::Invariants;
 use super::machine::Machine;
@@ -52,6 +53,8 @@ pub struct Progress {
 pub(super) enum Event {
     /// A packet arrives at a machine.
     Packet(usize, Packet),
+    /// Processes that are not connected try to connect.
+    Dial,
     /// A process starts, unless the machine has crashed again since this was scheduled.
     Boot { index: usize, life: u64 },
     /// An event for a client, valid only while the client has this serial number.
@@ -81,6 +84,7 @@ pub struct Simulation {
     pub(super) apps: Apps,
     pub(super) transactions: Transactions,
     pub(super) steward: Steward,
+    pub(super) health: Health,
     /// What to undo when a fault is over.
     pub(super) undo: SortedMap<usize, Undo>,
     pub(super) inflicted: SortedMap<&'static str, u64>,
@@ -118,6 +122,7 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
             mutation: setup.mutation,
             ..replica::Options::default()
         },
+        stall_timeout: Duration::from_secs(1),
         scrub_every: Duration::from_millis(500),
         wal_retention: [1 << 30, 0, 0, 64 << 10][(setup.seed % 4) as usize],
         // Small, so that there are several.
@@ -166,8 +171,9 @@ impl Simulation {
             cluster.schedule_at(fault.at_ms * 1000, Event::FaultStart(position));
         }
         cluster.schedule_at(1_000_000, Event::Steward);
+        cluster.schedule_after(DIAL_INTERVAL_US, Event::Dial);
         let grows = setup.scenario == Scenario::Grow;
-        Self {
+        let mut simulation = Self {
             growth: grows.then(|| Growth::new(setup.quorum, setup.nodes, !faults.is_empty())),
             setup,
             cluster,
@@ -178,12 +184,15 @@ impl Simulation {
             apps,
             transactions,
             steward: Steward::default(),
+            health: Health::default(),
             undo: SortedMap::new(),
             inflicted: SortedMap::new(),
             drifts_ms: SortedMap::new(),
             last_drift_ms: 0,
             clock_steps: ClockSteps::default(),
-        }
+        };
+        simulation.dial();
+        simulation
     }
 
     /// Runs all events up to a time.
@@ -193,10 +202,11 @@ impl Simulation {
     }
 
     fn send(&mut self, from: usize, packet: Packet) {
-        let cluster = &mut self.cluster;
-        let Some(to) = cluster.index_of(packet.to) else {
+        let to = self.cluster.index_of(packet.to);
+        let Some(to) = to.filter(|&to| self.are_connected(from, to)) else {
             return;
         };
+        let cluster = &mut self.cluster;
         cluster.digest.add_packet(cluster.now_us, &packet);
         cluster.invariants.sent(&packet);
         let arrivals = cluster.network.send(cluster.now_us, from, to, packet);
@@ -216,6 +226,7 @@ impl Simulation {
         let machine = &cluster.machines[index];
         let has_key = |key| machine.read(&Command::Get(key)) != Some(Reply::Null);
         cluster.invariants.rot.is_replayed(id, has_key);
+        self.dial();
     }
 
     /// Moves the clocks that run fast or slow.
@@ -271,7 +282,7 @@ impl Simulation {
     /// Waits until every range is in place with equal replicas. Returns how long that took.
     fn await_convergence(&mut self) -> u64 {
         let since_ms = self.cluster.now_ms();
-        let mut led_ms = 0;
+        let (mut led_ms, heal_ms) = (0, HEAL_MS + self.health.replacements.delay_ms());
         loop {
             self.run_to(self.cluster.now_ms() + 50);
             let took_ms = self.cluster.now_ms() - since_ms;
@@ -283,7 +294,7 @@ impl Simulation {
                 Ok(()) if self.clients.are_idle() => return took_ms,
                 Err(why) if self.cluster.invariants.violations().is_empty() => {
                     let is_led = took_ms < LED_MS || took_ms < led_ms + HANDOVER_MS;
-                    if !is_led || took_ms >= HEAL_MS {
+                    if !is_led || took_ms >= heal_ms {
                         let what =
                             format!("not recovered {took_ms} ms after the last fault: {why}");
                         self.cluster.invariants.violate(what);
@@ -318,6 +329,10 @@ impl Simulation {
                 self.steward.dead
             ));
         }
+        if self.is_replacing() {
+            return Err("a member is still being replaced".into());
+        }
+        self.health.copies.are_expelled()?;
         let mut ranges = self.ranges().into_iter();
         ranges.try_for_each(|range| self.has_settled(range))?;
         self.transactions.are_idle()?;
@@ -348,6 +363,7 @@ impl Controller for Simulation {
     /// Events that are close in time are handled together, as on a busy host.
     const TICK_US: u64 = 250;
     const OBSERVES_REPLICAS: bool = true;
+    const KEEPS_DIRECTORIES: bool = true;
 
     fn cluster(&mut self) -> &mut Cluster<Self> {
         &mut self.cluster
@@ -356,7 +372,17 @@ impl Controller for Simulation {
     fn handle_event(&mut self, event: Event) {
         let cluster = &mut self.cluster;
         match event {
-            Event::Packet(index, packet) => cluster.machines[index].receive(vec![packet]),
+            Event::Packet(index, packet) => {
+                // The sender's disk may be lost by now.
+                let from = cluster.index_of(packet.from);
+                if from.is_none_or(|from| self.listens_to(index, from)) {
+                    self.cluster.machines[index].receive(vec![packet]);
+                }
+            }
+            Event::Dial => {
+                cluster.schedule_after(DIAL_INTERVAL_US, Event::Dial);
+                self.dial();
+            }
             Event::Boot { index, life } if cluster.machines[index].life == life => {
                 cluster.boot(index)
             }

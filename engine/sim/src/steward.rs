@@ -46,6 +46,7 @@ impl Simulation {
 
     pub(super) fn check_cluster(&mut self) {
         self.cluster.schedule_after(INTERVAL_US, Event::Steward);
+        self.check_health();
         for index in 0..self.cluster.machines.len() {
             let node = self.cluster.machines[index].node.as_ref();
             if let Some(error) =
@@ -134,6 +135,7 @@ impl Simulation {
         };
         steward.dead.is_empty()
             && steward.rotten.is_none()
+            && self.is_repaired()
             && self.differing().is_none()
             && self.cluster.machines.iter().enumerate().all(is_sound)
             && !(self.ranges().into_iter())

@@ -52,6 +52,8 @@ pub(super) struct Outputs {
     queue: Mutex<Vec<(usize, u64, Output)>>,
     /// Nodes that can be connected to.
     up: Mutex<SortedSet<NodeId>>,
+    /// Machines, each with a node to which it has no connection although that may be up.
+    unconnected: Mutex<Vec<(usize, NodeId)>>,
 }
 
 impl Outputs {
@@ -60,6 +62,7 @@ impl Outputs {
             observes_replicas,
             queue: Mutex::default(),
             up: Mutex::default(),
+            unconnected: Mutex::default(),
         }
     }
 
@@ -72,6 +75,12 @@ impl Outputs {
             true => self.up.lock().insert(node),
             false => self.up.lock().remove(&node),
         };
+    }
+
+    pub(super) fn set_connected(&self, index: usize, node: NodeId, is_connected: bool) {
+        let mut unconnected = self.unconnected.lock();
+        unconnected.retain(|&pair| pair != (index, node));
+        unconnected.extend((!is_connected).then_some((index, node)));
     }
 }
 
@@ -114,6 +123,7 @@ impl Transport for Wire {
     /// A process that has ended refuses connections; one that is out of reach does not answer.
     fn is_cut(&self, node: NodeId) -> bool {
         !self.outputs.up.lock().contains(&node)
+            || (self.outputs.unconnected.lock()).contains(&(self.index, node))
     }
 }
 

@@ -69,11 +69,7 @@ impl Workload {
         let (op, command) = match KINDS[place] {
             Kind::Register => self.draw_register(slot, key, random),
             Kind::Counter if random.below(10) < 6 => (Op::Incr(key.key), key.command("INCR", [])),
-            Kind::List if random.below(10) < 6 => {
-                let element = self.value();
-                let text = format!("{element:0ELEMENT_BYTES$}").into();
-                (Op::Append(key.key, element), key.command("APPEND", [text]))
-            }
+            Kind::List if random.below(10) < 6 => self.draw_append(&key),
             Kind::Fleeting if self.is_field(key.key) => self.draw_field(slot, key.key, random),
             Kind::Fleeting => self.draw_fleeting(key, random),
             _ => (Op::Get(key.key), Command::Get(key.name)),
@@ -101,6 +97,34 @@ impl Workload {
             is_write: !is_read,
             how,
         }
+    }
+
+    /// Another write to the key of a write, if a read can tell in which order the two took effect.
+    pub(super) fn draw_sequel(&mut self, first: &Intent, random: &mut Random) -> Option<Intent> {
+        let last = match &first.op {
+            Op::Multi(ops) => ops.last()?,
+            op => op,
+        };
+        let (op, command) = match *last {
+            Op::Append(key, _) => self.draw_append(&self.keys.name(key)),
+            Op::Set(key, _) | Op::Cas { key, .. } => {
+                let value = self.value();
+                let command = self.keys.name(key).command("SET", [padded(value, random)]);
+                (Op::Set(key, value), command)
+            }
+            _ => return None,
+        };
+        let ask = Ask::Command(command);
+        Some(Intent { op, ask, ..*first })
+    }
+
+    fn draw_append(&mut self, list: &Named) -> (Op, Command) {
+        let element = self.value();
+        let text = format!("{element:0ELEMENT_BYTES$}").into();
+        (
+            Op::Append(list.key, element),
+            list.command("APPEND", [text]),
+        )
     }
 
     fn draw_level(&self, random: &mut Random) -> Consistency {

@@ -9,6 +9,7 @@ pub mod history;
 pub mod linearizable;
 #[cfg(test)]
 mod model;
+pub mod overtaking;
 pub mod queue;
 pub mod serializable;
 #[cfg(test)]

@@ -187,6 +187,7 @@ impl Controller for Ring {
 
     const TICK_US: u64 = 1;
     const OBSERVES_REPLICAS: bool = false;
+    const KEEPS_DIRECTORIES: bool = false;
 
     fn cluster(&mut self) -> &mut Cluster<Self> {
         &mut self.cluster

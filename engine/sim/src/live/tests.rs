@@ -146,7 +146,8 @@ fn nodes_come_and_go_and_a_lost_disk_is_made_anew() {
 #[test]
 fn at_3_1_1_a_leader_that_is_cut_off_loses_what_it_acknowledged() {
     let mut ring = ring("nodes=3 quorum=3,1,1 seed=5");
-    ring.advance(1_500_000);
+    // By then the first leaders have handed over to the preferred ones.
+    ring.advance(4_000_000);
     play(&mut ring, &[(0, "ask 1 0/0 SET user:001 first")]);
     ring.advance(200_000);
     let range = trilith_redis::slot::range_of_slot(trilith_redis::slot::slot_of(b"user:001"));

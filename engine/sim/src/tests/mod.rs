@@ -4,6 +4,7 @@ mod clocks;
 mod combined;
 mod eviction;
 mod grow;
+mod health;
 mod regressions;
 mod rows;
 mod single_node;

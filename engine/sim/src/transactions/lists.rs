@@ -8,9 +8,12 @@ use super::client::Client;
 use super::request::{Method, Outcome, Request};
 use super::{Names, Read};
 use crate::apps::numbers_in;
-use crate::checkers::Key;
+use crate::checkers::overtaking::Doubt;
 use crate::checkers::serializable::{self, Access, Anomaly, Status, Transaction, TransactionId};
+use crate::checkers::{self, History, Key, Op, Reply, Value};
+use crate::judge::late_writes;
 use trilith_store::random::Random;
+use trilith_store::sorted::SortedMap;
 
 /// The number of lists in use at a time: few, so that transactions conflict.
 const LIVE_KEYS: usize = 4;
@@ -137,6 +140,40 @@ impl Lists {
             after: None,
         });
         serializable::check(&self.history)
+    }
+
+    /// Describes the transactions that were answered `UNKNOWN`, and follow a later one in the final state. Call this after
+    /// [`judge`](Self::judge).
+    pub(super) fn late_writes(&self) -> Vec<String> {
+        let (mut history, mut doubts) = (History::new(), SortedMap::new());
+        let Some((last, transactions)) = self.history.split_last() else {
+            return Vec::new();
+        };
+        // The checker needs calls and replies in the order of time.
+        let mut replies: Vec<(u64, TransactionId)> = Vec::new();
+        for (id, transaction) in transactions.iter().enumerate() {
+            for (end_us, id) in replies.extract_if(.., |it| it.0 < transaction.start_us) {
+                history.finish(id, checkers::Outcome::Unknown, end_us);
+            }
+            let appends = transaction.accesses.iter().filter_map(|it| match *it {
+                Access::Append(key, element) => Some(Op::Append(key, element)),
+                Access::Read(..) => None,
+            });
+            history.invoke(0, 0, Op::Multi(appends.collect()), transaction.start_us);
+            // One whose process has ended has had no reply.
+            if transaction.status == Status::Unknown && transaction.end_us > transaction.start_us {
+                replies.push((transaction.end_us, id));
+                doubts.insert(id, Doubt::Answered);
+            }
+        }
+        for access in &last.accesses {
+            if let Access::Read(key, elements) = access {
+                let read = history.invoke(0, 0, Op::Get(*key), last.start_us);
+                let list = Reply::Value(Some(Value::List(elements.clone())));
+                history.finish(read, checkers::Outcome::Ok(list), last.end_us);
+            }
+        }
+        late_writes(&history, &doubts, false)
     }
 }
 

@@ -230,6 +230,7 @@ impl Transactions {
             counts.anomalies += anomalies.len() as u64;
             anomalies.retain(|anomaly| self.is_violation(anomaly.kind));
             let found = anomalies.iter().map(|one| one.describe(&lists.history));
+            let found = found.chain(lists.late_writes());
             let found = found.chain(bank.judge(&mut read, self.promises));
             violations.extend(found.map(|text| format!("transaction group {number}: {text}")));
             counts.audits += bank.audits;

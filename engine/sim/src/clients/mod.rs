@@ -1,26 +1,33 @@
 //! The clients of a batch simulation. Each runs one operation at a time, looks for the leader, and records the operation in
-//! the history. A request is retried only if it certainly had no effect.
+//! the history. A request is repeated only if it certainly had no effect. After a write with an unknown outcome, the client
+//! hangs up and writes to the same key at another node, as a new operation.
 
-use super::checkers::{History, OpId, Outcome};
-use super::cluster::Cluster;
-use super::digest::hash_reply;
-use super::dispatch;
-use super::keys::Keys;
-use super::requests::{Requests, classify};
-use super::setup::{Scenario, Setup};
-use super::simulation::{Event, Simulation};
-use super::wire::Node;
-use super::workload::{Ask, Intent, Workload};
+mod connection;
+
+use std::sync::Arc;
+
+use crate::checkers::overtaking::Doubt;
+use crate::checkers::{History, OpId, Outcome};
+use crate::cluster::Cluster;
+use crate::digest::hash_reply;
+use crate::keys::Keys;
+use crate::requests::{Requests, classify};
+use crate::setup::{Scenario, Setup};
+use crate::simulation::{Event, Simulation};
+use crate::wire::Node;
+use crate::workload::{Ask, Intent, Workload};
+use connection::Connection;
 use trilith_cluster::ring::{NodeId, RangeId};
-use trilith_redis::archive::rdb;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::random::Random;
 use trilith_store::sorted::{SortedMap, SortedSet};
-use trilith_store::storage::{MemoryStorage, Writer};
-use trilith_store::{Durability, Object, Result, Storage};
 
 /// The time after which a client gives up an operation.
 const TIMEOUT_US: u64 = 1_200_000;
+/// The same for every third client, which waits for longer than a write may take (ring rule 17).
+const PATIENT_TIMEOUT_US: u64 = 6_000_000;
+/// For how long a client prefers other machines after a timeout.
+const AVOID_US: u64 = 3_000_000;
 /// The longest random delay before a retry.
 const MAX_BACKOFF_US: u64 = 30_000;
 
@@ -50,6 +57,10 @@ struct Client {
     /// Changes when an operation starts or ends, so that events of earlier operations are ignored.
     serial: u64,
     operation: Option<Operation>,
+    /// The write that follows one with an unknown outcome.
+    sequel: Option<Intent>,
+    /// The machine that has last failed it, and when.
+    avoided: Option<(usize, u64)>,
 }
 
 /// An operation in progress. It may take several requests.
@@ -60,12 +71,39 @@ struct Operation {
     /// The request whose answer has not arrived yet, and the machine of the last attempt.
     request: Option<u64>,
     machine: usize,
+    connection: Arc<Connection>,
+    /// When the last request was sent, and for how long its node has been suspended since, not counting a present pause.
+    sent_us: u64,
+    suspended_us: u64,
     /// The machine to try next.
     redirect: Option<usize>,
     last_answer: Option<Answer>,
 }
 
+impl Operation {
+    /// Why its outcome is unknown.
+    fn doubt(&self) -> Doubt {
+        match (self.request, &self.last_answer) {
+            (None, Some(Answer::Reply(_))) => Doubt::Answered,
+            _ => Doubt::Unanswered {
+                sent_at: self.sent_us,
+                suspended_us: self.suspended_us,
+            },
+        }
+    }
+}
+
 impl Client {
+    fn choose_machine(&mut self, cluster: &Cluster<Simulation>) -> usize {
+        let count = cluster.machines.len();
+        match self.avoided {
+            Some((index, since_us)) if count > 1 && cluster.now_us < since_us + AVOID_US => {
+                (index + 1 + self.random.index(count - 1)) % count
+            }
+            _ => self.random.index(count),
+        }
+    }
+
     fn schedule(&self, delay_us: u64, event: ClientEvent, cluster: &mut Cluster<Simulation>) {
         cluster.schedule_after(delay_us, Event::Client(self.number, self.serial, event));
     }
@@ -76,6 +114,10 @@ pub(super) struct Clients {
     clients: Vec<Client>,
     pub(super) workload: Workload,
     pub(super) history: History,
+    /// The writes in the history whose outcome is unknown.
+    pub(super) doubts: SortedMap<OpId, Doubt>,
+    /// When each machine was last paused.
+    paused_us: SortedMap<usize, u64>,
     /// The context of a request is the number of its client.
     requests: Requests<usize>,
     /// The machine where the leader of a range was last found.
@@ -106,6 +148,8 @@ impl Clients {
                 random: cluster.random.fork(),
                 serial: 0,
                 operation: None,
+                sequel: None,
+                avoided: None,
             };
             client.schedule(200_000, ClientEvent::Send, cluster);
             client
@@ -119,6 +163,8 @@ impl Clients {
                 setup.field_ttls,
             ),
             history: History::new(),
+            doubts: SortedMap::new(),
+            paused_us: SortedMap::new(),
             requests: Requests::new(),
             leaders: SortedMap::new(),
             written: SortedMap::new(),
@@ -139,6 +185,19 @@ impl Clients {
     /// Whether no operation is in progress.
     pub(super) fn are_idle(&self) -> bool {
         self.clients.iter().all(|client| client.operation.is_none())
+    }
+
+    pub(super) fn note_pause(&mut self, index: usize, now_us: u64) {
+        self.paused_us.insert(index, now_us);
+    }
+
+    /// Credits a pause that has ended to the requests whose clients still wait.
+    pub(super) fn note_resumption(&mut self, index: usize, now_us: u64) {
+        let paused_us = self.paused_us.remove(&index).unwrap_or(now_us);
+        let operations = self.clients.iter_mut().flat_map(|it| &mut it.operation);
+        for operation in operations.filter(|it| it.machine == index) {
+            operation.suspended_us += now_us - paused_us.max(operation.sent_us);
+        }
     }
 
     pub(super) fn handle(
@@ -167,6 +226,7 @@ impl Clients {
             }
             ClientEvent::Timeout => {
                 let is_sent = operation.request.is_some();
+                operation.connection.hang_up();
                 operation
                     .request
                     .and_then(|id| self.requests.open.remove(&id));
@@ -181,7 +241,8 @@ impl Clients {
 
     fn start(&mut self, number: usize, cluster: &mut Cluster<Simulation>) -> Operation {
         let client = &mut self.clients[number];
-        let intent = self.workload.draw(&mut client.random);
+        let sequel = client.sequel.take();
+        let intent = sequel.unwrap_or_else(|| self.workload.draw(&mut client.random));
         let op = (!intent.how.weak).then(|| {
             let op = intent.op.clone();
             self.history
@@ -189,12 +250,16 @@ impl Clients {
         });
         self.operations += 1;
         client.serial += 1;
-        client.schedule(TIMEOUT_US, ClientEvent::Timeout, cluster);
+        let timeout_us = [TIMEOUT_US, TIMEOUT_US, PATIENT_TIMEOUT_US][number % 3];
+        client.schedule(timeout_us, ClientEvent::Timeout, cluster);
         Operation {
             intent,
             op,
             request: None,
             machine: 0,
+            connection: Arc::default(),
+            sent_us: 0,
+            suspended_us: 0,
             redirect: None,
             last_answer: None,
         }
@@ -208,8 +273,8 @@ impl Clients {
     ) {
         assert!(operation.request.is_none(), "a client has one open request");
         let client = &mut self.clients[number];
-        let Intent { range, how, .. } = operation.intent;
-        let any_machine = client.random.index(cluster.machines.len());
+        let range = operation.intent.range;
+        let any_machine = client.choose_machine(cluster);
         // Some requests leave it to the node to find the leader.
         let is_plain = match operation.intent.is_write {
             false => client.random.coin(),
@@ -230,19 +295,10 @@ impl Clients {
         operation.request = Some(request.id);
         let words = [cluster.now_us, number as u64, request.id, index as u64];
         cluster.digest.add_all(words);
-        let ask = operation.intent.ask.clone();
-        let rides = !operation.intent.is_write && request.id.is_multiple_of(4);
-        self.requests.send(cluster, request, |node| async move {
-            let reply = match ask {
-                Ask::Command(command) => {
-                    let carrier = rides.then(|| carrier_of(&command)).flatten();
-                    let batch = carrier.into_iter().chain([command]).collect();
-                    dispatch::execute(&node, batch, how).await.pop()
-                }
-                Ask::Scan => Some(scan(&node, range).await.unwrap_or(NOT_HERE)),
-            };
-            reply.unwrap_or(Reply::Null)
-        });
+        (operation.sent_us, operation.suspended_us) = (cluster.now_us, 0);
+        let (connection, id) = (Arc::clone(&operation.connection), request.id);
+        let serve = |node| connection::serve(node, connection, operation.intent.clone(), id);
+        self.requests.send(cluster, request, serve);
     }
 
     /// Passes a node's reply to its client, after a network delay.
@@ -330,6 +386,8 @@ impl Clients {
         cluster: &mut Cluster<Simulation>,
     ) {
         if !matches!(outcome, Outcome::Ok(_)) {
+            self.leaders.remove(&operation.intent.range);
+            self.clients[number].avoided = Some((operation.machine, cluster.now_us));
             self.failures.push(format!(
                 "at {} ms: range {} on machine {}, {:?}: {outcome:?}, in flight: {}, last reply: {:?}",
                 cluster.now_ms(),
@@ -340,22 +398,20 @@ impl Clients {
                 operation.last_answer
             ));
         }
+        let client = &mut self.clients[number];
+        if let (Some(op), Outcome::Unknown) = (operation.op, &outcome) {
+            self.doubts.insert(op, operation.doubt());
+            client.sequel = self
+                .workload
+                .draw_sequel(&operation.intent, &mut client.random);
+        }
         if let Some(op) = operation.op {
             self.history.finish(op, outcome, cluster.now_us);
         }
-        let client = &mut self.clients[number];
         client.serial += 1;
         let think_us = client.random.below(2_000 * self.think_ms.max(1));
         client.schedule(think_us, ClientEvent::Send, cluster);
     }
-}
-
-const NOT_HERE: Reply = Reply::error("TRYAGAIN this node has no up-to-date replica");
-
-/// A write without an effect in the slot of a read. Sent before the read, it makes that a rider.
-fn carrier_of(read: &Command) -> Option<Command> {
-    let absent = [&read.keys().next()?[..], b":absent"].concat();
-    Some(Command::Del(vec![absent.into()]))
 }
 
 /// Returns the node to which this one redirects the clients of a range, if any.
@@ -364,37 +420,4 @@ fn redirect(node: &Node, range: RangeId) -> Option<NodeId> {
     let is_known = view.led.get(index).copied().unwrap_or(false);
     let route = view.routes.get(index).copied();
     route.filter(|&node| is_known && node != view.me)
-}
-
-/// Every string of a range with its key, all at one moment: a backup, read back.
-async fn scan(node: &Node, range: RangeId) -> Result<Reply> {
-    let file = back_up(node, range).await?;
-    let (storage, object) = (MemoryStorage::new(), Object::Archive("range.rdb".into()));
-    let mut writer = storage.create(object.clone()).await?;
-    let len = writer.append(&file)?;
-    writer.settle(len, Durability::Written).await?;
-    let mut reader = rdb::Reader::open(storage.open(object.clone()).await?, object).await?;
-    let mut words = Vec::new();
-    while let Some(item) = reader.next().await? {
-        if let rdb::Item::Entry { key, value, .. } = item {
-            words.extend([key, value].map(|word| Reply::Bulk(word.to_vec().into())));
-        }
-    }
-    Ok(Reply::Array(words))
-}
-
-/// A range as an RDB file.
-async fn back_up(node: &Node, range: RangeId) -> Result<Vec<u8>> {
-    let mut pinned = node.backup(range).await?;
-    let mut encoder = rdb::Encoder::new(rdb::EncodeOptions::default())?;
-    let mut file = Vec::new();
-    encoder.header(&mut file, &[], rdb::Sizes::default());
-    loop {
-        let part = pinned.next_rdb(1 << 10).await?;
-        if part.bytes.is_empty() {
-            encoder.end(&mut file);
-            return Ok(file);
-        }
-        encoder.items(&mut file, &part.bytes);
-    }
 }

@@ -1,0 +1,44 @@
+//! The files that a server keeps in a data directory beside the store: its lineage, its sightings of the other members, and
+//! the cluster map. They are copied, rolled back and lost together with the machine's disk.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use trilith_cluster::ring::NodeId;
+use trilith_cluster::ring::lineage::{Lineage, Sighting};
+use trilith_cluster::ring::meta::Map;
+use trilith_store::sorted::SortedMap;
+
+pub(super) type Sightings = SortedMap<NodeId, Sighting>;
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Directory {
+    /// Shared with a process that is starting, which adds itself.
+    pub(super) lineage: Arc<Mutex<Lineage>>,
+    pub(super) sightings: Sightings,
+    /// Sightings are not synced, so a power failure brings back these earlier ones.
+    pub(super) synced_sightings: Sightings,
+    pub(super) map: Option<Map>,
+}
+
+impl Directory {
+    pub(super) fn save_sightings(&mut self, sightings: Sightings) {
+        self.synced_sightings = std::mem::replace(&mut self.sightings, sightings);
+    }
+
+    pub(super) fn lose_power(&mut self) {
+        self.sightings = self.synced_sightings.clone();
+    }
+
+    /// A copy that shares nothing with this one.
+    pub(super) fn copy(&self) -> Self {
+        Self {
+            lineage: Arc::new(Mutex::new(self.lineage.lock().clone())),
+            sightings: self.sightings.clone(),
+            synced_sightings: self.synced_sightings.clone(),
+            map: self.map.clone(),
+        }
+    }
+}

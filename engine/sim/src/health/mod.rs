@@ -1,0 +1,38 @@
+//! Machines that fail without dying cleanly (ring rules 16 to 19): the faults, the part that a server plays in each rule,
+//! and the checks. The demo links none of this.
+
+mod admission;
+mod copies;
+mod replacement;
+mod stalls;
+
+use super::simulation::Simulation;
+pub(super) use admission::{Connections, DIAL_INTERVAL_US};
+use copies::Copies;
+use replacement::Replacements;
+use stalls::Progress;
+
+/// The state of these faults in one run.
+#[derive(Default)]
+pub(super) struct Health {
+    pub(super) connections: Connections,
+    pub(super) copies: Copies,
+    pub(super) replacements: Replacements,
+    pub(super) progress: Progress,
+}
+
+impl Simulation {
+    /// Runs the periodic checks, and the steps of faults that wait for a condition.
+    pub(super) fn check_health(&mut self) {
+        self.save_sightings();
+        self.check_verdicts();
+        self.check_replacements();
+        self.use_copies();
+        self.check_progress();
+    }
+
+    /// Whether no machine is being replaced, or has lost data that the others have yet to notice.
+    pub(super) fn is_repaired(&self) -> bool {
+        self.health.copies.restored.is_none() && !self.is_replacing()
+    }
+}

@@ -1,0 +1,159 @@
+//! Sick machines (ring rules 16 to 19). Each test forces one fault, and shows that its check fails if a rule is broken.
+
+use super::*;
+use crate::network::LinkFault;
+use crate::simulation::driver_options;
+use trilith_cluster::ring::replica::Mutation;
+use trilith_redis::Mode;
+
+/// Three nodes with one fault, which begins at 1 s. Its seed chooses its machine and its variant.
+fn with_fault(kind: FaultKind, for_ms: u64, seed: u64) -> Setup {
+    let fault = Fault {
+        at_ms: 1_000,
+        for_ms,
+        kind,
+        seed,
+    };
+    Setup {
+        nodes: 3,
+        arcs: 3,
+        millis: 3_000 + for_ms,
+        schedule: Some(vec![fault]),
+        queues: 0,
+        locks: 0,
+        transactions: 0,
+        ..setup(seed, (3, 2, 2), &[])
+    }
+}
+
+/// Checks that the fault occurs and does no harm.
+fn survives(setup: &Setup) -> Report {
+    let report = keeps_its_promise(setup.clone());
+    assert_eq!(report.faults.len(), 1, "{}", setup.command_line());
+    report
+}
+
+fn has_violation(report: &Report, text: &str) -> bool {
+    report.violations.iter().any(|what| what.contains(text))
+}
+
+fn detects(setup: &Setup, mutation: Mutation, text: &str) -> bool {
+    let mutation = Some(mutation);
+    let setup = Setup {
+        mutation,
+        ..setup.clone()
+    };
+    has_violation(&run(setup), text)
+}
+
+const OVERTAKEN: &str = "took effect after a later one";
+
+/// Holds back what the other machines send to a leader, except for its voters, so that it stays the leader.
+fn hold_forwarded_writes(mutation: Option<Mutation>) -> Report {
+    let mut simulation = Simulation::new(Setup {
+        nodes: 5,
+        arcs: 1,
+        clients: 30,
+        think_ms: 200,
+        schedule: None,
+        mutation,
+        ..with_fault(FaultKind::Link, 0, 1)
+    });
+    simulation.run_to(3_000);
+    let cluster = &mut simulation.cluster;
+    let leader = cluster.leader_of(0).unwrap();
+    let voters = cluster.replicas(0).into_iter();
+    let others = !voters.map(|it| 1 << it.machine).sum::<u64>();
+    (cluster.network).begin(LinkFault::Clog, others, 1 << leader.machine);
+    simulation.run_to(13_000);
+    assert_eq!(simulation.cluster.leader_of(0).unwrap().term, leader.term);
+    simulation.conclude()
+}
+
+#[test]
+fn a_forwarded_write_that_arrives_late_is_not_appended() {
+    let report = hold_forwarded_writes(None);
+    assert!(report.is_clean() && report.unknown > 5, "{report:#?}");
+    let broken = hold_forwarded_writes(Some(Mutation::AppendLate));
+    assert!(has_violation(&broken, OVERTAKEN), "{broken:#?}");
+}
+
+#[test]
+fn a_frozen_node_drops_the_writes_of_clients_that_have_hung_up() {
+    let setup = with_fault(FaultKind::Freeze, 9_000, 1);
+    assert!(survives(&setup).unknown > 5);
+    assert!(detects(&setup, Mutation::IgnoreHangUp, OVERTAKEN));
+}
+
+#[test]
+fn writes_go_on_while_one_disk_is_stalled() {
+    let stall = |seed| Setup {
+        sync: [Sync::Always, Sync::EverySecond][seed as usize % 2],
+        clients: 6,
+        ..with_fault(FaultKind::Stall, 6_000, seed)
+    };
+    for seed in 0..4 {
+        let mut simulation = Simulation::new(stall(seed));
+        simulation.run_to(6_900);
+        let mut nodes = simulation.cluster.nodes();
+        assert!(nodes.any(|node| node.stall().is_some()), "seed {seed}");
+        drop(nodes);
+        assert!(simulation.health.progress.checked_ms > 5_000, "seed {seed}");
+        let report = simulation.conclude();
+        assert!(report.is_clean(), "{report:#?}");
+    }
+    // The check fails if a leader puts up with its disk for too long.
+    let is_detected = |seed| {
+        let mut options = driver_options(&stall(seed));
+        options.stall_timeout *= 60;
+        let report = Simulation::with_options(stall(seed), options).run(|_| {});
+        has_violation(&report, "accepted no write")
+    };
+    assert!((0..16).any(is_detected));
+}
+
+#[test]
+fn a_rolled_back_directory_flags_its_replicas() {
+    for (seed, mode) in [(1, Mode::Cluster), (2, Mode::Standalone)] {
+        let setup = Setup {
+            mode,
+            millis: 6_000,
+            ..with_fault(FaultKind::Rollback, 50, seed)
+        };
+        survives(&setup);
+        assert!(detects(&setup, Mutation::AdmitCopies, "without flagging"));
+    }
+}
+
+#[test]
+fn a_clone_is_expelled_and_its_original_is_not() {
+    for seed in 1..=3 {
+        let setup = Setup {
+            millis: 6_000,
+            ..with_fault(FaultKind::Clone, 50, seed)
+        };
+        survives(&setup);
+        assert!(detects(&setup, Mutation::AdmitCopies, "verdict Admitted"));
+    }
+}
+
+#[test]
+fn an_empty_node_replaces_its_predecessor_before_it_is_ready() {
+    for mode in [Mode::Cluster, Mode::Standalone] {
+        let setup = Setup {
+            mode,
+            ..with_fault(FaultKind::Wipe, 100, 1)
+        };
+        assert_eq!(survives(&setup).replaced, 1);
+    }
+}
+
+#[test]
+fn a_dead_member_is_replaced_by_a_spare_and_expelled_when_it_returns() {
+    let setup = Setup {
+        nodes: 4,
+        clients: 3,
+        ..with_fault(FaultKind::ReplaceAfter, 6_000, 1)
+    };
+    assert_eq!(survives(&setup).replaced, 1);
+}
