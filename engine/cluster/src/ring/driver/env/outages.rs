@@ -45,6 +45,15 @@ impl Outages {
         self.is_suspended(now_ms) || since_ms < self.resumed_ms.load(Relaxed)
     }
 
+    /// The part of the last suspension, which took `pause_ms`, that can have fallen after this time.
+    pub fn suspended_since_ms(&self, since_ms: u64, pause_ms: u64, now_ms: u64) -> u64 {
+        let resumed_ms = match self.is_suspended(now_ms) {
+            true => now_ms,
+            false => self.resumed_ms.load(Relaxed),
+        };
+        pause_ms.min(resumed_ms.saturating_sub(since_ms))
+    }
+
     #[inline]
     fn is_suspended(&self, now_ms: u64) -> bool {
         let ticked_ms = self.ticked_ms.load(Relaxed);
@@ -67,5 +76,15 @@ mod tests {
             assert_eq!(outages.has_had_since(9_010, now_ms), now_ms < 129_500);
             assert!(!outages.has_had_since(9_500, now_ms));
         });
+    }
+
+    #[test]
+    fn a_write_that_arrives_after_a_suspension_gets_no_time_back() {
+        let outages = Outages::default();
+        outages.note_tick(1_000);
+        assert_eq!(outages.suspended_since_ms(500, 8_000, 9_000), 8_000);
+        outages.note_tick(9_000);
+        assert_eq!(outages.suspended_since_ms(500, 8_000, 9_500), 8_000);
+        assert_eq!(outages.suspended_since_ms(9_100, 8_000, 9_500), 0);
     }
 }

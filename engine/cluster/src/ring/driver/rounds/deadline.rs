@@ -35,7 +35,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             caller.check();
         }
         // A client that still waits after a suspension of this process gets its time back.
-        let paused_ms = now_ms.saturating_sub(env.due_ms());
+        let pause_ms = now_ms.saturating_sub(env.due_ms());
+        let paused_ms = env.outages.suspended_since_ms(began_ms, pause_ms, now_ms);
         let slack_ms = transfer_ms.max(self.cluster.slack_ms());
         let deadline_ms = began_ms + RETRY_TIMEOUT_MS + slack_ms + paused_ms;
         if caller.is_gone() {
