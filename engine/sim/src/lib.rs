@@ -30,6 +30,7 @@ pub mod checkers;
 mod clients;
 mod clock_steps;
 mod cluster;
+mod convergence;
 mod digest;
 mod directory;
 mod disk;

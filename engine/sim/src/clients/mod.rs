@@ -2,6 +2,7 @@
 //! the history. A request is repeated only if it certainly had no effect. After a write with an unknown outcome, the client
 //! hangs up and writes to the same key at another node, as a new operation.
 
+mod client;
 mod connection;
 
 use std::sync::Arc;
@@ -13,21 +14,18 @@ use crate::digest::hash_reply;
 use crate::keys::Keys;
 use crate::requests::{Requests, classify};
 use crate::setup::{Scenario, Setup};
-use crate::simulation::{Event, Simulation};
+use crate::simulation::Simulation;
 use crate::wire::Node;
 use crate::workload::{Ask, Intent, Workload};
-use connection::Connection;
+use client::{Client, Operation};
 use trilith_cluster::ring::{NodeId, RangeId};
 use trilith_redis::command::{Command, Reply};
-use trilith_store::random::Random;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// The time after which a client gives up an operation.
 const TIMEOUT_US: u64 = 1_200_000;
 /// The same for every third client, which waits for longer than a write may take (ring rule 17).
 const PATIENT_TIMEOUT_US: u64 = 6_000_000;
-/// For how long a client prefers other machines after a timeout.
-const AVOID_US: u64 = 3_000_000;
 /// The longest random delay before a retry.
 const MAX_BACKOFF_US: u64 = 30_000;
 
@@ -49,64 +47,6 @@ pub(super) enum Answer {
     Refused,
     /// The connection broke.
     Gone,
-}
-
-struct Client {
-    number: usize,
-    random: Random,
-    /// Changes when an operation starts or ends, so that events of earlier operations are ignored.
-    serial: u64,
-    operation: Option<Operation>,
-    /// The write that follows one with an unknown outcome.
-    sequel: Option<Intent>,
-    /// The machine that has last failed it, and when.
-    avoided: Option<(usize, u64)>,
-}
-
-/// An operation in progress. It may take several requests.
-struct Operation {
-    intent: Intent,
-    /// Its entry in the history. Weak reads have none.
-    op: Option<OpId>,
-    /// The request whose answer has not arrived yet, and the machine of the last attempt.
-    request: Option<u64>,
-    machine: usize,
-    connection: Arc<Connection>,
-    /// When the last request was sent, and for how long its node has been suspended since, not counting a present pause.
-    sent_us: u64,
-    suspended_us: u64,
-    /// The machine to try next.
-    redirect: Option<usize>,
-    last_answer: Option<Answer>,
-}
-
-impl Operation {
-    /// Why its outcome is unknown.
-    fn doubt(&self) -> Doubt {
-        match (self.request, &self.last_answer) {
-            (None, Some(Answer::Reply(_))) => Doubt::Answered,
-            _ => Doubt::Unanswered {
-                sent_at: self.sent_us,
-                suspended_us: self.suspended_us,
-            },
-        }
-    }
-}
-
-impl Client {
-    fn choose_machine(&mut self, cluster: &Cluster<Simulation>) -> usize {
-        let count = cluster.machines.len();
-        match self.avoided {
-            Some((index, since_us)) if count > 1 && cluster.now_us < since_us + AVOID_US => {
-                (index + 1 + self.random.index(count - 1)) % count
-            }
-            _ => self.random.index(count),
-        }
-    }
-
-    fn schedule(&self, delay_us: u64, event: ClientEvent, cluster: &mut Cluster<Simulation>) {
-        cluster.schedule_after(delay_us, Event::Client(self.number, self.serial, event));
-    }
 }
 
 /// See the module.
