@@ -188,6 +188,13 @@ pub fn expulsion(verdict: &Verdict, node: NodeId, dir: &DataDir) -> Failure {
                 "{empty} or, if that node's own directory is lost, with this one at {home}; {clone}"
             ),
         ),
+        Verdict::RolledBack => (
+            format!(
+                "is an older copy of node {node:016x}, from a time when that was the only voter of a range, and would \
+                 overwrite newer data"
+            ),
+            format!("restore the node's latest directory, or {empty} to replace it"),
+        ),
         _ => (
             format!(
                 "belongs to node {node:016x}, which was replaced while it was unreachable, and so removed from its cluster"

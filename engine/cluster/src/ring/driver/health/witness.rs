@@ -10,7 +10,7 @@ use crate::ring::health::HealthReport;
 use crate::ring::ids::NodeId;
 use crate::ring::lineage::{Claim, RunId, Sighting, Verdict, WalPosition};
 use crate::ring::node::NodeInput;
-use crate::ring::replica::Mutation;
+use crate::ring::replica::{Mutation, Replica};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, ErrorKind, Runtime, Storage};
 
@@ -154,7 +154,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     pub fn obey(&self, witness: NodeId, verdict: Verdict) -> bool {
         match verdict {
             Verdict::Admitted | Verdict::Undecided => false,
-            Verdict::RolledBack => self.flag(witness),
+            Verdict::RolledBack if !self.has_sole_vote() => self.flag(witness),
             // That witness has admitted a copy, which the others are about to expel.
             Verdict::Copy(_) | Verdict::Duplicate(_) if self.is_established() => false,
             verdict => {
@@ -162,6 +162,20 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
                 false
             }
         }
+    }
+
+    /// Whether a replica here would elect itself although its range may have gained other voters in the lost history. A flag
+    /// does not prevent that, and it would write another log in terms that they have already used.
+    fn has_sole_vote(&self) -> bool {
+        let votes_alone = |replica: &Replica| {
+            let configuration = replica.configuration();
+            configuration.is_voter(self.env.id)
+                && configuration.is_unanimous(|voter| voter.node == self.env.id)
+        };
+        // A replica that has been flagged may come to vote alone afterwards.
+        !self.is_rolled_back()
+            && (self.cluster.map()).is_none_or(|map| map.quorum.replicas() > 1)
+            && !self.shards.select(&votes_alone).is_empty()
     }
 
     fn is_established(&self) -> bool {
