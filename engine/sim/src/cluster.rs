@@ -16,7 +16,9 @@ use super::machine::Machine;
 use super::network::Network;
 use super::proposals::Proposals;
 use super::wire::{Node, Output, Outputs, Wire};
-use trilith_cluster::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
+use trilith_cluster::ring::driver::{
+    Driver, DriverOptions, HealthOptions, Opened, Start, Transport,
+};
 use trilith_cluster::ring::lineage::Lineage;
 use trilith_cluster::ring::meta::{Map, Proposal};
 use trilith_cluster::ring::placement::Table;
@@ -171,8 +173,11 @@ impl<C: Controller> Cluster<C> {
 
     pub(super) fn node_options(&self, index: usize) -> DriverOptions {
         DriverOptions {
-            replaces: self.machines[index].replaces,
-            sightings: self.machines[index].directory.sightings.clone(),
+            health: HealthOptions {
+                replaces: self.machines[index].replaces,
+                sightings: self.machines[index].directory.sightings.clone(),
+                ..self.options.health.clone()
+            },
             address: self.machines[index].address(),
             start: self.machines[index].start.clone(),
             observer: Some(Arc::new(self.wire(index))),
@@ -367,7 +372,7 @@ fn start_opened(
     if let Some(lineage) = lineage {
         let mut lineage = lineage.lock();
         store.record_start(&mut lineage);
-        options.lineage = lineage.clone();
+        options.health.lineage = lineage.clone();
     }
     Driver::start(store, transport, options)
 }

@@ -27,7 +27,8 @@ impl Simulation {
         let last = self.read_everything();
         self.check_data_sizes();
         let done = self.apps.judge(self.setup.promises(), &mut self.cluster);
-        let transactions = self.transactions.judge(&mut self.cluster);
+        let since_us = self.health.deadlines_since_us.unwrap_or(u64::MAX);
+        let transactions = self.transactions.judge(&mut self.cluster, since_us);
         let history = &self.clients.history;
         let lost = durability::lost_writes(history, &last);
         let mut stale = durability::stale_reads(history);
@@ -42,6 +43,7 @@ impl Simulation {
         wrong.extend(late_writes(
             history,
             &self.clients.doubts,
+            since_us,
             self.setup.promises(),
         ));
         let unnamed = self.unnamed(&lost);
@@ -193,10 +195,12 @@ fn takes_files(kind: &str) -> bool {
     of_disks.contains(&kind) || ["wipe", "replace-after", "rollback"].contains(&kind)
 }
 
-/// Describes the writes with an unknown outcome that have overtaken later ones. No quorum allows that.
+/// Describes the writes with an unknown outcome that were sent from `since_us` on, and have overtaken later ones. No quorum
+/// allows that.
 pub(super) fn late_writes(
     history: &History,
     doubts: &SortedMap<OpId, Doubt>,
+    since_us: u64,
     trusts_reads: bool,
 ) -> Vec<String> {
     let rules = overtaking::Rules {
@@ -208,7 +212,8 @@ pub(super) fn late_writes(
         let doubt = doubts.get(&found.late);
         format!("a write took effect after a later one: {late:?} ({doubt:?}) follows {overtaken:?}")
     };
-    let found = overtaking::check(history, doubts, rules);
+    let mut found = overtaking::check(history, doubts, rules);
+    found.retain(|it| history.operations()[it.late].invoked_at >= since_us);
     found.into_iter().map(describe).collect()
 }
 

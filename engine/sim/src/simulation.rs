@@ -17,7 +17,7 @@ use super::setup::{Scenario, Setup};
 use super::steward::Steward;
 use super::transactions::Transactions;
 use super::wire::Output;
-use trilith_cluster::ring::driver::{DriverOptions, Start};
+use trilith_cluster::ring::driver::{DriverOptions, HealthOptions, Start};
 use trilith_cluster::ring::node::Packet;
 use trilith_cluster::ring::{META, NodeId, replica};
 use trilith_redis::command::{Command, Reply};
@@ -113,7 +113,10 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
             mutation: setup.mutation,
             ..replica::Options::default()
         },
-        stall_timeout: Duration::from_secs(1),
+        health: HealthOptions {
+            stall_timeout: Duration::from_secs(1),
+            ..HealthOptions::default()
+        },
         scrub_every: Duration::from_millis(500),
         wal_retention: [1 << 30, 0, 0, 64 << 10][(setup.seed % 4) as usize],
         // Small, so that there are several.
@@ -322,6 +325,7 @@ impl Controller for Simulation {
                 let running = machine.node.as_ref();
                 let term_at = |at| running?.inspect(range, |replica| replica.term_at(at))?;
                 invariants.saw(node, range, &event, term_at);
+                self.health.copies.saw(&event);
             }
             Output::Restored(recovered) => invariants.restored(&recovered),
             Output::Begun(range) => {

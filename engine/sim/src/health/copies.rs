@@ -15,6 +15,7 @@ use crate::wire::Node;
 use trilith_cluster::ring::NodeId;
 use trilith_cluster::ring::driver::{DriverOptions, NoPeers};
 use trilith_cluster::ring::lineage::{Sighting, Verdict};
+use trilith_cluster::ring::trace::Event;
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedSet;
 use trilith_store::storage::faulty::CrashMode;
@@ -75,9 +76,22 @@ pub(crate) struct Copies {
     unadmitted: Option<usize>,
     /// The nodes that were ever rolled back.
     pub(super) rolled_back: SortedSet<NodeId>,
+    /// The nodes that were ever the only voter of a range. A copy from that time serves clients before any witness is asked.
+    sole_voters: SortedSet<NodeId>,
 }
 
 impl Copies {
+    pub(crate) fn saw(&mut self, event: &Event) {
+        if let Event::Configured {
+            voters, outgoing, ..
+        } = event
+        {
+            let sides = [voters, outgoing].into_iter();
+            let sole = sides.filter(|side| side.len() == 1).map(|side| side[0]);
+            self.sole_voters.extend(sole);
+        }
+    }
+
     /// Discards the copies that have not been used.
     pub(crate) fn discard_backups(&mut self) {
         self.backups.clear();
@@ -99,7 +113,10 @@ impl Simulation {
         let is_sound = node.failure().or_else(|| node.trouble()).is_none()
             && self.steward.rotten != Some(index)
             && !self.steward.failing.contains(&index);
-        if has_rot || !is_sound || self.health.copies.restored.is_some() {
+        let copies = &self.health.copies;
+        let may_elect_itself =
+            fault.kind == FaultKind::Rollback && copies.sole_voters.contains(&node.id());
+        if has_rot || !is_sound || copies.restored.is_some() || may_elect_itself {
             return None;
         }
         let wal_limit = node.store().ranges().log_positions().0 + UNSETTLED_BYTES;
@@ -208,12 +225,12 @@ impl Simulation {
             let down_ms = 50 + backup.random.below(MAX_DOWN_MS);
             self.kill(backup.index, CrashMode::ProcessKilled, down_ms);
         }
-        let options = DriverOptions {
+        let mut options = DriverOptions {
             address: CLONE_ADDRESS.into(),
             observer: None,
-            sightings: backup.directory.sightings,
             ..self.cluster.node_options(backup.index)
         };
+        options.health.sightings = backup.directory.sightings;
         let clone = Clone {
             of: backup.id,
             process: self.cluster.new_process(),

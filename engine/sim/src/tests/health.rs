@@ -3,13 +3,15 @@
 use super::*;
 use crate::network::LinkFault;
 use crate::simulation::driver_options;
+use trilith_cluster::ring::lineage::Verdict;
 use trilith_cluster::ring::replica::Mutation;
 use trilith_redis::Mode;
+use trilith_store::storage::faulty::CrashMode;
 
-/// Three nodes with one fault, which begins at 1 s. Its seed chooses its machine and its variant.
+/// Three nodes with one fault, which begins at 1.5 s. Its seed chooses its machine and its variant.
 fn with_fault(kind: FaultKind, for_ms: u64, seed: u64) -> Setup {
     let fault = Fault {
-        at_ms: 1_000,
+        at_ms: 1_500,
         for_ms,
         kind,
         seed,
@@ -17,7 +19,7 @@ fn with_fault(kind: FaultKind, for_ms: u64, seed: u64) -> Setup {
     Setup {
         nodes: 3,
         arcs: 3,
-        millis: 3_000 + for_ms,
+        millis: 3_500 + for_ms,
         schedule: Some(vec![fault]),
         queues: 0,
         locks: 0,
@@ -94,7 +96,7 @@ fn writes_go_on_while_one_disk_is_stalled() {
     };
     for seed in 0..4 {
         let mut simulation = Simulation::new(stall(seed));
-        simulation.run_to(6_900);
+        simulation.run_to(7_400);
         let mut nodes = simulation.cluster.nodes();
         assert!(nodes.any(|node| node.stall().is_some()), "seed {seed}");
         drop(nodes);
@@ -105,7 +107,7 @@ fn writes_go_on_while_one_disk_is_stalled() {
     // The check fails if a leader puts up with its disk for too long.
     let is_detected = |seed| {
         let mut options = driver_options(&stall(seed));
-        options.stall_timeout *= 60;
+        options.health.stall_timeout *= 60;
         let report = Simulation::with_options(stall(seed), options).run(|_| {});
         has_violation(&report, "accepted no write")
     };
@@ -123,6 +125,42 @@ fn a_rolled_back_directory_flags_its_replicas() {
         survives(&setup);
         assert!(detects(&setup, Mutation::AdmitCopies, "without flagging"));
     }
+}
+
+/// The replica elected itself again, in a term that the range had used since, and its followers took its log for theirs.
+#[test]
+fn a_copy_from_when_a_node_voted_alone_is_expelled() {
+    let mut simulation = Simulation::new(Setup {
+        scenario: Scenario::Grow,
+        mode: Mode::Standalone,
+        nodes: 1,
+        clients: 2,
+        schedule: None,
+        ..with_fault(FaultKind::Rollback, 0, 1)
+    });
+    simulation.run_to(1_000);
+    let machine = &simulation.cluster.machines[0];
+    let disk = machine.disk.survivor(CrashMode::ProcessKilled);
+    let mut directory = machine.directory.copy();
+    directory.map = simulation.cluster.newest_map();
+    let voters = |simulation: &Simulation| {
+        let leader = simulation.cluster.leader_of(0);
+        leader.map_or(0, |it| it.configuration.voters.members.len())
+    };
+    while voters(&simulation) < 3 || simulation.is_in_place().is_err() {
+        simulation.run_to(simulation.cluster.now_ms() + 250);
+    }
+    simulation.growth = None;
+    simulation.kill(0, CrashMode::ProcessKilled, 2_010);
+    let machine = &mut simulation.cluster.machines[0];
+    (machine.disk, machine.directory) = (disk, directory);
+    let copy = (0..3_000).find_map(|_| {
+        simulation.run_to(simulation.cluster.now_ms() + 1);
+        simulation.cluster.machines[0].node.clone()
+    });
+    simulation.run_to(simulation.cluster.now_ms() + 100);
+    assert_eq!(copy.unwrap().expulsion(), Some(&Verdict::RolledBack));
+    assert!(!simulation.are_connected(0, 1) && !simulation.are_connected(0, 2));
 }
 
 #[test]

@@ -144,7 +144,7 @@ impl Lists {
 
     /// Describes the transactions that were answered `UNKNOWN`, and follow a later one in the final state. Call this after
     /// [`judge`](Self::judge).
-    pub(super) fn late_writes(&self) -> Vec<String> {
+    pub(super) fn late_writes(&self, since_us: u64) -> Vec<String> {
         let (mut history, mut doubts) = (History::new(), SortedMap::new());
         let Some((last, transactions)) = self.history.split_last() else {
             return Vec::new();
@@ -173,7 +173,7 @@ impl Lists {
                 history.finish(read, checkers::Outcome::Ok(list), last.end_us);
             }
         }
-        late_writes(&history, &doubts, false)
+        late_writes(&history, &doubts, since_us, false)
     }
 }
 

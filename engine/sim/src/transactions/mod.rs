@@ -212,7 +212,11 @@ impl Transactions {
     }
 
     /// Runs the checks, and compares the keys on all replicas.
-    pub(super) fn judge(&self, cluster: &mut Cluster<Simulation>) -> TransactionCounts {
+    pub(super) fn judge(
+        &self,
+        cluster: &mut Cluster<Simulation>,
+        deadlines_since_us: u64,
+    ) -> TransactionCounts {
         let Tally {
             mut counts,
             mut violations,
@@ -230,7 +234,7 @@ impl Transactions {
             counts.anomalies += anomalies.len() as u64;
             anomalies.retain(|anomaly| self.is_violation(anomaly.kind));
             let found = anomalies.iter().map(|one| one.describe(&lists.history));
-            let found = found.chain(lists.late_writes());
+            let found = found.chain(lists.late_writes(deadlines_since_us));
             let found = found.chain(bank.judge(&mut read, self.promises));
             violations.extend(found.map(|text| format!("transaction group {number}: {text}")));
             counts.audits += bank.audits;
