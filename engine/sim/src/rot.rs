@@ -43,6 +43,11 @@ impl Rot {
         wrong.map(|(&copy, _)| copy)
     }
 
+    /// Whether a replica of a range was ever changed.
+    pub(super) fn has_touched(&self, range: RangeId) -> bool {
+        self.copies.keys().any(|&(_, rotten)| rotten == range)
+    }
+
     /// A disk is gone, and its wrong state with it.
     pub(super) fn is_gone(&mut self, node: NodeId) {
         for ((rotten, _), wrong) in &mut self.copies {

@@ -9,6 +9,7 @@ use trilith_cluster::ring::membership::Member;
 use trilith_cluster::ring::meta::Proposal;
 use trilith_cluster::ring::meta::mover::is_in_place;
 use trilith_cluster::ring::{META, NodeId, RangeId};
+use trilith_redis::command::Command;
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::faulty::CrashMode;
 use trilith_store::{Error, ErrorKind};
@@ -137,10 +138,27 @@ impl Simulation {
             && steward.rotten.is_none()
             && self.is_repaired()
             && self.differing().is_none()
+            && !self.has_unrepaired_rot()
             && self.cluster.machines.iter().enumerate().all(is_sound)
             && !(self.ranges().into_iter())
                 .flat_map(|range| self.cluster.replicas(range))
                 .any(|replica| replica.forgets() || (replicas > 1 && lacks_voters(&replica)))
+    }
+
+    /// Whether replicas still differ in a changed value. One that the scrubber has found is discarded only once it is told.
+    fn has_unrepaired_rot(&self) -> bool {
+        let (keys, machines) = (self.clients.workload.keys(), &self.cluster.machines);
+        let mut ranges = keys.ranges();
+        ranges.any(|range| {
+            let rot = &self.cluster.invariants.rot;
+            let Some(key) = rot.has_touched(range).then(|| keys.unused(range)).flatten() else {
+                return false;
+            };
+            let holders = machines.iter().filter(|machine| machine.has_replica(range));
+            let mut values = holders.map(|machine| machine.read(&Command::Get(key.clone())));
+            let first = values.next().flatten();
+            values.any(|value| value != first)
+        })
     }
 
     /// Whether a range is where the newest map wants it, and nowhere else.

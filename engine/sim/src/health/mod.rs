@@ -21,7 +21,7 @@ pub(super) struct Health {
     pub(super) copies: Copies,
     pub(super) replacements: Replacements,
     pub(super) progress: Progress,
-    /// Since when forwarded writes have deadlines. A new cluster first has to find out that all members know them.
+    /// Since when writes have deadlines. A single node sets none, and a new cluster first has to find out that all members know them.
     pub(super) deadlines_since_us: Option<u64>,
 }
 
@@ -29,7 +29,8 @@ impl Simulation {
     /// Runs the periodic checks, and the steps of faults that wait for a condition.
     pub(super) fn check_health(&mut self) {
         let knows_deadlines = |node: &Node| {
-            (node.view().map.as_ref()).is_some_and(|map| map.semantics >= SEMANTICS_0_3)
+            (node.view().map.as_ref())
+                .is_some_and(|map| map.semantics >= SEMANTICS_0_3 && map.members.len() > 1)
         };
         let mut machines = self.cluster.machines.iter();
         if machines.all(|it| it.is_gone || it.node.as_ref().is_some_and(knows_deadlines)) {

@@ -1,6 +1,7 @@
 //! Situations in which the simulator itself was once wrong. Each test forces its situation, and asserts that it occurred.
 
 use super::*;
+use crate::cluster::Controller;
 use crate::replicas::ReplicaStatus;
 use trilith_store::Work;
 use trilith_store::storage::faulty::{CrashMode, Fault as DiskFault, OpKind, Plan, When};
@@ -132,4 +133,29 @@ fn a_cluster_is_not_whole_while_a_range_has_one_voter() {
         }
     }
     assert!(leaderless > 0);
+}
+
+/// The scrubber had found a wrong replica, which had yet to hear of it. The cluster passed for whole and lost a second one.
+#[test]
+fn a_wrong_replica_counts_as_a_fault_until_it_is_replaced() {
+    let mut unaware = 0;
+    for seed in 1..=4 {
+        let mut simulation = Simulation::new(Setup {
+            arcs: 1,
+            clients: 2,
+            schedule: Some(vec![format!("state-rot@1500+50:{seed}").parse().unwrap()]),
+            ..setup(1, (3, 2, 2), &[])
+        });
+        while simulation.cluster.invariants.mismatches == 0 {
+            assert!(simulation.cluster.now_ms() < 15_000);
+            simulation.run_until(simulation.cluster.now_us + Simulation::TICK_US);
+        }
+        assert!(!simulation.is_whole());
+        // A leader knows at once that it is the wrong one.
+        let replicas = simulation.cluster.replicas(0);
+        unaware += u32::from(!replicas.iter().any(ReplicaStatus::forgets));
+        simulation.run_to(simulation.cluster.now_ms() + 5_000);
+        assert!(simulation.is_whole());
+    }
+    assert!(unaware > 0);
 }
