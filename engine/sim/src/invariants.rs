@@ -130,6 +130,9 @@ impl Invariants {
                     self.violate(format!("range {range}: replica on {node} diverged at {at}"));
                 }
             }
+            Event::Undecided { at } if !is_explained => {
+                self.violate(format!("range {range}: the replicas diverged at {at}"));
+            }
             _ => {}
         }
         let promises = self.promises;

@@ -78,7 +78,8 @@ impl Rot {
             }
             Event::SnapshotInstalled { at } => self.is_renewed(node, range, at),
             Event::Destroyed => self.undo(node, range),
-            Event::Mismatch { .. } => return self.is_noticed(range),
+            // Where half of the replicas are wrong, the scrubber can only report that they differ.
+            Event::Mismatch { .. } | Event::Undecided { .. } => return self.is_noticed(range),
             _ => {}
         }
         true
@@ -147,6 +148,14 @@ mod tests {
         rot.saw(N1, 8, &Event::SnapshotStarted { to: N2, at: at(99) });
         rot.saw(N2, 8, &Event::SnapshotInstalled { at: at(99) });
         assert!(!rot.is_unnoticed(N2, 8));
+    }
+
+    #[test]
+    fn a_tie_counts_as_found() {
+        let mut rot = Rot::default();
+        rot.begin(N1, 8, 100, "unused".into());
+        assert!(rot.saw(N2, 8, &Event::Undecided { at: 120 }));
+        assert_eq!(rot.unnoticed().count(), 0);
     }
 
     #[test]
