@@ -4,6 +4,7 @@ use super::*;
 use crate::network::LinkFault;
 use crate::simulation::driver_options;
 use trilith_cluster::ring::lineage::Verdict;
+use trilith_cluster::ring::node::Said;
 use trilith_cluster::ring::replica::Mutation;
 use trilith_redis::Mode;
 use trilith_store::storage::faulty::CrashMode;
@@ -161,6 +162,31 @@ fn a_copy_from_when_a_node_voted_alone_is_expelled() {
     simulation.run_to(simulation.cluster.now_ms() + 100);
     assert_eq!(copy.unwrap().expulsion(), Some(&Verdict::RolledBack));
     assert!(!simulation.are_connected(0, 1) && !simulation.are_connected(0, 2));
+}
+
+/// A witness without a sighting admitted a member's new process, and then read a report of the old one. It ignored the new
+/// one's reports from then on, so it had no clock by which to forward writes there.
+#[test]
+fn a_late_report_does_not_displace_the_process_that_was_admitted() {
+    let mut simulation = Simulation::new(Setup {
+        schedule: None,
+        clients: 2,
+        ..with_fault(FaultKind::Freeze, 0, 1)
+    });
+    simulation.run_to(100);
+    simulation.cluster.machines[2].pause();
+    simulation.run_to(4_000);
+    simulation.kill(0, CrashMode::ProcessKilled, 100);
+    simulation.run_to(4_500);
+    let [member, witness] = [0, 2].map(|it| simulation.cluster.machines[it].node.clone().unwrap());
+    let backlog = simulation.cluster.machines[2].backlog.iter();
+    let mut said = (backlog.filter(|it| it.from == member.id())).flat_map(|it| &it.said);
+    assert!(said.any(|said| matches!(said, Said::Health(_))));
+    simulation.cluster.machines[2].resume();
+    simulation.dial();
+    simulation.run_to(6_000);
+    let seen = witness.sightings().get(&member.id()).map(|it| it.run);
+    assert_eq!(seen, Some(member.claim().lineage.current()));
 }
 
 #[test]

@@ -89,6 +89,11 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             return Verdict::Replaced;
         }
         let (run, mut sightings) = (claim.lineage.current(), self.sightings.lock());
+        let position = WalPosition::default();
+        // Otherwise a late report of an earlier process would make that one the process of record.
+        if run.number != 0 {
+            sightings.entry(node).or_insert(Sighting { run, position });
+        }
         let Some(seen) = sightings.get_mut(&node).filter(|seen| seen.run != run) else {
             return Verdict::Admitted;
         };
@@ -100,7 +105,6 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             home => self.judge_successor(node, seen, claim, home.map_or(address, |it| it), address),
         };
         if verdict == Verdict::Admitted {
-            let position = WalPosition::default();
             *seen = Sighting { run, position };
             self.cluster.note_restart(node);
         }
