@@ -10,26 +10,33 @@ const LED_MS: u64 = 5_000;
 const HANDOVER_MS: u64 = 150;
 /// Time until ranges must be in place, with equal replicas: the scrubber has to find differences first.
 const HEAL_MS: u64 = 15_000;
+/// That time is extended while replicas are begun at most this far apart. A leader whose writes wait for a lost replica
+/// begins one every 3.3 s, and it may lead every range while the others are on probation.
+const MOVING_MS: u64 = 5_000;
 /// Time after which the run is given up.
-const MAX_HEAL_MS: u64 = 40_000;
+const MAX_HEAL_MS: u64 = 60_000;
 
 impl Simulation {
     /// Waits until every range is in place with equal replicas. Returns how long that took.
     pub(super) fn await_convergence(&mut self) -> u64 {
         let since_ms = self.cluster.now_ms();
         let (mut led_ms, heal_ms) = (0, HEAL_MS + self.health.replacements.delay_ms());
+        let (mut begun, mut moving_until_ms) = (self.begun, 0);
         loop {
             self.run_to(self.cluster.now_ms() + 50);
             let took_ms = self.cluster.now_ms() - since_ms;
             if self.are_led() {
                 led_ms = took_ms;
             }
+            if std::mem::replace(&mut begun, self.begun) != self.begun {
+                moving_until_ms = (took_ms + MOVING_MS).min(MAX_HEAL_MS);
+            }
             let convergence = self.check_convergence();
             match convergence {
                 Ok(()) if self.clients.are_idle() => return took_ms,
                 Err(why) if self.cluster.invariants.violations().is_empty() => {
                     let is_led = took_ms < LED_MS || took_ms < led_ms + HANDOVER_MS;
-                    if !is_led || took_ms >= heal_ms {
+                    if !is_led || took_ms >= heal_ms.max(moving_until_ms) {
                         let what =
                             format!("not recovered {took_ms} ms after the last fault: {why}");
                         self.cluster.invariants.violate(what);
