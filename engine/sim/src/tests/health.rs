@@ -1,9 +1,10 @@
 //! Sick machines (ring rules 16 to 19). Each test forces one fault, and shows that its check fails if a rule is broken.
 
 use super::*;
+use crate::cluster::Controller;
 use crate::network::LinkFault;
 use crate::simulation::driver_options;
-use trilith_cluster::ring::lineage::Verdict;
+use trilith_cluster::ring::lineage::{Claim, Verdict};
 use trilith_cluster::ring::node::Said;
 use trilith_cluster::ring::replica::Mutation;
 use trilith_redis::Mode;
@@ -187,6 +188,30 @@ fn a_late_report_does_not_displace_the_process_that_was_admitted() {
     simulation.run_to(6_000);
     let seen = witness.sightings().get(&member.id()).map(|it| it.run);
     assert_eq!(seen, Some(member.claim().lineage.current()));
+}
+
+/// It took the copy's address for the member's, and would have admitted the copy once that had flagged its replicas.
+#[test]
+fn a_witness_without_a_map_does_not_take_a_copy_for_a_rollback() {
+    let mut simulation = Simulation::new(Setup {
+        nodes: 5,
+        clients: 2,
+        schedule: None,
+        ..with_fault(FaultKind::Clone, 0, 1)
+    });
+    simulation.run_to(3_000);
+    let member = simulation.cluster.machines[0].id.unwrap();
+    simulation.swap_disk(4, 100);
+    while simulation.cluster.machines[4].node.is_none() {
+        simulation.run_until(simulation.cluster.now_us + Simulation::TICK_US);
+    }
+    let witness = simulation.cluster.machines[4].node.as_ref().unwrap();
+    assert!(witness.sightings().contains_key(&member));
+    assert!(witness.view().map.is_none());
+    let mut claim = Claim::default();
+    claim.lineage.push(7, 0, false);
+    let verdict = witness.judge(member, "elsewhere:6379", &claim);
+    assert_eq!(verdict, Verdict::Undecided);
 }
 
 #[test]

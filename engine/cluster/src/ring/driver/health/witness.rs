@@ -102,6 +102,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             _ if self.env.options.ring.breaks(Mutation::AdmitCopies) => Verdict::Admitted,
             // A removed node has to learn of its removal.
             None if map.is_some() => Verdict::Admitted,
+            // Only the member's address tells a rollback from a copy.
+            None if !claim.lineage.continues(seen) => Verdict::Undecided,
             home => self.judge_successor(node, seen, claim, home.map_or(address, |it| it), address),
         };
         if verdict == Verdict::Admitted {
