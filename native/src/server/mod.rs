@@ -46,6 +46,7 @@ mod tls;
 use std::net::{self, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -83,6 +84,9 @@ use listen::Entrance;
 use notify::{Notice, notify};
 use shared::Shared;
 use tls::ClientTls;
+
+/// A start that takes this long counts as an outage (ring rule 17).
+const SLOW_START: Duration = Duration::from_secs(1);
 use trilith_frontend::live::Setting;
 use trilith_frontend::{Connection, announcements, leaderless, lifecycle};
 
@@ -175,7 +179,12 @@ impl Server {
         if let Some(listener) = &self.http {
             probes.spawn(http::serve_probes(Arc::clone(listener), state));
         }
+        let began = Instant::now();
         let member = Member::open(config, self.port(), self.bus.take()).await?;
+        // The port has been open all along, so clients may have sent writes and given up.
+        if began.elapsed() >= SLOW_START {
+            member.note_outage();
+        }
         probes.shutdown().await;
         let has_users = (member.view().map.as_ref()).is_some_and(|map| !map.users.is_empty());
         if let Err(failure) = self.users.check_missing_file(has_users) {

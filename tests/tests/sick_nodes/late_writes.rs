@@ -1,7 +1,9 @@
 //! A write that its client has given up, or whose outcome was unknown, never overwrites a later acknowledged one.
 
+use std::fs;
 use std::net::Shutdown;
 use std::ops::Range;
+use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -61,12 +63,12 @@ impl Target {
         0..commands.len()
     }
 
-    fn write_new(&self, nodes: &Nodes, node: usize) {
+    fn new_write(&self) -> String {
         let command = match self.1 {
             Write::Push | Write::BlockingPop => "RPUSH",
             _ => "SET",
         };
-        nodes.retry(node, &format!("{command} {} shipped", self.0));
+        format!("{command} {} shipped", self.0)
     }
 
     #[track_caller]
@@ -124,7 +126,7 @@ fn freeze(nodes: &Nodes, node: usize) {
     sleep(FREEZE);
     nodes.await_writable(2);
     for target in open.iter().chain(&queued) {
-        target.write_new(nodes, 2);
+        nodes.retry(2, &target.new_write());
     }
     nodes.resume(node).unwrap();
     // A former leader may append the write before it learns of its successor.
@@ -142,6 +144,36 @@ fn writes_that_were_given_up_during_a_freeze_are_dropped() {
         freeze(&nodes, 1);
         freeze(&nodes, 0);
     });
+}
+
+#[test]
+fn writes_that_were_given_up_during_a_slow_start_are_dropped() {
+    let (mut nodes, targets) = (Nodes::start(Mode::Standalone, 3), Target::all("queued"));
+    nodes.configure(1).stop(1).unwrap();
+    // The node opens its port, and then waits for this file.
+    let (file, address) = (nodes.data(1).join("sightings.json"), nodes.address(1));
+    let contents = fs::read(&file).unwrap();
+    fs::remove_file(&file).unwrap();
+    assert!(
+        Command::new("mkfifo")
+            .arg(&file)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let mut other = nodes.connect(0).unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| nodes.restart(1));
+        let connect = |_| await_some("the port", PATIENCE, || Client::connect(address).ok());
+        give_up(&targets, (0..KEYS).map(connect).map(Result::unwrap));
+        sleep(FREEZE);
+        for target in &targets {
+            let reply = call(&mut other, &target.new_write());
+            assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+        }
+        fs::write(&file, contents).unwrap();
+    });
+    assert_not_overwritten(&nodes, 1, &targets);
 }
 
 /// Sends the old writes at once, and returns how many had an unknown outcome.
@@ -168,7 +200,7 @@ fn partition(nodes: &Nodes, proxies: &Proxies, node: usize, round: usize) -> boo
     give_up(&closed, (0..KEYS).map(|_| nodes.connect(node).unwrap()));
     sleep(Duration::from_millis(500));
     for target in unknown.iter().chain(&closed) {
-        target.write_new(nodes, 2);
+        nodes.retry(2, &target.new_write());
     }
     proxies.mend();
     assert_not_overwritten(nodes, node, unknown.iter().chain(&closed));

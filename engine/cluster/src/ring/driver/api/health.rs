@@ -18,6 +18,11 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         *self.parts.health.host.lock() = health;
     }
 
+    /// Records that the host has left its clients waiting until now. The writes of those that have hung up are dropped.
+    pub fn note_outage(&self) {
+        self.parts.env.outages.prolong(self.parts.env.now_ms());
+    }
+
     /// The storage failure that has stopped the node, if any. The node must then be reopened.
     pub fn failure(&self) -> Option<Error> {
         self.parts.env.failure()

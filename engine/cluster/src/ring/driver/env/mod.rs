@@ -57,6 +57,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         transport: Arc<dyn Transport>,
         options: DriverOptions,
     ) -> Self {
+        let outages = Outages::new(runtime.monotonic().as_millis() as u64);
         Self {
             id: store.node_id(),
             mode: store.mode(),
@@ -68,7 +69,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
             options,
             counters: Counters::default(),
             stall: Stall::default(),
-            outages: Outages::default(),
+            outages,
             pauses: Mutex::default(),
             is_read_only: AtomicBool::new(false),
             failure: Mutex::default(),

@@ -10,7 +10,6 @@ const BACKLOG_MS: u64 = 500;
 const MAX_RETRANSMISSION_MS: u64 = 120_000;
 
 /// When the last outage ended. Every batch of writes reads this, so it has no lock.
-#[derive(Default)]
 pub struct Outages {
     ticked_ms: AtomicU64,
     until_ms: AtomicU64,
@@ -19,6 +18,15 @@ pub struct Outages {
 }
 
 impl Outages {
+    /// The start counts as a tick, because the process may be suspended before its first one.
+    pub fn new(now_ms: u64) -> Self {
+        Self {
+            ticked_ms: now_ms.into(),
+            until_ms: 0.into(),
+            resumed_ms: 0.into(),
+        }
+    }
+
     pub fn note_tick(&self, now_ms: u64) {
         if self.is_suspended(now_ms) {
             self.prolong(now_ms);
@@ -56,8 +64,7 @@ impl Outages {
 
     #[inline]
     fn is_suspended(&self, now_ms: u64) -> bool {
-        let ticked_ms = self.ticked_ms.load(Relaxed);
-        ticked_ms != 0 && now_ms > ticked_ms + MAX_TICK_GAP_MS
+        now_ms > self.ticked_ms.load(Relaxed) + MAX_TICK_GAP_MS
     }
 }
 
@@ -67,8 +74,7 @@ mod tests {
 
     #[test]
     fn a_suspension_counts_before_and_after_the_first_tick_but_not_for_later_connections() {
-        let outages = Outages::default();
-        outages.note_tick(1_000);
+        let outages = Outages::new(1_000);
         assert!(!outages.has_had_since(500, 1_020));
         assert!(outages.has_had_since(500, 9_000));
         (9_000..200_000).step_by(25).for_each(|now_ms| {
@@ -80,8 +86,7 @@ mod tests {
 
     #[test]
     fn a_write_that_arrives_after_a_suspension_gets_no_time_back() {
-        let outages = Outages::default();
-        outages.note_tick(1_000);
+        let outages = Outages::new(1_000);
         assert_eq!(outages.suspended_since_ms(500, 8_000, 9_000), 8_000);
         outages.note_tick(9_000);
         assert_eq!(outages.suspended_since_ms(500, 8_000, 9_500), 8_000);

@@ -82,6 +82,20 @@ fn a_node_that_resumes_drops_the_writes_of_clients_that_have_hung_up() {
 }
 
 #[test]
+fn a_node_that_is_frozen_before_its_first_tick_drops_them_too() {
+    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let [leader, follower, _] = cluster.roles();
+    cluster.restart(follower);
+    cluster.machines[follower].process.pause();
+    let (connection, _) = cluster.connect(follower, command("SET n paid"));
+    cluster.pass(2_000);
+    connection.is_closed.store(true, SeqCst);
+    cluster.ship(leader);
+    cluster.machines[follower].process.resume();
+    assert_eq!(cluster.settled_value(leader), bulk("shipped"));
+}
+
+#[test]
 fn a_node_that_resumes_serves_the_clients_that_still_wait() {
     let cluster = Cluster::ready(Mode::Standalone, 3, None);
     for role in [1, 0] {
