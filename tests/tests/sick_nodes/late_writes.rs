@@ -1,6 +1,7 @@
 //! A write that its client has given up, or whose outcome was unknown, never overwrites a later acknowledged one.
 
 use std::fs;
+use std::io::Write as _;
 use std::net::Shutdown;
 use std::ops::Range;
 use std::process::Command;
@@ -98,6 +99,16 @@ fn give_up(targets: &[Target], clients: impl IntoIterator<Item = Client>) {
     }
 }
 
+/// Sends more than the socket of a frozen node holds, so that the end of the stream waits in the client's kernel.
+fn give_up_long_pipeline(nodes: &Nodes, node: usize) -> Target {
+    let target = Target(format!("long-{node}"), Write::Set);
+    let (mut stream, _) = nodes.connect(node).unwrap().split();
+    stream.set_nonblocking(true).unwrap();
+    let writes = encode(&["SET", &target.0, "paid"]).repeat(1000);
+    while stream.write_all(&writes).is_ok() {}
+    target
+}
+
 /// Waits until a node has dealt with all earlier connections, and checks the targets.
 #[track_caller]
 fn assert_not_overwritten<'a>(
@@ -122,10 +133,11 @@ fn freeze(nodes: &Nodes, node: usize) {
     give_up(&open, clients);
     // These connections wait in the listen queue.
     give_up(&queued, (0..KEYS).map(|_| nodes.connect(node).unwrap()));
+    let long = give_up_long_pipeline(nodes, node);
     patient.send(b"SET patient waited\r\n").unwrap();
     sleep(FREEZE);
     nodes.await_writable(2);
-    for target in open.iter().chain(&queued) {
+    for target in open.iter().chain(&queued).chain([&long]) {
         nodes.retry(2, &target.new_write());
     }
     nodes.resume(node).unwrap();
@@ -133,7 +145,7 @@ fn freeze(nodes: &Nodes, node: usize) {
     let reply = text(patient.receive().unwrap());
     assert!(reply == "OK" || reply.starts_with("UNKNOWN"), "{reply}");
     drop(patient);
-    assert_not_overwritten(nodes, node, open.iter().chain(&queued));
+    assert_not_overwritten(nodes, node, open.iter().chain(&queued).chain([&long]));
 }
 
 #[test]

@@ -132,6 +132,20 @@ fn a_copy_that_starts_elsewhere_exits_with_advice_but_the_original_may_move() {
     });
 }
 
+/// As when pods are given each other's addresses.
+#[test]
+fn a_member_at_the_former_address_of_another_is_not_taken_for_its_replacement() {
+    let mut nodes = Nodes::start(Mode::Standalone, 3);
+    nodes.stop(1).unwrap();
+    nodes.stop(2).unwrap();
+    let options = nodes.options.clone().port(nodes.address(2).port());
+    let moved = options.start(&nodes.data(1)).unwrap();
+    await_that("the readiness of the member", || {
+        let status = text(call(&mut moved.connect().unwrap(), "RING STATUS"));
+        serde_json::from_str::<serde_json::Value>(&status).unwrap()["condition"] == "ready"
+    });
+}
+
 /// As when a staging system is made from snapshots of the production volumes, and told of its own nodes.
 #[test]
 fn copies_of_all_nodes_do_not_harm_the_original_cluster() {

@@ -23,6 +23,10 @@ impl<H: Host> Connection<H> {
     /// Runs the batch and writes all replies that waited for it.
     pub(super) async fn finish_batch(&mut self) -> io::Result<()> {
         self.view = None;
+        if self.wire.may_be_backed_up(self.query_bytes) && self.host.will_check_client(&self.batch)
+        {
+            Box::pin(self.wire.drain(&self.host)).await?;
+        }
         let mut batch = std::mem::take(&mut self.batch);
         while !self.slots.is_empty() {
             let replies = self.run_some(&mut batch).await;

@@ -6,16 +6,18 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::BytesMut;
 
 use trilith_redis::command::{Encoder, Protocol};
 use trilith_session::clients::{Entry, UNCOUNTED_BYTES};
+use trilith_store::Runtime;
 
 use crate::Host;
 use crate::Stream as _;
 use crate::shared::Shared;
-use crate::wait::unless;
+use crate::wait::{timeout, unless};
 
 /// Room for a read, at least.
 const READ_BYTES: usize = 16 * 1024;
@@ -28,6 +30,13 @@ const KEEP_BYTES: usize = UNCOUNTED_BYTES;
 
 /// How much a client may send ahead while it does not read its replies.
 const AHEAD_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// More than a client's kernel can hold after its connection is closed.
+const MAX_DRAIN_BYTES: usize = 16 << 20;
+/// A client that sends nothing for this long has no input waiting for room.
+const DRAIN_IDLE: Duration = Duration::from_millis(100);
+/// A client that sends for this long is alive.
+const MAX_DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// See the module.
 pub struct Wire<H: Host> {
@@ -116,6 +125,28 @@ impl<H: Host> Wire<H> {
         self.reads += 1;
         self.ended = count == 0;
         self.bytes_in += count as u64;
+        Ok(())
+    }
+
+    /// Whether the socket may have been full, given the size of the requests that were just taken from the input.
+    #[inline]
+    pub fn may_be_backed_up(&self, taken_bytes: usize) -> bool {
+        taken_bytes + self.input.len() >= READ_BYTES / 2
+    }
+
+    /// Receives until the client pauses. If it has closed the connection while the socket was full, the end of the stream
+    /// arrives only after the input that its kernel still holds.
+    #[cold]
+    pub async fn drain(&mut self, host: &H) -> io::Result<()> {
+        let runtime = host.store().db().runtime();
+        let until = runtime.monotonic() + MAX_DRAIN_TIME;
+        while !self.ended && self.input.len() < MAX_DRAIN_BYTES && runtime.monotonic() < until {
+            match timeout(host, DRAIN_IDLE, self.receive(MAX_DRAIN_BYTES)).await {
+                Some(received) => received?,
+                None => break,
+            }
+            self.unread = true;
+        }
         Ok(())
     }
 

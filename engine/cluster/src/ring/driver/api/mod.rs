@@ -207,6 +207,11 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         )
     }
 
+    /// Whether [`execute_some`](Self::execute_some) will ask if the client has hung up (rule 17).
+    pub fn will_check_client(&self, batch: &Batch) -> bool {
+        self.parts.dispatcher.will_check_client(batch)
+    }
+
     /// The reply to a blocking write whose client has hung up during an outage (rule 17). Such a command must not be run:
     /// the element that it takes would be lost. `batch` is the client's.
     pub fn reject_abandoned(&self, batch: &mut Batch, client: &dyn Client) -> Option<Reply> {

@@ -43,6 +43,11 @@ impl Batch {
         self.commands.first().is_some_and(Command::is_write)
     }
 
+    #[inline]
+    pub(super) fn has_writes(&self) -> bool {
+        self.commands.iter().any(Command::is_write)
+    }
+
     /// The memory of the replies that are known, and wait for those of earlier commands.
     pub fn held_bytes(&self) -> usize {
         let bytes = |executed: &Executed| match executed {

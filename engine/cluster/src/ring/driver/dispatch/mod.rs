@@ -121,7 +121,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         let mut backlog = Backlog::new(client.is_some());
         backlog.responses.reserve_exact(routes.len());
         let caller = Caller::new(client.unwrap_or(&()), batch.is_abandoned);
-        if !self.cluster.is_single_node() && batch.commands.iter().any(Command::is_write) {
+        if !self.cluster.is_single_node() && batch.has_writes() {
             self.check_client(batch, &caller);
         }
         let mut execution = Execution {
@@ -163,18 +163,27 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         batch.is_abandoned
     }
 
-    /// Checks whether the client has hung up, if an outage of this node may have delayed the writes of its batch.
+    /// Whether the client will be asked if it has hung up, before its batch runs.
+    pub fn will_check_client(&self, batch: &Batch) -> bool {
+        self.may_be_delayed(batch) && !batch.is_abandoned && batch.has_writes()
+    }
+
+    /// Checks whether the client has hung up, if its writes may have been delayed.
     #[inline]
     fn check_client(&self, batch: &mut Batch, caller: &Caller<'_>) {
-        if let Some(connected_ms) = &mut batch.connected_ms
-            && !self.cluster.is_single_node()
-            && let now_ms = self.env.now_ms()
-            && self.env.outages.has_had_since(*connected_ms, now_ms)
-            && !self.env.options.ring.breaks(Mutation::IgnoreHangUp)
-        {
+        if self.may_be_delayed(batch) {
             caller.check();
-            *connected_ms = now_ms;
+            batch.connected_ms = Some(self.env.now_ms());
         }
+    }
+
+    /// Whether this node has had an outage since the client was last known to be connected.
+    #[inline]
+    fn may_be_delayed(&self, batch: &Batch) -> bool {
+        let has_had_outage = |since_ms| self.env.outages.has_had_since(since_ms, self.env.now_ms());
+        !self.cluster.is_single_node()
+            && batch.connected_ms.is_some_and(has_had_outage)
+            && !self.env.options.ring.breaks(Mutation::IgnoreHangUp)
     }
 
     /// Answers the next command, and some of those that can be submitted with it.

@@ -33,7 +33,9 @@ impl<S: Storage, R: Runtime> Health<S, R> {
             Succession::Complete => return None,
             Succession::Follows(known) => known,
         };
-        if let Some(node) = self.admin.predecessor(map) {
+        // A member that has run beside the other one has merely been given its former address.
+        let is_stranger = |node: &NodeId| !self.witness.has_seen(*node);
+        if let Some(node) = self.admin.predecessor(map).filter(is_stranger) {
             if !known.contains(&node) {
                 known.push(node);
             }

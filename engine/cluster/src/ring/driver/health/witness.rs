@@ -59,6 +59,10 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         sightings.clone()
     }
 
+    pub fn has_seen(&self, node: NodeId) -> bool {
+        self.sightings.lock().contains_key(&node)
+    }
+
     /// Records the position in a report. Returns false if it is a late one of a process that has been superseded.
     pub fn observe(&self, from: NodeId, report: &HealthReport) -> bool {
         let HealthReport { run, position, .. } = *report;
