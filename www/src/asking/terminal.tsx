@@ -1,5 +1,5 @@
 // A command line with history, help and completion, for the demo and the console.
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { Word } from '../source/source.js';
 import type { Exchange } from './exchanges.js';
 import { completeWord, helpOn, lastWord, type Offer } from './help.js';
@@ -43,7 +43,8 @@ const stayAtEnd = (list: HTMLElement): (() => void) => {
 const Output = ({ entries }: { entries: readonly Exchange[] }) => {
   const list = useRef<HTMLOListElement>(null);
   const last = entries.at(-1);
-  useEffect(() => { list.current!.scrollTop = list.current!.scrollHeight; }, [last]);
+  // At once: a scroll event in between would find the list no longer at its end, and take that for the user's doing.
+  useLayoutEffect(() => { list.current!.scrollTop = list.current!.scrollHeight; }, [last]);
   useEffect(() => stayAtEnd(list.current!), []);
   return (
     <ol ref={list} aria-label="Output" aria-live="polite" tabIndex={0}>
