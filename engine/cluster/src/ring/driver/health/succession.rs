@@ -5,7 +5,7 @@ use std::iter::successors;
 
 use super::{Health, Predecessor};
 use crate::ring::health::Condition;
-use crate::ring::ids::NodeId;
+use crate::ring::ids::{META, NodeId};
 use crate::ring::meta::Map;
 use crate::ring::replica::{Mutation, Replica};
 use trilith_store::{Runtime, Storage};
@@ -68,8 +68,11 @@ impl<S: Storage, R: Runtime> Health<S, R> {
             let configuration = replica.configuration();
             configuration.is_voter(self.env.id) && !configuration.is_joint()
         };
-        let mut ranges = self.env.mode.ranges();
-        ranges
-            .any(|range| map.holders(range).contains(&self.env.id) && !self.shards.is(range, votes))
+        let is_holder = |range| match range {
+            META => map.wanted(META).0.contains(&self.env.id),
+            _ => map.holders(range).contains(&self.env.id),
+        };
+        let mut ranges = self.env.mode.ranges().chain([META]);
+        ranges.any(|range| is_holder(range) && !self.shards.is(range, votes))
     }
 }

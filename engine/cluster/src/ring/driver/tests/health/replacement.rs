@@ -1,8 +1,10 @@
 //! Dead members are replaced without an operator, but never rashly (rule 19).
 
 use super::*;
+use crate::ring::META;
 use crate::ring::driver::{Cause, Predecessor};
 use crate::ring::lineage::Verdict;
+use crate::ring::node::Said;
 
 impl Cluster {
     /// Starts an empty node at a machine's address. Returns the id of the node that was there.
@@ -114,6 +116,27 @@ fn a_replacement_needs_ten_seconds_of_silence_and_a_majority() {
 }
 
 #[test]
+fn a_new_node_is_not_ready_while_its_predecessor_votes_in_a_leaderless_meta_range() {
+    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    cluster.replaces = true;
+    cluster.wipe(2);
+    let new = cluster.node(2).id();
+    cluster.wire.set_tap(move |packet| {
+        let is_for_meta = |said: &Said| matches!(said, Said::Replica(it) if it.range == META);
+        if packet.to == new {
+            packet.said.retain(|said| !is_for_meta(said));
+        }
+    });
+    cluster.await_that("it votes in the data range", |cluster| {
+        (cluster.range(2, 0)).is_some_and(|range| range.voters.contains(&new))
+    });
+    cluster.pass(1_000);
+    cluster.kill(cluster.leader_of(META));
+    cluster.pass(10_000);
+    assert_eq!(cluster.condition(2), Condition::Replacing);
+}
+
+#[test]
 fn a_replaced_node_is_not_admitted_again() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
     cluster.replaces = true;
@@ -192,7 +215,7 @@ fn no_member_is_replaced_while_a_second_one_is_missing() {
 fn a_member_that_some_node_reaches_is_not_replaced() {
     let cluster = Cluster::ready(Mode::Standalone, 4, None);
     cluster.propose(Proposal::ReplaceAfter(10_000));
-    let judge = cluster.leader_of(crate::ring::META);
+    let judge = cluster.leader_of(META);
     let suspect = (judge + 1) % 4;
     cluster.lose_packets(&[(judge, suspect), (suspect, judge)]);
     cluster.pass(40_000);
