@@ -137,6 +137,7 @@ impl Simulation {
         steward.dead.is_empty()
             && steward.rotten.is_none()
             && self.is_repaired()
+            && !self.lacks_rolled_back_replica()
             && self.differing().is_none()
             && !self.has_unrepaired_rot()
             && self.cluster.machines.iter().enumerate().all(is_sound)

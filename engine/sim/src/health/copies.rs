@@ -52,6 +52,8 @@ impl Backup {
 /// A process that runs on a copy, at another address. It must never be admitted, so it needs no network.
 struct Clone {
     of: NodeId,
+    /// The nodes that know of the original's later state. One that joins afterwards does not.
+    witnesses: Vec<NodeId>,
     process: TestRuntime,
     started: Arc<Mutex<Option<Result<Node>>>>,
 }
@@ -204,6 +206,19 @@ impl Simulation {
         copies.discard_backups();
     }
 
+    /// Whether a node was rolled back to a time before it had a replica, and still votes without one.
+    pub(crate) fn lacks_rolled_back_replica(&self) -> bool {
+        let rolled_back = self.health.copies.rolled_back.iter();
+        let mut present = rolled_back.filter(|&&node| self.cluster.index_of(node).is_some());
+        present.any(|&node| {
+            self.ranges().into_iter().any(|range| {
+                let replicas = self.cluster.replicas(range);
+                replicas.iter().any(|it| it.configuration.is_voter(node))
+                    && replicas.iter().all(|it| it.me.node != node)
+            })
+        })
+    }
+
     /// Checks that a machine which has just been admitted knows of its rollback.
     pub(super) fn check_admitted(&mut self, index: usize) {
         let unadmitted = &mut self.health.copies.unadmitted;
@@ -233,6 +248,12 @@ impl Simulation {
         options.health.sightings = backup.directory.sightings;
         let clone = Clone {
             of: backup.id,
+            witnesses: self
+                .cluster
+                .machines
+                .iter()
+                .filter_map(|it| it.id)
+                .collect(),
             process: self.cluster.new_process(),
             started: Arc::default(),
         };
@@ -256,7 +277,7 @@ impl Simulation {
         let mut clones = std::mem::take(&mut self.health.copies.clones);
         clones.retain(|clone| {
             let result = match &*clone.started.lock() {
-                Some(Ok(node)) => self.dial_from_clone(node),
+                Some(Ok(node)) => self.dial_from_clone(node, &clone.witnesses),
                 Some(Err(error)) => Err(format!("cannot start: {error}")),
                 None => Ok(true),
             };
@@ -270,7 +291,7 @@ impl Simulation {
     }
 
     /// Returns whether the clone keeps running.
-    fn dial_from_clone(&self, clone: &Node) -> Result<bool, String> {
+    fn dial_from_clone(&self, clone: &Node, witnesses: &[NodeId]) -> Result<bool, String> {
         let machines = &self.cluster.machines;
         let map = self.cluster.newest_map();
         // Once the original is no member, nothing tells the two apart, and neither can do harm.
@@ -279,10 +300,10 @@ impl Simulation {
         {
             return Ok(false);
         }
-        // A node that has joined since is no witness.
         let witnesses = machines.iter().filter(|machine| {
             let sightings = &machine.directory.synced_sightings;
             sightings.contains_key(&clone.id())
+                && machine.id.is_some_and(|id| witnesses.contains(&id))
         });
         for witness in witnesses.filter_map(end_of) {
             let id = witness.0.id();
