@@ -118,8 +118,8 @@ fn moment() -> String {
     second.to_string()
 }
 
-/// Waits until no archive lacks what has come and gone with whole ranges. By itself a node rewrites its own only once a
-/// minute, and copies may go while it does.
+/// Waits until no archive lacks what has come and gone with whole ranges. By itself a node may wait up to a minute
+/// before it rewrites its own, and copies may go while it does.
 pub fn await_archives(cluster: &Cluster) -> io::Result<()> {
     for node in cluster.running() {
         let mut client = cluster.connect(node)?;

@@ -10,8 +10,15 @@ use trilith_store::{Result, Runtime, Storage, Work};
 /// How long a job that was not requested waits after it has failed: twice as long each time, within these limits.
 const RETRY_LEAST: Duration = Duration::from_secs(1);
 const RETRY_MOST: Duration = Duration::from_secs(60);
-/// The least time between two rewrites of the AOF because of a gap.
-const GAPS_APART: Duration = Duration::from_secs(60);
+
+/// How long a rewrite that closes a gap waits after the previous one, which wrote `base_bytes`.
+///
+/// Each range that moves leaves a gap. The delay keeps a node from rewriting a large AOF for every one, and is short for a
+/// small AOF, so that a new node is soon restorable.
+fn gap_rewrite_delay(base_bytes: u64) -> Duration {
+    const BYTES_PER_SECOND: u64 = 1 << 20;
+    Duration::from_secs((base_bytes / BYTES_PER_SECOND).clamp(2, 60))
+}
 
 /// A kind of job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,7 +165,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             }
             Kind::Rewrite => {
                 status.rewrite_from = now + wait;
-                status.gap_from = now + wait.max(GAPS_APART);
+                status.gap_from = now + wait.max(gap_rewrite_delay(status.base_bytes));
             }
         }
     }

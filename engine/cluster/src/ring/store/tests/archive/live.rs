@@ -443,6 +443,14 @@ fn an_opened_store_knows_whether_its_snapshot_is_out_of_date() {
     assert!(store.stats().rdb.changes > 0);
 }
 
+fn destroy(store: &mut Archiving, range: u32) {
+    let process = &store.process;
+    process.do_(process.store.destroy(range)).unwrap();
+    store
+        .model
+        .retain(|key, _| u32::from(range_of_slot(slot_of(key))) != range);
+}
+
 #[test]
 fn ranges_that_come_and_go_leave_a_gap_until_the_aof_is_rewritten() {
     let mut store = Archiving::new();
@@ -450,13 +458,7 @@ fn ranges_that_come_and_go_leave_a_gap_until_the_aof_is_rewritten() {
         store.set(n as usize % 3, n, b"v");
     }
     store.settle();
-    store
-        .process
-        .do_(store.process.store.destroy(RANGES[1]))
-        .unwrap();
-    store
-        .model
-        .retain(|key, _| u32::from(range_of_slot(slot_of(key))) != RANGES[1]);
+    destroy(&mut store, RANGES[1]);
     let durable = store.process.storage.survivor(CrashMode::PowerLoss);
     assert!(
         files::read(&durable).has_gap,
@@ -465,21 +467,34 @@ fn ranges_that_come_and_go_leave_a_gap_until_the_aof_is_rewritten() {
     store.until(|stats| stats.aof.gap_s.is_none());
     store.check();
     assert!(!store.files().has_gap);
-    // Not again at once: what comes next is put off.
-    let rewrites = store.stats().aof.rewrites.done;
-    store
-        .process
-        .do_(store.process.store.destroy(RANGES[2]))
-        .unwrap();
-    store
-        .model
-        .retain(|key, _| u32::from(range_of_slot(slot_of(key))) != RANGES[2]);
-    store.sleep(Duration::from_secs(30));
-    assert_eq!(store.stats().aof.rewrites.done, rewrites);
-    assert!(store.stats().aof.gap_s.is_some());
-    store.sleep(Duration::from_secs(32));
-    assert_eq!(store.stats().aof.rewrites.done, rewrites + 1);
-    store.check();
+}
+
+#[test]
+fn the_rewrite_for_a_second_gap_waits_longer_the_larger_the_base() {
+    for (mebibytes, delay_s) in [(0, 2.0), (8, 8.0)] {
+        let mut store = Archiving::new();
+        let mut random = Random::new(1);
+        for n in 0..mebibytes * 16 {
+            let value: Vec<u8> = (0..1 << 16).map(|_| random.below(256) as u8).collect();
+            store.set(0, n, &value);
+        }
+        store.set(1, 0, b"v");
+        store.set(2, 0, b"v");
+        destroy(&mut store, RANGES[1]);
+        store.until(|stats| stats.aof.gap_s.is_some());
+        store.until(|stats| stats.aof.gap_s.is_none());
+
+        let rewritten_at = store.process.runtime.monotonic();
+        destroy(&mut store, RANGES[2]);
+        store.until(|stats| stats.aof.gap_s.is_some());
+        store.until(|stats| stats.aof.gap_s.is_none());
+        let waited_s = (store.process.runtime.monotonic() - rewritten_at).as_secs_f64();
+        assert!(
+            (delay_s - 0.1..delay_s + 1.5).contains(&waited_s),
+            "{mebibytes} MiB: {waited_s} s"
+        );
+        store.check();
+    }
 }
 
 #[test]
