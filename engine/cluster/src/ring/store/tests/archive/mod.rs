@@ -6,6 +6,7 @@ mod atomic;
 mod crash;
 mod failures;
 mod files;
+mod gaps;
 mod lists;
 mod live;
 mod replace;
