@@ -127,6 +127,11 @@ fn a_copy_that_starts_elsewhere_exits_with_advice_but_the_original_may_move() {
 
         nodes.configure(1).restart_elsewhere(1).unwrap();
         nodes.await_health();
+        // The new address is a change of the map, which each member applies in its own time.
+        let (id, address) = (nodes.id(1), nodes.address(1).to_string());
+        await_that("the new address at every member", || {
+            (0..3).all(|node| nodes.member(node, id).unwrap()["address"] == address)
+        });
         assert_undisturbed(&nodes);
         load.verify(&nodes, 1);
     });
