@@ -47,12 +47,22 @@ pub(super) struct QueueId {
     pub(super) source: Source,
 }
 
+/// Why a queue needs a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    /// The store reported a change of the key.
+    Change,
+    /// A change may have been missed. This says nothing about the order in which keys changed.
+    Retry,
+}
+
 #[derive(Debug, Default)]
 struct Queue {
     clients: BTreeSet<ClientId>,
     /// Set if the key may have changed since the last round began. A client's keys are served in this order.
-    ready_since: Option<u64>,
-    has_round: bool,
+    ready_since: Option<(u64, Cause)>,
+    /// The cause of the round in progress.
+    round: Option<Cause>,
     /// The serial number of the last change of the key.
     changed: u64,
 }
@@ -186,10 +196,10 @@ impl Queues {
 
     /// The client that has to begin a queue's next round now, and since when that is due.
     fn due(&self, id: &QueueId) -> Option<(ClientId, u64)> {
-        let since = self
+        let (since, _) = self
             .queues
             .get(id)
-            .filter(|queue| !queue.has_round)?
+            .filter(|queue| queue.round.is_none())?
             .ready_since?;
         let (first, _) = self
             .members(id)
@@ -207,9 +217,17 @@ impl Queues {
     }
 
     pub(super) fn set_ready(&mut self, id: &QueueId) {
+        self.set_ready_for(id, Cause::Retry);
+    }
+
+    fn set_ready_for(&mut self, id: &QueueId, cause: Cause) {
         if let Some(queue) = self.queues.get_mut(id) {
             self.serial += 1;
-            queue.ready_since.get_or_insert(self.serial);
+            // A change replaces a retry, so that keys are served in the order of their changes.
+            queue
+                .ready_since
+                .take_if(|(_, earlier)| (*earlier, cause) == (Cause::Retry, Cause::Change));
+            queue.ready_since.get_or_insert((self.serial, cause));
             self.wake_first(id);
         }
     }
@@ -219,7 +237,7 @@ impl Queues {
         let ids = self.queues.range(first..).map(|(id, _)| id);
         let ids: Vec<QueueId> = ids.take_while(|id| matches(id)).cloned().collect();
         for id in &ids {
-            self.set_ready(id);
+            self.set_ready_for(id, Cause::Change);
             if let Some(queue) = self.queues.get_mut(id) {
                 queue.changed = self.serial;
             }
@@ -281,20 +299,39 @@ impl Queues {
             return Poll::Pending;
         };
         if let Some(queue) = self.queues.get_mut(id) {
-            (queue.ready_since, queue.has_round) = (None, true);
+            queue.round = queue.ready_since.take().map(|(_, cause)| cause);
         }
         Poll::Ready(Some(id.clone()))
     }
 
     pub(super) fn end_round(&mut self, id: &QueueId) {
         if let Some(queue) = self.queues.get_mut(id) {
-            queue.has_round = false;
+            queue.round = None;
         }
         self.wake_first(id);
     }
 
+    /// Whether a round is a retry whose first client has another key with an unserved change. The probe may have seen a
+    /// transaction that changed the other key first.
+    fn may_overtake(&self, id: &QueueId) -> bool {
+        let is_retry = |queue: &Queue| queue.round == Some(Cause::Retry);
+        let has_changed = |queue: &Queue| matches!(queue.ready_since, Some((_, Cause::Change)));
+        let is_other_changed =
+            |other: &QueueId| other != id && self.queues.get(other).is_some_and(has_changed);
+        self.queues.get(id).is_some_and(is_retry)
+            && self
+                .members(id)
+                .find(|(_, client)| client.state == State::Idle)
+                .is_some_and(|(_, client)| client.queues.iter().any(is_other_changed))
+    }
+
     /// Reserves the first `count` idle clients of a queue for a try.
     pub(super) fn claim(&mut self, id: &QueueId, count: usize) -> Vec<(ClientId, Request)> {
+        if count > 0 && self.may_overtake(id) {
+            // The next round is no retry, so a key is put back only once.
+            self.set_ready_for(id, Cause::Change);
+            return Vec::new();
+        }
         let (mut claimed, mut affected) = (Vec::new(), Vec::new());
         for number in self
             .queues

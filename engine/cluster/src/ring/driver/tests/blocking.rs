@@ -29,6 +29,13 @@ impl Cluster {
     }
 
     fn block_on_command(&self, place: usize, command: Command) -> Arc<Blocked> {
+        let blocked = self.send_blocking(place, command);
+        // Past the one poll that follows an arrival: from here on, only a wake-up helps.
+        self.pass(150);
+        blocked
+    }
+
+    fn send_blocking(&self, place: usize, command: Command) -> Arc<Blocked> {
         assert!(command.may_block());
         let blocked = Arc::<Blocked>::default();
         let (node, client) = (self.node(place).clone(), Arc::clone(&blocked));
@@ -39,8 +46,6 @@ impl Cluster {
                 .await;
             *client.reply.lock() = Some(reply);
         });
-        // Past the one poll that follows an arrival: from here on, only a wake-up helps.
-        self.pass(150);
         blocked
     }
 
@@ -87,6 +92,21 @@ fn a_client_of_several_keys_gets_one_element() {
     );
     cluster.write(&["RPUSH a 1", "RPUSH b 2"]);
     assert_eq!([both.state(), second.state()], ["[$a $1]", "[$b $2]"]);
+}
+
+#[test]
+fn a_retry_does_not_change_the_order_in_which_keys_are_served() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let (leader, follower) = cluster.leader_and_follower();
+    // A client's arrival schedules a retry of its keys in sorted order. Some delays make the push coincide with it.
+    for delay_ms in 10..150 {
+        let client = cluster.send_blocking(follower, command("BLPOP b a 0"));
+        cluster.pass(delay_ms);
+        cluster.execute(leader, request("RPUSH b 1; RPUSH a 2"));
+        cluster.pass(150);
+        assert_eq!(client.state(), "[$b $1]", "after {delay_ms} ms");
+        cluster.ask(leader, "DEL a");
+    }
 }
 
 #[test]
