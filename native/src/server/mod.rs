@@ -102,6 +102,7 @@ pub struct Server {
     http: Option<Arc<TcpListener>>,
     shared: Arc<Shared>,
     users: StartupUsers,
+    bound_at: Instant,
 }
 
 impl Server {
@@ -110,6 +111,7 @@ impl Server {
         let users = StartupUsers::read(&config.access)?;
         let tls = ClientTls::read(&config.tls)?.map(Arc::new);
         let (listener, bus) = listen_for_clients(&config).await?;
+        let bound_at = Instant::now();
         let http = match config.http_port {
             0 => None,
             port => {
@@ -147,6 +149,7 @@ impl Server {
             http,
             shared,
             users,
+            bound_at,
         })
     }
 
@@ -179,12 +182,7 @@ impl Server {
         if let Some(listener) = &self.http {
             probes.spawn(http::serve_probes(Arc::clone(listener), state));
         }
-        let began = Instant::now();
         let member = Member::open(config, self.port(), self.bus.take()).await?;
-        // The port has been open all along, so clients may have sent writes and given up.
-        if began.elapsed() >= SLOW_START {
-            member.note_outage();
-        }
         probes.shutdown().await;
         let has_users = (member.view().map.as_ref()).is_some_and(|map| !map.users.is_empty());
         if let Err(failure) = self.users.check_missing_file(has_users) {
@@ -206,6 +204,7 @@ impl Server {
             http,
             shared,
             users,
+            bound_at,
             ..
         } = self;
         host::attach(&member, &shared);
@@ -244,8 +243,11 @@ impl Server {
         }
         let mut accepting = JoinSet::new();
         let serving = async {
-            // Clients that come before wait at the port.
             access::await_users(&shared).await;
+            // The port has been open all along, so clients may have sent writes and given up.
+            if bound_at.elapsed() >= SLOW_START {
+                member.note_outage();
+            }
             let mut accept = |entrance, connect: listen::Connect| {
                 let (member, shared) = (member.clone(), Arc::clone(&shared));
                 accepting.spawn(boxed(listen::accept(entrance, connect, member, shared)));

@@ -100,9 +100,11 @@ fn give_up(targets: &[Target], clients: impl IntoIterator<Item = Client>) {
 }
 
 /// Sends more than the socket of a frozen node holds, so that the end of the stream waits in the client's kernel.
-fn give_up_long_pipeline(nodes: &Nodes, node: usize) -> Target {
-    let target = Target(format!("long-{node}"), Write::Set);
-    let (mut stream, _) = nodes.connect(node).unwrap().split();
+fn give_up_long_pipeline(nodes: &Nodes, node: usize, first: Write) -> Target {
+    let target = Target(format!("long-{node}-{}", first as u8), first);
+    let mut client = nodes.connect(node).unwrap();
+    target.send_old(&mut client);
+    let (mut stream, _) = client.split();
     stream.set_nonblocking(true).unwrap();
     let writes = encode(&["SET", &target.0, "paid"]).repeat(1000);
     while stream.write_all(&writes).is_ok() {}
@@ -133,11 +135,11 @@ fn freeze(nodes: &Nodes, node: usize) {
     give_up(&open, clients);
     // These connections wait in the listen queue.
     give_up(&queued, (0..KEYS).map(|_| nodes.connect(node).unwrap()));
-    let long = give_up_long_pipeline(nodes, node);
+    let long = [Write::Set, Write::BlockingPop].map(|it| give_up_long_pipeline(nodes, node, it));
     patient.send(b"SET patient waited\r\n").unwrap();
     sleep(FREEZE);
     nodes.await_writable(2);
-    for target in open.iter().chain(&queued).chain([&long]) {
+    for target in open.iter().chain(&queued).chain(&long) {
         nodes.retry(2, &target.new_write());
     }
     nodes.resume(node).unwrap();
@@ -145,7 +147,7 @@ fn freeze(nodes: &Nodes, node: usize) {
     let reply = text(patient.receive().unwrap());
     assert!(reply == "OK" || reply.starts_with("UNKNOWN"), "{reply}");
     drop(patient);
-    assert_not_overwritten(nodes, node, open.iter().chain(&queued).chain([&long]));
+    assert_not_overwritten(nodes, node, open.iter().chain(&queued).chain(&long));
 }
 
 #[test]
@@ -174,6 +176,11 @@ fn writes_that_were_given_up_during_a_slow_start_are_dropped() {
             .success()
     );
     let mut other = nodes.connect(0).unwrap();
+    let peers = [0, 2].map(|node| nodes.pid(node).to_string());
+    let signal_peers = |signal| {
+        let status = Command::new("kill").arg(signal).args(&peers).status();
+        assert!(status.unwrap().success());
+    };
     thread::scope(|scope| {
         scope.spawn(|| nodes.restart(1));
         let connect = |_| await_some("the port", PATIENCE, || Client::connect(address).ok());
@@ -183,7 +190,11 @@ fn writes_that_were_given_up_during_a_slow_start_are_dropped() {
             let reply = call(&mut other, &target.new_write());
             assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
         }
+        // With its store open, the node still waits for its peers before it accepts connections.
+        signal_peers("-STOP");
         fs::write(&file, contents).unwrap();
+        sleep(Duration::from_millis(850));
+        signal_peers("-CONT");
     });
     assert_not_overwritten(&nodes, 1, &targets);
 }

@@ -23,8 +23,7 @@ impl<H: Host> Connection<H> {
     /// Runs the batch and writes all replies that waited for it.
     pub(super) async fn finish_batch(&mut self) -> io::Result<()> {
         self.view = None;
-        if self.wire.may_be_backed_up(self.query_bytes) && self.host.will_check_client(&self.batch)
-        {
+        if self.may_hide_hang_up() && self.batch.has_writes() {
             Box::pin(self.wire.drain(&self.host)).await?;
         }
         let mut batch = std::mem::take(&mut self.batch);
@@ -47,6 +46,12 @@ impl<H: Host> Connection<H> {
         batch.shrink_to(KEPT_COMMANDS);
         self.batch = batch;
         Ok(())
+    }
+
+    /// Whether the next write depends on a check for a hang-up, which unreceived input could hide.
+    #[inline]
+    pub(super) fn may_hide_hang_up(&self) -> bool {
+        self.wire.may_be_backed_up(self.query_bytes) && self.host.will_check_client(&self.batch)
     }
 
     /// Runs commands from the front of a batch, until their replies take much memory.

@@ -72,6 +72,9 @@ impl<H: Host> Connection<H> {
             self.refuse(FENCED);
             return Ok(());
         }
+        if self.may_hide_hang_up() && command.is_write() {
+            Box::pin(self.wire.drain(&self.host)).await?;
+        }
         if let Some(reply) = self.reject_abandoned(&command) {
             self.refuse(reply);
             return Ok(());

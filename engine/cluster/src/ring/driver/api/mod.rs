@@ -207,7 +207,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         )
     }
 
-    /// Whether [`execute_some`](Self::execute_some) will ask if the client has hung up (rule 17).
+    /// Whether the client of this batch will be asked if it has hung up, before its next write (rule 17).
     pub fn will_check_client(&self, batch: &Batch) -> bool {
         self.parts.dispatcher.will_check_client(batch)
     }

@@ -43,8 +43,9 @@ impl Batch {
         self.commands.first().is_some_and(Command::is_write)
     }
 
+    /// Whether any command is a write.
     #[inline]
-    pub(super) fn has_writes(&self) -> bool {
+    pub fn has_writes(&self) -> bool {
         self.commands.iter().any(Command::is_write)
     }
 

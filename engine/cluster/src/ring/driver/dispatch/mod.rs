@@ -163,9 +163,9 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         batch.is_abandoned
     }
 
-    /// Whether the client will be asked if it has hung up, before its batch runs.
+    /// Whether the client will be asked if it has hung up, before its next write.
     pub fn will_check_client(&self, batch: &Batch) -> bool {
-        self.may_be_delayed(batch) && !batch.is_abandoned && batch.has_writes()
+        self.may_be_delayed(batch) && !batch.is_abandoned
     }
 
     /// Checks whether the client has hung up, if its writes may have been delayed.
