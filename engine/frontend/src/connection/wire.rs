@@ -33,7 +33,7 @@ const AHEAD_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// More than a client's kernel can hold after its connection is closed.
 const MAX_DRAIN_BYTES: usize = 16 << 20;
-/// A client that sends nothing for this long has no input waiting for room.
+/// A client that sends nothing for this long after a complete request has no input waiting for room.
 const DRAIN_IDLE: Duration = Duration::from_millis(100);
 /// A client that sends for this long is alive.
 const MAX_DRAIN_TIME: Duration = Duration::from_secs(1);
@@ -141,7 +141,14 @@ impl<H: Host> Wire<H> {
         let runtime = host.store().db().runtime();
         let until = runtime.monotonic() + MAX_DRAIN_TIME;
         while !self.ended && self.input.len() < MAX_DRAIN_BYTES && runtime.monotonic() < until {
-            match timeout(host, DRAIN_IDLE, self.receive(MAX_DRAIN_BYTES)).await {
+            // Within a request, a pause is probably a retransmission, which takes 200 ms or more.
+            let is_within_request = self.input.last().is_some_and(|&byte| byte != b'\n');
+            let idle = if is_within_request {
+                MAX_DRAIN_TIME
+            } else {
+                DRAIN_IDLE
+            };
+            match timeout(host, idle, self.receive(MAX_DRAIN_BYTES)).await {
                 Some(received) => received?,
                 None => break,
             }
