@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::server::{Server, ServerOptions, binary, cluster_port};
+use crate::ports::cluster_port;
+use crate::server::{Server, ServerOptions, binary};
 use crate::{Client, Reply};
 
 /// How long a planned stop of a node may take.

@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod dead_data;
 pub mod namespaces;
 pub mod network;
+pub mod ports;
 pub mod process;
 pub mod redis;
 pub mod server;

@@ -3,10 +3,13 @@
 use std::fs::{read_dir, read_to_string};
 use std::io;
 use std::process::Command;
-use std::time::Duration;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 /// The unit in which Linux tells programs of time, whatever it counts in itself.
 const TICK: Duration = Duration::from_millis(10);
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Resident memory now, in bytes.
 pub fn resident_bytes(pid: u32) -> io::Result<u64> {
@@ -45,6 +48,36 @@ pub fn is_busy(pid: u32) -> io::Result<bool> {
         let is_at_work = |(_, fields): (&str, &str)| fields.starts_with(['R', 'D']);
         read("stat").rsplit_once(") ").is_some_and(is_at_work) || !read("children").is_empty()
     }))
+}
+
+/// Sends the signal of this name, such as `STOP`. After `STOP`, waits until the process has stopped: its threads keep
+/// running until the one that received the signal is scheduled.
+pub fn signal(pid: u32, name: &str) -> io::Result<()> {
+    let mut kill = Command::new("kill");
+    if !kill
+        .args([format!("-{name}"), pid.to_string()])
+        .status()?
+        .success()
+    {
+        return Err(io::Error::other(format!("kill -{name} {pid} failed")));
+    }
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    while name == "STOP" && has_unstopped_thread(pid) {
+        if Instant::now() > deadline {
+            return Err(io::Error::other(format!("process {pid} does not stop")));
+        }
+        sleep(Duration::from_millis(1));
+    }
+    Ok(())
+}
+
+/// A thread in an uninterruptible wait does not count, because it stops before it returns from the kernel.
+fn has_unstopped_thread(pid: u32) -> bool {
+    let threads = read_dir(format!("/proc/{pid}/task")).into_iter().flatten();
+    threads.flatten().any(|thread| {
+        let stat = read_to_string(thread.path().join("stat")).unwrap_or_default();
+        (stat.rsplit_once(") ")).is_some_and(|(_, fields)| fields.starts_with(['R', 'S']))
+    })
 }
 
 /// How many descriptors it has open.

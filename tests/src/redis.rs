@@ -2,13 +2,14 @@
 
 use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::cluster::await_some;
+use crate::ports::ephemeral_port;
 use crate::{Client, Reply, skip, source};
 
 /// How long it may take to start and to load what is there.
@@ -67,9 +68,7 @@ impl RedisServer {
     }
 
     fn spawn<A: AsRef<str>>(program: &Path, directory: &Path, arguments: &[A]) -> io::Result<Self> {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
-            .local_addr()?
-            .port();
+        let port = ephemeral_port()?;
         let log = directory.join("redis.log");
         let output = File::create(&log)?;
         let child = Command::new(program)

@@ -5,21 +5,14 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::ops::Range;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use crate::ports::{cluster_port, ephemeral_port};
 use crate::{Client, Reply};
-
-/// The ports that clusters choose from, and how many of them a process leases at a time.
-const CLUSTER_PORTS: Range<u16> = 10_000..15_000;
-const BLOCK_PORTS: u16 = 50;
-
-/// Nodes of a cluster speak to each other on a port that is higher by this.
-pub const BUS_OFFSET: u16 = 10_000;
 
 /// A port that was free a moment ago may be taken by now: how often another one is tried.
 const PORT_ATTEMPTS: usize = 5;
@@ -140,7 +133,7 @@ impl ServerOptions {
     }
 
     fn ports(&self) -> io::Result<(u16, u16)> {
-        let (any, http_port) = free_ports()?;
+        let (any, http_port) = (cluster_port()?, ephemeral_port()?);
         let port = match self.port {
             Some(port) => port,
             None if self.in_cluster => cluster_port()?,
@@ -273,14 +266,7 @@ impl Server {
     /// Sends the process the signal of this name, such as `STOP`.
     #[cfg(unix)]
     pub fn signal(&self, name: &str) -> io::Result<()> {
-        // std sends no signal but SIGKILL, and one call is not worth a dependency.
-        let status = Command::new("kill")
-            .args([&format!("-{name}"), &self.pid().to_string()])
-            .status()?;
-        if status.success() {
-            return Ok(());
-        }
-        Err(io::Error::other(format!("kill -{name} failed")))
+        crate::process::signal(self.pid(), name)
     }
 
     /// Sends SHUTDOWN and waits for the process to end.
@@ -356,52 +342,6 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// A port that is free together with its bus. Both lie below those that systems give to outgoing connections, one
-/// of which might take the bus's between now and then, or while its node is down.
-pub fn cluster_port() -> io::Result<u16> {
-    static PORTS: Mutex<Ports> = Mutex::new(Ports {
-        unused: 0..0,
-        leases: Vec::new(),
-    });
-    let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    let mut ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
-    loop {
-        match ports.unused.next() {
-            Some(port) if is_free(port) && is_free(port + BUS_OFFSET) => return Ok(port),
-            Some(_) => {}
-            None => ports.lease_block()?,
-        }
-    }
-}
-
-/// The ports of this process. No other test program uses them, not even while their nodes are down.
-struct Ports {
-    unused: Range<u16>,
-    /// A block is leased by binding its first port for UDP, which the system undoes when the process ends.
-    leases: Vec<(u16, UdpSocket)>,
-}
-
-impl Ports {
-    fn lease_block(&mut self) -> io::Result<()> {
-        let lease = |first| Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?));
-        match CLUSTER_PORTS.step_by(BLOCK_PORTS.into()).find_map(lease) {
-            Some(lease) => self.leases.push(lease),
-            None if self.leases.is_empty() => return Err(io::Error::other("no port is free")),
-            // All blocks are leased, so this process uses its oldest one again.
-            None => self.leases.rotate_left(1),
-        }
-        let first = self.leases[self.leases.len() - 1].0;
-        self.unused = first..first + BLOCK_PORTS;
-        Ok(())
-    }
-}
-
-/// Two ports that were free a moment ago: for clients, together with that of its bus, and for HTTP.
-fn free_ports() -> io::Result<(u16, u16)> {
-    let http = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    Ok((cluster_port()?, http.local_addr()?.port()))
 }
 
 /// The server binary: `TRILITH_BIN`, or what cargo builds (once in each test process).

@@ -4,7 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
-use trilith_tests::server::{BUS_OFFSET, cluster_port};
+use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 use trilith_tests::{Reply, Server, ServerOptions};
 
 fn set(i: usize) -> Vec<String> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use trilith_tests::cluster::await_some;
 use trilith_tests::namespaces::{Place, enter, run};
-use trilith_tests::server::cluster_port;
+use trilith_tests::ports::cluster_port;
 use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions, skip};
 
 use crate::cluster_faults::trial::{Trial, all_keys};

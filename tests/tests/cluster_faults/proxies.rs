@@ -11,7 +11,7 @@ use std::thread::{self, sleep};
 use std::time::Duration;
 
 use trilith_tests::cluster::Machine;
-use trilith_tests::server::{BUS_OFFSET, cluster_port};
+use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 
 /// How often what waits looks whether it still has to.
 const LOOK_EVERY: Duration = Duration::from_millis(10);

@@ -4,7 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 
 use trilith_tests::ServerOptions;
-use trilith_tests::server::{binary, cluster_port};
+use trilith_tests::ports::cluster_port;
+use trilith_tests::server::binary;
 use trilith_tests::skip;
 
 use super::trial::names;

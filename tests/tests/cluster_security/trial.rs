@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use trilith_tests::cluster::await_some;
-use trilith_tests::server::BUS_OFFSET;
+use trilith_tests::ports::BUS_OFFSET;
 use trilith_tests::{Cluster, ClusterOptions, Server, ServerOptions};
 
 use super::load::Load;

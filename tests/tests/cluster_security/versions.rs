@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-use trilith_tests::server::{BUS_OFFSET, cluster_port};
+use trilith_tests::ports::{BUS_OFFSET, cluster_port};
 
 use super::intruder::{OTHER_VERSION, VERSION, connect, head, hello, last_words};
 use super::secret::{SECRET, guarded, option};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use trilith_tests::{server, skip, source};
+use trilith_tests::{ports, skip, source};
 
 use super::private::Authority;
 use super::trial::{Trial, await_that, say, scrape};
@@ -64,7 +64,7 @@ fn healthy_page() -> String {
     let path = |name: &str| directory.path().join(name).display().to_string();
     Authority::new(directory.path(), "ours").sign(directory.path(), "node");
     let options = [
-        ["--tls-port", &server::cluster_port().unwrap().to_string()],
+        ["--tls-port", &ports::cluster_port().unwrap().to_string()],
         ["--tls-cert-file", &path("node.crt")],
         ["--tls-key-file", &path("node.key")],
         ["--tls-ca-cert-file", &path("ours.ca")],

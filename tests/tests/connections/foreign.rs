@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
-use trilith_tests::{Reply, server};
+use trilith_tests::{Reply, ports};
 
 use super::private::{Authority, tls_stream};
 use super::trial::{Trial, ask, await_that, say};
@@ -30,7 +30,7 @@ fn an_http_request_ends_its_connection_before_anything_of_it_is_run() {
     let socket = directory.path().join("socket");
     Authority::new(directory.path(), "ours").sign(directory.path(), "node");
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let tls_port = server::cluster_port().unwrap();
+    let tls_port = ports::cluster_port().unwrap();
     let trial = Trial::new(&[
         "--unixsocket",
         &socket.display().to_string(),

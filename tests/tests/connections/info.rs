@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 
 use trilith_tests::redis::Oracle;
-use trilith_tests::{Client, server, skip};
+use trilith_tests::{Client, ports, skip};
 
 use super::trial::{Trial, await_that, converse, info_number, say, scrape};
 
@@ -197,7 +197,7 @@ fn redis_exporter_scrapes_a_node() {
     let trial = Trial::new(&[]);
     let client = &mut trial.connect();
     converse(client, &[("SET k v", "OK"), ("GET k", "v")]);
-    let address = SocketAddr::from(([127, 0, 0, 1], server::cluster_port().unwrap()));
+    let address = SocketAddr::from(([127, 0, 0, 1], ports::cluster_port().unwrap()));
     let exporter = Command::new("prometheus-redis-exporter")
         .arg(format!("-redis.addr=redis://{}", trial.server.address()))
         .arg(format!("-web.listen-address={address}"))

@@ -13,6 +13,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
 };
+use trilith_tests::ports::cluster_port;
 use trilith_tests::{ServerOptions, server, skip};
 
 use super::trial::{Trial, say};
@@ -91,7 +92,7 @@ fn clients_show_certificates_and_see_the_nodes() {
     ours.sign(directory.path(), "node");
     ours.sign(directory.path(), "client");
     others.sign(directory.path(), "stranger");
-    let port = server::cluster_port().unwrap().to_string();
+    let port = cluster_port().unwrap().to_string();
     let options = [
         ["--tls-port", &port],
         ["--tls-cert-file", &path("node.crt")],
@@ -157,7 +158,7 @@ fn clients_and_tools_may_use_tls_12_but_nodes_may_not() {
         (&["--tls-protocols", "TLSv1.3"], [false, true]),
         (&["--tls-protocols", "TLSv1.1 tlsv1.2"], [true, false]),
     ] {
-        let port = server::cluster_port().unwrap();
+        let port = cluster_port().unwrap();
         let tls_port = port.to_string();
         let options = [
             &["--tls-port", &tls_port, "--tls-auth-clients", "no"][..],
@@ -187,7 +188,7 @@ fn a_port_may_be_for_tls_alone_and_the_tools_speak_it() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
     Authority::new(directory.path(), "ours").sign(directory.path(), "node");
-    let port = server::cluster_port().unwrap();
+    let port = cluster_port().unwrap();
     let log = std::fs::File::create(path("log")).unwrap();
     let mut child = Command::new(server::binary().unwrap())
         .args([

@@ -8,7 +8,8 @@ use std::thread;
 use std::time::Duration;
 
 use trilith_tests::Reply;
-use trilith_tests::server::{binary, cluster_port};
+use trilith_tests::ports::cluster_port;
+use trilith_tests::server::binary;
 
 use super::strangers::Strangers;
 use super::trial::{PASSWORD, PATIENCE, Trial, ask, enter, is_taken, options_of_node};

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use trilith_tests::cluster::await_some;
-use trilith_tests::server::cluster_port;
+use trilith_tests::ports::cluster_port;
 use trilith_tests::{Server, ServerOptions};
 
 use crate::released::answers::has_types;

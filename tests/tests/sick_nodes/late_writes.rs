@@ -9,6 +9,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use trilith_tests::client::encode;
+use trilith_tests::process::signal;
 use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
 
 use super::nodes::Nodes;
@@ -106,8 +107,9 @@ fn give_up_long_pipeline(nodes: &Nodes, node: usize, first: Write) -> Target {
     target.send_old(&mut client);
     let (mut stream, _) = client.split();
     stream.set_nonblocking(true).unwrap();
-    let writes = encode(&["SET", &target.0, "paid"]).repeat(1000);
-    while stream.write_all(&writes).is_ok() {}
+    // The node waits for a retransmission only within a request, so these are long.
+    let write = encode(&["SET", &target.0, &"paid".repeat(25_000)]);
+    while stream.write_all(&write).is_ok() {}
     target
 }
 
@@ -176,11 +178,8 @@ fn writes_that_were_given_up_during_a_slow_start_are_dropped() {
             .success()
     );
     let mut other = nodes.connect(0).unwrap();
-    let peers = [0, 2].map(|node| nodes.pid(node).to_string());
-    let signal_peers = |signal| {
-        let status = Command::new("kill").arg(signal).args(&peers).status();
-        assert!(status.unwrap().success());
-    };
+    let peers = [0, 2].map(|node| nodes.pid(node));
+    let signal_peers = |name| peers.iter().for_each(|&pid| signal(pid, name).unwrap());
     thread::scope(|scope| {
         scope.spawn(|| nodes.restart(1));
         let connect = |_| await_some("the port", PATIENCE, || Client::connect(address).ok());
@@ -191,10 +190,10 @@ fn writes_that_were_given_up_during_a_slow_start_are_dropped() {
             assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
         }
         // With its store open, the node still waits for its peers before it accepts connections.
-        signal_peers("-STOP");
+        signal_peers("STOP");
         fs::write(&file, contents).unwrap();
         sleep(Duration::from_millis(850));
-        signal_peers("-CONT");
+        signal_peers("CONT");
     });
     assert_not_overwritten(&nodes, 1, &targets);
 }

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use serde_json::Value;
 use tempfile::TempDir;
 use trilith_tests::cluster::await_some;
-use trilith_tests::server::cluster_port;
+use trilith_tests::ports::cluster_port;
 use trilith_tests::{Client, Cluster, ClusterOptions, Reply, ServerOptions};
 
 use super::{Mode, PATIENCE, await_that, call, words};

@@ -20,7 +20,7 @@ use footprint::Footprint;
 use load::{Load, Told};
 use trilith_tests::cluster::await_some;
 use trilith_tests::namespaces::{Place, enter, run};
-use trilith_tests::server::cluster_port;
+use trilith_tests::ports::cluster_port;
 use trilith_tests::{Server, ServerOptions, skip};
 
 const CLIENTS: usize = 3;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use trilith_tests::cluster::await_some;
-use trilith_tests::server::cluster_port;
+use trilith_tests::ports::cluster_port;
 use trilith_tests::{Client, Cluster, ClusterOptions, Reply, ServerOptions};
 
 use super::{ask, standalone, text};

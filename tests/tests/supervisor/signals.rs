@@ -8,7 +8,8 @@ use std::process::{Child, Command, Stdio};
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{Pid, Signal, kill_process};
 use trilith_tests::cluster::await_some;
-use trilith_tests::server::{BUS_OFFSET, binary, cluster_port};
+use trilith_tests::ports::{BUS_OFFSET, cluster_port};
+use trilith_tests::server::binary;
 use trilith_tests::{Reply, Server};
 
 use super::{LIMIT, unshare};

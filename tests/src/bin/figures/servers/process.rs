@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use trilith_tests::cluster::await_some;
+use trilith_tests::ports::cluster_port;
 use trilith_tests::process::is_busy;
-use trilith_tests::server::cluster_port;
 use trilith_tests::{Client, Reply};
 
 use super::program::{Program, Setup};

@@ -2,6 +2,7 @@
 
 use trilith_tests::Server;
 use trilith_tests::cluster::await_some;
+use trilith_tests::process::signal;
 
 use super::*;
 
@@ -90,8 +91,8 @@ fn a_request_ends_with_the_process_that_made_it() -> io::Result<()> {
 #[test]
 fn a_takeover_that_is_abandoned_lifts_its_fence() -> io::Result<()> {
     with_node(PLAIN, |moving, server, source| {
-        for victim in ["asker", "follower", "-TERM", "-HUP"] {
-            if victim == "-HUP" && !handles_hangup() {
+        for victim in ["asker", "follower", "TERM", "HUP"] {
+            if victim == "HUP" && !handles_hangup() {
                 continue;
             }
             let mut follower = moving.follow("following")?;
@@ -105,8 +106,8 @@ fn a_takeover_that_is_abandoned_lifts_its_fence() -> io::Result<()> {
                 "follower" => follower.0.kill()?,
                 name => {
                     // The asking process must not be the one that lifts it.
-                    signal(&asker, "-STOP")?;
-                    signal(&follower, name)?;
+                    signal(asker.0.id(), "STOP")?;
+                    signal(follower.0.id(), name)?;
                 }
             }
             await_writable(source)?;
@@ -121,12 +122,6 @@ fn handles_hangup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.is_some_and(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 0))
-}
-
-fn signal(process: &Follower, name: &str) -> io::Result<()> {
-    let pid = process.0.id().to_string();
-    assert!(Command::new("kill").args([name, &pid]).status()?.success());
-    Ok(())
 }
 
 #[test]

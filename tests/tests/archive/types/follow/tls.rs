@@ -1,6 +1,6 @@
 //! A source with certificates like those of Redis's `gen-test-certs.sh`: RSA, a common name, and no alternative names.
 
-use trilith_tests::server::cluster_port;
+use trilith_tests::ports::cluster_port;
 use trilith_tests::skip;
 
 use super::*;

@@ -1,5 +1,7 @@
 //! WAIT with Redis replicas.
 
+use trilith_tests::process::signal;
+
 use super::*;
 
 /// A Redis that replicates from `primary`, if one is installed.
@@ -10,12 +12,6 @@ fn replica_of(root: &Path, primary: SocketAddr) -> io::Result<Option<RedisServer
     let replica = RedisServer::start(&folder(root, "replica")?, PLAIN)?;
     replicate(&replica, primary)?;
     Ok(Some(replica))
-}
-
-fn signal(replica: &RedisServer, name: &str) -> io::Result<()> {
-    let pid = replica.pid().to_string();
-    assert!(Command::new("kill").args([name, &pid]).status()?.success());
-    Ok(())
 }
 
 /// After each kind of write, WAIT returns `count` only once the replica has it.
@@ -52,14 +48,14 @@ fn wait_counts_a_redis_replica_once_it_has_the_write() -> io::Result<()> {
     // It does not wait for replicas that do not exist.
     assert_eq!(client.call(&["WAIT", "5", "0"])?, Reply::Integer(1));
 
-    signal(&replica, "-STOP")?;
+    signal(replica.pid(), "STOP")?;
     send(&mut client, "INCR n")?;
     assert_eq!(client.call(&["WAIT", "1", "100"])?, Reply::Integer(0));
     send(&mut client, "MULTI; WAIT 1 0; EXEC")?;
     thread::scope(|scope| {
         let waiting = scope.spawn(|| client.call(&["WAIT", "1", "0"]));
         await_info(&mut other, "blocked_clients", "1")?;
-        signal(&replica, "-KILL")?;
+        signal(replica.pid(), "KILL")?;
         assert_eq!(waiting.join().unwrap()?, Reply::Integer(0));
         Ok(())
     })
