@@ -6,6 +6,9 @@ use crate::sys;
 /// The fewest descriptors that `maxclients` leaves; half of all where there are few.
 const MIN_RESERVED: u64 = 1000;
 
+/// The descriptors that an idle node needs for its listeners, event loops, WAL and archive.
+const FIXED: u64 = 32;
+
 /// Raises the soft limit as far as this many clients and the store can use it, and gives half of what clients leave to
 /// open tables. Returns how many clients there may be, which is fewer if the hard limit is low.
 pub fn make_room(clients: u64) -> u64 {
@@ -15,7 +18,9 @@ pub fn make_room(clients: u64) -> u64 {
     }
     let limit = sys::descriptor_limit();
     let clients = clients.min(limit - MIN_RESERVED.min(limit / 2));
-    set_max_open_tables((limit - clients) / 2);
+    let reserved = limit - clients;
+    // Under a very low limit, cached tables would otherwise leave no descriptor for any client.
+    set_max_open_tables((reserved / 2).min(reserved.saturating_sub(FIXED)));
     clients
 }
 

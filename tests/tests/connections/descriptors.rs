@@ -44,7 +44,8 @@ fn assert_stored(client: &mut Client, batches: usize) {
         let value = client.call(&["GET", &format!("{batch}:0")]).unwrap();
         assert!(
             value == Reply::bulk("x".repeat(VALUE_BYTES)),
-            "batch {batch}"
+            "batch {batch}: {:.200}",
+            format!("{value:?}")
         );
     }
 }
