@@ -18,6 +18,10 @@ use crate::server::shared::Shared;
 /// How often the other nodes are asked for their Sentinel ports, which may change when they restart.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A new member is asked this soon, and then at doubling intervals until it replies. Otherwise one that fails shortly
+/// after joining would never be listed.
+const MIN_DISCOVERY_INTERVAL: Duration = Duration::from_millis(25);
+
 /// The file beside the store that has their ports.
 const FILE: &str = "sentinels";
 
@@ -71,7 +75,9 @@ pub(super) async fn discover(member: &Member, shared: &Shared) {
         node_files::read(member.dir.path(), FILE, "the saved Sentinel ports").unwrap_or_default();
     (shared.extension.sentinel.ports).send_replace(Ports::clone(&saved));
     let request = Request::Port(shared.extension.config.sentinel.sentinel_name.clone());
+    let mut interval = MIN_DISCOVERY_INTERVAL;
     loop {
+        let members = member_count(member);
         let replies = request.send(member).await;
         let view = member.view();
         let is_member = |node| (view.map.iter()).all(|map| map.members.contains_key(&node));
@@ -83,7 +89,24 @@ pub(super) async fn discover(member: &Member, shared: &Shared) {
         if ports != saved && save(member, ports.clone()).await {
             saved = ports;
         }
-        tokio::time::sleep(DISCOVERY_INTERVAL).await;
+        if replies.iter().filter_map(node_and_port).count() + 1 >= members {
+            interval = DISCOVERY_INTERVAL;
+        }
+        interval = match tokio::time::timeout(interval, await_resize(member, members)).await {
+            Ok(()) => MIN_DISCOVERY_INTERVAL,
+            Err(_elapsed) => (interval * 2).min(DISCOVERY_INTERVAL),
+        };
+    }
+}
+
+fn member_count(member: &Member) -> usize {
+    (member.view().map.as_ref()).map_or(0, |map| map.members.len())
+}
+
+/// Waits until the cluster no longer has this many members.
+async fn await_resize(member: &Member, members: usize) {
+    while member_count(member) == members {
+        tokio::time::sleep(MIN_DISCOVERY_INTERVAL).await;
     }
 }
 
