@@ -383,9 +383,23 @@ impl Cluster {
 
     /// Waits until all running nodes know the same map and every range is where it wants it.
     pub fn await_settled(&self, limit: Duration) -> io::Result<()> {
-        await_some("a settled cluster", limit, || {
+        let settled = await_some("a settled cluster", limit, || {
             self.is_settled().ok()?.then_some(())
+        });
+        settled.inspect_err(|_| {
+            let nodes = self.running().into_iter().map(|node| self.describe(node));
+            eprintln!("{}", String::from_iter(nodes));
         })
+    }
+
+    /// A node's progress and the end of its log, which tell a slow cluster from a stuck one.
+    fn describe(&self, number: usize) -> String {
+        let progress = (self.status(number))
+            .map(|status| format!("map {}, {}", status["version"], status["progress"]));
+        let output = self.output(number);
+        let lines = Vec::from_iter(output.lines());
+        let last_lines = lines[lines.len().saturating_sub(12)..].join("\n");
+        format!("node {number}: {progress:?}\n{last_lines}\n")
     }
 
     fn is_settled(&self) -> io::Result<bool> {

@@ -75,6 +75,8 @@ fn readiness_counts_voters_and_not_learners() {
     for learner in learners {
         cluster.kill(learner).unwrap();
     }
+    // The meta range, in which all five vote, still has no majority.
     cluster.restart(voters[1]).unwrap();
     await_readiness(&cluster, voters[0], "ready");
+    await_readiness(&cluster, voters[1], "ready");
 }

@@ -8,6 +8,7 @@ mod stalls;
 
 use super::*;
 use crate::ring::health::Condition;
+use trilith_store::storage::faulty::{Fault, Plan, When};
 
 /// Packets to this node are lost.
 const NOWHERE: NodeId = NodeId(0);
@@ -73,6 +74,17 @@ impl Cluster {
         let others = (0..self.machines.len()).filter(|&other| other != place);
         let links = others.flat_map(|other| [(place, other), (other, place)]);
         self.lose_packets(&links.collect::<Vec<_>>());
+    }
+
+    fn hang_disk(&self, place: usize, when: When) {
+        let plan = Plan::new().always(when, Fault::Hold);
+        self.machines[place].storage.set_plan(plan);
+    }
+
+    fn release_disk(&self, place: usize) {
+        let disk = &self.machines[place].storage;
+        disk.set_plan(Plan::new());
+        disk.release_all();
     }
 
     fn heal(&self) {

@@ -80,3 +80,69 @@ fn drained_members_are_not_ready_and_not_missed() {
         (0..3).for_each(|place| assert_eq!(cluster.condition(place), Condition::Ready));
     }
 }
+
+#[test]
+fn restarted_voters_become_ready_although_the_meta_range_has_no_majority() {
+    let mut cluster = Cluster::ready(Mode::Standalone, 5, None);
+    let voters = cluster.range(0, 0).unwrap().voters;
+    let (voters, learners): (Vec<_>, Vec<_>) =
+        (0..5).partition(|&place| voters.contains(&cluster.node(place).id()));
+    for place in [voters[2], learners[0], learners[1]] {
+        cluster.kill(place);
+    }
+    let map = cluster.node(voters[0]).view().map.clone().unwrap();
+    for place in [voters[0], voters[1]] {
+        cluster.restart(place);
+        // As the server does, from its file.
+        cluster.node(place).parts.admin.learn_map(&map);
+    }
+    cluster.await_all_ready();
+    assert_eq!(cluster.insist(voters[0], "SET n written"), Reply::OK);
+}
+
+#[test]
+fn restarted_nodes_become_ready_although_some_ranges_have_no_majority() {
+    let mut cluster = Cluster::ready(Mode::Cluster, 5, None);
+    (3..5).for_each(|place| cluster.kill(place));
+    (0..3).for_each(|place| cluster.restart(place));
+    // The other two may only be slow to start.
+    cluster.pass(8_000);
+    (0..3).for_each(|place| assert_eq!(cluster.condition(place), Condition::CatchingUp));
+    cluster.await_all_ready();
+}
+
+#[test]
+fn a_restarted_node_does_not_give_up_on_voters_that_the_others_reach() {
+    let mut cluster = Cluster::ready(Mode::Cluster, 5, None);
+    cluster.lose_packets(&[(0, 3), (3, 0), (0, 4), (4, 0)]);
+    cluster.restart(0);
+    for _ in 0..600 {
+        cluster.pass(50);
+        assert_ne!(cluster.condition(0), Condition::Ready);
+    }
+    cluster.heal();
+    cluster.await_all_ready();
+}
+
+#[test]
+fn a_restarted_node_becomes_ready_although_a_stalled_voter_prevents_some_elections() {
+    let mut cluster = Cluster::ready(Mode::Cluster, 5, None);
+    cluster.kill(4);
+    cluster.hang_disk(3, When::any());
+    (0..3).for_each(|place| cluster.restart(place));
+    (0..3).for_each(|place| cluster.await_condition(place, Condition::Ready));
+}
+
+#[test]
+fn a_restarted_node_is_not_ready_while_no_key_is_served() {
+    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let [leader, stalled, restarted] = cluster.roles();
+    let map = cluster.node(leader).view().map.clone().unwrap();
+    cluster.hang_disk(stalled, When::any());
+    cluster.kill(leader);
+    cluster.restart(restarted);
+    cluster.node(restarted).parts.admin.learn_map(&map);
+    cluster.condition(restarted);
+    cluster.pass(40_000);
+    assert_eq!(cluster.condition(restarted), Condition::CatchingUp);
+}

@@ -1,22 +1,11 @@
 //! A stalled disk is a failed disk (rule 16).
 
 use super::*;
-use trilith_store::storage::faulty::{Fault, OpKind, Plan, When};
+use trilith_store::storage::faulty::OpKind;
 
 const STALL_TIMEOUT_MS: u64 = 5_000;
 
 impl Cluster {
-    fn hang_disk(&self, place: usize, when: When) {
-        let plan = Plan::new().always(when, Fault::Hold);
-        self.machines[place].storage.set_plan(plan);
-    }
-
-    fn release_disk(&self, place: usize) {
-        let disk = &self.machines[place].storage;
-        disk.set_plan(Plan::new());
-        disk.release_all();
-    }
-
     fn led_ranges(&self, place: usize) -> usize {
         self.node(place).view().progress.led
     }
