@@ -39,7 +39,8 @@ impl SyncQueue {
             appends: SortedMap::new(),
         });
         batch.ticket = batch.ticket.max(ticket);
-        batch.appends.insert(copy, append);
+        let earlier = batch.appends.insert(copy, append);
+        debug_assert!(earlier < Some(append), "appends out of order");
     }
 
     fn begin(&mut self) -> Option<SyncBatch> {

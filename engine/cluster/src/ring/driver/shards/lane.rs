@@ -73,9 +73,9 @@ impl<S: Storage, R: Runtime> Lane<S, R> {
         }
     }
 
-    /// Whether records may be logged now.
+    /// Whether records may be logged now. They must not overtake those that have waited for a barrier which just ended.
     pub fn may_append(&self) -> bool {
-        self.barriers == 0
+        self.barriers == 0 && !self.queue.iter().any(Order::is_append)
     }
 
     pub fn push(&mut self, order: Order) {
@@ -91,6 +91,11 @@ impl<S: Storage, R: Runtime> Lane<S, R> {
 
     /// The next order, if it can begin.
     pub fn next(&mut self) -> Option<Order> {
+        if self.barriers == 0
+            && let Some(place) = self.queue.iter().position(Order::is_append)
+        {
+            return self.queue.remove(place);
+        }
         if self.queue.front()?.is_append() {
             return (!self.is_barred).then(|| self.queue.pop_front())?;
         }
@@ -171,6 +176,23 @@ mod tests {
         assert!(lane.next().is_none() && !lane.may_append());
         lane.done();
         assert!(lane.next().is_some_and(|order| order.is_append()));
+        assert!(lane.may_append());
+    }
+
+    #[test]
+    fn records_that_waited_for_a_barrier_are_logged_first() {
+        let mut lane = lane();
+        lane.push(Order::Effect(Effect::Destroy));
+        assert!(lane.next().is_some());
+        for _ in 0..2 {
+            lane.push(Order::Effect(Effect::Apply(Vec::new())));
+            lane.push(append());
+        }
+        lane.done();
+        for _ in 0..2 {
+            assert!(!lane.may_append());
+            assert!(lane.next().is_some_and(|order| order.is_append()));
+        }
         assert!(lane.may_append());
     }
 }

@@ -150,3 +150,38 @@ fn a_suspended_process_does_not_blame_its_disk() {
     cluster.pass(500);
     assert_eq!(cluster.condition(0), Condition::Ready);
 }
+
+#[test]
+fn a_new_replica_logs_its_terms_in_order_if_the_leader_changes_while_it_is_created() {
+    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let [_, successor, _] = cluster.roles();
+    let contacts = vec![cluster.node(0).id()];
+    cluster.add(Start::Join { contacts });
+    cluster.hang_disk(3, When::any());
+    cluster.await_that("it has a replica", |cluster| cluster.range(3, 0).is_some());
+
+    let (learner, held) = (cluster.node(3).id(), Arc::new(Mutex::new(Vec::new())));
+    let packets = Arc::clone(&held);
+    cluster.wire.set_tap(move |packet| {
+        if packet.to == learner {
+            packets.lock().push(packet.clone());
+            packet.to = NOWHERE;
+        }
+    });
+    let preferred = cluster.node(successor).id();
+    cluster.propose(Proposal::Prefer(preferred));
+    cluster.await_that("the leader has changed", |cluster| {
+        cluster.range(successor, 0).unwrap().leader == Some(preferred)
+    });
+    // The disk responds after the step into the new term, and before the effects of that step are carried out.
+    let packets = std::mem::take(&mut *held.lock());
+    (packets.into_iter()).for_each(|packet| cluster.node(3).parts.receive(packet));
+    cluster.release_disk(3);
+    cluster.runtime.run_until_idle();
+
+    cluster.heal();
+    cluster.await_that("it has caught up", |cluster| {
+        let last = |place| cluster.range(place, 0).unwrap().last;
+        last(3) == last(successor)
+    });
+}
