@@ -32,6 +32,26 @@ pub async fn timeout<T>(
     unless(sleep(host, limit), Box::pin(work)).await
 }
 
+/// The time in which a change of the cluster map may be proposed again. A later attempt could undo what its client has
+/// done at another node after giving up. Each proposal names what it replaces, so one that is under way cannot.
+pub struct RetryWindow {
+    end: Duration,
+}
+
+impl RetryWindow {
+    /// As long as a write may wait for its leader.
+    const LENGTH: Duration = Duration::from_secs(5);
+
+    pub fn open(host: &impl Platform) -> Self {
+        let end = host.store().db().runtime().monotonic() + Self::LENGTH;
+        Self { end }
+    }
+
+    pub fn is_over(&self, host: &impl Platform) -> bool {
+        host.store().db().runtime().monotonic() > self.end
+    }
+}
+
 /// A flag that is set once, and can be waited for.
 #[derive(Debug, Default)]
 pub struct Latch {

@@ -152,6 +152,40 @@ fn freeze(nodes: &Nodes, node: usize) {
     assert_not_overwritten(nodes, node, open.iter().chain(&queued).chain(&long));
 }
 
+/// Commands that set a user's password, or the result of a function, to this.
+fn map_changes(value: &str) -> [Vec<u8>; 2] {
+    let code = format!(
+        "#!lua name=orders\nredis.register_function('state', function() return '{value}' end)"
+    );
+    let password = format!(">{value}");
+    [
+        encode(&["ACL", "SETUSER", "app", "on", "resetpass", &password]),
+        encode(&["FUNCTION", "LOAD", "REPLACE", &code]),
+    ]
+}
+
+#[test]
+fn changes_of_users_and_functions_that_were_given_up_are_dropped() {
+    let nodes = Nodes::start(Mode::Standalone, 3);
+    nodes.pause(1).unwrap();
+    let password = encode(&["CONFIG", "SET", "requirepass", "paid"]);
+    for change in map_changes("paid").into_iter().chain([password]) {
+        nodes.connect(1).unwrap().send(&change).unwrap();
+    }
+    sleep(FREEZE);
+    for change in map_changes("shipped") {
+        await_that("the change", || {
+            let mut client = nodes.connect(2).unwrap();
+            client.send(&change).unwrap();
+            !matches!(client.receive().unwrap(), Reply::Error(_))
+        });
+    }
+    nodes.resume(1).unwrap();
+    assert_not_overwritten(&nodes, 1, []);
+    assert_eq!(nodes.call(2, "AUTH app shipped"), Reply::ok());
+    assert_eq!(nodes.retry(2, "FCALL state 0"), Reply::bulk("shipped"));
+}
+
 #[test]
 fn writes_that_were_given_up_during_a_freeze_are_dropped() {
     in_both_modes(|mode| {

@@ -16,7 +16,7 @@ pub use upgrade::too_new;
 
 use crate::Host;
 use crate::shared::Shared;
-use crate::wait::sleep;
+use crate::wait::{RetryWindow, sleep};
 
 /// How often a change is tried that others' changes get in the way of, and the pause between.
 const ATTEMPTS: u32 = 20;
@@ -72,6 +72,7 @@ pub async fn change_all<H: Host>(
     // What is said if a change that no node answered for turns out to have been made.
     let mut unsure = None;
     let mut is_confirmed = false;
+    let window = RetryWindow::open(host);
     for _ in 0..ATTEMPTS {
         refresh_users(host, shared);
         let before = shared.hub.access.rules();
@@ -97,6 +98,9 @@ pub async fn change_all<H: Host>(
             return Err(failed(format!(
                 "ACL rule '{rule}' is not supported by older nodes in the cluster; upgrade all nodes first"
             )));
+        }
+        if window.is_over(host) {
+            break;
         }
         let proposed = host.propose(Proposal::Users(changes)).await;
         take_users(host, shared, UsersStatus::Remembered);

@@ -48,9 +48,18 @@ impl<H: Host> Connection<H> {
         Ok(())
     }
 
+    /// The reply to a write that does not go through the batch, if its client has hung up during an outage.
+    pub(super) async fn reject_abandoned(&mut self) -> Option<Reply> {
+        if self.may_hide_hang_up() {
+            // The check below reports a broken connection as a hang-up.
+            let _ = Box::pin(self.wire.drain(&self.host)).await;
+        }
+        (self.host).reject_abandoned(&mut self.batch, &self.wire.stream.client())
+    }
+
     /// Whether the next write depends on a check for a hang-up, which unreceived input could hide.
     #[inline]
-    pub(super) fn may_hide_hang_up(&self) -> bool {
+    fn may_hide_hang_up(&self) -> bool {
         self.wire.may_be_backed_up(self.query_bytes) && self.host.will_check_client(&self.batch)
     }
 

@@ -16,11 +16,11 @@ use trilith_redis::command::{Command, Reply};
 use trilith_session::access::{Identity, Refusal};
 
 use super::Connection;
+use crate::Host;
 use crate::access::refresh_users;
 use crate::fence::FENCED;
 use crate::live::Setting;
 use crate::shared::Shared;
-use crate::{Host, Stream as _};
 
 /// Cancels the wait of a connection that ends. It is not sent: clients connect anew, and wait again.
 const CLOSED: Reply = Reply::error("UNBLOCKED the connection is closed");
@@ -72,10 +72,9 @@ impl<H: Host> Connection<H> {
             self.refuse(FENCED);
             return Ok(());
         }
-        if self.may_hide_hang_up() && command.is_write() {
-            Box::pin(self.wire.drain(&self.host)).await?;
-        }
-        if let Some(reply) = self.reject_abandoned(&command) {
+        if command.is_write()
+            && let Some(reply) = self.reject_abandoned().await
+        {
             self.refuse(reply);
             return Ok(());
         }
@@ -107,11 +106,6 @@ impl<H: Host> Connection<H> {
         attended?;
         // A long reply waits in its slot.
         self.finish_batch().await
-    }
-
-    fn reject_abandoned(&mut self, command: &Command) -> Option<Reply> {
-        let client = command.is_write().then(|| self.wire.stream.client())?;
-        self.host.reject_abandoned(&mut self.batch, &client)
     }
 
     /// Runs the command and attends to the socket side by side, so that a client which does not read holds up none of

@@ -123,6 +123,11 @@ impl<H: Host> Connection<H> {
         session: Session,
         words: &[Bytes],
     ) -> Option<Reply> {
+        if changes_map(&asked, session, words)
+            && let Some(reply) = self.reject_abandoned().await
+        {
+            return Some(reply);
+        }
         let (shared, host) = (&self.shared, &self.host);
         let edit = match asked {
             Answer::Reply(reply) => return Some(reply),
@@ -142,12 +147,11 @@ impl<H: Host> Connection<H> {
     /// Answers a command that the session leaves to its host. Large futures are boxed, or every connection's task would
     /// be as large.
     async fn answer_as_host(&mut self, session: Session, words: &[Bytes]) -> Option<Reply> {
-        let is_write = || subcommand(words).is_ok_and(|row| row.flags.contains(&Flag::Write));
         if session == Session::Ring {
             // Earlier writes have their outcomes, so a RING FENCE in their transaction must not wait for them.
             self.end_writes();
         }
-        if session == Session::Function && is_write() && !self.begin_writes() {
+        if session == Session::Function && is_write(words) && !self.begin_writes() {
             return Some(fence::FENCED);
         }
         let (shared, host) = (&self.shared, &self.host);
@@ -236,6 +240,25 @@ fn has_only(words: &[Bytes], options: &[&str]) -> bool {
     match words {
         [_] => true,
         [_, word] => (options.iter()).any(|option| word.eq_ignore_ascii_case(option.as_bytes())),
+        _ => false,
+    }
+}
+
+/// Whether a command's subcommand is a write.
+fn is_write(words: &[Bytes]) -> bool {
+    subcommand(words).is_ok_and(|row| row.flags.contains(&Flag::Write))
+}
+
+/// Whether a command changes the users or the libraries, which all nodes share through the cluster map.
+fn changes_map(asked: &Answer, session: Session, words: &[Bytes]) -> bool {
+    let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+    match (asked, session) {
+        (Answer::LoadUsers | Answer::EditUsers(_), _) => true,
+        (Answer::Host, Session::Function) => is_write(words),
+        (Answer::Host, Session::Config) => {
+            let mut names = words.iter().skip(2).step_by(2);
+            names.any(|name| is(name, "requirepass")) && is(&words[1], "set")
+        }
         _ => false,
     }
 }

@@ -15,7 +15,7 @@ use trilith_store::{ErrorKind, Runtime as _};
 
 use super::failed;
 use crate::Platform;
-use crate::wait::sleep;
+use crate::wait::{RetryWindow, sleep};
 
 /// The code of all libraries, at most: the map is written and sent whole with each change.
 const CODE_BYTES_MAX: usize = 1 << 20;
@@ -87,11 +87,16 @@ impl Libraries {
         added: &[Library],
         host: &H,
     ) -> Result<(), Reply> {
-        for _ in 0..ATTEMPTS {
+        let window = RetryWindow::open(host);
+        for attempt in 0..ATTEMPTS {
             let present = self.current(host).await;
             let changes = differences(&present.codes, &present.edited(removes, added)?);
             if changes.is_empty() {
                 return Ok(());
+            }
+            // The first attempt may have spent the time on loading the present libraries.
+            if attempt > 0 && window.is_over(host) {
+                break;
             }
             match host.propose(Proposal::Libraries(changes)).await {
                 Err(error) if error.kind() == ErrorKind::Invalid => sleep(host, PAUSE).await,
