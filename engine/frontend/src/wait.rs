@@ -33,7 +33,7 @@ pub async fn timeout<T>(
 }
 
 /// The time in which a change of the cluster map may be proposed again. A later attempt could undo what its client has
-/// done at another node after giving up. Each proposal names what it replaces, so one that is under way cannot.
+/// done at another node after giving up. A proposal that is under way names what it replaces, and fails if that differs.
 pub struct RetryWindow {
     end: Duration,
 }

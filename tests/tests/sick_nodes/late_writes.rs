@@ -169,7 +169,12 @@ fn changes_of_users_and_functions_that_were_given_up_are_dropped() {
     let nodes = Nodes::start(Mode::Standalone, 3);
     nodes.pause(1).unwrap();
     let password = encode(&["CONFIG", "SET", "requirepass", "paid"]);
-    for change in map_changes("paid").into_iter().chain([password]) {
+    let [user, _] = map_changes("paid");
+    let transaction = [b"MULTI\r\nGET order\r\n", &user[..], b"EXEC\r\n"].concat();
+    for change in map_changes("paid")
+        .into_iter()
+        .chain([password, transaction])
+    {
         nodes.connect(1).unwrap().send(&change).unwrap();
     }
     sleep(FREEZE);

@@ -100,7 +100,10 @@ pub async fn change_all<H: Host>(
             )));
         }
         if window.is_over(host) {
-            break;
+            if unsure.is_some() {
+                break;
+            }
+            return Err(failed("users were not changed: timed out; retry"));
         }
         let proposed = host.propose(Proposal::Users(changes)).await;
         take_users(host, shared, UsersStatus::Remembered);

@@ -18,8 +18,17 @@ use trilith_store::{Error, ErrorKind, Result, Runtime, Storage, Work};
 /// How long a new map may take to reach this node and the others.
 const NEWS_MS: u64 = 2_000;
 
+/// How long a proposal waits for the meta range to have a leader.
+const LEADER_TIMEOUT_MS: u64 = SHARD_TIMEOUT_MS / 2;
+
 fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
     Error::new(kind, "updating the cluster map", detail)
+}
+
+fn no_leader() -> Error {
+    // `trilith cluster` of every version matches "the meta range had no master".
+    let detail = "the meta range had no master to accept the change";
+    failed(ErrorKind::Failed, detail)
 }
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
@@ -87,6 +96,11 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             if let Some(error) = self.env.stop_reason() {
                 return Err(error);
             }
+            // Its client may have given up while this process was suspended (rule 17).
+            let is_from_client = matches!(proposal, Proposal::Users(_) | Proposal::Libraries(_));
+            if is_from_client && self.env.now_ms() > began_ms + LEADER_TIMEOUT_MS {
+                return Err(no_leader());
+            }
             let payloads = vec![encode_proposal(proposal)];
             let write = |request| NodeInput::Write {
                 request,
@@ -105,11 +119,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
                     let detail = "the change may or may not have been committed";
                     return Err(failed(ErrorKind::Unknown, detail));
                 }
-                _ if self.env.due_ms() >= began_ms + SHARD_TIMEOUT_MS / 2 => {
-                    // `trilith cluster` of every version matches "the meta range had no master".
-                    let detail = "the meta range had no master to accept the change";
-                    return Err(failed(ErrorKind::Failed, detail));
-                }
+                _ if self.env.due_ms() >= began_ms + LEADER_TIMEOUT_MS => return Err(no_leader()),
                 _ => self.env.sleep_ms(50).await,
             }
         };

@@ -14,7 +14,8 @@ use trilith_store::{Runtime, Storage, Work};
 /// The pause before leaders are asked again.
 const RETRY_MS: u64 = 100;
 
-/// How long to wait for a range without a leader. By then, a node that is only cut off from the leader has noticed.
+/// How long to wait for a range without a leader. By then, a node that is only cut off from the leader of some keys
+/// has noticed.
 const LEADER_TIMEOUT_MS: u64 = 2 * CUT_OFF_MS;
 
 #[derive(Default)]
