@@ -121,7 +121,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         let mut backlog = Backlog::new(client.is_some());
         backlog.responses.reserve_exact(routes.len());
         let caller = Caller::new(client.unwrap_or(&()), batch.is_abandoned);
-        if !self.cluster.is_single_node() && batch.has_writes() {
+        if batch.has_writes() {
             self.check_client(batch, &caller);
         }
         let mut execution = Execution {
@@ -144,15 +144,10 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
                 execution.backlog.responses.pop();
             }
         }
-        let Execution {
-            batch,
-            caller,
-            backlog,
-            ..
-        } = execution;
-        batch.commands.drain(..backlog.responses.len());
-        batch.is_abandoned = caller.is_gone();
-        backlog.responses
+        let answered = execution.next();
+        execution.batch.commands.drain(..answered);
+        execution.batch.is_abandoned = execution.caller.is_gone();
+        execution.backlog.responses
     }
 
     /// Whether a write that does not go through its client's batch has to be dropped, as those in the batch would be.

@@ -1,7 +1,7 @@
 //! Detects a stalled disk: one on which a single operation has exceeded the stall timeout (rule 16).
 
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::Poll;
 
@@ -93,21 +93,22 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         true
     }
 
-    /// Awaits `work`, but drops it if it waits for a stalled disk while another node `can_take_over`.
-    pub async fn unless_stalled<T>(
-        &self,
-        work: impl Future<Output = T>,
-        can_take_over: &dyn Predicate,
-    ) -> Option<T> {
-        let (mut work, mut stalled) = (pin!(work), None);
-        poll_fn(|context| match work.as_mut().poll(context) {
+    /// Awaits `work`, but gives up if it waits for a stalled disk while another node `can_take_over`.
+    ///
+    /// The caller pins the work in place. Moving it here would copy a large future for every request.
+    pub fn unless_stalled<'a, F: Future>(
+        &'a self,
+        mut work: Pin<&'a mut F>,
+        can_take_over: &'a dyn Predicate,
+    ) -> impl Future<Output = Option<F::Output>> {
+        let mut stalled = None;
+        poll_fn(move |context| match work.as_mut().poll(context) {
             Poll::Ready(done) => Poll::Ready(Some(done)),
             Poll::Pending => {
                 let stalled = stalled.get_or_insert_with(|| self.await_stall(can_take_over));
                 stalled.as_mut().poll(context).map(|()| None)
             }
         })
-        .await
     }
 
     fn await_stall<'a>(&'a self, can_take_over: &'a dyn Predicate) -> Pin<Box<dyn Task + 'a>> {

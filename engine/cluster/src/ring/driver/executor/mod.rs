@@ -17,6 +17,7 @@ mod scans;
 mod slow;
 
 use std::pin::Pin;
+use std::pin::pin;
 use std::sync::Arc;
 
 use async_lock::Semaphore;
@@ -170,7 +171,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let is_deposed = || matches!(job.reach, Reach::Range(range) if !self.shards.leads(range));
         let ran = self
             .env
-            .unless_stalled(self.run_job(job), &is_deposed)
+            .unless_stalled(pin!(self.run_job(job)), &is_deposed)
             .await;
         ran.unwrap_or_else(|| {
             // Keeps another task from running it.

@@ -6,6 +6,7 @@ mod scan;
 pub mod scan_cache;
 mod written_keys;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -91,8 +92,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 _ => None,
             };
             if elsewhere.is_none() {
-                let (read, is_shared) =
-                    (self.read_keys_here(command, level), || self.is_replicated());
+                let read = pin!(self.read_keys_here(command, level));
+                let is_shared = || self.is_replicated();
                 if let Some(Some(reply)) = self.env.unless_stalled(read, &is_shared).await {
                     return reply;
                 }

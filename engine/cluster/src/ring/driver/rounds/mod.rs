@@ -7,6 +7,7 @@ mod judge;
 pub mod read;
 pub mod retry;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -216,7 +217,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         let has_peers = || !self.cluster.is_single_node();
         let admitted = self
             .env
-            .unless_stalled(store.admit(bytes), &has_peers)
+            .unless_stalled(pin!(store.admit(bytes)), &has_peers)
             .await;
         let mut ready = admitted.unwrap_or(Ok(()));
         if ready.is_ok() && store.should_read_ahead(ops.len()) {

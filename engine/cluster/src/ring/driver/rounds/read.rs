@@ -1,5 +1,7 @@
 //! Reads the state of a range on this node, once a read barrier has permitted it.
 
+use std::pin::pin;
+
 use super::Rounds;
 use crate::ring::driver::Consistency;
 use crate::ring::ids::{Index, LogId, RangeId};
@@ -26,9 +28,9 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         paging: Paging,
     ) -> Result<Read> {
         let (at_least, time_ms) = (strong_at.unwrap_or(0), || self.logs.time_of(range));
-        let read = (self.env.store).read_in(range, command, at_least, time_ms, paging);
+        let read = || (self.env.store).read_in(range, command, at_least, time_ms, paging);
         let is_replicated = || self.cluster.next_holder(range, 0).is_some();
-        let seen = self.env.unless_stalled(read, &is_replicated).await;
+        let seen = self.env.unless_stalled(pin!(read()), &is_replicated).await;
         let Some(seen) = seen.unwrap_or(Ok(None))? else {
             return Ok(Read::Again);
         };
