@@ -107,7 +107,10 @@ impl Simulation {
             let (number, Some(node)) = (machine.number, machine.node.clone()) else {
                 continue;
             };
-            if node.is_rolled_back() && !self.health.copies.rolled_back.contains(&node.id()) {
+            // Recovery cuts a damaged tail off the WAL, so bit rot can roll a directory back too.
+            let is_intact = self.steward.rotten != Some(index)
+                && !self.health.copies.rolled_back.contains(&node.id());
+            if node.is_rolled_back() && is_intact {
                 let what = format!("machine {number}: an intact directory was found rolled back");
                 self.cluster.invariants.violate(what);
             }

@@ -8,6 +8,7 @@ use trilith_cluster::ring::lineage::{Claim, Verdict};
 use trilith_cluster::ring::node::Said;
 use trilith_cluster::ring::replica::Mutation;
 use trilith_redis::Mode;
+use trilith_store::storage::Object;
 use trilith_store::storage::faulty::CrashMode;
 
 /// Three nodes with one fault, which begins at 1.5 s. Its seed chooses its machine and its variant.
@@ -127,6 +128,28 @@ fn a_rolled_back_directory_flags_its_replicas() {
         survives(&setup);
         assert!(detects(&setup, Mutation::AdmitCopies, "without flagging"));
     }
+}
+
+/// Recovery takes a damaged last record for a torn write and cuts it off, although the peers have seen it synced.
+#[test]
+fn a_directory_that_loses_the_end_of_its_wal_to_bit_rot_is_found_rolled_back() {
+    let mut simulation = Simulation::new(Setup {
+        clients: 0,
+        schedule: None,
+        ..with_fault(FaultKind::BitRot, 0, 1)
+    });
+    simulation.run_to(2_000);
+    let disk = &simulation.cluster.machines[1].disk;
+    let (segment, len) = (disk.objects().into_iter())
+        .rfind(|(object, _)| matches!(object, Object::Segment(_)))
+        .unwrap();
+    assert!(disk.flip(&segment, len - 1, 0));
+    simulation.steward.rotten = Some(1);
+    simulation.kill(1, CrashMode::ProcessKilled, 100);
+    simulation.run_to(3_400);
+    let node = simulation.cluster.machines[1].node.as_ref().unwrap();
+    assert!(node.is_rolled_back());
+    assert_eq!(simulation.conclude().violations, [""; 0]);
 }
 
 /// The replica elected itself again, in a term that the range had used since, and its followers took its log for theirs.
