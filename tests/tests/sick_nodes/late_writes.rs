@@ -6,7 +6,7 @@ use std::net::Shutdown;
 use std::ops::Range;
 use std::process::Command;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use trilith_tests::client::encode;
 use trilith_tests::process::signal;
@@ -18,6 +18,8 @@ use crate::cluster_faults::proxies::Proxies;
 
 /// Longer than the gap between ticks by which a process notices that it was suspended.
 const FREEZE: Duration = Duration::from_secs(2);
+/// Longer than a change of users waits for a leader, or is retried.
+const LONG_FREEZE: Duration = Duration::from_secs(6);
 
 /// In cluster mode, every node leads some of this many keys.
 const KEYS: usize = 25;
@@ -164,6 +166,15 @@ fn map_changes(value: &str) -> [Vec<u8>; 2] {
     ]
 }
 
+/// Sends one of these to the last node until it succeeds.
+fn await_change(nodes: &Nodes, change: &[u8]) {
+    await_that("the change", || {
+        let mut client = nodes.connect(2).unwrap();
+        client.send(change).unwrap();
+        !matches!(client.receive().unwrap(), Reply::Error(_))
+    });
+}
+
 #[test]
 fn changes_of_users_and_functions_that_were_given_up_are_dropped() {
     let nodes = Nodes::start(Mode::Standalone, 3);
@@ -179,16 +190,56 @@ fn changes_of_users_and_functions_that_were_given_up_are_dropped() {
     }
     sleep(FREEZE);
     for change in map_changes("shipped") {
-        await_that("the change", || {
-            let mut client = nodes.connect(2).unwrap();
-            client.send(&change).unwrap();
-            !matches!(client.receive().unwrap(), Reply::Error(_))
-        });
+        await_change(&nodes, &change);
     }
     nodes.resume(1).unwrap();
     assert_not_overwritten(&nodes, 1, []);
     assert_eq!(nodes.call(2, "AUTH app shipped"), Reply::ok());
     assert_eq!(nodes.retry(2, "FCALL state 0"), Reply::bulk("shipped"));
+}
+
+/// The change follows the transaction's read, which waits for the leader when the freeze begins.
+#[test]
+fn a_transaction_that_a_freeze_interrupts_does_not_change_users_afterwards() {
+    let nodes = Nodes::start(Mode::Standalone, 3);
+    let [[old, _], [new, _]] = ["paid", "shipped"].map(map_changes);
+    let mut client = nodes.connect(1).unwrap();
+    nodes.pause(0).unwrap();
+    let transaction = [b"MULTI\r\nGET order\r\n", &old[..], b"EXEC\r\n"].concat();
+    client.send(&transaction).unwrap();
+    sleep(Duration::from_millis(100));
+    nodes.pause(1).unwrap();
+    nodes.resume(0).unwrap();
+    drop(client);
+    sleep(LONG_FREEZE);
+    await_change(&nodes, &new);
+    nodes.resume(1).unwrap();
+    assert_not_overwritten(&nodes, 1, []);
+    assert_eq!(nodes.call(2, "AUTH app shipped"), Reply::ok());
+}
+
+#[test]
+fn a_change_of_users_that_waits_for_a_leader_does_not_outlast_a_freeze() {
+    let mut nodes = Nodes::start(Mode::Standalone, 3);
+    for node in [0, 2] {
+        nodes.configure(node).kill(node).unwrap();
+    }
+    nodes.await_readiness(1, "no majority");
+    let mut client = nodes.connect(1).unwrap();
+    client.send(b"ACL SETUSER app on\r\n").unwrap();
+    // The change passes the check for a hang-up, and begins to wait.
+    sleep(Duration::from_millis(500));
+    nodes.pause(1).unwrap();
+    drop(client);
+    let end = Instant::now() + LONG_FREEZE;
+    for node in [0, 2] {
+        nodes.restart(node);
+    }
+    nodes.await_writable(2);
+    sleep(end.saturating_duration_since(Instant::now()));
+    nodes.resume(1).unwrap();
+    assert_not_overwritten(&nodes, 1, []);
+    assert_eq!(nodes.call(1, "ACL GETUSER app"), Reply::Nil);
 }
 
 #[test]

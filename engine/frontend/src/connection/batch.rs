@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use trilith_cluster::ring::driver::{Batch, Consistency};
+use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::{KEY_EXISTS, Protocol, Reply, ReplyStream};
 use trilith_session::clients::UNCOUNTED_BYTES;
 use trilith_session::transaction::NO_REPLY;
@@ -26,25 +26,23 @@ impl<H: Host> Connection<H> {
         if self.may_hide_hang_up() && self.batch.has_writes() {
             Box::pin(self.wire.drain(&self.host)).await?;
         }
-        let mut batch = std::mem::take(&mut self.batch);
         while !self.slots.is_empty() {
-            let replies = self.run_some(&mut batch).await;
-            if batch.is_empty() {
+            let replies = self.run_some().await;
+            if self.batch.is_empty() {
                 // Before the replies, which the client may be slow to read.
                 self.end_writes();
             }
             // The slots of the commands that are left stay, with those after them.
             let slots = self.slots.iter().enumerate();
             let mut of_batch = slots.filter(|(_, slot)| !matches!(slot, Slot::Known(_)));
-            let next = (!batch.is_empty()).then(|| of_batch.nth(replies.len()));
+            let next = (!self.batch.is_empty()).then(|| of_batch.nth(replies.len()));
             let answered = next.flatten().map_or(self.slots.len(), |(index, _)| index);
-            let held_bytes = self.held_bytes(&replies) + batch.held_bytes();
+            let held_bytes = self.held_bytes(&replies) + self.batch.held_bytes();
             self.write_replies(replies, answered, held_bytes).await?;
         }
         self.end_writes();
         self.has_watched = self.client.has_watches();
-        batch.shrink_to(KEPT_COMMANDS);
-        self.batch = batch;
+        self.batch.shrink_to(KEPT_COMMANDS);
         Ok(())
     }
 
@@ -63,8 +61,8 @@ impl<H: Host> Connection<H> {
         self.wire.may_be_backed_up(self.query_bytes) && self.host.will_check_client(&self.batch)
     }
 
-    /// Runs commands from the front of a batch, until their replies take much memory.
-    async fn run_some(&mut self, batch: &mut Batch) -> Vec<Reply> {
+    /// Runs commands from the front of the batch, until their replies take much memory.
+    async fn run_some(&mut self) -> Vec<Reply> {
         let limit = self.shared.slow_from();
         let watch = Stopwatch::start::<H>(limit, &self.shared.hub);
         let mut how = Consistency {
@@ -75,10 +73,11 @@ impl<H: Host> Connection<H> {
         if self.has_watched {
             how = how.strong();
         }
-        let mut replies = (self
-            .host
-            .execute_some(batch, how, &self.wire.stream.client()))
-        .await;
+        let mut replies =
+            (self
+                .host
+                .execute_some(&mut self.batch, how, &self.wire.stream.client()))
+            .await;
         if let Some(limit) = limit {
             let took = watch.elapsed::<H>(&self.shared.hub);
             if took >= limit {

@@ -49,12 +49,6 @@ impl<H: Host> Connection<H> {
         if has_deferred {
             // HELLO, for one, must not change how earlier replies are written.
             self.finish_batch().await?;
-            // The batch checks only for writes to the store, and the deferred commands may change users or libraries.
-            if let Some(rejection) = self.reject_abandoned().await {
-                let rejection = self.conclude(pending, rejection).await;
-                self.reply(rejection);
-                return Ok(());
-            }
         }
         let Some(for_store) = for_store else {
             let reply = self.conclude(pending, Reply::Array(Vec::new())).await;
