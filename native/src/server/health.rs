@@ -18,7 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 pub fn diagnose(member: &Member, shared: &Shared) -> Diagnosis {
     member.set_host_health(HostHealth {
         is_clock_skewed: shared.extension.is_clock_skewed.load(Relaxed),
-        is_low_on_space: member.warning().is_some(),
+        is_low_on_space: member.is_low_on_space(),
         is_starting: !shared.hub.access.are_known(),
     });
     member.check_health()

@@ -102,6 +102,32 @@ fn a_full_disk_is_told_while_writes_are_still_taken() {
 }
 
 #[test]
+fn a_node_stays_ready_while_only_its_archive_lacks_space() {
+    match enter().unwrap() {
+        Place::Done => return,
+        Place::Outside(why) => return skip(why),
+        Place::Inside => {}
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let archive = directory.path().join("archive");
+    std::fs::create_dir(&archive).unwrap();
+    mount_small_disk(&archive);
+    let server = ServerOptions::default().start(directory.path()).unwrap();
+    let mut client = server.connect().unwrap();
+    fill(&archive.join("ballast"));
+    let value = "x".repeat(BULK_BYTES);
+    let warning = await_some("a warning", NOTICED_WITHIN, || {
+        assert_eq!(client.call(&["SET", "k", &value]).unwrap(), Reply::ok());
+        let Reply::Bulk(info) = client.call(&["INFO", "persistence"]).unwrap() else {
+            panic!("INFO is a text");
+        };
+        (String::from_utf8_lossy(&info).contains("disk_full:1")).then_some(())
+    });
+    warning.unwrap();
+    assert_eq!(server.readiness().unwrap(), "ready");
+}
+
+#[test]
 fn a_standalone_follower_with_a_full_disk_disconnects_its_subscribers() {
     let server = ServerOptions::default().arguments(["--mode", "standalone"]);
     let options = ClusterOptions::default().server(server);

@@ -113,6 +113,11 @@ impl Member {
         describe_corruption(&self.driver.store().db().corruption())
     }
 
+    /// Whether the disk has no room for the unflushed data. The archive needs more, but writes go on without it.
+    pub fn is_low_on_space(&self) -> bool {
+        self.room.warning().is_some()
+    }
+
     /// A warning that this node will soon reject writes unless disk space is freed.
     pub fn warning(&self) -> Option<String> {
         let of_archive = || room::of_archive(&self.driver.store().archiver().stats());
