@@ -58,7 +58,8 @@ fn describe_replacement(predecessor: Predecessor) -> String {
         ),
         Predecessor::Awaited(node) => format!(
             "replacing: member {node:016x} had this address; this node takes its place once a majority has not reached \
-             it for 10 seconds and every range has a leader; if too many members are lost, run `trilith cluster recover`"
+             it for 10 seconds and every range has a leader; check the other members with `trilith cluster status`, and \
+             run `trilith cluster recover` only if too many of them are lost for good"
         ),
         Predecessor::Removed(node) => {
             format!(
