@@ -70,6 +70,21 @@ fn a_node_that_is_restored_from_an_old_copy_says_so_and_catches_up() {
     });
 }
 
+/// The members would remember a start that the directory lacks, and take it for an older copy next time.
+#[test]
+fn a_node_that_cannot_record_its_start_does_not_run() {
+    let mut nodes = Nodes::start(Mode::Standalone, 3);
+    nodes.stop(1).unwrap();
+    let draft = nodes.data(1).join("lineage.new");
+    fs::create_dir(&draft).unwrap();
+    let output = nodes.configure(1).restart(1).unwrap_err().to_string();
+    assert!(output.contains("lineage.json"), "{output}");
+    fs::remove_dir(&draft).unwrap();
+    nodes.restart(1);
+    nodes.await_health();
+    assert_undisturbed(&nodes);
+}
+
 /// Starts a server on a copy, at an address of its own.
 fn start_copy(nodes: &Nodes, path: &Path) -> io::Result<Server> {
     nodes.options.clone().in_cluster().start(path)

@@ -40,18 +40,20 @@ pub struct LineageFiles {
     dir: Arc<DataDir>,
     node: NodeId,
     pub lineage: Lineage,
-    /// Locked while a file is written.
-    saved: Mutex<Saved>,
-}
-
-struct Saved {
-    has_lineage: bool,
-    sightings: Sightings,
+    /// The sightings that were saved last. Locked while their file is written.
+    saved: Mutex<Sightings>,
 }
 
 impl LineageFiles {
     /// Reads the files, and records this start durably.
-    pub fn open(dir: Arc<DataDir>, store: &Opened<FileStorage, NativeRuntime>) -> Self {
+    ///
+    /// # Errors
+    /// If the start cannot be recorded. The node must not run then: the other members would remember a start that its
+    /// directory lacks, and take that for an older copy next time.
+    pub fn open(
+        dir: Arc<DataDir>,
+        store: &Opened<FileStorage, NativeRuntime>,
+    ) -> Result<Self, Failure> {
         let (data, node) = (dir.path(), store.id());
         let mut lineage = own(
             node,
@@ -62,41 +64,26 @@ impl LineageFiles {
             node_files::read(data, SIGHTINGS, "the sightings of other members"),
         );
         store.record_start(&mut lineage);
-        let saved = Mutex::new(Saved {
-            has_lineage: false,
-            sightings,
-        });
-        let this = Self {
+        let contents = &lineage;
+        node_files::write(&dir, LINEAGE, &Owned { node, contents }, Durability::Synced)
+            .map_err(|error| Failure::of_write(&error, &data.join(format!("{LINEAGE}.json"))))?;
+        Ok(Self {
             dir,
             node,
             lineage,
-            saved,
-        };
-        if let Err(error) = this.save(this.sightings()) {
-            tracing::warn!(%error, "cannot record this start in the data directory yet");
-        }
-        this
+            saved: Mutex::new(sightings),
+        })
     }
 
     /// The sightings that were saved last.
     pub fn sightings(&self) -> Sightings {
-        self.saved.lock().sightings.clone()
+        self.saved.lock().clone()
     }
 
-    /// Writes what has changed. May wait for the disk.
+    /// Writes the sightings if they have changed. May wait for the disk.
     fn save(&self, sightings: Sightings) -> std::io::Result<()> {
         let (node, mut saved) = (self.node, self.saved.lock());
-        if !saved.has_lineage {
-            let contents = &self.lineage;
-            node_files::write(
-                &self.dir,
-                LINEAGE,
-                &Owned { node, contents },
-                Durability::Synced,
-            )?;
-            saved.has_lineage = true;
-        }
-        if saved.sightings != sightings {
+        if *saved != sightings {
             let contents = &sightings;
             node_files::write(
                 &self.dir,
@@ -104,7 +91,7 @@ impl LineageFiles {
                 &Owned { node, contents },
                 Durability::Written,
             )?;
-            saved.sightings = sightings;
+            *saved = sightings;
         }
         Ok(())
     }
@@ -118,7 +105,7 @@ impl LineageFiles {
         }
     }
 
-    /// Keeps the files up to date until the node stops.
+    /// Keeps the sightings up to date until the node stops.
     pub async fn follow(self: Arc<Self>, driver: Node) {
         while driver.is_running() {
             self.update(&driver).await;

@@ -164,13 +164,16 @@ impl Member {
         let of_store = store.mode().or(remembered.as_ref().map(|map| map.mode));
         let choose =
             |of_cluster| mode::choose(&config.membership, &config.data, of_store, of_cluster);
-        if let Err(failure) = choose(None) {
-            if let Err(error) = store.close().await {
-                tracing::warn!(%error, "cannot close the store cleanly");
+        let lineage = match choose(None).and_then(|_| LineageFiles::open(Arc::clone(&dir), &store))
+        {
+            Ok(lineage) => Arc::new(lineage),
+            Err(failure) => {
+                if let Err(error) = store.close().await {
+                    tracing::warn!(%error, "cannot close the store cleanly");
+                }
+                return Err(failure);
             }
-            return Err(failure);
-        }
-        let lineage = Arc::new(LineageFiles::open(Arc::clone(&dir), &store));
+        };
         let gate = Arc::new(Gate {
             driver: OnceLock::new(),
             lineage: lineage.lineage.clone(),
