@@ -97,17 +97,6 @@ impl Failure {
         Self::new(format!("cannot read {}: {error}", file.display()), remedy)
     }
 
-    /// Describes a failure to write `file`.
-    pub(crate) fn of_write(error: &io::Error, file: &Path) -> Self {
-        let remedy = match error.kind() {
-            _ if sys::is_out_of_descriptors(error) => RAISE_FILE_LIMIT,
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free disk space",
-            io::ErrorKind::PermissionDenied => "give this user write permission on its directory",
-            _ => CHECK_DISK,
-        };
-        Self::new(format!("cannot write {}: {error}", file.display()), remedy)
-    }
-
     /// Describes a failure to start the async runtime, which needs threads and a few file descriptors.
     pub(crate) fn of_runtime(error: &io::Error) -> Self {
         let remedy = match sys::is_out_of_descriptors(error) {

@@ -48,7 +48,7 @@ pub struct Stats {
     pub space: Space,
     /// The reason why the store is read-only, if it is.
     pub read_only: Option<String>,
-    /// Whether the disk is full, or too full to flush the memtables.
+    /// Whether the disk is too full to flush the memtables or write the AOF.
     pub disk_full: bool,
     /// A condition that will cause writes to be rejected unless an operator acts.
     pub warning: Option<String>,

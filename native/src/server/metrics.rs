@@ -68,7 +68,7 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
         gauge disk_dead_bytes = stats.space.dead,
         /// Disk space used by the AOF and RDB files.
         gauge disk_archived_bytes = stats.space.archived,
-        /// 1 while the disk is full or too full to flush the memtables. Clears once space is freed.
+        /// 1 while the disk is too full to flush the memtables or write the AOF. Clears once space is freed.
         gauge disk_full = stats.disk_full.into(),
         /// 1 while the node cannot write to its storage. INFO persistence shows the reason.
         gauge read_only = stats.read_only.is_some().into(),

@@ -57,12 +57,12 @@ impl Room {
     }
 }
 
-/// That the archive found no room on the disk, if so: writes are taken yet, as the log has set some aside.
+/// A warning if the AOF has run out of space. The node still accepts writes.
 pub fn of_archive(archive: &ArchiveStats) -> Option<String> {
     let trouble = archive.aof.trouble.as_ref();
     let trouble = trouble.filter(|error| error.kind() == ErrorKind::Full)?;
     Some(format!(
-        "disk full: free some space before writes are rejected ({})",
+        "disk full: free some space so that the AOF can be written ({})",
         brief(trouble)
     ))
 }

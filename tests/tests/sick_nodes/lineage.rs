@@ -78,7 +78,7 @@ fn a_node_that_cannot_record_its_start_does_not_run() {
     let draft = nodes.data(1).join("lineage.new");
     fs::create_dir(&draft).unwrap();
     let output = nodes.configure(1).restart(1).unwrap_err().to_string();
-    assert!(output.contains("lineage.json"), "{output}");
+    assert!(output.contains("recording this start"), "{output}");
     fs::remove_dir(&draft).unwrap();
     nodes.restart(1);
     nodes.await_health();

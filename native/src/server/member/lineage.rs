@@ -16,7 +16,7 @@ use trilith::sorted::SortedMap;
 use crate::alone::Node;
 use crate::bus::Gatekeeper;
 use crate::failure::Failure;
-use crate::files::DataDir;
+use crate::files::{DataDir, failure};
 use crate::{FileStorage, NativeRuntime, node_files};
 
 const LINEAGE: &str = "lineage";
@@ -66,7 +66,7 @@ impl LineageFiles {
         store.record_start(&mut lineage);
         let contents = &lineage;
         node_files::write(&dir, LINEAGE, &Owned { node, contents }, Durability::Synced)
-            .map_err(|error| Failure::of_write(&error, &data.join(format!("{LINEAGE}.json"))))?;
+            .map_err(|error| Failure::of_open(&failure("recording this start", &error), data))?;
         Ok(Self {
             dir,
             node,

@@ -118,7 +118,7 @@ impl Member {
         self.room.warning().is_some()
     }
 
-    /// A warning that this node will soon reject writes unless disk space is freed.
+    /// A warning that the unflushed data or the AOF lacks disk space.
     pub fn warning(&self) -> Option<String> {
         let of_archive = || room::of_archive(&self.driver.store().archiver().stats());
         self.room.warning().or_else(of_archive)
