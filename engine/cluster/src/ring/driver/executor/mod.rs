@@ -16,8 +16,7 @@ mod run;
 mod scans;
 mod slow;
 
-use std::pin::Pin;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use async_lock::Semaphore;
