@@ -9,10 +9,10 @@ use trilith::{Batch, Db, MemoryStorage, Options, Range, Result, Runtime};
 
 fn main() -> Result<()> {
     let runtime = TestRuntime::new(1);
-    runtime.block_on(play(runtime.clone()))
+    runtime.block_on(run(runtime.clone()))
 }
 
-async fn play(runtime: TestRuntime) -> Result<()> {
+async fn run(runtime: TestRuntime) -> Result<()> {
     let storage = MemoryStorage::new();
     let db = Db::open(storage, runtime.clone(), Options::default()).await?;
 

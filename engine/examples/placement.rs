@@ -13,14 +13,14 @@ use std::time::Instant;
 use trilith::Result;
 use trilith::ring::placement::{Member, NodeId, State, Table, moves, place};
 
-const COPIES: usize = 3;
+const REPLICATION_FACTOR: usize = 3;
 
 fn main() -> Result<()> {
     for (ranges, sizes) in [
         (256, &[3, 4, 5, 6, 7, 8, 9, 10, 100][..]),
         (16384, &[3, 4, 5, 6, 7, 8, 9, 10, 100, 1000]),
     ] {
-        println!("{ranges} ranges, replication factor {COPIES}\n");
+        println!("{ranges} ranges, replication factor {REPLICATION_FACTOR}\n");
         println!(
             "| nodes | replicas moved | ideal | naive | leaders moved | ideal | replicas max/mean | \
              leaders max/mean | time |"
@@ -36,19 +36,19 @@ fn main() -> Result<()> {
 
 /// Prints the table row for growing a cluster from `nodes - 1` to `nodes` nodes.
 fn grow_by_one(ranges: u16, nodes: u64) -> Result<()> {
-    let alone = Table::with_ranges(NodeId(1), ranges)?;
-    let old = place(&alone, &members(nodes - 1), COPIES);
+    let single_node = Table::with_ranges(NodeId(1), ranges)?;
+    let old = place(&single_node, &members(nodes - 1), REPLICATION_FACTOR);
     let members = members(nodes);
     let start = Instant::now();
-    let new = place(&old, &members, COPIES);
+    let new = place(&old, &members, REPLICATION_FACTOR);
     let elapsed = start.elapsed();
     let moved = moves(&old, &new);
 
-    let copies = usize::from(ranges) * COPIES;
+    let replicas = usize::from(ranges) * REPLICATION_FACTOR;
     println!(
         "| {nodes} | {} | {:.1} | {} | {} | {:.1} | {:.3} | {:.3} | {:.2} ms |",
         moved.added.len(),
-        copies as f64 / nodes as f64,
+        replicas as f64 / nodes as f64,
         naive_moves(ranges, nodes),
         moved.masters.len(),
         f64::from(ranges) / nodes as f64,
@@ -84,7 +84,7 @@ fn max_to_mean<'a>(holders: impl Iterator<Item = &'a NodeId>, nodes: u64) -> f64
 fn naive_moves(ranges: u16, nodes: u64) -> usize {
     let holds = |range: u16, nodes: u64, node: u64| {
         let hash = u64::from(range).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-        (node + nodes - hash % nodes) % nodes < COPIES as u64
+        (node + nodes - hash % nodes) % nodes < REPLICATION_FACTOR as u64
     };
     (0..ranges)
         .flat_map(|range| (0..nodes).map(move |node| (range, node)))

@@ -39,15 +39,15 @@ pub use trilith_sim as sim;
 #[doc(hidden)]
 pub use trilith_store::sim;
 #[doc(hidden)]
-pub use trilith_store::{halt, log, lsm, memory, random, ranges, record, sorted, striped};
+pub use trilith_store::{abort, log, lsm, memory, random, ranges, record, sorted, striped};
 
-/// The store's own module, with the items that released versions had there.
+/// The store's `db` module, plus the items that released versions exported from it.
 #[doc(hidden)]
 pub mod db {
     pub use trilith_redis::archiver::RdbPart;
-    pub use trilith_store::archive::{Began, Busy};
+    pub use trilith_store::archive::{JobConflict, JobStart};
     pub use trilith_store::db::*;
     pub use trilith_store::ranges::{
-        Applicable, Changes, Counts, Machine, Records, Span as RangeSpan,
+        ApplyInput, Changes, Counts, Machine, Records, Span as RangeSpan,
     };
 }

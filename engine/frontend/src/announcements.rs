@@ -25,7 +25,7 @@ const RESTATE: Reply = Reply::Int(0);
 pub async fn announce<H: Host>(shared: &Shared<H>, host: &H) {
     let channels = &shared.hub.channels;
     let before = channels.last_announcement();
-    let _turn = shared.announcing.wait().await;
+    let _turn = shared.announcing.acquire().await;
     // Tasks that have waited together share one announcement.
     if channels.last_announcement() == before && !send(shared, host).await {
         channels.reset_announcements();

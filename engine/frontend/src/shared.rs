@@ -10,7 +10,7 @@ use trilith_redis::command::Reply;
 use trilith_session::Hub;
 use trilith_session::clients::{Entry, Loss, Origin};
 use trilith_session::pubsub::KeyEvents;
-use trilith_store::turns::Turns;
+use trilith_store::fifo_lock::FifoLock;
 
 use crate::Platform;
 use crate::fence::Fence;
@@ -41,7 +41,7 @@ pub struct Shared<H: Platform> {
     /// The ranges whose keys cannot be tracked at present.
     pub stale_ranges: StaleRanges,
     /// Held while this node announces its subscribers to the others.
-    pub announcing: Turns,
+    pub announcing: FifoLock,
     /// Scripts and functions.
     pub scripts: Scripts,
     /// The clients of SYNC and PSYNC.
@@ -117,7 +117,7 @@ impl<H: Platform> Shared<H> {
             key_events: OnceLock::new(),
 
             stale_ranges: StaleRanges::default(),
-            announcing: Turns::default(),
+            announcing: FifoLock::default(),
             scripts: Scripts::default(),
 
             replicas: Replicas::default(),

@@ -229,7 +229,7 @@ impl<C: Controller> Cluster<C> {
             self.outputs.set_up(node.id(), true);
             // Replicas that group entries differently must end with the same bytes, which scrubs check.
             let entries = [1, 2, 5, 256][(index + machine.life as usize) % 4];
-            node.store().ranges().set_max_step_entries(entries);
+            node.store().ranges().set_max_apply_batch_entries(entries);
             if let Some(map) = (machine.directory.map.as_ref()).filter(|_| C::KEEPS_DIRECTORIES) {
                 node.remind(map);
             }

@@ -171,7 +171,7 @@ impl Fault {
                 let fault = Self::draw(kind, at_ms, &mut random);
                 faults.push(fault);
                 // Progress is checked only while a sick machine is the only fault.
-                if matches!(kind, FaultKind::Stall | FaultKind::Freeze) && random.coin() {
+                if matches!(kind, FaultKind::Stall | FaultKind::Freeze) && random.coin_flip() {
                     at_ms += fault.for_ms;
                 }
             }

@@ -121,7 +121,7 @@ impl Simulation {
             FaultKind::Starve => {
                 let process = &self.cluster.machines[index].process;
                 process.starve(Work::Flush);
-                if random.coin() {
+                if random.coin_flip() {
                     process.starve(Work::Compaction);
                 }
                 Some(Undo::Starve(index))
@@ -143,7 +143,7 @@ impl Simulation {
         let other = (count > 1).then(|| (index + 1 + random.index(count - 1)) % count)?;
         let fault = [LinkFault::Cut, LinkFault::Clog][random.index(2)];
         let network = &mut self.cluster.network;
-        Some(Undo::Link(match random.coin() {
+        Some(Undo::Link(match random.coin_flip() {
             true => network.begin(fault, 1 << index, 1 << other),
             false => network.begin_between(fault, 1 << index, 1 << other),
         }))
@@ -230,7 +230,7 @@ impl Simulation {
         // forgotten entries, and with another one away that is more than the quorums cover.
         let may_tear = (self.growth.is_none() || self.steward.dead.is_empty())
             && (!self.setup.promises() || self.is_whole());
-        let is_torn = random.coin() && may_tear;
+        let is_torn = random.coin_flip() && may_tear;
         let mode = match (power, is_torn) {
             (false, false) => CrashMode::ProcessKilled,
             (false, true) => CrashMode::ProcessKilledTorn { seed },
@@ -340,7 +340,7 @@ impl Simulation {
             3 => Proposal::Quorum(other_quorum(map.quorum)?),
             _ => {
                 let range = one as RangeId;
-                let to = random.coin().then(|| changed[one][0]);
+                let to = random.coin_flip().then(|| changed[one][0]);
                 let leader = self.cluster.leader_of(range)?;
                 self.cluster.machines[leader.machine]
                     .node

@@ -1,4 +1,4 @@
-//! Varints and little-endian integers, as every file of the store uses them.
+//! Varints and little-endian integers, as used in all of the store's files.
 //!
 //! A varint is LEB128: seven bits a byte, the lowest first, the top bit set on all but the last byte, at most ten
 //! bytes. Reading never panics: `None` means that the bytes do not hold the requested value.
@@ -13,7 +13,7 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Writes `value` as a varint at the start of `out`, which has room for it. Returns its length.
+/// Writes `value` as a varint at the start of `out`, which must be long enough. Returns the varint's length.
 #[inline]
 pub(crate) fn write_varint(out: &mut [u8], mut value: u64) -> usize {
     let mut len = 0;
@@ -30,14 +30,14 @@ pub fn put_signed(out: &mut Vec<u8>, number: i64) {
     put_varint(out, (number << 1 ^ number >> 63) as u64);
 }
 
-/// Appends a length and that many bytes.
+/// Appends a length-prefixed byte string.
 #[inline]
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// The varint at the start of `bytes`, and the bytes after it.
+/// Decodes the varint at the start of `bytes`. Returns it and the remaining bytes.
 fn long_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = 0u64;
     for (i, &byte) in bytes.iter().enumerate().take(10) {
@@ -53,7 +53,7 @@ fn long_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     None
 }
 
-/// Reads forward through a slice. Every method takes what it returns off the front.
+/// A cursor over a byte slice. Each decoding method consumes the bytes that it reads.
 #[derive(Clone, Copy, Debug)]
 pub struct Decoder<'a> {
     rest: &'a [u8],
@@ -77,7 +77,7 @@ impl<'a> Decoder<'a> {
 
     #[inline]
     pub fn varint(&mut self) -> Option<u64> {
-        // Most are one byte long, and few longer than three.
+        // Most varints are one byte long, and few are longer than three.
         let low = |byte: u8| u64::from(byte & 0x7f);
         let (value, rest) = match *self.rest {
             [a @ ..0x80, ref rest @ ..] => (low(a), rest),
@@ -89,7 +89,7 @@ impl<'a> Decoder<'a> {
         Some(value)
     }
 
-    /// A zigzag varint.
+    /// Reads a zigzag varint.
     pub fn signed(&mut self) -> Option<i64> {
         let number = self.varint()?;
         Some((number >> 1) as i64 ^ -((number & 1) as i64))
@@ -102,7 +102,7 @@ impl<'a> Decoder<'a> {
         Some(taken)
     }
 
-    /// A length, then that many bytes.
+    /// Reads a length-prefixed byte string.
     #[inline]
     pub fn bytes(&mut self) -> Option<&'a [u8]> {
         let len = usize::try_from(self.varint()?).ok()?;
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn varints_that_run_out_or_overflow_are_refused() {
+    fn truncated_or_overflowing_varints_are_rejected() {
         assert_eq!(Decoder::new(&[]).varint(), None);
         assert_eq!(Decoder::new(&[0x80]).varint(), None);
         assert_eq!(Decoder::new(&[0xff; 10]).varint(), None);

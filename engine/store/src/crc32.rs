@@ -1,7 +1,7 @@
 //! CRC-32, the checksum of the store's files and of the AOF.
 //!
-//! `crc32fast` uses the processor's instructions. WebAssembly has none, and a page would download 16 KiB of incompressible
-//! tables instead, so there the tables are computed at first use.
+//! `crc32fast` uses CPU instructions that WebAssembly lacks, where it would add 16 KiB of incompressible tables to the
+//! download. On WebAssembly, the tables are therefore computed on first use.
 
 #[cfg(not(target_family = "wasm"))]
 pub use crc32fast::Hasher;
@@ -37,7 +37,7 @@ mod portable {
             Self(0)
         }
 
-        /// Continues after bytes with the checksum `crc`.
+        /// Resumes from the checksum `crc` of the preceding bytes.
         pub fn new_with_initial(crc: u32) -> Self {
             Self(crc)
         }

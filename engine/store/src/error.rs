@@ -84,19 +84,18 @@ pub struct Error(Arc<Inner>);
 #[derive(Clone, Debug)]
 struct Inner {
     kind: ErrorKind,
-    doing: &'static str,
+    operation: &'static str,
     object: Option<Object>,
     offset: Option<u64>,
     detail: String,
 }
 
 impl Error {
-    /// Creates an error. `doing` names the operation that failed, such as "reading a block", and `detail` gives the
-    /// cause.
-    pub fn new(kind: ErrorKind, doing: &'static str, detail: impl Into<String>) -> Self {
+    /// Creates an error. `operation` names what failed, such as "reading a block", and `detail` gives the cause.
+    pub fn new(kind: ErrorKind, operation: &'static str, detail: impl Into<String>) -> Self {
         Self(Arc::new(Inner {
             kind,
-            doing,
+            operation,
             object: None,
             offset: None,
             detail: detail.into(),
@@ -104,8 +103,8 @@ impl Error {
     }
 
     /// Creates an error of kind [`ErrorKind::Corrupt`].
-    pub fn corrupt(doing: &'static str, detail: impl Into<String>) -> Self {
-        Self::new(ErrorKind::Corrupt, doing, detail)
+    pub fn corrupt(operation: &'static str, detail: impl Into<String>) -> Self {
+        Self::new(ErrorKind::Corrupt, operation, detail)
     }
 
     /// Sets the affected object, unless one is already set.
@@ -138,7 +137,7 @@ impl Error {
 
     /// Returns the operation that failed, such as "reading a block".
     pub fn doing(&self) -> &'static str {
-        self.0.doing
+        self.0.operation
     }
 
     /// Returns the cause, without the operation, object or kind.
@@ -160,7 +159,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let inner = &*self.0;
-        f.write_str(inner.doing)?;
+        f.write_str(inner.operation)?;
         if let Some(object) = &inner.object {
             write!(f, ": {object}")?;
         }

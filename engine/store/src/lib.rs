@@ -6,10 +6,12 @@
     target_arch = "wasm32",
     allow(
         clippy::arc_with_non_send_sync,
-        reason = "there is one thread, and what is shared need not be Send there (MaybeSend)"
+        reason = "wasm32 has one thread, so shared values need not be Send (MaybeSend)"
     )
 )]
 
+#[doc(hidden)]
+pub mod abort;
 #[doc(hidden)]
 pub mod archive;
 #[doc(hidden)]
@@ -20,7 +22,7 @@ pub mod crc32;
 pub mod db;
 mod error;
 #[doc(hidden)]
-pub mod halt;
+pub mod fifo_lock;
 #[doc(hidden)]
 pub mod log;
 #[doc(hidden)]
@@ -46,8 +48,6 @@ pub mod storage;
 pub mod striped;
 #[doc(hidden)]
 pub mod task;
-#[doc(hidden)]
-pub mod turns;
 
 pub use db::{Batch, Db, Explanation, Options, Range, Scan, Snapshot, Stats, Sync};
 pub use error::{Error, ErrorKind, Result};

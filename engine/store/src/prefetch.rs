@@ -1,21 +1,21 @@
-//! Hints that let the processor's cache misses overlap.
+//! Prefetch hints, which let CPU cache misses overlap.
 
 const LINE_BYTES: usize = 64;
 
-/// How many entries ahead of the one that runs their keys are looked up, at most.
+/// The maximum number of entries by which key prefetching runs ahead of the current entry.
 pub(crate) const MAX_PREFETCH_DISTANCE: usize = 24;
 
-/// Prefetches a cache line. Any address may be given.
+/// Prefetches a cache line. The address need not be valid.
 #[inline]
-pub(crate) fn prefetch(at: *const u8) {
+pub(crate) fn prefetch(address: *const u8) {
     #[cfg(target_arch = "x86_64")]
-    // SAFETY: a prefetch reads nothing as far as the program can tell, and never faults.
+    // SAFETY: a prefetch has no observable effect, and never faults.
     unsafe {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(at.cast());
+        _mm_prefetch::<_MM_HINT_T0>(address.cast());
     }
     #[cfg(not(target_arch = "x86_64"))]
-    let _ = at;
+    let _ = address;
 }
 
 /// Prefetches every cache line of `bytes`.

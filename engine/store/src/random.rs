@@ -1,8 +1,8 @@
-//! A small generator of reproducible bits (SplitMix64): one seed, one sequence, on every platform.
+//! A small deterministic random number generator (SplitMix64). A seed gives the same sequence on every platform.
 //!
-//! It decides schedules and faults, never secrets: a few numbers are enough to predict the next.
+//! It is for schedules and fault injection, never for secrets: its output is predictable.
 
-/// Draws from one seeded sequence.
+/// A seeded pseudorandom number generator.
 ///
 /// ```
 /// # use trilith_store as trilith;
@@ -17,12 +17,12 @@ pub struct Random {
 }
 
 impl Random {
-    /// The sequence that belongs to `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -32,22 +32,22 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`; zero when `bound` is.
+    /// Returns a random number less than `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// An index into something `len` long.
+    /// Returns a random index less than `len`.
     pub fn index(&mut self, len: usize) -> usize {
         self.below(len as u64) as usize
     }
 
-    /// True or false, equally likely.
-    pub fn coin(&mut self) -> bool {
+    /// Returns `true` or `false` with equal probability.
+    pub fn coin_flip(&mut self) -> bool {
         self.next() >> 63 == 1
     }
 
-    /// A generator of its own, independent of what this one draws later.
+    /// Returns a new, independent generator seeded from this one.
     #[must_use]
     pub fn fork(&mut self) -> Self {
         Self::new(self.next())
@@ -59,17 +59,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_gives_one_sequence_and_another_seed_another() {
-        let draw = |seed| {
+    fn the_seed_determines_the_sequence() {
+        let sequence = |seed| {
             let mut random = Random::new(seed);
             [random.next(), random.next(), random.next()]
         };
-        assert_eq!(draw(1), draw(1));
-        assert_ne!(draw(1), draw(2));
+        assert_eq!(sequence(1), sequence(1));
+        assert_ne!(sequence(1), sequence(2));
     }
 
     #[test]
-    fn below_reaches_every_number_and_no_other() {
+    fn below_covers_exactly_its_range() {
         let mut random = Random::new(3);
         let mut seen = [0u32; 5];
         for _ in 0..1000 {

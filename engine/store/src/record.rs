@@ -1,24 +1,23 @@
 //! The record: one version of one key, which all layers exchange.
 
-/// The longest key, in bytes. Keys are held in memory and in every index.
-pub const KEY_BYTES_MAX: usize = 64 * 1024 - 1;
+/// The maximum key length. Keys are held in memory and in every index.
+pub const MAX_KEY_BYTES: usize = 64 * 1024 - 1;
 
-/// The longest value, in bytes (Redis's own limit).
-pub const VALUE_BYTES_MAX: usize = 512 * 1024 * 1024;
+/// The maximum value length, which is the same as in Redis.
+pub const MAX_VALUE_BYTES: usize = 512 * 1024 * 1024;
 
 /// The largest sequence number: 56 bits, so that it shares a word with the kind.
-pub const SEQ_MAX: u64 = (1 << 56) - 1;
+pub const MAX_SEQ: u64 = (1 << 56) - 1;
 
-/// What kind of value a key has, as the host of the store numbers it. The store keeps the number with the value, and
-/// gives it no meaning.
+/// A type tag that the store's host assigns to a value. The store persists the tag without interpreting it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ValueType(u8);
 
 impl ValueType {
-    /// Plain bytes: what a store without types writes.
+    /// Plain bytes, the type of every value in an untyped store.
     pub const BYTES: Self = Self(0);
 
-    /// The type with this number, which is at most 15.
+    /// Returns the type with this tag, or `None` if the tag exceeds 15.
     pub const fn new(number: u8) -> Option<Self> {
         match number {
             0..=15 => Some(Self(number)),
@@ -26,63 +25,63 @@ impl ValueType {
         }
     }
 
-    /// Its number.
+    /// Returns the numeric tag.
     pub const fn number(self) -> u8 {
         self.0
     }
 }
 
-/// The kind of a version.
+/// The kind of a record: a tombstone, an inline value or a separated value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// The key is gone: a tombstone.
+    /// A tombstone.
     Delete,
-    /// The value follows.
+    /// The value is stored inline.
     Put(ValueType),
-    /// The value is separated: it lies in a file of its own, and a reference to it follows.
+    /// The value is in a separate value file, and the record holds a reference to it.
     PutSeparated(ValueType),
 }
 
 impl Kind {
-    /// A value that is plain bytes.
+    /// An inline value of plain bytes.
     pub const PUT: Self = Self::Put(ValueType::BYTES);
 
     /// The value's type; `None` for a tombstone.
     pub fn value_type(self) -> Option<ValueType> {
         match self {
             Self::Delete => None,
-            Self::Put(of) | Self::PutSeparated(of) => Some(of),
+            Self::Put(value_type) | Self::PutSeparated(value_type) => Some(value_type),
         }
     }
 
-    /// Whether the value is separated.
+    /// Whether the value is in a separate value file.
     pub fn is_separated(self) -> bool {
         matches!(self, Self::PutSeparated(_))
     }
 
-    /// The kind in six bits: the lower two say what follows, the others have the value's type.
+    /// Encodes the kind in six bits: the variant in the lower two, and the value's type in the upper four.
     pub fn to_u8(self) -> u8 {
         match self {
             Self::Delete => 0,
-            Self::Put(of) => 1 | of.0 << 2,
-            Self::PutSeparated(of) => 2 | of.0 << 2,
+            Self::Put(value_type) => 1 | value_type.0 << 2,
+            Self::PutSeparated(value_type) => 2 | value_type.0 << 2,
         }
     }
 
-    /// The kind with this number, if there is one.
+    /// Decodes the result of [`Self::to_u8`]. Returns `None` for an invalid byte.
     #[inline]
     pub fn from_u8(byte: u8) -> Option<Self> {
-        let of = ValueType::new(byte >> 2)?;
+        let value_type = ValueType::new(byte >> 2)?;
         match byte & 0b11 {
-            0 if of == ValueType::BYTES => Some(Self::Delete),
-            1 => Some(Self::Put(of)),
-            2 => Some(Self::PutSeparated(of)),
+            0 if value_type == ValueType::BYTES => Some(Self::Delete),
+            1 => Some(Self::Put(value_type)),
+            2 => Some(Self::PutSeparated(value_type)),
             _ => None,
         }
     }
 }
 
-/// One version of one key, borrowed from where it lies.
+/// A borrowed version of one key.
 ///
 /// Records order by key ascending, then by sequence number **descending**: the newest version of a key
 /// comes first.
@@ -90,48 +89,47 @@ impl Kind {
 pub struct Record<'a> {
     /// The key.
     pub key: &'a [u8],
-    /// The store's write counter when this was applied; at most [`SEQ_MAX`].
+    /// The sequence number of the write; at most [`MAX_SEQ`].
     pub seq: u64,
     /// The kind of this version.
     pub kind: Kind,
-    /// When it expires, in milliseconds since the Unix epoch; 0 for never.
+    /// The expiry time in milliseconds since the Unix epoch; 0 for none.
     pub deadline_ms: u64,
-    /// The value, the reference to it, or nothing, by `kind`.
+    /// The value, a reference to it, or empty, depending on `kind`.
     pub value: &'a [u8],
 }
 
 impl Record<'_> {
-    /// The position at which this record sorts.
-    pub fn position(&self) -> (&[u8], std::cmp::Reverse<u64>) {
+    /// Returns the record's sort key.
+    pub fn sort_key(&self) -> (&[u8], std::cmp::Reverse<u64>) {
         (self.key, std::cmp::Reverse(self.seq))
     }
 
-    /// Whether the key is there for a reader whose clock shows `now_ms`.
+    /// Whether the record is neither a tombstone nor expired at `now_ms`.
     pub fn is_alive(&self, now_ms: u64) -> bool {
         self.kind != Kind::Delete && (self.deadline_ms == 0 || self.deadline_ms > now_ms)
     }
 }
 
-/// A range of keys that was deleted at once: `start` included, `end` excluded (`None`: no end). It hides
-/// every version of those keys with a smaller sequence number.
+/// A range tombstone. It hides every version with a smaller sequence number of the keys in `start..end`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RangeDelete {
-    /// First key deleted.
+    /// The inclusive lower bound.
     pub start: Box<[u8]>,
-    /// First key not deleted any more.
+    /// The exclusive upper bound; `None` if unbounded.
     pub end: Option<Box<[u8]>>,
-    /// The store's write counter when this was applied.
+    /// The sequence number of the delete.
     pub seq: u64,
 }
 
 impl RangeDelete {
-    /// Whether the range holds `key`.
+    /// Whether `key` is within the deleted range.
     pub fn covers(&self, key: &[u8]) -> bool {
         key >= &*self.start && self.end.as_ref().is_none_or(|end| key < &**end)
     }
 }
 
-/// The hash of a key: one for the hash table and the filters alike, the same on every host.
+/// Hashes a key, for both the hash table and the filters. The result is the same on every host.
 #[inline]
 pub fn hash_key(key: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(key)

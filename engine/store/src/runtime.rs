@@ -38,7 +38,7 @@ impl Urgency {
     /// Marks the work as urgent until the result is dropped.
     pub fn raise(&self) -> Urgent {
         Urgent {
-            _raised: Some(Arc::clone(&self.0)),
+            _urgency: Some(Arc::clone(&self.0)),
         }
     }
 
@@ -52,7 +52,7 @@ impl Urgency {
 #[must_use]
 #[derive(Debug, Default)]
 pub struct Urgent {
-    _raised: Option<Arc<()>>,
+    _urgency: Option<Arc<()>>,
 }
 
 /// Clocks, randomness and task scheduling for a store.

@@ -1,4 +1,4 @@
-//! Waiting for a condition that another task will make true.
+//! An asynchronous condition variable.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -7,8 +7,8 @@ use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 
-/// A wait that times out leaves its waker behind, which keeps the task's memory. At this many, all are woken, and
-/// those that still wait register again.
+/// A wait that times out leaves its waker registered, which keeps the task's memory allocated. At this limit all wakers are
+/// woken, and the tasks that are still waiting register again.
 const MAX_WAKERS: usize = 64;
 
 /// Wakes all waiting tasks whenever the state that they check has changed.
@@ -19,10 +19,10 @@ pub struct Signal {
 }
 
 impl Signal {
-    /// Call after changing the state. Costs one load when no task waits.
+    /// Wakes all waiting tasks. Call this after changing the state. Costs one load if no task is waiting.
     pub fn notify(&self) {
-        // Orders the caller's change before the check for waiting tasks; `wait` registers before it
-        // checks the state again, so one of the two sees the other.
+        // Orders the caller's change before the check for waiters. `wait` registers before it rechecks the state, so at
+        // least one side observes the other.
         std::sync::atomic::fence(Ordering::SeqCst);
         if self.waiting.load(Ordering::Relaxed) == 0 {
             return;
@@ -35,10 +35,10 @@ impl Signal {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Ready with what `look` finds, as soon as it finds something.
-    pub fn wait<T>(&self, mut look: impl FnMut() -> Option<T>) -> impl Future<Output = T> {
+    /// Waits until `check` returns `Some`, and returns its value.
+    pub fn wait<T>(&self, mut check: impl FnMut() -> Option<T>) -> impl Future<Output = T> {
         poll_fn(move |context| {
-            if let Some(found) = look() {
+            if let Some(found) = check() {
                 return Poll::Ready(found);
             }
             {
@@ -49,22 +49,22 @@ impl Signal {
                 self.waiting.store(wakers.len(), Ordering::Relaxed);
             }
             std::sync::atomic::fence(Ordering::SeqCst);
-            look().map_or(Poll::Pending, Poll::Ready)
+            check().map_or(Poll::Pending, Poll::Ready)
         })
     }
 
-    /// As [`Self::wait`], but `None` once `timeout` is ready.
-    pub async fn wait_at_most<T>(
+    /// Like [`Self::wait`], but returns `None` if `timeout` completes first.
+    pub async fn wait_timeout<T>(
         &self,
         timeout: impl Future<Output = ()>,
-        look: impl FnMut() -> Option<T>,
+        check: impl FnMut() -> Option<T>,
     ) -> Option<T> {
         if self.waiting.load(Ordering::Relaxed) >= MAX_WAKERS {
             self.notify();
         }
-        let mut found = pin!(self.wait(look));
+        let mut wait = pin!(self.wait(check));
         let mut timeout = pin!(timeout);
-        poll_fn(|context| match found.as_mut().poll(context) {
+        poll_fn(|context| match wait.as_mut().poll(context) {
             Poll::Ready(found) => Poll::Ready(Some(found)),
             Poll::Pending => timeout.as_mut().poll(context).map(|()| None),
         })
@@ -81,7 +81,7 @@ mod tests {
     fn waits_that_time_out_do_not_accumulate_wakers() {
         let (runtime, signal) = (TestRuntime::new(1), Signal::default());
         for _ in 0..10 * MAX_WAKERS {
-            runtime.block_on(signal.wait_at_most(async {}, || None::<()>));
+            runtime.block_on(signal.wait_timeout(async {}, || None::<()>));
         }
         assert!(signal.wakers.lock().len() <= MAX_WAKERS);
     }

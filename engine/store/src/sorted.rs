@@ -1,12 +1,11 @@
-//! Ordered maps and sets over sorted arrays, for few entries.
+//! Ordered maps and sets backed by sorted arrays, for small collections.
 //!
-//! They behave as `BTreeMap` and `BTreeSet` do, in the same order and with the same serialised form, and take a small
-//! part of the time to compile: for each pair of types a `BTreeMap` comes to some ten thousand lines for the optimiser,
-//! a [`SortedMap`] to some hundred. That is also why keys and values are in separate arrays: the search is compiled
-//! once for each type of key, whatever the values are.
+//! They match `BTreeMap` and `BTreeSet` in behaviour, order and serialised form, but compile much faster: each
+//! instantiation of `BTreeMap` gives the optimiser on the order of ten thousand lines, and a [`SortedMap`] a few hundred.
+//! For the same reason keys and values are in separate arrays, so the search is instantiated only once per key type.
 //!
-//! To insert or remove moves everything behind that place. So they are for some thousands of entries, or for more that
-//! arrive in order. For a collection that may grow beyond that, or a long queue, use a `BTreeMap`.
+//! Insertion and removal shift all later entries, so these types suit a few thousand entries, or more if they are inserted
+//! in order. Use a `BTreeMap` for a collection that may grow beyond that, or for a long queue.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -26,17 +25,15 @@ mod tests;
 pub use queue::Queue;
 pub use sort::{sort_cold, sort_cold_by_key, sort_first, sort_long, sort_short, sort_unstable};
 
-/// A set in ascending order. It is read as the slice that it is.
+/// A set in ascending order. Dereferences to a sorted slice.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SortedSet<T>(Vec<T>);
 
 impl<T> SortedSet<T> {
-    /// An empty set.
     pub const fn new() -> Self {
         Self(Vec::new())
     }
 
-    /// Removes everything.
     pub fn clear(&mut self) {
         self.0.clear();
     }
@@ -48,68 +45,67 @@ impl<T> SortedSet<T> {
 }
 
 impl<T: Ord> SortedSet<T> {
-    /// The set of the values in a list of any length and order.
-    pub fn of(mut all: Vec<T>) -> Self {
-        sort_cold(&mut all, Ord::cmp);
-        all.dedup();
-        Self(all)
+    /// Builds a set from a vector of any length and order.
+    pub fn from_vec(mut values: Vec<T>) -> Self {
+        sort_cold(&mut values, Ord::cmp);
+        values.dedup();
+        Self(values)
     }
 
-    /// The index of a value, or the index where it would be.
-    fn place<Q: Ord + ?Sized>(&self, value: &Q) -> Result<usize, usize>
+    /// Returns the index of `value`, or its insertion point as `Err`.
+    fn search<Q: Ord + ?Sized>(&self, value: &Q) -> Result<usize, usize>
     where
         T: Borrow<Q>,
     {
         self.0.binary_search_by(|other| other.borrow().cmp(value))
     }
 
-    /// The indices of the values within some bounds.
-    fn places<Q: Ord + ?Sized>(&self, bounds: &impl RangeBounds<Q>) -> Range<usize>
+    /// Returns the indices of the values within `bounds`.
+    fn index_range<Q: Ord + ?Sized>(&self, bounds: &impl RangeBounds<Q>) -> Range<usize>
     where
         T: Borrow<Q>,
     {
-        let before = |value: &Q| self.place(value).unwrap_or_else(|at| at);
-        let behind = |value: &Q| self.place(value).map_or_else(|at| at, |at| at + 1);
+        let lower_bound = |value: &Q| self.search(value).unwrap_or_else(|at| at);
+        let upper_bound = |value: &Q| self.search(value).map_or_else(|at| at, |at| at + 1);
         let start = match bounds.start_bound() {
-            Bound::Included(value) => before(value),
-            Bound::Excluded(value) => behind(value),
+            Bound::Included(value) => lower_bound(value),
+            Bound::Excluded(value) => upper_bound(value),
             Bound::Unbounded => 0,
         };
         let end = match bounds.end_bound() {
-            Bound::Included(value) => behind(value),
-            Bound::Excluded(value) => before(value),
+            Bound::Included(value) => upper_bound(value),
+            Bound::Excluded(value) => lower_bound(value),
             Bound::Unbounded => self.0.len(),
         };
         start..end.max(start)
     }
 
-    /// Whether a value is in it.
     pub fn contains<Q: Ord + ?Sized>(&self, value: &Q) -> bool
     where
         T: Borrow<Q>,
     {
-        self.place(value).is_ok()
+        self.search(value).is_ok()
     }
 
-    /// Adds a value; false if it was there.
+    /// Inserts `value`. Returns `false` if it was already present.
     pub fn insert(&mut self, value: T) -> bool {
-        let place = self.place(&value);
-        if let Err(at) = place {
+        let position = self.search(&value);
+        if let Err(at) = position {
             self.0.insert(at, value);
         }
-        place.is_err()
+        position.is_err()
     }
 
-    /// Removes a value; false if it was not there.
+    /// Removes `value`. Returns `false` if it was absent.
     pub fn remove<Q: Ord + ?Sized>(&mut self, value: &Q) -> bool
     where
         T: Borrow<Q>,
     {
-        let place = self.place(value);
-        if let Ok(at) = place {
+        let position = self.search(value);
+        if let Ok(at) = position {
             self.0.remove(at);
         }
-        place.is_ok()
+        position.is_ok()
     }
 }
 
@@ -181,7 +177,7 @@ impl<T: Serialize> Serialize for SortedSet<T> {
 
 impl<'de, T: Ord + Deserialize<'de>> Deserialize<'de> for SortedSet<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Vec::deserialize(deserializer).map(Self::of)
+        Vec::deserialize(deserializer).map(Self::from_vec)
     }
 }
 
@@ -194,7 +190,7 @@ pub struct SortedMap<K, V> {
 }
 
 impl<V> SortedMap<u32, V> {
-    /// As [`Self::get`], but without a search where the keys count up from 0.
+    /// Like [`Self::get`], but skips the search if the keys are consecutive from 0.
     #[inline]
     pub fn get_dense(&self, key: u32) -> Option<&V> {
         match self.keys.get(key as usize) == Some(&key) {
@@ -203,7 +199,7 @@ impl<V> SortedMap<u32, V> {
         }
     }
 
-    /// As [`Self::get_mut`], but without a search where the keys count up from 0.
+    /// Like [`Self::get_mut`], but skips the search if the keys are consecutive from 0.
     #[inline]
     pub fn get_dense_mut(&mut self, key: u32) -> Option<&mut V> {
         match self.keys.get(key as usize) == Some(&key) {
@@ -213,13 +209,12 @@ impl<V> SortedMap<u32, V> {
     }
 }
 
-/// The pairs of a map.
+/// An iterator over the entries of a [`SortedMap`].
 pub type Iter<'a, K, V> = Zip<slice::Iter<'a, K>, slice::Iter<'a, V>>;
-/// The pairs of a map, whose values may be changed.
+/// An iterator over the entries of a [`SortedMap`], with mutable values.
 pub type IterMut<'a, K, V> = Zip<slice::Iter<'a, K>, slice::IterMut<'a, V>>;
 
 impl<K, V> SortedMap<K, V> {
-    /// An empty map.
     pub const fn new() -> Self {
         Self {
             keys: SortedSet::new(),
@@ -227,68 +222,56 @@ impl<K, V> SortedMap<K, V> {
         }
     }
 
-    /// How many keys it has.
     pub fn len(&self) -> usize {
         self.values.len()
     }
 
-    /// Whether it has no key.
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
-    /// Removes everything.
     pub fn clear(&mut self) {
         self.keys.clear();
         self.values.clear();
     }
 
-    /// The keys.
     pub fn keys(&self) -> slice::Iter<'_, K> {
         self.keys.iter()
     }
 
-    /// The values, in the order of their keys.
     pub fn values(&self) -> slice::Iter<'_, V> {
         self.values.iter()
     }
 
-    /// The values in the order of their keys, to be changed.
     pub fn values_mut(&mut self) -> slice::IterMut<'_, V> {
         self.values.iter_mut()
     }
 
-    /// The keys in order, by value.
     pub fn into_keys(self) -> vec::IntoIter<K> {
         self.keys.into_iter()
     }
 
-    /// The values without their keys.
     pub fn into_values(self) -> vec::IntoIter<V> {
         self.values.into_iter()
     }
 
-    /// The pairs.
     pub fn iter(&self) -> Iter<'_, K, V> {
         self.keys.iter().zip(&self.values)
     }
 
-    /// The pairs, whose values may be changed.
     pub fn iter_mut(&mut self) -> IterMut<'_, K, V> {
         self.keys.iter().zip(&mut self.values)
     }
 
-    /// The pair with the lowest key.
     pub fn first_key_value(&self) -> Option<(&K, &V)> {
         self.keys.first().zip(self.values.first())
     }
 
-    /// The pair with the highest key.
     pub fn last_key_value(&self) -> Option<(&K, &V)> {
         self.keys.last().zip(self.values.last())
     }
 
-    /// Keeps the pairs for which `keep` returns true, called in their order.
+    /// Retains the entries for which `keep` returns true. Visits them in key order.
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
         let mut kept = 0;
         for at in 0..self.values.len() {
@@ -309,7 +292,6 @@ impl<K, V> SortedMap<K, V> {
 }
 
 impl<K: Ord, V> SortedMap<K, V> {
-    /// Whether a key is there.
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -317,36 +299,33 @@ impl<K: Ord, V> SortedMap<K, V> {
         self.keys.contains(key)
     }
 
-    /// The value of a key.
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
-        let at = self.keys.place(key).ok()?;
+        let at = self.keys.search(key).ok()?;
         self.values.get(at)
     }
 
-    /// The stored key and its value.
     pub fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
     {
-        let at = self.keys.place(key).ok()?;
+        let at = self.keys.search(key).ok()?;
         Some((&self.keys[at], &self.values[at]))
     }
 
-    /// The value of a key, to be changed.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
-        let at = self.keys.place(key).ok()?;
+        let at = self.keys.search(key).ok()?;
         self.values.get_mut(at)
     }
 
-    /// Gives a key a value, and returns the one that it had.
+    /// Inserts an entry, and returns the key's previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        match self.keys.place(&key) {
+        match self.keys.search(&key) {
             Ok(at) => Some(mem::replace(&mut self.values[at], value)),
             Err(at) => {
                 self.insert_at(at, key, value);
@@ -360,44 +339,43 @@ impl<K: Ord, V> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let at = self.keys.place(key).ok()?;
+        let at = self.keys.search(key).ok()?;
         self.keys.0.remove(at);
         Some(self.values.remove(at))
     }
 
-    /// The entry of a key, to be filled if it has no value.
     pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
         Entry { map: self, key }
     }
 
-    /// The pairs whose keys are within some bounds.
+    /// Iterates over the entries whose keys are within `bounds`.
     pub fn range<Q: Ord + ?Sized>(&self, bounds: impl RangeBounds<Q>) -> Iter<'_, K, V>
     where
         K: Borrow<Q>,
     {
-        let places = self.keys.places(&bounds);
-        let keys = self.keys[places.clone()].iter();
-        keys.zip(&self.values[places])
+        let indices = self.keys.index_range(&bounds);
+        let keys = self.keys[indices.clone()].iter();
+        keys.zip(&self.values[indices])
     }
 
-    /// Removes the keys from `key` on, and returns them with their values.
+    /// Removes and returns the entries with keys at or after `key`.
     pub fn split_off<Q: Ord + ?Sized>(&mut self, key: &Q) -> Self
     where
         K: Borrow<Q>,
     {
-        let at = self.keys.place(key).unwrap_or_else(|at| at);
+        let at = self.keys.search(key).unwrap_or_else(|at| at);
         Self {
             keys: SortedSet(self.keys.0.split_off(at)),
             values: self.values.split_off(at),
         }
     }
 
-    /// Removes the pairs for which `wanted` returns true, and returns them in their order.
-    pub fn extract_if(&mut self, wanted: impl Fn(&K, &V) -> bool) -> Vec<(K, V)> {
+    /// Removes the entries that match `predicate`, and returns them in key order.
+    pub fn extract_if(&mut self, predicate: impl Fn(&K, &V) -> bool) -> Vec<(K, V)> {
         let mut extracted = Vec::new();
-        if self.iter().any(|(key, value)| wanted(key, value)) {
+        if self.iter().any(|(key, value)| predicate(key, value)) {
             for (key, value) in mem::take(self) {
-                if wanted(&key, &value) {
+                if predicate(&key, &value) {
                     extracted.push((key, value));
                 } else {
                     self.insert_at(self.len(), key, value);
@@ -408,29 +386,29 @@ impl<K: Ord, V> SortedMap<K, V> {
     }
 }
 
-/// A key of a [`SortedMap`], with or without a value.
+/// A vacant or occupied entry of a [`SortedMap`].
 pub struct Entry<'a, K, V> {
     map: &'a mut SortedMap<K, V>,
     key: K,
 }
 
 impl<'a, K: Ord, V> Entry<'a, K, V> {
-    /// The value, which is what `value` gives if there was none.
+    /// Returns the value, first inserting `value()` if the entry is vacant.
     pub fn or_insert_with(self, value: impl FnOnce() -> V) -> &'a mut V {
         let Self { map, key } = self;
-        let at = map.keys.place(&key).unwrap_or_else(|at| {
+        let at = map.keys.search(&key).unwrap_or_else(|at| {
             map.insert_at(at, key, value());
             at
         });
         &mut map.values[at]
     }
 
-    /// The value, which is `value` if there was none.
+    /// Returns the value, first inserting `value` if the entry is vacant.
     pub fn or_insert(self, value: V) -> &'a mut V {
         self.or_insert_with(|| value)
     }
 
-    /// The value, which is the default if there was none.
+    /// Returns the value, first inserting the default if the entry is vacant.
     pub fn or_default(self) -> &'a mut V
     where
         V: Default,
@@ -455,8 +433,7 @@ impl<K: Borrow<Q> + Ord, Q: Ord + ?Sized, V> Index<&Q> for SortedMap<K, V> {
     type Output = V;
 
     fn index(&self, key: &Q) -> &V {
-        self.get(key)
-            .expect("the caller knows that the key is there")
+        self.get(key).expect("the indexed key is present")
     }
 }
 
@@ -517,14 +494,13 @@ impl<K: Serialize, V: Serialize> Serialize for SortedMap<K, V> {
 
 impl<'de, K: Ord + Deserialize<'de>, V: Deserialize<'de>> Deserialize<'de> for SortedMap<K, V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Pairs(PhantomData))
+        deserializer.deserialize_map(MapVisitor(PhantomData))
     }
 }
 
-/// Reads a map.
-struct Pairs<K, V>(PhantomData<(K, V)>);
+struct MapVisitor<K, V>(PhantomData<(K, V)>);
 
-impl<'de, K: Ord + Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for Pairs<K, V> {
+impl<'de, K: Ord + Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for MapVisitor<K, V> {
     type Value = SortedMap<K, V>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -534,7 +510,7 @@ impl<'de, K: Ord + Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for Pairs
     fn visit_map<A: MapAccess<'de>>(self, mut pairs: A) -> Result<Self::Value, A::Error> {
         let mut map = SortedMap::new();
         while let Some((key, value)) = pairs.next_entry()? {
-            // This is how maps are written. A long list in any other order would take time that grows with its square.
+            // Maps are serialised in key order. Accepting any other order would take quadratic time.
             if map.last_key_value().is_some_and(|(last, _)| *last >= key) {
                 return Err(A::Error::custom("the keys of a map are out of order"));
             }

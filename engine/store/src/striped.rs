@@ -1,7 +1,7 @@
-//! Counters that many threads write and few read.
+//! Striped counters, which many threads update and few read.
 //!
-//! Each thread uses one of a few places, on cache lines of their own, so that cores do not contend for them. Only for
-//! statistics: a sum taken while threads count is not the value of any one moment.
+//! Each thread updates one of a few stripes, each on its own cache lines, to avoid contention between cores. Use them only
+//! for statistics: a sum taken during updates is not an atomic snapshot.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -12,11 +12,11 @@ const STRIPES: usize = 8;
 #[repr(align(128))]
 struct Stripe<T>(T);
 
-/// See the module.
+/// A value with one instance per stripe, to reduce contention between threads.
 #[derive(Debug, Default)]
 pub struct Striped<T = AtomicU64>([Stripe<T>; STRIPES]);
 
-static THREADS: AtomicUsize = AtomicUsize::new(0);
+static NEXT_STRIPE: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static STRIPE: Cell<usize> = const { Cell::new(usize::MAX) };
@@ -32,34 +32,34 @@ fn stripe() -> usize {
 
 #[cold]
 fn choose_stripe() -> usize {
-    let stripe = THREADS.fetch_add(1, Relaxed) % STRIPES;
+    let stripe = NEXT_STRIPE.fetch_add(1, Relaxed) % STRIPES;
     STRIPE.set(stripe);
     stripe
 }
 
 impl<T> Striped<T> {
-    /// The place of the calling thread. Other threads may use it, too.
+    /// Returns the calling thread's stripe, which other threads may share.
     #[inline]
-    pub fn own(&self) -> &T {
+    pub fn local(&self) -> &T {
         &self.0[stripe()].0
     }
 
-    /// Everything that was counted, to be added up.
-    pub fn all(&self) -> impl Iterator<Item = &T> {
+    /// Iterates over all stripes.
+    pub fn stripes(&self) -> impl Iterator<Item = &T> {
         self.0.iter().map(|stripe| &stripe.0)
     }
 }
 
 impl Striped {
-    /// Counts one more.
+    /// Adds one to the counter.
     #[inline]
-    pub fn count(&self) {
-        self.own().fetch_add(1, Relaxed);
+    pub fn increment(&self) {
+        self.local().fetch_add(1, Relaxed);
     }
 
-    /// How many were counted.
+    /// Returns the total across all stripes.
     pub fn sum(&self) -> u64 {
-        self.all().map(|count| count.load(Relaxed)).sum()
+        self.stripes().map(|count| count.load(Relaxed)).sum()
     }
 }
 
@@ -68,11 +68,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_thread_is_counted() {
+    fn sum_includes_increments_from_all_threads() {
         let counter = Striped::<AtomicU64>::default();
         std::thread::scope(|scope| {
             for _ in 0..2 * STRIPES {
-                scope.spawn(|| (0..1000).for_each(|_| counter.count()));
+                scope.spawn(|| (0..1000).for_each(|_| counter.increment()));
             }
         });
         assert_eq!(counter.sum(), 2 * STRIPES as u64 * 1000);

@@ -12,10 +12,10 @@ pub trait Task<T = ()>: Future<Output = T> + MaybeSend {}
 
 impl<T, F: Future<Output = T> + MaybeSend> Task<T> for F {}
 
-/// Lets other tasks run between the steps of long work, on a thread that serves clients and in a browser alike.
+/// Yields to other tasks during long-running work, both on a thread that serves clients and in a browser.
 pub async fn yield_now(runtime: &impl Runtime) {
     runtime.breathe().await;
-    // An executor that has runnable tasks checks for I/O only once in many polls: tokio, in 61.
+    // An executor with runnable tasks checks for I/O only occasionally: tokio does so every 61 polls.
     for _ in 0..16 {
         runtime.let_others_go().await;
     }
@@ -23,15 +23,15 @@ pub async fn yield_now(runtime: &impl Runtime) {
 
 /// Completes once the process has run for `timeout`, or never if that is `None`.
 ///
-/// The time passes in steps, and a step that ends late counts only once. A suspension or a lack of CPU time, during which
-/// an operation could not complete either, therefore does not use up the timeout.
+/// The timer sleeps in short intervals, and an interval that ends late counts only for its nominal length. Suspension or
+/// CPU starvation, during which the operation could not complete either, therefore does not use up the timeout.
 pub async fn stall_timer(runtime: impl Runtime, timeout: Option<Duration>) {
-    const STEPS: u32 = 20;
+    const INTERVALS: u32 = 20;
     let Some(timeout) = timeout else {
         return pending().await;
     };
-    for _ in 0..STEPS {
-        runtime.sleep(timeout / STEPS).await;
+    for _ in 0..INTERVALS {
+        runtime.sleep(timeout / INTERVALS).await;
     }
 }
 

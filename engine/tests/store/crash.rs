@@ -1,8 +1,7 @@
-//! A crash at every operation of the storage, and what is there afterwards.
+//! Crashes the store at every storage operation, and checks the recovered state.
 //!
-//! The default run strikes every operation at one moment, and draws for each which modes of crash
-//! follow. `TRILITH_FULL=1` strikes at every moment, and adds schedules of background work;
-//! `TRILITH_LONG=1` also tries every mode, in thirty schedules.
+//! The default run crashes each operation at one `Moment`, with randomly chosen crash modes. `TRILITH_FULL=1` crashes at
+//! every moment and adds schedules of background work. `TRILITH_LONG=1` also tries every crash mode, in 30 schedules.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,65 +10,73 @@ use std::time::Duration;
 
 use crate::support::store::{Kind, Store, test_both_kinds};
 use crate::support::workload::{
-    Act, Case, Change, Progress, State, acts, contents, is_full, is_long, key, open, states, work,
+    Action, CaseLabel, Change, Progress, State, contents, expected_states, generate_actions,
+    is_full_run, is_long_run, key, open, run_workload,
 };
 use trilith::random::Random;
 use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, CrashPoint, Fault, Moment, OpKind, Plan, When};
 use trilith::{FaultyStorage, Result, Storage, Sync};
 
-/// A workload and what it may leave.
+/// A workload, and its expected state after each number of writes.
 struct Workload {
     kind: Kind,
     sync: Sync,
-    acts: Vec<Act>,
+    actions: Vec<Action>,
     states: Vec<State>,
-    pace: Duration,
-    /// Operations take time, drawn from this seed, so that background work overlaps with writes.
-    slow: Option<u64>,
-    /// By [`digest`]. Recovery is deterministic, and many crashes leave the same disk.
+    interval: Duration,
+    /// Seed for random storage delays, which make background work overlap with writes.
+    delay_seed: Option<u64>,
+    /// Recovered states, cached by [`digest`]. Recovery is deterministic, and many crashes leave identical disks.
     recovered: RefCell<BTreeMap<u64, State>>,
 }
 
 impl Workload {
-    fn new(kind: Kind, sync: Sync, slow: Option<u64>) -> Self {
-        let acts = acts(slow.unwrap_or(11), 6);
-        let states = states(&acts);
-        let pace = Duration::from_millis(if sync == Sync::Always { 0 } else { 40 });
+    fn new(kind: Kind, sync: Sync, delay_seed: Option<u64>) -> Self {
+        let actions = generate_actions(delay_seed.unwrap_or(11), 6);
+        let states = expected_states(&actions);
+        let interval = Duration::from_millis(if sync == Sync::Always { 0 } else { 40 });
         Self {
             kind,
             sync,
-            acts,
+            actions,
             states,
-            pace,
-            slow,
+            interval,
+            delay_seed,
             recovered: RefCell::default(),
         }
     }
 
     fn plan(&self) -> Plan {
-        self.slow.map_or_else(Plan::new, |seed| Plan::slow(seed, 5))
+        self.delay_seed
+            .map_or_else(Plan::new, |seed| Plan::slow(seed, 5))
     }
 
-    /// Runs until the plan of `storage` stops it. Gives how far it came, and the time at its end.
+    /// Runs the workload until it completes or `storage` fails. Returns its progress, the end time and the result.
     fn run(&self, storage: &FaultyStorage) -> (Progress, Duration, Result<()>) {
         let runtime = TestRuntime::new(5);
         runtime.set_time_limit(Duration::from_secs(600));
         let progress = Progress::default();
-        let done = runtime.block_on(async {
-            work(
-                self.kind, storage, &runtime, self.sync, &self.acts, self.pace, &progress,
+        let result = runtime.block_on(async {
+            run_workload(
+                self.kind,
+                storage,
+                &runtime,
+                self.sync,
+                &self.actions,
+                self.interval,
+                &progress,
             )
             .await?
             .close()
             .await
         });
         runtime.kill_all();
-        (progress, trilith::Runtime::monotonic(&runtime), done)
+        (progress, trilith::Runtime::monotonic(&runtime), result)
     }
 
-    /// How many writes must have survived.
-    fn least(&self, progress: &Progress, mode: CrashMode, now: Duration) -> usize {
+    /// Returns the number of writes that must survive the crash.
+    fn min_surviving_writes(&self, progress: &Progress, mode: CrashMode, now: Duration) -> usize {
         let acked = progress.acked.borrow();
         match self.sync {
             Sync::EverySecond if mode.loses_power() => {
@@ -80,20 +87,20 @@ impl Workload {
         }
     }
 
-    /// A store that survived holds a prefix of what was written, with everything that was promised.
-    fn check(&self, survivor: &FaultyStorage, least: usize, most: usize) -> usize {
+    /// Checks that `survivor` recovers to a prefix of `min_writes` to `max_writes` writes. Returns the prefix's length.
+    fn check(&self, survivor: &FaultyStorage, min_writes: usize, max_writes: usize) -> usize {
         let mut recovered = self.recovered.borrow_mut();
         let found = &*recovered
             .entry(digest(survivor))
             .or_insert_with(|| self.recover(survivor));
-        let prefix = (least..=most).find(|&writes| self.states[writes] == *found);
+        let prefix = (min_writes..=max_writes).find(|&writes| self.states[writes] == *found);
         prefix.unwrap_or_else(|| {
-            let earlier = self.states.iter().rposition(|state| state == found);
-            panic!("not what {least} to {most} writes leave; the state after: {earlier:?}")
+            let actual_writes = self.states.iter().rposition(|state| state == found);
+            panic!("expected the state after {min_writes} to {max_writes} writes; found the state after {actual_writes:?}")
         })
     }
 
-    /// Opens the store and returns its contents. It must be sound, survive a power loss, and accept writes.
+    /// Opens the store and returns its contents. Checks that it is intact, survives a power failure and accepts writes.
     fn recover(&self, survivor: &FaultyStorage) -> State {
         let runtime = TestRuntime::new(9);
         let found = runtime.block_on(async {
@@ -101,32 +108,34 @@ impl Workload {
                 .await
                 .unwrap();
             let found = contents(&db).await.unwrap();
-            is_sound(&db).await;
+            assert_intact(&db).await;
             found
         });
-        // What was served has to last, even if nothing more is written.
+        // Data that was served must be durable, even without further writes.
         runtime.kill_all();
-        let again = survivor.restart(CrashMode::PowerLoss);
+        let restarted = survivor.restart(CrashMode::PowerLoss);
         let runtime = TestRuntime::new(9);
         runtime.block_on(async {
-            let db = open(self.kind, &again, &runtime, self.sync).await.unwrap();
+            let db = open(self.kind, &restarted, &runtime, self.sync)
+                .await
+                .unwrap();
             assert_eq!(
                 contents(&db).await.unwrap(),
                 found,
-                "what was served has gone"
+                "data that was served has been lost"
             );
-            takes_writes(&db).await;
+            assert_writable(&db).await;
             db.close().await.unwrap();
         });
         runtime.kill_all();
         found
     }
 
-    fn check_copies(&self, progress: &Progress) {
-        for (copy, writes) in progress.copies.borrow().iter() {
-            // A copy without its manifest was cut short: it does not pass for a store.
-            if copy.meta().is_some() {
-                self.check(&copy.restart(CrashMode::PowerLoss), *writes, *writes);
+    fn check_checkpoints(&self, progress: &Progress) {
+        for (checkpoint, writes) in progress.checkpoints.borrow().iter() {
+            // A checkpoint without a manifest was interrupted, and is not a valid store.
+            if checkpoint.meta().is_some() {
+                self.check(&checkpoint.restart(CrashMode::PowerLoss), *writes, *writes);
             }
         }
     }
@@ -146,13 +155,13 @@ fn digest(storage: &FaultyStorage) -> u64 {
     hasher.finish()
 }
 
-async fn is_sound(db: &Store) {
+async fn assert_intact(db: &Store) {
     let verified = db.verify().await.unwrap();
     assert!(verified.is_sound(), "{:?}", verified.problems);
 }
 
-/// The store does everything that a store does.
-async fn takes_writes(db: &Store) {
+/// Checks that puts, deletes, range deletes and a flush all work.
+async fn assert_writable(db: &Store) {
     let mut expected = contents(db).await.unwrap();
     let changes = [
         Change::Put(b"after".to_vec(), b"the crash".to_vec()),
@@ -167,80 +176,80 @@ async fn takes_writes(db: &Store) {
     assert_eq!(contents(db).await.unwrap(), expected);
     db.flush().await.unwrap();
     assert_eq!(contents(db).await.unwrap(), expected);
-    is_sound(db).await;
+    assert_intact(db).await;
 }
 
-/// The modes in which the process or the machine ends at one point.
-fn modes(draw: u64) -> Vec<CrashMode> {
+/// Returns the crash modes to test at one crash point.
+fn crash_modes(seed: u64) -> Vec<CrashMode> {
     let all = |seeds| CrashMode::all(seeds).collect::<Vec<_>>();
-    if is_long() {
-        return all(draw * 4..draw * 4 + 4);
+    if is_long_run() {
+        return all(seed * 4..seed * 4 + 4);
     }
-    let torn = all(draw..draw + 1);
-    // One that ends the process, one that takes the power: exact or torn.
-    let pick = Random::new(draw).next();
+    let modes = all(seed..seed + 1);
+    // One process crash and one power failure, each either exact or torn.
+    let pick = Random::new(seed).next();
     vec![
-        torn[if pick & 1 == 0 { 0 } else { 2 }],
-        torn[if pick & 2 == 0 { 1 } else { 3 }],
+        modes[if pick & 1 == 0 { 0 } else { 2 }],
+        modes[if pick & 2 == 0 { 1 } else { 3 }],
     ]
 }
 
-/// Strikes at each operation, at all moments or at one after the other.
-fn crash_everywhere(workload: &Workload) {
-    let is_exhaustive = is_long() || (is_full() && workload.slow.is_none());
+/// Crashes at every operation: at all moments in an exhaustive run, and otherwise cycling through them.
+fn crash_at_every_operation(workload: &Workload) {
+    let is_exhaustive = is_long_run() || (is_full_run() && workload.delay_seed.is_none());
     if !is_exhaustive {
-        let in_turn = |index| Moment::ALL[index as usize % Moment::ALL.len()];
-        return crash_within(workload, in_turn, 0..u64::MAX);
+        let round_robin = |index| Moment::ALL[index as usize % Moment::ALL.len()];
+        return crash_at_operations(workload, round_robin, 0..u64::MAX);
     }
     for moment in Moment::ALL {
-        crash_within(workload, |_| moment, 0..u64::MAX);
+        crash_at_operations(workload, |_| moment, 0..u64::MAX);
     }
 }
 
-/// Strikes at each of these operations, as far as there are so many.
-fn crash_within(
+/// Crashes at each operation in `indexes` that the workload reaches.
+fn crash_at_operations(
     workload: &Workload,
     moment_of: impl Fn(u64) -> Moment,
     indexes: std::ops::Range<u64>,
 ) {
-    let calm = FaultyStorage::with_plan(workload.plan());
-    let (_, _, done) = workload.run(&calm);
-    done.unwrap();
-    let ops = calm.log();
-    for index in indexes.start..indexes.end.min(calm.operations()) {
+    let dry_run = FaultyStorage::with_plan(workload.plan());
+    let (_, _, result) = workload.run(&dry_run);
+    result.unwrap();
+    let ops = dry_run.log();
+    for index in indexes.start..indexes.end.min(dry_run.operations()) {
         let moment = moment_of(index);
         let point = CrashPoint { index, moment };
         let plan = workload
             .plan()
             .once(When::index(index), Fault::Crash(moment));
         let storage = FaultyStorage::with_plan(plan);
-        let mut case = Case(format!("{point:?}, {:?}", ops[index as usize]));
-        let (progress, now, done) = workload.run(&storage);
+        let mut case = CaseLabel(format!("{point:?}, {:?}", ops[index as usize]));
+        let (progress, now, result) = workload.run(&storage);
         if !storage.is_crashed() {
-            // The operation was abandoned before its end.
+            // The operation was cancelled before it completed.
             continue;
         }
-        done.unwrap_err();
-        for mode in modes(index * 3 + moment as u64) {
+        result.unwrap_err();
+        for mode in crash_modes(index * 3 + moment as u64) {
             case.0 = format!("{point:?}, {:?}, {mode:?}", ops[index as usize]);
-            let least = workload.least(&progress, mode, now);
-            workload.check(&storage.restart(mode), least, progress.submitted.get());
+            let min_writes = workload.min_surviving_writes(&progress, mode, now);
+            workload.check(&storage.restart(mode), min_writes, progress.submitted.get());
         }
-        workload.check_copies(&progress);
+        workload.check_checkpoints(&progress);
     }
 }
 
-fn the_workload_meets_everything(kind: Kind) {
-    for (sync, slow) in [
+fn the_workload_covers_all_storage_activity(kind: Kind) {
+    for (sync, delay_seed) in [
         (Sync::Always, None),
         (Sync::EverySecond, None),
         (Sync::Always, Some(1)),
         (Sync::EverySecond, Some(2)),
     ] {
-        let workload = Workload::new(kind, sync, slow);
+        let workload = Workload::new(kind, sync, delay_seed);
         let storage = FaultyStorage::with_plan(workload.plan());
-        let (progress, _, done) = workload.run(&storage);
-        done.unwrap();
+        let (progress, _, result) = workload.run(&storage);
+        result.unwrap();
         let stats = progress.stats.borrow();
         let flushes: u64 = stats.iter().map(|stats| stats.flushes).sum();
         let compactions: u64 = stats.iter().map(|stats| stats.compactions).sum();
@@ -251,18 +260,19 @@ fn the_workload_meets_everything(kind: Kind) {
         let segments = creates
             .filter(|op| matches!(op.objects[0], trilith::Object::Segment(_)))
             .count();
-        let count = |test: fn(&Change) -> bool| {
-            let writes = workload.acts.iter().filter_map(|act| match act {
-                Act::Write(changes) => Some(changes),
+        let count = |predicate: fn(&Change) -> bool| {
+            let writes = workload.actions.iter().filter_map(|action| match action {
+                Action::Write(changes) => Some(changes),
                 _ => None,
             });
-            writes.flatten().filter(|change| test(change)).count()
+            writes.flatten().filter(|change| predicate(change)).count()
         };
-        let ranges = count(|change| matches!(change, Change::DeleteRange(..)));
-        let large = count(|change| matches!(change, Change::Put(_, value) if value.len() >= 500));
+        let range_deletes = count(|change| matches!(change, Change::DeleteRange(..)));
+        let large_values =
+            count(|change| matches!(change, Change::Put(_, value) if value.len() >= 500));
         let summary = format!(
             "{:?}: {} operations, {flushes} flushes, {compactions} compactions, {segments} segments, {} commits, \
-             {ranges} range deletes, {large} large values",
+             {range_deletes} range deletes, {large_values} large values",
             workload.sync,
             storage.operations(),
             storage.count(OpKind::Commit),
@@ -273,7 +283,7 @@ fn the_workload_meets_everything(kind: Kind) {
             "{summary}"
         );
         assert!(
-            storage.count(OpKind::Commit) >= 10 && ranges >= 3 && large >= 5,
+            storage.count(OpKind::Commit) >= 10 && range_deletes >= 3 && large_values >= 5,
             "{summary}"
         );
         assert_eq!(storage.count(OpKind::Checkpoint), 1, "{summary}");
@@ -291,99 +301,106 @@ fn the_workload_meets_everything(kind: Kind) {
             workload.states.len() - 1,
             workload.states.len() - 1,
         );
-        workload.check_copies(&progress);
+        workload.check_checkpoints(&progress);
     }
 }
 
-/// Strikes in one schedule of background work, or in thirty. A full run also tears every operation
-/// in `torn_schedules` of them.
+/// Tests crashes in one schedule of background work, or in 30 in a long run. A full run also crashes during every operation
+/// of `torn_schedules` schedules.
 fn crash_in_schedules(kind: Kind, sync: Sync, torn_schedules: u64) {
-    for seed in 1..=if is_long() { 30 } else { 1 } {
-        let _case = Case(format!("schedule {seed}"));
-        crash_everywhere(&Workload::new(kind, sync, Some(seed)));
+    for seed in 1..=if is_long_run() { 30 } else { 1 } {
+        let _case = CaseLabel(format!("schedule {seed}"));
+        crash_at_every_operation(&Workload::new(kind, sync, Some(seed)));
     }
-    if is_full() && !is_long() {
+    if is_full_run() && !is_long_run() {
         for seed in 1..=torn_schedules {
-            let _case = Case(format!("schedule {seed}"));
+            let _case = CaseLabel(format!("schedule {seed}"));
             let workload = Workload::new(kind, sync, Some(seed));
-            crash_within(&workload, |_| Moment::During, 0..u64::MAX);
+            crash_at_operations(&workload, |_| Moment::During, 0..u64::MAX);
         }
     }
 }
 
-fn under_always_a_crash_at_any_operation_loses_nothing(kind: Kind) {
-    crash_everywhere(&Workload::new(kind, Sync::Always, None));
+fn sync_always_loses_no_writes_in_any_crash(kind: Kind) {
+    crash_at_every_operation(&Workload::new(kind, Sync::Always, None));
 }
 
-fn under_always_a_crash_amid_background_work_loses_nothing(kind: Kind) {
+fn sync_always_loses_no_writes_with_background_work(kind: Kind) {
     crash_in_schedules(kind, Sync::Always, 3);
 }
 
-/// Found by the whole matrix: a rotation of the log that failed once the store was being closed left the one
-/// who closed it waiting for good.
+/// Regression test for a bug found by the long run: if WAL rotation failed while the store was closing, `close` never
+/// returned.
 #[test]
-fn closing_ends_though_the_log_cannot_be_rotated() {
-    crash_within(
+fn close_returns_when_wal_rotation_fails() {
+    crash_at_operations(
         &Workload::new(Kind::Embedded, Sync::Always, Some(5)),
         |_| Moment::Before,
         515..530,
     );
 }
 
-fn under_everysec_a_killed_process_loses_nothing_and_the_power_a_second(kind: Kind) {
-    crash_everywhere(&Workload::new(kind, Sync::EverySecond, None));
+fn everysec_loses_nothing_on_kill_and_at_most_a_second_on_power_loss(kind: Kind) {
+    crash_at_every_operation(&Workload::new(kind, Sync::EverySecond, None));
 }
 
-fn under_everysec_background_work_changes_nothing_of_that(kind: Kind) {
+fn everysec_guarantees_hold_with_background_work(kind: Kind) {
     crash_in_schedules(kind, Sync::EverySecond, 2);
 }
 
-/// The stores that crashes leave are opened, with a crash at each operation of that; then opened again.
-fn a_crash_of_recovery_loses_nothing_either(kind: Kind) {
+/// Crashes at each operation of the recovery from an earlier crash, and then recovers again.
+fn a_crash_during_recovery_loses_no_writes(kind: Kind) {
     let workload = Workload::new(kind, Sync::Always, None);
-    let calm = FaultyStorage::new();
-    workload.run(&calm).2.unwrap();
-    let step = if is_long() { 11 } else { 53 };
-    let mut struck = 0;
-    for (nth, index) in (0..calm.operations()).step_by(step).enumerate() {
+    let dry_run = FaultyStorage::new();
+    workload.run(&dry_run).2.unwrap();
+    let stride = if is_long_run() { 11 } else { 53 };
+    let mut crashes_tested = 0;
+    for (nth, index) in (0..dry_run.operations()).step_by(stride).enumerate() {
         let point = CrashPoint {
             index,
             moment: Moment::ALL[nth % 3],
         };
         let storage = FaultyStorage::with_plan(point.plan());
         let (progress, now, _) = workload.run(&storage);
-        let first = CrashMode::all([index]).nth(nth % 4).unwrap();
-        let least = workload.least(&progress, first, now);
-        let opened = storage.restart(first);
+        let first_mode = CrashMode::all([index]).nth(nth % 4).unwrap();
+        let min_writes = workload.min_surviving_writes(&progress, first_mode, now);
+        let opened = storage.restart(first_mode);
         let recovered = try_to_open(&opened, &workload);
         recovered.unwrap();
-        for at in 0..opened.operations() {
-            let moments = if is_long() {
+        for op_index in 0..opened.operations() {
+            let moments = if is_long_run() {
                 Moment::ALL.to_vec()
             } else {
-                vec![Moment::ALL[(at % 3) as usize]]
+                vec![Moment::ALL[(op_index % 3) as usize]]
             };
             for moment in moments {
-                let second = CrashPoint { index: at, moment };
-                let again = storage.restart(first);
-                again.set_plan(second.plan());
-                let mut case = Case(format!(
-                    "{point:?}, {first:?}, then {second:?} ({:?})",
-                    opened.log()[at as usize]
+                let second_point = CrashPoint {
+                    index: op_index,
+                    moment,
+                };
+                let restarted = storage.restart(first_mode);
+                restarted.set_plan(second_point.plan());
+                let mut case = CaseLabel(format!(
+                    "{point:?}, {first_mode:?}, then {second_point:?} ({:?})",
+                    opened.log()[op_index as usize]
                 ));
-                let _ = try_to_open(&again, &workload);
-                for mode in modes(at) {
+                let _ = try_to_open(&restarted, &workload);
+                for mode in crash_modes(op_index) {
                     case.0 = format!(
-                        "{point:?}, {first:?}, then {second:?} ({:?}), {mode:?}",
-                        opened.log()[at as usize]
+                        "{point:?}, {first_mode:?}, then {second_point:?} ({:?}), {mode:?}",
+                        opened.log()[op_index as usize]
                     );
-                    workload.check(&again.restart(mode), least, progress.submitted.get());
-                    struck += 1;
+                    workload.check(
+                        &restarted.restart(mode),
+                        min_writes,
+                        progress.submitted.get(),
+                    );
+                    crashes_tested += 1;
                 }
             }
         }
     }
-    assert!(struck > 400, "{struck}");
+    assert!(crashes_tested > 400, "{crashes_tested}");
 }
 
 fn try_to_open(storage: &FaultyStorage, workload: &Workload) -> Result<()> {
@@ -396,10 +413,10 @@ fn try_to_open(storage: &FaultyStorage, workload: &Workload) -> Result<()> {
 }
 
 test_both_kinds!(
-    the_workload_meets_everything,
-    under_always_a_crash_at_any_operation_loses_nothing,
-    under_always_a_crash_amid_background_work_loses_nothing,
-    under_everysec_a_killed_process_loses_nothing_and_the_power_a_second,
-    under_everysec_background_work_changes_nothing_of_that,
-    a_crash_of_recovery_loses_nothing_either,
+    the_workload_covers_all_storage_activity,
+    sync_always_loses_no_writes_in_any_crash,
+    sync_always_loses_no_writes_with_background_work,
+    everysec_loses_nothing_on_kill_and_at_most_a_second_on_power_loss,
+    everysec_guarantees_hold_with_background_work,
+    a_crash_during_recovery_loses_no_writes,
 );

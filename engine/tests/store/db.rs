@@ -1,4 +1,4 @@
-//! What a store does, one behaviour a test, over storage in memory and in virtual time.
+//! Tests of the store's basic API, on in-memory storage and in virtual time.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use trilith::{Batch, Db, FaultyStorage, MemoryStorage, Object, Options, Range, R
 
 type Store = Db<MemoryStorage, TestRuntime>;
 
-fn small() -> Options {
+fn small_options() -> Options {
     Options {
         sync: Sync::Always,
         memory_bytes: 1 << 20,
@@ -21,7 +21,7 @@ fn small() -> Options {
 }
 
 async fn open(storage: &MemoryStorage, runtime: &TestRuntime) -> Result<Store> {
-    Db::open(storage.clone(), runtime.clone(), small()).await
+    Db::open(storage.clone(), runtime.clone(), small_options()).await
 }
 
 fn run<F: Future<Output = Result<()>>>(test: impl FnOnce(MemoryStorage, TestRuntime) -> F) {
@@ -45,7 +45,7 @@ fn key(i: u64) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_put_is_got_until_it_is_deleted() {
+fn get_returns_the_last_put_until_a_delete() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         assert_eq!(db.get(b"a").await?, None);
@@ -64,7 +64,7 @@ fn what_is_put_is_got_until_it_is_deleted() {
 }
 
 #[test]
-fn everything_is_there_after_flushes_compactions_and_reopening() {
+fn data_survives_flushes_compactions_and_reopening() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         for i in 0..10_000 {
@@ -101,7 +101,7 @@ fn everything_is_there_after_flushes_compactions_and_reopening() {
 }
 
 #[test]
-fn what_was_not_flushed_comes_back_from_the_log() {
+fn unflushed_writes_are_recovered_from_the_wal() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         db.put(b"k", b"v").await?;
@@ -115,7 +115,7 @@ fn what_was_not_flushed_comes_back_from_the_log() {
 }
 
 #[test]
-fn a_scan_sees_the_moment_it_began_in_both_directions() {
+fn scans_in_both_directions_ignore_later_writes() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         for i in 0..3000 {
@@ -146,7 +146,7 @@ fn a_scan_sees_the_moment_it_began_in_both_directions() {
 }
 
 #[test]
-fn a_snapshot_keeps_what_it_saw_through_a_compaction() {
+fn a_snapshot_is_stable_across_compaction() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         db.put(b"a", b"1").await?;
@@ -167,7 +167,7 @@ fn a_snapshot_keeps_what_it_saw_through_a_compaction() {
 }
 
 #[test]
-fn a_range_delete_hides_what_was_before_and_not_what_comes_after() {
+fn a_range_delete_hides_only_earlier_writes() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         for i in 0..1000 {
@@ -194,7 +194,7 @@ fn a_range_delete_hides_what_was_before_and_not_what_comes_after() {
 }
 
 #[test]
-fn large_values_lie_apart_and_come_back() {
+fn large_values_round_trip_through_value_files() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         let value = |i: u64| vec![i as u8; 2000 + i as usize];
@@ -227,7 +227,7 @@ fn large_values_lie_apart_and_come_back() {
 }
 
 #[test]
-fn what_expires_is_gone_and_compaction_takes_it_away() {
+fn expired_keys_are_hidden_and_dropped_by_compaction() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         db.put_for(b"soon", b"v", Duration::from_millis(500))
@@ -244,7 +244,7 @@ fn what_expires_is_gone_and_compaction_takes_it_away() {
 }
 
 #[test]
-fn a_batch_is_one_write() {
+fn a_batch_applies_its_changes_in_order() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         db.put(b"b", b"old").await?;
@@ -265,7 +265,7 @@ fn a_batch_is_one_write() {
 }
 
 #[test]
-fn explain_tells_the_layers_apart() {
+fn explain_reports_hash_table_hits_and_misses() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         db.put(b"k", b"v").await?;
@@ -280,7 +280,7 @@ fn explain_tells_the_layers_apart() {
 }
 
 #[test]
-fn a_checkpoint_is_a_store_of_its_own() {
+fn a_checkpoint_is_an_independent_store() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         for i in 0..3000 {
@@ -305,14 +305,14 @@ fn a_checkpoint_is_a_store_of_its_own() {
     });
 }
 
-/// What is appended while a segment is synced for its successor has to wait for that.
+/// Appends wait for a segment's final sync during rotation, so that sync must have little left to do.
 #[test]
-fn a_segment_that_is_full_is_synced_before_it_is_changed() {
+fn a_segment_is_mostly_synced_before_rotation() {
     let storage = FaultyStorage::new();
     let runtime = TestRuntime::new(7);
     let options = Options {
         sync: Sync::No,
-        ..small()
+        ..small_options()
     };
     runtime.block_on(async {
         let db = Db::open(storage.clone(), runtime.clone(), options).await;
@@ -336,13 +336,16 @@ fn a_segment_that_is_full_is_synced_before_it_is_changed() {
         .collect();
     assert!(segments.len() > 3, "{segments:?}");
     for &segment in &segments[..segments.len() - 1] {
-        let waited_for = last_sync(segment).unwrap();
-        assert!(waited_for < small().segment_bytes / 10, "{waited_for}");
+        let final_sync_bytes = last_sync(segment).unwrap();
+        assert!(
+            final_sync_bytes < small_options().segment_bytes / 10,
+            "{final_sync_bytes}"
+        );
     }
 }
 
 #[test]
-fn after_close_a_handle_says_so() {
+fn a_write_after_close_fails_with_closed() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime).await?;
         db.close().await?;

@@ -1,36 +1,39 @@
-//! I/O errors and full disks at every operation: a clear error, no lie, and life goes on.
+//! Injects I/O errors and full disks at every operation. The store must report a clear error, never misreport a write's
+//! outcome, and recover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::support::store::{Kind, Store, test_both_kinds};
-use crate::support::workload::{Act, Case, Change, State, acts, contents, is_full, is_long, open};
+use crate::support::workload::{
+    Action, CaseLabel, Change, State, contents, generate_actions, is_full_run, is_long_run, open,
+};
 use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
 use trilith::{Error, ErrorKind, FaultyStorage, Runtime, Sync};
 
-/// What a store may hold: for each key every value that it may have, `None` for none.
+/// The values that each key may have. `None` means that the key is absent.
 #[derive(Clone, Default)]
-struct Possible(BTreeMap<Vec<u8>, BTreeSet<Option<Vec<u8>>>>);
+struct PossibleValues(BTreeMap<Vec<u8>, BTreeSet<Option<Vec<u8>>>>);
 
-impl Possible {
-    fn of(&mut self, key: &[u8]) -> &mut BTreeSet<Option<Vec<u8>>> {
+impl PossibleValues {
+    fn values_of(&mut self, key: &[u8]) -> &mut BTreeSet<Option<Vec<u8>>> {
         self.0
             .entry(key.to_vec())
             .or_insert_with(|| BTreeSet::from([None]))
     }
 
-    /// A change that was made for sure, or that may have been.
-    fn note(&mut self, change: &Change, surely: bool) {
+    /// Records a change. Unless `is_certain`, the key's earlier values remain possible.
+    fn record(&mut self, change: &Change, is_certain: bool) {
         let set = |values: &mut BTreeSet<Option<Vec<u8>>>, value: Option<Vec<u8>>| {
-            if surely {
+            if is_certain {
                 values.clear();
             }
             values.insert(value);
         };
         match change {
-            Change::Put(key, value) => set(self.of(key), Some(value.clone())),
-            Change::Delete(key) => set(self.of(key), None),
+            Change::Put(key, value) => set(self.values_of(key), Some(value.clone())),
+            Change::Delete(key) => set(self.values_of(key), None),
             Change::DeleteRange(start, end) => {
                 for values in self
                     .0
@@ -43,36 +46,36 @@ impl Possible {
         }
     }
 
-    fn check(&self, found: &State, when: &str) {
+    fn check(&self, found: &State, context: &str) {
         for (key, values) in &self.0 {
             let value = found.get(key).cloned();
             let name = String::from_utf8_lossy(key);
-            let short = |value: &Option<Vec<u8>>| {
+            let abbreviate = |value: &Option<Vec<u8>>| {
                 value
                     .as_ref()
                     .map(|value| String::from_utf8_lossy(&value[..value.len().min(9)]).into_owned())
             };
-            let allowed: Vec<_> = values.iter().map(short).collect();
+            let allowed: Vec<_> = values.iter().map(abbreviate).collect();
             assert!(
                 values.contains(&value),
-                "{when}: {name} is {:?}, may be {allowed:?}",
-                short(&value)
+                "{context}: {name} is {:?}, may be {allowed:?}",
+                abbreviate(&value)
             );
         }
         let unknown = found.keys().find(|key| !self.0.contains_key(*key));
-        assert_eq!(unknown, None, "{when}: never written");
+        assert_eq!(unknown, None, "{context}: never written");
     }
 }
 
-/// A run of the workload that goes on after errors.
+/// A run of the workload that continues after errors.
 struct Run {
     kind: Kind,
     storage: FaultyStorage,
     runtime: TestRuntime,
     sync: Sync,
     db: Option<Store>,
-    possible: Possible,
-    refused: u64,
+    possible_values: PossibleValues,
+    rejected: u64,
     unknown: u64,
     failed: u64,
 }
@@ -87,8 +90,8 @@ impl Run {
             runtime,
             sync,
             db: None,
-            possible: Possible::default(),
-            refused: 0,
+            possible_values: PossibleValues::default(),
+            rejected: 0,
             unknown: 0,
             failed: 0,
         }
@@ -107,15 +110,15 @@ impl Run {
                     return;
                 }
                 Err(error) => {
-                    self.note(&error);
+                    self.record_error(&error);
                     self.runtime.kill_all();
                 }
             }
         }
     }
 
-    /// Counts an error; only these are to be heard of while the storage fails.
-    fn note(&mut self, error: &Error) {
+    /// Counts an error, and checks that its kind is one that a storage failure may cause.
+    fn record_error(&mut self, error: &Error) {
         self.failed += 1;
         let kinds = [
             ErrorKind::Failed,
@@ -123,33 +126,36 @@ impl Run {
             ErrorKind::ReadOnly,
             ErrorKind::Unknown,
         ];
-        assert!(kinds.contains(&error.kind()), "not a clear error: {error}");
+        assert!(
+            kinds.contains(&error.kind()),
+            "unexpected error kind: {error}"
+        );
     }
 
-    /// Carries one act out. Whatever happens, the account of what may be there stays true.
-    async fn act(&mut self, act: &Act) {
+    /// Performs one action, and keeps `possible_values` accurate whatever the outcome.
+    async fn perform(&mut self, action: &Action) {
         let Some(db) = self.db.clone() else {
             self.open().await;
             return;
         };
-        let done = match act {
-            Act::Write(changes) => {
+        let result = match action {
+            Action::Write(changes) => {
                 self.write(&db, changes).await;
                 return;
             }
-            Act::Flush => db.flush().await,
-            Act::Compact => db.compact().await,
-            Act::Checkpoint => db.checkpoint(FaultyStorage::new()).await,
-            Act::Read => match contents(&db).await {
+            Action::Flush => db.flush().await,
+            Action::Compact => db.compact().await,
+            Action::Checkpoint => db.checkpoint(FaultyStorage::new()).await,
+            Action::Read => match contents(&db).await {
                 Ok(found) => {
-                    self.possible.check(&found, "while it fails");
+                    self.possible_values.check(&found, "during the fault");
                     Ok(())
                 }
                 Err(error) => Err(error),
             },
-            Act::CloseAndOpen | Act::DropAndOpen => {
-                let closed = match act {
-                    Act::CloseAndOpen => db.close().await,
+            Action::CloseAndOpen | Action::DropAndOpen => {
+                let closed = match action {
+                    Action::CloseAndOpen => db.close().await,
                     _ => Ok(()),
                 };
                 drop(db);
@@ -157,21 +163,21 @@ impl Run {
                 closed
             }
         };
-        if let Err(error) = done {
-            self.note(&error);
+        if let Err(error) = result {
+            self.record_error(&error);
         }
     }
 
     async fn write(&mut self, db: &Store, changes: &[Change]) {
-        let surely = match db.write(changes).await {
+        let is_certain = match db.write(changes).await {
             Ok(()) => true,
             Err(error) => match error.kind() {
                 ErrorKind::Full | ErrorKind::ReadOnly => {
-                    self.refused += 1;
-                    // Not written: nothing to note, but that such keys exist.
+                    self.rejected += 1;
+                    // The write was rejected, so only register its keys.
                     for change in changes {
                         if let Change::Put(key, _) = change {
-                            self.possible.of(key);
+                            self.possible_values.values_of(key);
                         }
                     }
                     return;
@@ -180,17 +186,17 @@ impl Run {
                     self.unknown += 1;
                     false
                 }
-                _ => panic!("a write was answered by {error}"),
+                _ => panic!("unexpected write error: {error}"),
             },
         };
         changes
             .iter()
-            .for_each(|change| self.possible.note(change, surely));
+            .for_each(|change| self.possible_values.record(change, is_certain));
     }
 
-    /// Everything is well again: writes are taken soon, by this very store if `here`, and nothing is
-    /// amiss.
-    async fn recovers(&mut self, here: bool) {
+    /// Clears all faults, and checks that the store soon accepts writes and is intact. If `without_reopen`, it must recover
+    /// without being reopened.
+    async fn assert_recovers(&mut self, without_reopen: bool) {
         self.storage.set_plan(Plan::new());
         self.storage.set_full(false);
         if self.db.is_none() {
@@ -199,27 +205,27 @@ impl Run {
         let mut db = self
             .db
             .clone()
-            .expect("the storage is well, so the store opens");
+            .expect("the store opens once the faults are cleared");
         let probe = [Change::Put(b"probe".to_vec(), b"1".to_vec())];
-        let mut refusal = None;
+        let mut rejection = None;
         for _ in 0..50 {
-            refusal = db.write(&probe).await.err();
-            if refusal.is_none() {
+            rejection = db.write(&probe).await.err();
+            if rejection.is_none() {
                 break;
             }
             self.runtime.sleep(Duration::from_millis(100)).await;
         }
-        if let Some(error) = &refusal {
-            assert!(!here, "still no writes after 5 s: {error}");
+        if let Some(error) = &rejection {
+            assert!(!without_reopen, "still no writes after 5 s: {error}");
             drop(db);
             self.open().await;
             db = self.db.clone().unwrap();
             db.write(&probe).await.unwrap();
         }
-        self.possible.note(&probe[0], true);
+        self.possible_values.record(&probe[0], true);
         let found = contents(&db).await.unwrap();
-        self.possible.check(&found, "once it is well");
-        // Background work has overcome its troubles.
+        self.possible_values.check(&found, "after recovery");
+        // Allow background work to recover from its errors.
         self.runtime.sleep(Duration::from_secs(3)).await;
         db.flush().await.unwrap();
         db.compact().await.unwrap();
@@ -236,8 +242,8 @@ impl Run {
             .unwrap();
     }
 
-    /// What is there now is there after a power loss.
-    fn survives(mut self, mode: CrashMode) {
+    /// Checks that the current contents survive a crash in `mode`.
+    fn assert_survives(mut self, mode: CrashMode) {
         let runtime = self.runtime.clone();
         let found = runtime.block_on(async { contents(self.db.as_ref().unwrap()).await.unwrap() });
         self.db = None;
@@ -245,7 +251,7 @@ impl Run {
         self.storage = self.storage.restart(mode);
         runtime.block_on(async {
             self.open().await;
-            let db = self.db.clone().expect("the survivor opens");
+            let db = self.db.clone().expect("the store opens after the crash");
             assert_eq!(contents(&db).await.unwrap(), found, "after {mode:?}");
             let verified = db.verify().await.unwrap();
             assert!(verified.is_sound(), "{:?}", verified.problems);
@@ -256,7 +262,7 @@ impl Run {
     }
 }
 
-fn modes(sync: Sync) -> CrashMode {
+fn survivable_crash(sync: Sync) -> CrashMode {
     if sync == Sync::Always {
         CrashMode::PowerLoss
     } else {
@@ -264,90 +270,132 @@ fn modes(sync: Sync) -> CrashMode {
     }
 }
 
-/// Operations of the workload when nothing fails.
-fn calm(
+/// Runs the workload without failures, and returns its storage operations.
+fn dry_run(
     kind: Kind,
-    acts: &[Act],
+    actions: &[Action],
     sync: Sync,
-    slow: Option<u64>,
+    delay_seed: Option<u64>,
 ) -> Vec<trilith::storage::faulty::Op> {
-    let mut run = Run::new(kind, FaultyStorage::with_plan(base(slow)), sync);
+    let mut run = Run::new(kind, FaultyStorage::with_plan(base_plan(delay_seed)), sync);
     let runtime = run.runtime.clone();
     runtime.block_on(async {
         run.open().await;
-        for act in acts {
-            run.act(act).await;
+        for action in actions {
+            run.perform(action).await;
         }
     });
-    assert_eq!((run.failed, run.refused, run.unknown), (0, 0, 0));
+    assert_eq!((run.failed, run.rejected, run.unknown), (0, 0, 0));
     let ops = run.storage.log();
-    run.survives(modes(sync));
+    run.assert_survives(survivable_crash(sync));
     ops
 }
 
-fn base(slow: Option<u64>) -> Plan {
-    slow.map_or_else(Plan::new, |seed| Plan::slow(seed, 4))
+fn base_plan(delay_seed: Option<u64>) -> Plan {
+    delay_seed.map_or_else(Plan::new, |seed| Plan::slow(seed, 4))
 }
 
-/// One operation fails, or from it on some do until the workload is over.
-fn strike(
+/// Runs the workload once for every `stride`-th storage operation, with the faults that `plan` injects at that operation or
+/// from it onwards.
+fn inject_faults(
     kind: Kind,
     sync: Sync,
-    slow: Option<u64>,
+    delay_seed: Option<u64>,
     seed: u64,
-    step: usize,
-    here: bool,
+    stride: usize,
+    without_reopen: bool,
     plan: impl Fn(Plan, u64) -> Plan,
 ) {
-    let acts = acts(seed, 5);
-    let (mut troubles, mut unknown) = (0, 0);
-    for op in calm(kind, &acts, sync, slow)
+    let actions = generate_actions(seed, 5);
+    let (mut failures, mut unknown) = (0, 0);
+    for op in dry_run(kind, &actions, sync, delay_seed)
         .iter()
-        .step_by(if is_long() { 1 } else { step })
+        .step_by(if is_long_run() { 1 } else { stride })
     {
-        let _case = Case(format!("{op:?}, {sync:?}, slow {slow:?}, seed {seed}"));
+        let _case = CaseLabel(format!(
+            "{op:?}, {sync:?}, slow {delay_seed:?}, seed {seed}"
+        ));
         let mut run = Run::new(
             kind,
-            FaultyStorage::with_plan(plan(base(slow), op.index)),
+            FaultyStorage::with_plan(plan(base_plan(delay_seed), op.index)),
             sync,
         );
         let runtime = run.runtime.clone();
         runtime.block_on(async {
             run.open().await;
-            for (at, act) in acts.iter().enumerate() {
-                let _case = Case(std::fmt::from_fn(move |f| write!(f, "act {at}: {act:?}")));
-                run.act(act).await;
+            for (index, action) in actions.iter().enumerate() {
+                let _case = CaseLabel(std::fmt::from_fn(move |f| {
+                    write!(f, "act {index}: {action:?}")
+                }));
+                run.perform(action).await;
             }
-            run.recovers(here).await;
+            run.assert_recovers(without_reopen).await;
         });
-        troubles += run.refused + run.unknown + run.failed;
+        failures += run.rejected + run.unknown + run.failed;
         unknown += run.unknown;
-        run.survives(modes(sync));
+        run.assert_survives(survivable_crash(sync));
     }
-    println!("{sync:?}, slow {slow:?}: {troubles} troubles, {unknown} of them of unknown outcome");
-    assert!(troubles > 0);
+    println!(
+        "{sync:?}, slow {delay_seed:?}: {failures} failures, {unknown} of them of unknown outcome"
+    );
+    assert!(failures > 0);
 }
 
-fn in_all_modes(kind: Kind, step: usize, here: bool, plan: impl Fn(Plan, u64) -> Plan) {
-    strike(kind, Sync::Always, None, 11, step, here, &plan);
-    strike(kind, Sync::EverySecond, None, 12, step, here, &plan);
-    strike(kind, Sync::Always, Some(3), 13, step, here, &plan);
-    strike(kind, Sync::EverySecond, Some(4), 14, step, here, &plan);
+fn inject_in_all_modes(
+    kind: Kind,
+    stride: usize,
+    without_reopen: bool,
+    plan: impl Fn(Plan, u64) -> Plan,
+) {
+    inject_faults(kind, Sync::Always, None, 11, stride, without_reopen, &plan);
+    inject_faults(
+        kind,
+        Sync::EverySecond,
+        None,
+        12,
+        stride,
+        without_reopen,
+        &plan,
+    );
+    inject_faults(
+        kind,
+        Sync::Always,
+        Some(3),
+        13,
+        stride,
+        without_reopen,
+        &plan,
+    );
+    inject_faults(
+        kind,
+        Sync::EverySecond,
+        Some(4),
+        14,
+        stride,
+        without_reopen,
+        &plan,
+    );
 }
 
-fn an_operation_that_fails_once_is_overcome(kind: Kind) {
-    in_all_modes(kind, if is_full() { 1 } else { 3 }, true, |plan, index| {
-        plan.once(When::index(index), Fault::Fail)
-    });
+fn recovers_from_a_single_io_error(kind: Kind) {
+    inject_in_all_modes(
+        kind,
+        if is_full_run() { 1 } else { 3 },
+        true,
+        |plan, index| plan.once(When::index(index), Fault::Fail),
+    );
 }
 
-fn an_operation_that_finds_no_room_once_is_overcome(kind: Kind) {
-    in_all_modes(kind, if is_full() { 1 } else { 3 }, true, |plan, index| {
-        plan.once(When::index(index), Fault::Full)
-    });
+fn recovers_from_a_single_disk_full_error(kind: Kind) {
+    inject_in_all_modes(
+        kind,
+        if is_full_run() { 1 } else { 3 },
+        true,
+        |plan, index| plan.once(When::index(index), Fault::Full),
+    );
 }
 
-const TAKE_ROOM: [OpKind; 5] = [
+const ALLOCATING_OPS: [OpKind; 5] = [
     OpKind::Commit,
     OpKind::Create,
     OpKind::SettleWritten,
@@ -355,54 +403,54 @@ const TAKE_ROOM: [OpKind; 5] = [
     OpKind::Checkpoint,
 ];
 
-fn a_disk_that_is_full_for_a_while_is_overcome(kind: Kind) {
-    in_all_modes(kind, 7, true, |plan, index| {
+fn recovers_from_a_temporarily_full_disk(kind: Kind) {
+    inject_in_all_modes(kind, 7, true, |plan, index| {
         let when =
-            When::any().matching(move |op| op.index >= index && TAKE_ROOM.contains(&op.kind));
+            When::any().matching(move |op| op.index >= index && ALLOCATING_OPS.contains(&op.kind));
         plan.always(when, Fault::Full)
     });
 }
 
-/// While nothing can be synced, nothing is promised; a store that gave up its log opens anew.
-fn a_disk_that_fails_for_a_while_costs_a_reopening_at_most(kind: Kind) {
-    in_all_modes(kind, 11, false, |plan, index| {
+/// No write is guaranteed while syncs fail. A store that has abandoned its WAL must be reopened.
+fn a_temporary_disk_failure_needs_at_most_a_reopen(kind: Kind) {
+    inject_in_all_modes(kind, 11, false, |plan, index| {
         let when =
-            When::any().matching(move |op| op.index >= index && TAKE_ROOM.contains(&op.kind));
+            When::any().matching(move |op| op.index >= index && ALLOCATING_OPS.contains(&op.kind));
         plan.always(when, Fault::Fail)
     });
 }
 
-/// A disk of the size it is, filled by the writes themselves, and then given back.
-fn a_disk_that_fills_up_takes_writes_again_once_there_is_room(kind: Kind) {
+/// The workload itself fills a disk of limited capacity, and the limit is then removed.
+fn writes_resume_once_a_full_disk_has_free_space(kind: Kind) {
     for (seed, sync) in [(21, Sync::Always), (22, Sync::EverySecond)] {
-        let acts = acts(seed, 5);
-        let mut refused = 0;
-        for capacity in (2_000..40_000).step_by(if is_long() { 250 } else { 1500 }) {
-            let _case = Case(format!("{capacity} bytes, {sync:?}"));
+        let actions = generate_actions(seed, 5);
+        let mut rejected = 0;
+        for capacity in (2_000..40_000).step_by(if is_long_run() { 250 } else { 1500 }) {
+            let _case = CaseLabel(format!("{capacity} bytes, {sync:?}"));
             let storage = FaultyStorage::new();
             storage.set_capacity(Some(capacity));
             let mut run = Run::new(kind, storage, sync);
             let runtime = run.runtime.clone();
             runtime.block_on(async {
                 run.open().await;
-                for act in &acts {
-                    run.act(act).await;
+                for action in &actions {
+                    run.perform(action).await;
                     run.runtime.sleep(Duration::from_millis(30)).await;
                 }
                 run.storage.set_capacity(None);
-                run.recovers(true).await;
+                run.assert_recovers(true).await;
             });
-            refused += run.refused;
-            run.survives(modes(sync));
+            rejected += run.rejected;
+            run.assert_survives(survivable_crash(sync));
         }
-        assert!(refused > 100, "{refused}");
+        assert!(rejected > 100, "{rejected}");
     }
 }
 
 test_both_kinds!(
-    an_operation_that_fails_once_is_overcome,
-    an_operation_that_finds_no_room_once_is_overcome,
-    a_disk_that_is_full_for_a_while_is_overcome,
-    a_disk_that_fails_for_a_while_costs_a_reopening_at_most,
-    a_disk_that_fills_up_takes_writes_again_once_there_is_room,
+    recovers_from_a_single_io_error,
+    recovers_from_a_single_disk_full_error,
+    recovers_from_a_temporarily_full_disk,
+    a_temporary_disk_failure_needs_at_most_a_reopen,
+    writes_resume_once_a_full_disk_has_free_space,
 );

@@ -1,13 +1,13 @@
-//! Whole stores, through everything that a host can do to them. One program: each would compile the store anew.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+//! Integration tests of the store. They form one binary, because each separate binary would compile the store again.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-mod bits;
+mod bit_flips;
 mod collections;
-mod counts;
 mod crash;
 mod db;
 mod errors;
-mod full;
+mod full_disk;
+mod key_counts;
 mod model;
 mod priority;
 mod regressions;

@@ -1,21 +1,21 @@
-//! A store and a map taken through the same steps, in memory and in virtual time.
+//! Model test: applies the same operations to a store and a map, in memory and in virtual time.
 
 use std::cell::RefCell;
 
-use crate::support::Simulated;
-use crate::support::model::{Met, Subject, Write, key, run, run_on, steps, value};
-use crate::support::ranged::{BORDERS, Plain, RangedStore, put};
+use crate::support::SimulatedWorld;
+use crate::support::model::{Coverage, Subject, Write, key, operations, run, run_on, value};
+use crate::support::ranged::{BOUNDARIES, PlainMachine, RangedStore, put};
 use crate::support::store::{Kind, test_both_kinds};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use trilith::ranges::{Action, Ranges};
+use trilith::ranges::{Ranges, WriteOp};
 use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, Plan};
 use trilith::{Db, FaultyStorage, Options, Sync};
 
-/// Runs `cases` cases in worlds made by `world` and gives what they met.
-fn check(kind: Kind, cases: u32, sync: Sync, world: impl Fn(u64) -> Simulated) -> Met {
-    let met = RefCell::new(Met::default());
+/// Runs `cases` test cases in worlds created by `world`, and returns their combined coverage.
+fn check(kind: Kind, cases: u32, sync: Sync, world: impl Fn(u64) -> SimulatedWorld) -> Coverage {
+    let coverage = RefCell::new(Coverage::default());
     let config = Config {
         cases,
         failure_persistence: None,
@@ -23,69 +23,69 @@ fn check(kind: Kind, cases: u32, sync: Sync, world: impl Fn(u64) -> Simulated) -
         ..Config::default()
     };
     let mut runner = TestRunner::new(config);
-    let result = runner.run(&(any::<u64>(), steps(150)), |(seed, steps)| {
+    let result = runner.run(&(any::<u64>(), operations(150)), |(seed, operations)| {
         let world = world(seed);
-        let host = world.host();
-        let one = match kind {
-            Kind::Embedded => host.block_on(run(world, sync, &steps)),
-            Kind::Ranged => host.block_on(run_on::<_, RangedStore>(world, sync, &steps)),
+        let runtime = world.test_runtime();
+        let case_coverage = match kind {
+            Kind::Embedded => runtime.block_on(run(world, sync, &operations)),
+            Kind::Ranged => runtime.block_on(run_on::<_, RangedStore>(world, sync, &operations)),
         };
-        host.kill_all();
-        met.borrow_mut().add(&one);
+        runtime.kill_all();
+        coverage.borrow_mut().add(&case_coverage);
         Ok(())
     });
     if let Err(failure) = result {
         panic!("{failure}");
     }
-    met.into_inner()
+    coverage.into_inner()
 }
 
-fn a_store_in_memory_is_a_map(kind: Kind) {
-    let met = check(kind, 300, Sync::Always, Simulated::new);
+fn store_matches_the_model(kind: Kind) {
+    let coverage = check(kind, 300, Sync::Always, SimulatedWorld::new);
     assert!(
-        met.flushes > 1000 && met.compactions > 300 && met.moves > 0,
-        "{met:?}"
+        coverage.flushes > 1000 && coverage.compactions > 300 && coverage.moves > 0,
+        "{coverage:?}"
     );
     assert!(
-        met.evicted > 1000 && met.cold_reads > 1000 && met.large_values > 100,
-        "{met:?}"
+        coverage.evicted > 1000 && coverage.cold_reads > 1000 && coverage.large_values > 100,
+        "{coverage:?}"
     );
     assert!(
-        met.reopenings > 50 && met.checkpoints > 20 && met.snapshot_reads > 50,
-        "{met:?}"
+        coverage.reopenings > 50 && coverage.checkpoints > 20 && coverage.snapshot_reads > 50,
+        "{coverage:?}"
     );
     assert!(
-        met.range_deletes > 100 && met.expired > 100 && met.dropped_writes > 5,
-        "{met:?}"
+        coverage.range_deletes > 100 && coverage.expired > 100 && coverage.dropped_writes > 5,
+        "{coverage:?}"
     );
 }
 
-fn a_store_whose_storage_is_slow_is_a_map(kind: Kind) {
+fn store_matches_the_model_on_slow_storage(kind: Kind) {
     check(kind, 200, Sync::EverySecond, |seed| {
-        let mut world = Simulated::new(seed);
+        let mut world = SimulatedWorld::new(seed);
         world.plan = Plan::slow(seed, 3);
-        world.cold = true;
+        world.cold_reads = true;
         world
     });
 }
 
-fn a_store_that_loses_power_is_a_map(kind: Kind) {
+fn store_matches_the_model_across_power_failures(kind: Kind) {
     check(kind, 200, Sync::Always, |seed| {
-        let mut world = Simulated::new(seed);
+        let mut world = SimulatedWorld::new(seed);
         world.plan = Plan::slow(seed, 1);
-        world.mode = CrashMode::PowerLoss;
+        world.crash_mode = CrashMode::PowerLoss;
         world
     });
 }
 
 test_both_kinds!(
-    a_store_in_memory_is_a_map,
-    a_store_whose_storage_is_slow_is_a_map,
-    a_store_that_loses_power_is_a_map,
+    store_matches_the_model,
+    store_matches_the_model_on_slow_storage,
+    store_matches_the_model_across_power_failures,
 );
 
 impl Subject<FaultyStorage, TestRuntime> for RangedStore {
-    type Layer = Ranges<Plain>;
+    type Layer = Ranges<PlainMachine>;
 
     async fn open(storage: FaultyStorage, runtime: TestRuntime, options: Options) -> Self {
         RangedStore::open(storage, runtime, options).await.unwrap()
@@ -106,19 +106,19 @@ impl Subject<FaultyStorage, TestRuntime> for RangedStore {
     }
 }
 
-fn actions(write: &Write, now_ms: u64) -> Vec<(Vec<u8>, Action)> {
-    let (at, action) = match *write {
-        Write::Put { at, len, seed } => (at, put(&value(len, seed), 0)),
+fn actions(write: &Write, now_ms: u64) -> Vec<(Vec<u8>, WriteOp)> {
+    let (key_id, action) = match *write {
+        Write::Put { key_id, len, seed } => (key_id, put(&value(len, seed), 0)),
         Write::PutFor {
-            at,
+            key_id,
             len,
             seed,
             ttl_ms,
-        } => (at, put(&value(len, seed), now_ms + ttl_ms)),
-        Write::Delete { at } => (at, Action::Delete),
+        } => (key_id, put(&value(len, seed), now_ms + ttl_ms)),
+        Write::Delete { key_id } => (key_id, WriteOp::Delete),
         Write::DeleteRange { start, end } => {
-            let end = end.map_or_else(|| BORDERS[3].to_vec(), key);
-            (start, Action::DeleteUpto(end.into()))
+            let end = end.map_or_else(|| BOUNDARIES[3].to_vec(), key);
+            (start, WriteOp::DeleteRange(end.into()))
         }
         Write::Batch(ref writes) => {
             return writes
@@ -127,5 +127,5 @@ fn actions(write: &Write, now_ms: u64) -> Vec<(Vec<u8>, Action)> {
                 .collect();
         }
     };
-    vec![(key(at), action)]
+    vec![(key(key_id), action)]
 }

@@ -1,4 +1,4 @@
-//! The store tells its runtime when a client depends on low-priority work.
+//! The store expedites low-priority work when a client depends on it.
 
 use std::pin::pin;
 use std::task::{Context, Waker};
@@ -25,7 +25,7 @@ fn compaction_is_expedited_before_it_delays_a_write() -> Result<()> {
             db.flush().await?;
             assert_eq!(db.stats().pressure, 0.0);
         }
-        assert!(db.stats().levels[0].tables > 4, "expedited without need");
+        assert!(db.stats().levels[0].tables > 4, "expedited too early");
         runtime.unstarve(Work::Compaction);
         db.quiesce().await?;
         assert!(!runtime.is_expedited(Work::Compaction));

@@ -1,4 +1,4 @@
-//! Bugs that were found by reading, each with the test that would have shown it.
+//! Regression tests for bugs found in code review.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use trilith::{Batch, Db, ErrorKind, FaultyStorage, Object, Options, Result, Runt
 
 use super::support::node::{Node, command};
 
-type Faulty = Db<FaultyStorage, TestRuntime>;
+type Store = Db<FaultyStorage, TestRuntime>;
 
-fn small(sync: Sync) -> Options {
+fn small_options(sync: Sync) -> Options {
     Options {
         sync,
         memory_bytes: 1 << 20,
@@ -29,58 +29,58 @@ fn run<F: Future<Output = Result<()>>>(test: impl FnOnce(FaultyStorage, TestRunt
         .unwrap();
 }
 
-async fn open(storage: &FaultyStorage, runtime: &TestRuntime, sync: Sync) -> Result<Faulty> {
-    Db::open(storage.clone(), runtime.clone(), small(sync)).await
+async fn open(storage: &FaultyStorage, runtime: &TestRuntime, sync: Sync) -> Result<Store> {
+    Db::open(storage.clone(), runtime.clone(), small_options(sync)).await
 }
 
 fn key(i: u32) -> Vec<u8> {
     format!("key:{i:06}").into_bytes()
 }
 
-/// Every sync of a segment fails from here on, until another plan is set.
-fn failing_syncs() -> Plan {
-    let of_segment = |op: &trilith::storage::faulty::Op| {
+/// Returns a plan that fails the next sync of a WAL segment, which leaves that segment unsyncable.
+fn fail_next_wal_sync() -> Plan {
+    let targets_segment = |op: &trilith::storage::faulty::Op| {
         op.objects
             .iter()
             .any(|object| matches!(object, Object::Segment(_)))
     };
     Plan::new().once(
-        When::kind(OpKind::SettleSynced).matching(of_segment),
+        When::kind(OpKind::SettleSynced).matching(targets_segment),
         Fault::Fail,
     )
 }
 
-async fn writable_again(db: &Faulty, runtime: &TestRuntime) -> Result<()> {
+async fn await_writable(db: &Store, runtime: &TestRuntime) -> Result<()> {
     for _ in 0..100 {
         if db.stats().trouble.is_none() {
             return Ok(());
         }
         runtime.sleep(Duration::from_millis(100)).await;
     }
-    panic!("still refusing writes: {:?}", db.stats().trouble);
+    panic!("still rejecting writes: {:?}", db.stats().trouble);
 }
 
 #[test]
-fn a_pipeline_longer_than_what_may_wait_to_be_applied_goes_through() {
+fn a_pipeline_larger_than_the_apply_queue_succeeds() {
     run(|storage, runtime| async move {
-        let store = Node::open(storage, runtime, small(Sync::Always)).await?;
+        let node = Node::open(storage, runtime, small_options(Sync::Always)).await?;
         let value = vec![7; 10_000];
         let batch: Vec<_> = (0..100)
             .map(|i| command(&[b"SET", &key(i), &value]))
             .collect();
-        let replies = store.run(batch).await;
+        let replies = node.run(batch).await;
         assert!(
             replies
                 .iter()
                 .all(|reply| *reply == Reply::Simple("OK".into())),
             "{replies:?}"
         );
-        store.close().await
+        node.close().await
     });
 }
 
 #[test]
-fn a_batch_that_memory_can_never_hold_is_refused_before_it_is_logged() {
+fn a_batch_too_large_for_memory_is_rejected_before_logging() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime, Sync::Always).await?;
         let mut batch = Batch::new();
@@ -109,15 +109,15 @@ fn a_batch_that_memory_can_never_hold_is_refused_before_it_is_logged() {
 }
 
 #[test]
-fn a_failed_sync_that_a_flush_finds_is_repaired() {
+fn a_sync_failure_during_a_flush_is_repaired() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime, Sync::No).await?;
         for i in 0..10 {
             db.put(&key(i), b"before").await?;
         }
-        storage.set_plan(failing_syncs());
+        storage.set_plan(fail_next_wal_sync());
         let _ = db.flush().await;
-        writable_again(&db, &runtime).await?;
+        await_writable(&db, &runtime).await?;
         db.put(b"after", b"1").await?;
         drop(db);
         let storage = storage.restart(CrashMode::ProcessKilled);
@@ -131,16 +131,16 @@ fn a_failed_sync_that_a_flush_finds_is_repaired() {
 }
 
 #[test]
-fn a_slow_repair_is_not_joined_by_another() {
+fn a_slow_repair_does_not_overlap_with_another() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime, Sync::EverySecond).await?;
         for i in 0..10 {
             db.put(&key(i), b"before").await?;
         }
-        // The first sync of the second fails for good; the table of the repair takes its time.
-        let of_segment =
+        // The periodic sync of the segment fails permanently, and the creation of the repair's table is blocked.
+        let targets_segment =
             |op: &trilith::storage::faulty::Op| op.objects.contains(&Object::Segment(1));
-        let of_table = |op: &trilith::storage::faulty::Op| {
+        let targets_table = |op: &trilith::storage::faulty::Op| {
             op.objects
                 .iter()
                 .any(|object| matches!(object, Object::Table(_)))
@@ -148,15 +148,18 @@ fn a_slow_repair_is_not_joined_by_another() {
         storage.set_plan(
             Plan::new()
                 .always(
-                    When::kind(OpKind::SettleSynced).matching(of_segment),
+                    When::kind(OpKind::SettleSynced).matching(targets_segment),
                     Fault::Fail,
                 )
-                .once(When::kind(OpKind::Create).matching(of_table), Fault::Hold),
+                .once(
+                    When::kind(OpKind::Create).matching(targets_table),
+                    Fault::Hold,
+                ),
         );
         runtime.sleep(Duration::from_secs(5)).await;
         assert!(db.stats().trouble.is_some());
         storage.release_all();
-        writable_again(&db, &runtime).await?;
+        await_writable(&db, &runtime).await?;
         for i in 10..20 {
             db.put(&key(i), b"after").await?;
         }
@@ -175,11 +178,11 @@ fn a_slow_repair_is_not_joined_by_another() {
 }
 
 #[test]
-fn a_crash_in_the_midst_of_a_repair_loses_nothing_that_was_acknowledged() {
+fn a_crash_during_repair_loses_no_acknowledged_writes() {
     for table in 1..=2 {
         run(|storage, runtime| async move {
             let db = open(&storage, &runtime, Sync::Always).await?;
-            let of_table = |op: &trilith::storage::faulty::Op| {
+            let targets_table = |op: &trilith::storage::faulty::Op| {
                 op.objects
                     .iter()
                     .any(|object| matches!(object, Object::Table(_)))
@@ -191,20 +194,26 @@ fn a_crash_in_the_midst_of_a_repair_loses_nothing_that_was_acknowledged() {
                     .await?;
                 acknowledged += 1;
             }
-            // The memtables are flushed one by one; the power goes after the first, or the second.
+            // The memtables are flushed one at a time, and the power fails after the first or the second.
             let commits = storage.count(OpKind::Commit);
-            storage.set_plan(failing_syncs().always(
-                When::kind(OpKind::Create).matching(of_table).after(table),
-                Fault::Hold,
-            ));
-            // It waits for the repair, and the power goes before that ends, or soon after.
+            storage.set_plan(
+                fail_next_wal_sync().always(
+                    When::kind(OpKind::Create)
+                        .matching(targets_table)
+                        .after(table),
+                    Fault::Hold,
+                ),
+            );
+            // The put waits for the repair. The power fails before the repair ends, or soon after.
             let put = async { Some(db.put(b"x", b"y").await) };
-            let power = async {
+            let power_failure = async {
                 runtime.sleep(Duration::from_secs(3)).await;
                 None
             };
-            let done = futures_lite::future::or(put, power).await.transpose()?;
-            assert!(done.is_none() || table == 2);
+            let outcome = futures_lite::future::or(put, power_failure)
+                .await
+                .transpose()?;
+            assert!(outcome.is_none() || table == 2);
             assert!(storage.count(OpKind::Commit) > commits);
             let storage = storage.restart(CrashMode::PowerLoss);
             drop(db);
@@ -212,17 +221,17 @@ fn a_crash_in_the_midst_of_a_repair_loses_nothing_that_was_acknowledged() {
             for i in 0..acknowledged {
                 assert!(db.get(&key(i)).await?.is_some(), "{i} of {acknowledged}");
             }
-            assert!(db.get(b"x").await?.is_some() || done.is_none());
+            assert!(db.get(b"x").await?.is_some() || outcome.is_none());
             db.close().await
         });
     }
 }
 
 #[test]
-fn a_write_that_fails_while_the_store_is_closed_is_not_acknowledged() {
+fn a_write_that_fails_during_close_is_not_acknowledged() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime, Sync::Always).await?;
-        let of_segment = |op: &trilith::storage::faulty::Op| {
+        let targets_segment = |op: &trilith::storage::faulty::Op| {
             op.objects
                 .iter()
                 .any(|object| matches!(object, Object::Segment(_)))
@@ -230,11 +239,11 @@ fn a_write_that_fails_while_the_store_is_closed_is_not_acknowledged() {
         storage.set_plan(
             Plan::new()
                 .always(
-                    When::kind(OpKind::SettleSynced).matching(of_segment),
+                    When::kind(OpKind::SettleSynced).matching(targets_segment),
                     Fault::Fail,
                 )
                 .always(
-                    When::kind(OpKind::SettleSynced).matching(of_segment),
+                    When::kind(OpKind::SettleSynced).matching(targets_segment),
                     Fault::Delay {
                         polls: 5..=5,
                         seed: 1,
@@ -249,13 +258,13 @@ fn a_write_that_fails_while_the_store_is_closed_is_not_acknowledged() {
 }
 
 #[test]
-fn a_checkpoint_of_what_was_synced_by_somebody_else_opens() {
+fn a_checkpoint_opens_after_a_cancelled_write_is_synced() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime, Sync::EverySecond).await?;
         db.put(b"a", b"1").await?;
         db.flush().await?;
         {
-            // Appended, and then its caller loses interest.
+            // The write is appended, and then its future is dropped.
             storage.set_plan(Plan::new().always(When::kind(OpKind::SettleWritten), Fault::Hold));
             let mut put = std::pin::pin!(db.put(b"b", b"2"));
             assert!(
@@ -271,21 +280,21 @@ fn a_checkpoint_of_what_was_synced_by_somebody_else_opens() {
         db.flush().await?;
         let copy = FaultyStorage::new();
         db.checkpoint(copy.clone()).await?;
-        let of_copy = open(&copy, &runtime, Sync::EverySecond).await?;
-        assert_eq!(of_copy.get(b"a").await?.unwrap(), b"1"[..]);
-        of_copy.close().await?;
+        let checkpoint_db = open(&copy, &runtime, Sync::EverySecond).await?;
+        assert_eq!(checkpoint_db.get(b"a").await?.unwrap(), b"1"[..]);
+        checkpoint_db.close().await?;
         db.close().await
     });
 }
 
 #[test]
-fn a_scan_of_one_key_at_a_time_passes_the_empty_key() {
+fn scan_with_count_1_advances_past_the_empty_key() {
     run(|storage, runtime| async move {
-        let store = Node::open(storage, runtime, small(Sync::No)).await?;
-        store.run(vec![command(&[b"SET", b"", b"v"])]).await;
+        let node = Node::open(storage, runtime, small_options(Sync::No)).await?;
+        node.run(vec![command(&[b"SET", b"", b"v"])]).await;
         let mut cursor = "0".to_owned();
         for _ in 0..10 {
-            let replies = store
+            let replies = node
                 .run(vec![command(&[b"SCAN", cursor.as_bytes(), b"COUNT", b"1"])])
                 .await;
             let Some(Reply::Array(parts)) = replies.into_iter().next() else {
@@ -296,7 +305,7 @@ fn a_scan_of_one_key_at_a_time_passes_the_empty_key() {
                 other => format!("{other:?}"),
             };
             if cursor == "0" {
-                return store.close().await;
+                return node.close().await;
             }
         }
         panic!("the scan does not end");
@@ -304,36 +313,36 @@ fn a_scan_of_one_key_at_a_time_passes_the_empty_key() {
 }
 
 #[test]
-fn a_command_of_very_many_keys_takes_time_in_proportion() {
+fn a_command_with_many_keys_runs_in_linear_time() {
     run(|storage, runtime| async move {
         let options = Options {
             memory_bytes: 64 << 20,
             ..Options::default()
         };
-        let store = Node::open(storage, runtime, options).await?;
+        let node = Node::open(storage, runtime, options).await?;
         let keys: Vec<_> = (0..20_000).map(key).collect();
-        let mut words: Vec<&[u8]> = vec![b"MSET"];
+        let mut args: Vec<&[u8]> = vec![b"MSET"];
         for key in &keys {
-            words.extend([&key[..], b"v"]);
+            args.extend([&key[..], b"v"]);
         }
         assert_eq!(
-            store.run(vec![command(&words)]).await,
+            node.run(vec![command(&args)]).await,
             [Reply::Simple("OK".into())]
         );
-        assert_eq!(store.stats().store.keys, 20_000);
-        store.close().await
+        assert_eq!(node.stats().store.keys, 20_000);
+        node.close().await
     });
 }
 
 #[test]
-fn idle_scans_that_hold_all_memory_make_writes_fail_and_not_the_store() {
+fn scans_that_pin_all_memory_fail_writes_but_not_the_store() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime, Sync::Always).await?;
         let mut scans = Vec::new();
-        let mut refused = None;
+        let mut rejection = None;
         for i in 0..20_000 {
             if let Err(error) = db.put(&key(i), &[7; 200]).await {
-                refused = Some(error);
+                rejection = Some(error);
                 break;
             }
             if i % 100 == 0 {
@@ -343,7 +352,7 @@ fn idle_scans_that_hold_all_memory_make_writes_fail_and_not_the_store() {
             }
         }
         assert_eq!(
-            refused.expect("memory is not endless").kind(),
+            rejection.expect("the scans exhaust memory").kind(),
             ErrorKind::Full
         );
         drop(scans);
@@ -355,9 +364,9 @@ fn idle_scans_that_hold_all_memory_make_writes_fail_and_not_the_store() {
     });
 }
 
-/// Writers were refused for what a reader, or the flush itself, held for a moment only.
+/// Writes used to be rejected when a reader, or the flush itself, pinned memory only briefly.
 #[test]
-fn scans_that_end_soon_make_writes_wait_and_not_fail() {
+fn short_lived_scans_stall_writes_instead_of_failing_them() {
     run(|storage, runtime| async move {
         let db = open(&storage, &runtime, Sync::Always).await?;
         for i in 0..20_000 {
@@ -377,28 +386,33 @@ fn scans_that_end_soon_make_writes_wait_and_not_fail() {
     });
 }
 
-/// A table that was mostly expired was merged into itself without end: it was chosen for what only an entry of the
-/// log may remove. The simulator found it by its memory.
+/// A mostly expired table used to be compacted into itself endlessly: it was selected because of keys that only a log entry
+/// may remove. The simulator detected this through its memory use.
 #[test]
-fn what_only_the_log_may_expire_is_no_reason_to_compact() {
+fn keys_that_expire_through_the_log_do_not_trigger_compaction() {
     run(|storage, runtime| async move {
-        let store = Node::open(storage.clone(), runtime.clone(), small(Sync::Always)).await?;
+        let node = Node::open(
+            storage.clone(),
+            runtime.clone(),
+            small_options(Sync::Always),
+        )
+        .await?;
         let sets: Vec<_> = (0..10)
             .map(|i| command(&[b"SET", &key(i), b"v", b"PX", b"60000"]))
             .collect();
-        store.run(sets).await;
-        store.store().db().compact().await?;
-        store.store().db().quiesce().await?;
-        // The node is not to remove them itself yet.
-        store.remove_expired(false);
+        node.run(sets).await;
+        node.store().db().compact().await?;
+        node.store().db().quiesce().await?;
+        // Disable active expiry for now.
+        node.remove_expired(false);
         runtime.sleep(Duration::from_secs(120)).await;
-        let compactions = store.store().db().stats().compactions;
-        store.store().db().compact().await?;
-        store.store().db().quiesce().await?;
-        assert_eq!(store.store().db().stats().compactions, compactions);
-        store.remove_expired(true);
+        let compactions = node.store().db().stats().compactions;
+        node.store().db().compact().await?;
+        node.store().db().quiesce().await?;
+        assert_eq!(node.store().db().stats().compactions, compactions);
+        node.remove_expired(true);
         runtime.sleep(Duration::from_secs(5)).await;
-        assert_eq!(store.stats().store.keys, 0);
-        store.close().await
+        assert_eq!(node.stats().store.keys, 0);
+        node.close().await
     });
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use trilith::archive::aof::Manifest;
-use trilith::archive::{DUMP, POSITIONS_FIELD, rdb};
+use trilith::archive::{POSITIONS_FIELD, RDB_FILE, rdb};
 use trilith::restore::{Depth, Found, Log, inspect};
 use trilith::{Result, Storage};
 
@@ -54,7 +54,7 @@ impl Source {
         }
         let mut snapshots = Self::all(path)?;
         snapshots.retain(|source| matches!(source, Self::Rdb(_)));
-        let is_dump = |source: &Self| source.path().ends_with(DUMP);
+        let is_dump = |source: &Self| source.path().ends_with(RDB_FILE);
         let place = snapshots.iter().position(is_dump).unwrap_or(0);
         let Some(snapshot) = snapshots.into_iter().nth(place) else {
             return Ok(first);

@@ -59,7 +59,7 @@ impl Room {
 
 /// A warning if the AOF has run out of space. The node still accepts writes.
 pub fn of_archive(archive: &ArchiveStats) -> Option<String> {
-    let trouble = archive.aof.trouble.as_ref();
+    let trouble = archive.aof.write_error.as_ref();
     let trouble = trouble.filter(|error| error.kind() == ErrorKind::Full)?;
     Some(format!(
         "disk full: free some space so that the AOF can be written ({})",

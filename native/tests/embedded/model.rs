@@ -6,7 +6,7 @@ mod course;
 use std::cell::RefCell;
 use std::time::Duration;
 
-use course::{Met, World, run, steps};
+use course::{Coverage, World, operations, run};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use tempfile::TempDir;
@@ -37,20 +37,20 @@ impl World for Files {
         self.runtime = NativeRuntime::new();
     }
 
-    fn place(&mut self) -> (std::path::PathBuf, FileStorage) {
+    fn checkpoint_target(&mut self) -> (std::path::PathBuf, FileStorage) {
         self.copies += 1;
         let place = self.dir.path().join(format!("copy {}", self.copies));
         (place.clone(), FileStorage::new(place))
     }
 
-    async fn pass(&self, time: Duration) {
+    async fn advance_time(&self, time: Duration) {
         self.runtime.sleep(time / 50).await;
     }
 }
 
 #[test]
 fn a_store_in_files_is_a_map() {
-    let met = RefCell::new(Met::default());
+    let met = RefCell::new(Coverage::default());
     let config = Config {
         cases: 25,
         failure_persistence: None,
@@ -58,7 +58,7 @@ fn a_store_in_files_is_a_map() {
         ..Config::default()
     };
     let mut runner = TestRunner::new(config);
-    let result = runner.run(&(any::<bool>(), steps(100)), |(always, steps)| {
+    let result = runner.run(&(any::<bool>(), operations(100)), |(always, steps)| {
         let world = Files {
             dir: tempfile::tempdir().unwrap(),
             runtime: NativeRuntime::new(),

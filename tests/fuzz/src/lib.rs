@@ -188,9 +188,9 @@ fn manifest_as_it_is(blob: &[u8]) -> bool {
 pub fn sstable(data: &[u8]) -> bool {
     let (key_bytes, data) = split_first_byte(data);
     let (key, file) = data.split_at(usize::from(key_bytes % 16).min(data.len()));
-    trilith::lsm::sstable::fuzz::small_parts(file);
+    trilith::lsm::sstable::fuzz::small_decoders(file);
     trilith::lsm::sstable::fuzz::block(file, key);
-    block_on(trilith::lsm::sstable::fuzz::table_of(
+    block_on(trilith::lsm::sstable::fuzz::table(
         SliceReader::new(file),
         ID,
         key,

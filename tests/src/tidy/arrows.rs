@@ -7,8 +7,23 @@ use super::{Breach, hold, made_up};
 
 /// What every module may use: the words of the language that they speak to each other.
 const GROUND: [&str; 17] = [
-    "codec", "crc32", "double", "error", "frame", "halt", "mode", "prefetch", "random", "record",
-    "runtime", "signal", "slot", "sorted", "striped", "task", "turns",
+    "codec",
+    "crc32",
+    "double",
+    "error",
+    "frame",
+    "abort",
+    "mode",
+    "prefetch",
+    "random",
+    "record",
+    "runtime",
+    "signal",
+    "slot",
+    "sorted",
+    "striped",
+    "task",
+    "fifo_lock",
 ];
 
 /// The crates whose top-level modules are layered. Cargo keeps the order between crates.

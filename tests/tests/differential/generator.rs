@@ -115,7 +115,7 @@ impl Generator {
 
     fn of_any_template(&mut self) -> Vec<Words> {
         let families = Rc::clone(&self.families);
-        let family = match self.random.coin() {
+        let family = match self.random.coin_flip() {
             true => &families[self.focus],
             false => self.pick(&families),
         };

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use trilith_redis::Mode;
 use trilith_redis::archive::rdb::Piece;
 use trilith_redis::command::{BulkEncoder, Command, Parsed, Reply, parse};
+use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
 use trilith_store::db::{Meta, Sorter};
-use trilith_store::halt::Halt;
 use trilith_store::record::ValueType;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -128,13 +128,13 @@ impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
         }
         self.encoder
             .put_string(key, value, deadline_ms, &mut emit_to(&mut self.records))
-            .map_err(Halt::into_error)
+            .map_err(Abort::into_error)
     }
 
     fn add_string_part(&mut self, (database, name): (u8, &Bytes), part: Bytes) -> Result<()> {
         self.encoder
             .add_string_part((database, name), part, &mut emit_to(&mut self.records))
-            .map_err(Halt::into_error)
+            .map_err(Abort::into_error)
     }
 
     fn add_piece(&mut self, (database, name): (u8, &Bytes), piece: Piece) -> Result<()> {
@@ -145,7 +145,7 @@ impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
                 .try_for_each(|words| self.defer(database, words));
         }
         self.overflows =
-            self.encoder.add_piece(piece).map_err(Halt::into_error)? > self.max_collection_bytes;
+            self.encoder.add_piece(piece).map_err(Abort::into_error)? > self.max_collection_bytes;
         Ok(())
     }
 
@@ -169,7 +169,7 @@ impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
                 deadline_ms,
                 &mut emit_to(&mut self.records),
             )
-            .map_err(Halt::into_error)
+            .map_err(Abort::into_error)
     }
 
     fn is_full(&self) -> bool {
@@ -217,7 +217,11 @@ fn emit_to<S: Storage, R: Runtime>(records: &mut Sorter<S, R>) -> impl FnMut(&[u
     |key, value, meta| {
         records.push(
             &[key],
-            &[&[meta.of.number()], &meta.deadline_ms.to_le_bytes(), value],
+            &[
+                &[meta.value_type.number()],
+                &meta.deadline_ms.to_le_bytes(),
+                value,
+            ],
         )
     }
 }
@@ -225,7 +229,7 @@ fn emit_to<S: Storage, R: Runtime>(records: &mut Sorter<S, R>) -> impl FnMut(&[u
 fn split(record: &[u8]) -> Option<(&[u8], Meta)> {
     let mut decoder = Decoder::new(record);
     let meta = Meta {
-        of: ValueType::new(decoder.u8()?)?,
+        value_type: ValueType::new(decoder.u8()?)?,
         deadline_ms: decoder.u64()?,
     };
     Some((decoder.rest(), meta))

@@ -3,7 +3,7 @@
 mod save_points;
 
 use trilith_redis::command::Reply;
-use trilith_store::archive::{Began, Busy};
+use trilith_store::archive::{JobConflict, JobStart};
 
 use crate::Platform;
 
@@ -37,16 +37,16 @@ pub async fn answer<H: Platform>(host: &H, asked: Asked) -> Reply {
             Err(busy) => refuse_to_save(busy),
         },
         Asked::SaveInBackground { scheduled } => match archiver.save_in_background(scheduled) {
-            Ok(Began::Now) => Reply::Simple("Background saving started".into()),
-            Ok(Began::Later) => Reply::Simple("Background saving scheduled".into()),
+            Ok(JobStart::Now) => Reply::Simple("Background saving started".into()),
+            Ok(JobStart::Later) => Reply::Simple("Background saving scheduled".into()),
             Err(busy) => refuse_to_save(busy),
         },
         Asked::Rewrite if !archiver.stats().aof.is_enabled => {
             Reply::Error(format!("ERR the AOF is disabled; {restart} with --appendonly yes").into())
         }
         Asked::Rewrite => match archiver.rewrite_aof() {
-            Ok(Began::Now) => Reply::Simple("Background append only file rewriting started".into()),
-            Ok(Began::Later) => {
+            Ok(JobStart::Now) => Reply::Simple("Background append only file rewriting started".into()),
+            Ok(JobStart::Later) => {
                 Reply::Simple("Background append only file rewriting scheduled".into())
             }
             Err(_) => Reply::error("ERR Background append only file rewriting already in progress"),
@@ -64,10 +64,10 @@ pub async fn answer<H: Platform>(host: &H, asked: Asked) -> Reply {
     }
 }
 
-fn refuse_to_save(busy: Busy) -> Reply {
+fn refuse_to_save(busy: JobConflict) -> Reply {
     match busy {
-        Busy::Saving => Reply::error("ERR Background save already in progress"),
-        Busy::Rewriting => Reply::error(
+        JobConflict::Saving => Reply::error("ERR Background save already in progress"),
+        JobConflict::Rewriting => Reply::error(
             "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE in order to \
              schedule a BGSAVE whenever possible.",
         ),

@@ -60,7 +60,7 @@ pub async fn reset<H: Host>(shared: &Shared<H>, host: &H) {
     let counters = figures.filter(|figure| figure.is_counter);
     baseline.extend(counters.map(|counter| (counter.name, counter.value)));
     baseline.extend([
-        ("rdb_saves", stats.archive.rdb.saves.done),
-        ("aof_rewrites", stats.archive.aof.rewrites.done),
+        ("rdb_saves", stats.archive.rdb.saves.successes),
+        ("aof_rewrites", stats.archive.aof.rewrites.successes),
     ]);
 }

@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use trilith_cluster::ring::meta::{LibraryChange, Proposal};
 use trilith_lua::Library;
 use trilith_redis::command::Reply;
-use trilith_store::turns::Turns;
+use trilith_store::fifo_lock::FifoLock;
 use trilith_store::{ErrorKind, Runtime as _};
 
 use super::failed;
@@ -32,7 +32,7 @@ type Codes = BTreeMap<String, Bytes>;
 pub struct Libraries {
     loaded: RwLock<Arc<Loaded>>,
     /// One connection loads for all.
-    loading: Turns,
+    loading: FifoLock,
 }
 
 /// The libraries of one version of the map.
@@ -66,7 +66,7 @@ impl Libraries {
         let Some(map) = map.filter(|map| !last().is_current(map.version, now)) else {
             return last();
         };
-        let _loading = self.loading.wait().await;
+        let _loading = self.loading.acquire().await;
         let (before, version) = (last(), map.version);
         if version >= before.version && !before.is_current(version, now) {
             let began = now();

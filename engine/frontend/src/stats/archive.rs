@@ -32,7 +32,7 @@ pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
         ("rdb_last_bgsave_status", status(saves.error.is_none())),
         ("rdb_last_bgsave_time_sec", seconds(saves.last_ms)),
         ("rdb_current_bgsave_time_sec", seconds(saves.running_ms)),
-        ("rdb_saves", saves.done.to_string()),
+        ("rdb_saves", saves.successes.to_string()),
         ("aof_enabled", yes(aof.is_enabled)),
         (
             "aof_rewrite_in_progress",
@@ -45,12 +45,12 @@ pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
             "aof_last_bgrewrite_status",
             status(rewrites.error.is_none()),
         ),
-        ("aof_rewrites", rewrites.done.to_string()),
+        ("aof_rewrites", rewrites.successes.to_string()),
         (
             "aof_rewrites_consecutive_failures",
             rewrites.failures.to_string(),
         ),
-        ("aof_last_write_status", status(aof.trouble.is_none())),
+        ("aof_last_write_status", status(aof.write_error.is_none())),
         ("archive_stalled", yes(stats.is_stalled)),
     ];
     if aof.is_enabled {
@@ -64,7 +64,7 @@ pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
         ]);
     }
     let errors = [
-        ("aof_last_write_error", &aof.trouble),
+        ("aof_last_write_error", &aof.write_error),
         ("aof_last_bgrewrite_error", &rewrites.error),
         ("rdb_last_bgsave_error", &saves.error),
     ];
@@ -79,7 +79,7 @@ pub fn figures(stats: &ArchiveStats) -> Vec<Figure> {
     let (aof, rdb) = (&stats.aof, &stats.rdb);
     let mut all = Vec::from(figures! {
         /// RDB snapshots written.
-        counter snapshots = rdb.saves.done,
+        counter snapshots = rdb.saves.successes,
         /// Consecutive failed RDB snapshots.
         gauge snapshot_failures = rdb.saves.failures,
         /// Unix time of the last completed RDB snapshot, or of startup if there is none.
@@ -100,11 +100,11 @@ pub fn figures(stats: &ArchiveStats) -> Vec<Figure> {
             /// Bytes appended to the AOF, excluding base files.
             counter aof_written_bytes = aof.written_bytes,
             /// 1 while the AOF cannot be written. The node retries; INFO persistence shows the error.
-            gauge aof_broken = aof.trouble.is_some().into(),
+            gauge aof_broken = aof.write_error.is_some().into(),
             /// 1 while the AOF is missing writes. The next successful rewrite clears it.
             gauge aof_gap = aof.gap_s.is_some().into(),
             /// Completed AOF rewrites.
-            counter aof_rewrites = aof.rewrites.done,
+            counter aof_rewrites = aof.rewrites.successes,
             /// Consecutive failed AOF rewrites.
             gauge aof_rewrite_failures = aof.rewrites.failures,
         });

@@ -86,7 +86,7 @@ impl Calls {
     /// Adds calls of a command that took so long each.
     pub fn add(&self, which: CommandId, counts: Counts, each: Duration) {
         let figures = self.rows[which.index()].figures.get_or_init(Box::default);
-        let figures = figures.own();
+        let figures = figures.local();
         if counts.calls > 0 {
             let calls = u64::from(counts.calls);
             let each_ns = u64::try_from(each.as_nanos()).unwrap_or(u64::MAX);
@@ -114,7 +114,7 @@ impl Calls {
     /// CONFIG RESETSTAT.
     pub fn reset(&self) {
         let used = self.rows.iter().filter_map(|row| row.figures.get());
-        for figures in used.flat_map(|figures| figures.all()) {
+        for figures in used.flat_map(|figures| figures.stripes()) {
             for count in [
                 &figures.calls,
                 &figures.rejected,
@@ -136,9 +136,12 @@ impl Calls {
             .filter_map(|row| Some((row, row.figures.get()?)));
         used.map(|(row, figures)| {
             let sum = |of: fn(&Figures) -> &AtomicU64| -> u64 {
-                figures.all().map(|figures| of(figures).load(Relaxed)).sum()
+                figures
+                    .stripes()
+                    .map(|figures| of(figures).load(Relaxed))
+                    .sum()
             };
-            let (below, timed) = Times::below(figures.all().map(|all| &all.times), BOUNDS);
+            let (below, timed) = Times::below(figures.stripes().map(|all| &all.times), BOUNDS);
             let totals = Totals {
                 calls: sum(|all| &all.calls),
                 rejected: sum(|all| &all.rejected),
@@ -155,7 +158,7 @@ impl Calls {
     pub fn commandstats(&self) -> String {
         self.lines(|name, figures, text| {
             let sum = |of: fn(&Figures) -> &AtomicU64| -> u64 {
-                figures.all().map(|figures| of(figures).load(Relaxed)).sum()
+                figures.stripes().map(|figures| of(figures).load(Relaxed)).sum()
             };
             let (calls, rejected) = (sum(|all| &all.calls), sum(|all| &all.rejected));
             if calls + rejected == 0 {
@@ -177,7 +180,7 @@ impl Calls {
         }
         let shares: Vec<_> = percentiles.iter().map(|percent| percent / 100.0).collect();
         self.lines(|name, figures, text| {
-            let Some(within_ns) = Times::within(figures.all().map(|all| &all.times), &shares)
+            let Some(within_ns) = Times::within(figures.stripes().map(|all| &all.times), &shares)
             else {
                 return Ok(());
             };
@@ -205,7 +208,7 @@ impl Calls {
         };
         let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
         let histogram = |row: &Row| {
-            let all = row.figures.get()?.all();
+            let all = row.figures.get()?.stripes();
             let steps = Times::steps(all.map(|figures| &figures.times));
             let (_, calls) = *steps.last()?;
             let steps = steps

@@ -227,7 +227,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
                 self.db.upgrade()?,
                 self.myself.upgrade().ok_or_else(closing)?,
             );
-            let tried = db.between_entries(move |_| {
+            let tried = db.with_apply_lock(move |_| {
                 match this.feed.is_in_batch() || this.db.upgrade()?.is_replacing_any() {
                     true => Ok(None),
                     false => begin(&this),

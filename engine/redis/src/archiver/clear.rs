@@ -39,7 +39,7 @@ impl<S: Storage, R: Runtime> Clear<S, R> {
     /// `pin` holds the state before the `changes` of the entry `index`.
     pub(super) fn new(pin: Pin<S, R>, index: u64, changes: &Changes) -> Self {
         let spans = changes
-            .cleared()
+            .deleted_ranges()
             .map(|(start, end)| Range::between(start, end));
         Self {
             pin,
@@ -52,7 +52,7 @@ impl<S: Storage, R: Runtime> Clear<S, R> {
 /// The FLUSHALL and FLUSHDB commands that remove what `changes` do, in a store with one range.
 pub(super) fn flushes_of(changes: &Changes) -> Vec<u8> {
     let mut commands = Vec::new();
-    for (start, _) in changes.cleared() {
+    for (start, _) in changes.deleted_ranges() {
         if let Some((database, _)) = split_key(start) {
             encode::in_database(&mut commands, database, |out| {
                 encode::command(out, &["FLUSHDB"])

@@ -8,7 +8,7 @@ use super::keys::KeyWalk;
 use crate::archive::rdb::{EncodeOptions, Strings, put_select, value_type};
 use crate::collection::{ByteString, Collection, Context, Dump, Home, Stored, Type};
 use crate::command::Commands;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::ranges::RangeDb;
 use trilith_store::{Error, Result, Runtime, Storage};
 
@@ -99,7 +99,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             bytes: record,
             is_large: true,
         };
-        let string = ByteString::open(context, stored).map_err(Halt::into_error)?;
+        let string = ByteString::open(context, stored).map_err(Abort::into_error)?;
         let (mut value, mut left) = (Vec::with_capacity(string.size()), 0..string.size());
         while !left.is_empty() {
             let mut nodes = self.db.lookups(self.walk.pin.seq());
@@ -139,7 +139,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             is_large,
         };
         let dump = Dump::open(of, context, stored).map_err(|halt| match halt {
-            Halt::Failed(error) => error,
+            Abort::Failed(error) => error,
             _ => Error::corrupt("writing a snapshot", "cannot decode a collection record"),
         })?;
         let dump = dump.with_bounded_pages().in_version(self.version);

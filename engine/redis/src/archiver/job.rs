@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Archiver;
-use crate::archive::{Began, Busy, JobStats};
+use crate::archive::{JobConflict, JobStart, JobStats};
 use trilith_store::db::closing;
 use trilith_store::{Result, Runtime, Storage, Work};
 
@@ -68,16 +68,16 @@ impl Jobs {
 impl<S: Storage, R: Runtime> Archiver<S, R> {
     /// Begins a job. Fails while one is running, unless that is of the other kind and this one is `scheduled`: then it
     /// begins afterwards.
-    pub(super) fn begin_job(&self, kind: Kind, scheduled: bool) -> Result<Began, Busy> {
+    pub(super) fn begin_job(&self, kind: Kind, scheduled: bool) -> Result<JobStart, JobConflict> {
         let mut jobs = self.jobs.lock();
         if let Some((running, _)) = jobs.running {
             if running != kind && scheduled {
                 jobs.of(kind).is_scheduled = true;
-                return Ok(Began::Later);
+                return Ok(JobStart::Later);
             }
             return Err(match running {
-                Kind::Save => Busy::Saving,
-                Kind::Rewrite => Busy::Rewriting,
+                Kind::Save => JobConflict::Saving,
+                Kind::Rewrite => JobConflict::Rewriting,
             });
         }
         jobs.running = Some((kind, self.context.runtime().monotonic()));
@@ -103,7 +103,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             };
             this.end_job(kind, done);
         });
-        Ok(Began::Now)
+        Ok(JobStart::Now)
     }
 
     fn end_job(&self, kind: Kind, done: Result<()>) {
@@ -116,7 +116,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             (stats.keys, stats.keys_total) = (0, 0);
             match &done {
                 Ok(()) => {
-                    stats.done += 1;
+                    stats.successes += 1;
                     (stats.error, stats.failures) = (None, 0);
                 }
                 Err(error) => {
@@ -174,7 +174,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     ///
     /// # Errors
     /// A snapshot is being written; or what kept it from being written.
-    pub async fn save(&self) -> Result<Result<()>, Busy> {
+    pub async fn save(&self) -> Result<Result<()>, JobConflict> {
         let _urgent = self.context.runtime().expedite(Work::Dump);
         self.begin_job(Kind::Save, true)?;
         let ended = || {

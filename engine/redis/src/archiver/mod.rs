@@ -38,10 +38,10 @@ use crate::archive::{Appender, ArchiveOptions, Feed, SavePoint};
 use crate::command::Commands;
 use crate::slot::RANGE_COUNT;
 use trilith_store::db::Context;
+use trilith_store::fifo_lock::FifoMutex;
 use trilith_store::ranges::{OpeningRanges, Progress, WeakRangeDb};
 use trilith_store::signal::Signal;
 use trilith_store::sorted::SortedMap;
-use trilith_store::turns::Lock;
 use trilith_store::{Error, MaybeSend, Result, Runtime, Storage, Work};
 
 pub use items::{RdbItems, RdbPart};
@@ -64,7 +64,7 @@ pub struct Archiver<S: Storage, R: Runtime> {
     files: stall::Files<S>,
     feed: Feed,
     stream: replication::Stream<S, R>,
-    appender: Lock<Option<Appender<S>>>,
+    appender: FifoMutex<Option<Appender<S>>>,
     /// Ranges whose keys are being found out.
     clears: Mutex<clear::Clears<S, R>>,
     /// They are to be found out now.
@@ -179,7 +179,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             options,
             feed: Feed::default(),
             stream: replication::Stream::new(),
-            appender: Lock::default(),
+            appender: FifoMutex::default(),
             clears: Mutex::default(),
             pinned: Mutex::default(),
             must_resolve: AtomicBool::new(false),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Archiver;
 use super::job::Kind;
-use crate::archive::{Appender, DUMP, Found, draft_of};
+use crate::archive::{Appender, Found, RDB_FILE, draft_of};
 use trilith_store::ranges::Progress;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Contents;
@@ -99,7 +99,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 
     async fn open_dump(&self, contents: &Contents, reaches: &SortedMap<u32, Progress>) {
         let has = |object: &Object| contents.objects.iter().any(|(other, _)| other == object);
-        let draft = draft_of(DUMP);
+        let draft = draft_of(RDB_FILE);
         if has(&draft)
             && let Err(error) = self.files.rdb.remove(vec![draft]).await
         {
@@ -107,7 +107,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
         let now_s = self.context.runtime().wall_ms() / 1000;
         let mut saved = None;
-        if has(&Object::Archive(DUMP.into())) {
+        if has(&Object::Archive(RDB_FILE.into())) {
             match self.read_dump().await {
                 Ok(dumped) => {
                     self.feed.advance_time(dumped.time_s.saturating_mul(1000));

@@ -3,7 +3,7 @@
 use super::Archiver;
 use super::job::Kind;
 use crate::archive::rdb::{Item, Reader};
-use crate::archive::{DUMP, POSITIONS_FIELD};
+use crate::archive::{POSITIONS_FIELD, RDB_FILE};
 use trilith_store::{Object, Result, Runtime, Storage};
 
 /// What a snapshot records about itself.
@@ -26,7 +26,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         });
         let (start, changes) = starting.await?;
         let logged_bytes = self.db.upgrade()?.logged_bytes();
-        self.write_rdb(Kind::Save, DUMP, &start).await?;
+        self.write_rdb(Kind::Save, RDB_FILE, &start).await?;
         let mut status = self.status.lock();
         status.saved_s = self.context.runtime().wall_ms() / 1000;
         status.saved_changes = changes;
@@ -37,7 +37,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 
     /// Reads what the present snapshot records about itself.
     pub(super) async fn read_dump(&self) -> Result<Dumped> {
-        let object = Object::Archive(DUMP.into());
+        let object = Object::Archive(RDB_FILE.into());
         let reader = self.files.rdb.open(object.clone()).await?;
         let mut reader = Reader::open(reader, object).await?;
         let mut dumped = Dumped::default();

@@ -2,7 +2,7 @@
 
 use super::Archiver;
 use super::job::Kind;
-use crate::archive::{AofStats, ArchiveStats, Began, Busy, RdbStats, SavePoint};
+use crate::archive::{AofStats, ArchiveStats, JobConflict, JobStart, RdbStats, SavePoint};
 use trilith_store::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
@@ -22,7 +22,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             is_stalled,
             aof: AofStats {
                 is_enabled: self.options.aof,
-                trouble: status.trouble.clone(),
+                write_error: status.trouble.clone(),
                 gap_s: status.gap_s,
                 base_bytes: status.base_bytes,
                 bytes: status.bytes,
@@ -44,7 +44,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     ///
     /// # Errors
     /// The job that is running.
-    pub fn save_in_background(&self, scheduled: bool) -> Result<Began, Busy> {
+    pub fn save_in_background(&self, scheduled: bool) -> Result<JobStart, JobConflict> {
         self.begin_job(Kind::Save, scheduled)
     }
 
@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     ///
     /// # Errors
     /// It is being rewritten.
-    pub fn rewrite_aof(&self) -> Result<Began, Busy> {
+    pub fn rewrite_aof(&self) -> Result<JobStart, JobConflict> {
         self.begin_job(Kind::Rewrite, true)
     }
 }

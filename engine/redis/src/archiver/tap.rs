@@ -7,7 +7,7 @@ use super::task::WRITE_BYTES;
 use super::{Archiver, is_archived};
 use crate::archive::Fsync;
 use trilith_store::db::{Content, Entry};
-use trilith_store::ranges::{ApplyHook, Changes, Journaled};
+use trilith_store::ranges::{AppliedEntry, ApplyHook, Changes};
 use trilith_store::sorted::SortedSet;
 use trilith_store::{Runtime, Storage};
 
@@ -35,14 +35,14 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
         is_ready
     }
 
-    fn hurry(&self) {
+    fn expedite(&self) {
         self.must_resolve.store(true, SeqCst);
         self.wake();
     }
 
     /// Pins the keys that the entry removes without naming them, so that they can be archived afterwards. Where one
     /// range has all keys, the flush itself is archived.
-    fn before_clear(&self, range: u32, entry: &Entry, changes: &Changes) {
+    fn before_range_delete(&self, range: u32, entry: &Entry, changes: &Changes) {
         if let Ok(db) = self.db.upgrade()
             && db.counts(range).keys > 0
         {
@@ -78,7 +78,7 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
         }
     }
 
-    fn applied(&self, entries: &[Journaled], journal: &[u8]) {
+    fn on_applied(&self, entries: &[AppliedEntry], journal: &[u8]) {
         if entries.is_empty() {
             return;
         }
@@ -86,7 +86,7 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
             self.stream.add(entries, journal, self.feed.is_in_batch());
         }
         self.wake_writer_for(self.feed.add(entries, journal));
-        let clears = |last: &Journaled| last.clears && last.commands.is_some();
+        let clears = |last: &AppliedEntry| last.has_range_deletes && last.commands.is_some();
         if entries.last().is_some_and(clears) && self.is_store_empty() && self.feed.any_held() {
             self.feed.clear();
             self.clears.lock().clear();
@@ -126,7 +126,7 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
         }
     }
 
-    fn replaced(&self, range: u32, index: u64) {
+    fn on_replaced(&self, range: u32, index: u64) {
         if is_archived(range) {
             // A replica may have subscribed since `before_replace`.
             self.stream.gap();

@@ -48,7 +48,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let left = next.saturating_sub(self.context.runtime().monotonic());
         let has_work = || self.has_archive_work().then_some(());
         let slept = self.context.runtime().sleep(left);
-        self.wanted.wait_at_most(slept, has_work).await;
+        self.wanted.wait_timeout(slept, has_work).await;
         self.context.runtime().monotonic() >= next
     }
 

@@ -1,8 +1,8 @@
 //! Generates the commands that create the value of a [`Placeholder`], a page at a time.
 
 use bytes::Bytes;
+use trilith_store::abort::Abort;
 use trilith_store::db::Pin;
-use trilith_store::halt::Halt;
 use trilith_store::ranges::RangeDb;
 use trilith_store::{Result, Runtime, Storage};
 
@@ -13,7 +13,7 @@ use crate::archive::rdb::stream::{Id, StandIns};
 use crate::collection::{Collection, Context, Nodes, Page, ReadPages, Stream, Type, pages};
 use crate::command::{Commands, Placeholder};
 
-type ReadIds = Box<dyn FnMut(&dyn Nodes) -> Result<Option<Vec<Id>>, Halt> + Send + Sync>;
+type ReadIds = Box<dyn FnMut(&dyn Nodes) -> Result<Option<Vec<Id>>, Abort> + Send + Sync>;
 
 /// The position in a pinned value.
 pub(super) struct ValueCommands<S: Storage, R: Runtime> {
@@ -41,7 +41,8 @@ impl<S: Storage, R: Runtime> ValueCommands<S, R> {
         };
         let mut deleted = None;
         if *of == Type::Stream {
-            let stream = Stream::open(context.clone(), record.clone()).map_err(Halt::into_error)?;
+            let stream =
+                Stream::open(context.clone(), record.clone()).map_err(Abort::into_error)?;
             deleted = Some((Box::new(stream.deleted_pending()) as ReadIds, Vec::new()));
         }
         Ok(Self {
@@ -49,7 +50,7 @@ impl<S: Storage, R: Runtime> ValueCommands<S, R> {
             pin,
             deleted,
             stand_ins: StandIns::default(),
-            next_page: Some(pages(*of, context, record.clone()).map_err(Halt::into_error)?),
+            next_page: Some(pages(*of, context, record.clone()).map_err(Abort::into_error)?),
             string: StringCommands::default(),
         })
     }

@@ -13,8 +13,8 @@ use super::changed::ChangedNodes;
 use super::journal::Journal;
 use super::run::Run;
 use super::{Context, Damaged, Limits, NodeKey, NodeWrites, Nodes, Saved, Stored};
+use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
-use trilith_store::halt::Halt;
 use trilith_store::sorted::sort_long;
 
 /// Node numbers from here on are computed: the buckets of a hash table, or the chunks of a string.
@@ -82,7 +82,7 @@ impl Buffer {
 
     /// The buffer of a large collection, and the type's own part of the header.
     #[inline]
-    pub(super) fn open(context: Context, header: &[u8]) -> Result<(Box<Self>, Decoder<'_>), Halt> {
+    pub(super) fn open(context: Context, header: &[u8]) -> Result<(Box<Self>, Decoder<'_>), Abort> {
         let mut decoder = Decoder::new(header);
         let mut buffer = Self::new(context);
         buffer.id = Some(decoder.u64().ok_or(Damaged)?);
@@ -136,7 +136,7 @@ impl Buffer {
     }
 
     /// Charges for what the handle has grown by. Every change is journaled, and that calls this.
-    pub(super) fn charge(&mut self, nodes: &dyn Nodes) -> Result<(), Halt> {
+    pub(super) fn charge(&mut self, nodes: &dyn Nodes) -> Result<(), Abort> {
         let held =
             self.changed_bytes + NODE_BYTES * self.changed.len() as u64 + self.journal_bytes as u64;
         let growth = held.saturating_sub(self.charged_bytes);
@@ -145,7 +145,7 @@ impl Buffer {
     }
 
     /// Marks the collection as changed by a command that takes so many bytes in the journal.
-    fn note_change(&mut self, nodes: &dyn Nodes, bytes: usize) -> Result<(), Halt> {
+    fn note_change(&mut self, nodes: &dyn Nodes, bytes: usize) -> Result<(), Abort> {
         self.mark_changed();
         self.journal_bytes += bytes;
         self.charge(nodes)
@@ -157,7 +157,7 @@ impl Buffer {
         nodes: &dyn Nodes,
         name: &str,
         arguments: &[&[u8]],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let mut words = [name.as_bytes(), &self.context.key, &[], &[], &[]];
         let words = &mut words[..2 + arguments.len()];
         words[2..].copy_from_slice(arguments);
@@ -173,7 +173,7 @@ impl Buffer {
         &mut self,
         nodes: &dyn Nodes,
         words: &[impl AsRef<[u8]>],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.note_change(nodes, journal_bytes(words))?;
         if self.context.journals {
             self.journal.push(words);
@@ -187,7 +187,7 @@ impl Buffer {
         nodes: &dyn Nodes,
         name: &'static str,
         arguments: &[&[u8]],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         // The key is written once, and again whenever the command is full.
         self.journal_bytes += match self.is_changed {
             true => self.key().len() / 512,
@@ -209,7 +209,7 @@ impl Buffer {
     }
 
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub(super) fn read(&self, nodes: &dyn Nodes, number: u64) -> Result<Bytes, Halt> {
+    pub(super) fn read(&self, nodes: &dyn Nodes, number: u64) -> Result<Bytes, Abort> {
         match self.changed.get(number) {
             Some(changed) => Ok(changed.clone().ok_or(Damaged)?),
             None => nodes.node(self.node_key(number).ok_or(Damaged)?),
@@ -217,7 +217,7 @@ impl Buffer {
     }
 
     /// Reads a node that need not exist.
-    pub(super) fn find(&self, nodes: &dyn Nodes, number: u64) -> Result<Option<Bytes>, Halt> {
+    pub(super) fn find(&self, nodes: &dyn Nodes, number: u64) -> Result<Option<Bytes>, Abort> {
         match self.changed.get(number) {
             Some(changed) => Ok(changed.clone()),
             None => self
@@ -227,7 +227,7 @@ impl Buffer {
     }
 
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub(super) fn read_run(&self, nodes: &dyn Nodes, number: u64) -> Result<Run, Halt> {
+    pub(super) fn read_run(&self, nodes: &dyn Nodes, number: u64) -> Result<Run, Abort> {
         Ok(Run::decode(self.read(nodes, number)?)?)
     }
 
@@ -236,7 +236,7 @@ impl Buffer {
         &self,
         nodes: &dyn Nodes,
         numbers: impl IntoIterator<Item = u64>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let numbers = numbers.into_iter();
         if at_most_one(&numbers) {
             return Ok(());
@@ -300,8 +300,8 @@ impl Buffer {
     pub(super) fn may_rebuild(
         &self,
         by_mean: u64,
-        overflow_bytes: impl FnOnce() -> Result<u64, Halt>,
-    ) -> Result<bool, Halt> {
+        overflow_bytes: impl FnOnce() -> Result<u64, Abort>,
+    ) -> Result<bool, Abort> {
         let max_bytes = self.limits().step_bytes() / 4;
         Ok(self.is_legacy() || (by_mean <= max_bytes && overflow_bytes()? <= max_bytes))
     }
@@ -328,9 +328,9 @@ impl Buffer {
     /// Saves a large collection. `body` appends the type's own part of the header.
     pub(super) fn save_large(
         mut self: Box<Self>,
-        new_id: &mut dyn FnMut() -> Result<u64, Halt>,
+        new_id: &mut dyn FnMut() -> Result<u64, Abort>,
         body: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<Saved, Halt> {
+    ) -> Result<Saved, Abort> {
         let id = self.id.map_or_else(new_id, Ok)?;
         let mut header = Vec::with_capacity(self.header_bytes + 160);
         header.extend_from_slice(&id.to_le_bytes());

@@ -4,7 +4,7 @@ use super::{
     Collection, Context, Damaged, End, Hash, List, Nodes, Saved, Set, SortedSet, Stored, Stream,
     Type,
 };
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// The records of a copy of the collection `stored`, and a journal that makes it. `None` if it has over `bytes_max`.
 ///
@@ -17,8 +17,8 @@ pub fn copy(
     stored: Stored,
     to: Context,
     bytes_max: usize,
-    new_id: &mut dyn FnMut() -> Result<u64, Halt>,
-) -> Result<Option<Saved>, Halt> {
+    new_id: &mut dyn FnMut() -> Result<u64, Abort>,
+) -> Result<Option<Saved>, Abort> {
     let job = Job {
         from,
         stored,
@@ -59,14 +59,14 @@ struct Job<'a> {
     stored: Stored,
     to: Context,
     bytes_max: usize,
-    new_id: &'a mut dyn FnMut() -> Result<u64, Halt>,
+    new_id: &'a mut dyn FnMut() -> Result<u64, Abort>,
 }
 
 impl Job<'_> {
     fn run<C: Collection>(
         self,
-        fill: impl FnOnce(&C, &mut C) -> Result<(), Halt>,
-    ) -> Result<Option<Saved>, Halt> {
+        fill: impl FnOnce(&C, &mut C) -> Result<(), Abort>,
+    ) -> Result<Option<Saved>, Abort> {
         let source = C::open(self.from, self.stored)?;
         if source.bytes() > self.bytes_max as u64 {
             return Ok(None);

@@ -17,8 +17,8 @@ use super::paging::within;
 use super::run::{Pair, Part, Run, Visitor};
 use super::tree::{Tree, new_key, search};
 use super::{Damaged, End, Nodes};
+use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_bytes};
-use trilith_store::halt::Halt;
 
 /// An end has at most this many entries: a pop at the back walks all of them.
 const END_LEN_MAX: usize = 48;
@@ -102,7 +102,7 @@ impl Deque {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         key: &[u8],
-    ) -> Result<(u64, bool), Halt> {
+    ) -> Result<(u64, bool), Abort> {
         let span = search(nodes, buffer, &self.tail, key)?;
         if span.index + span.len > 0 {
             return Ok((self.tail_rank() + span.index as u64, span.len == 1));
@@ -121,7 +121,7 @@ impl Deque {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         keys: &[impl AsRef<[u8]>],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.middle.prefetch(nodes, buffer, keys)
     }
 
@@ -132,7 +132,7 @@ impl Deque {
         buffer: &Buffer,
         ranks: Range<u64>,
         visitor: &mut Visitor<'_>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let [head, middle, tail] = self.shares(&ranks);
         self.head.visit(head, visitor)?;
         self.middle.visit(nodes, buffer, middle, visitor)?;
@@ -145,7 +145,7 @@ impl Deque {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         ranks: Range<u64>,
-    ) -> Result<Contents, Halt> {
+    ) -> Result<Contents, Abort> {
         let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
         self.visit(nodes, buffer, ranks, &mut |run, entry| {
             contents.push(run, entry)
@@ -161,7 +161,7 @@ impl Deque {
         end: End,
         key: &[u8],
         value: &[u8],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let (key, value) = (new_key(buffer, key), new_value(buffer, value));
         let (key, value) = (key.part(), value.part());
         self.make_room(nodes, buffer, end, key.size() + value.size())?;
@@ -176,7 +176,7 @@ impl Deque {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         end: End,
-    ) -> Result<Bytes, Halt> {
+    ) -> Result<Bytes, Abort> {
         self.refill(nodes, buffer, end)?;
         let run = match (end, self.head.is_empty(), self.tail.is_empty()) {
             (End::Front, false, _) | (End::Back, _, true) => &mut self.head,
@@ -187,7 +187,7 @@ impl Deque {
 
     /// Takes a leaf back from the tree if an end is empty.
     #[inline]
-    fn refill(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer, end: End) -> Result<(), Halt> {
+    fn refill(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer, end: End) -> Result<(), Abort> {
         if self.end(end).is_empty() && !self.middle.is_empty() {
             *self.end(end) = self.middle.pop_leaf(nodes, buffer, end)?;
         }
@@ -201,7 +201,7 @@ impl Deque {
         buffer: &mut Buffer,
         end: End,
         bytes: usize,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let run = self.end(end);
         if run.is_empty()
             || (run.len() < END_LEN_MAX && run.size() + bytes <= end_bytes_max(buffer))
@@ -220,7 +220,7 @@ impl Deque {
         rank: u64,
         replaces: bool,
         value: &[u8],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let value = new_value(buffer, value);
         let pair = (Part::EMPTY, value.part());
         let (end, index) = match rank.checked_sub(self.head.len() as u64) {
@@ -244,7 +244,7 @@ impl Deque {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         ranks: Range<u64>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if ranks.is_empty() {
             return Ok(());
         }
@@ -269,7 +269,7 @@ pub(super) fn pop(
     buffer: &mut Buffer,
     run: &mut Run,
     end: End,
-) -> Result<Bytes, Halt> {
+) -> Result<Bytes, Abort> {
     let entry = run.entry(match end {
         End::Front => 0,
         End::Back => run.len().wrapping_sub(1),

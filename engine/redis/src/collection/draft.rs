@@ -2,7 +2,7 @@
 //!
 //! That is efficient where pages add to the end. Large maps need a [`MapDraft`](super::MapDraft).
 
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::{
     ByteString, Collection, Context, Damaged, End, Hash, List, NodeWrites, Nodes, Page, Set,
@@ -28,7 +28,7 @@ impl Draft {
     ///
     /// # Errors
     /// Those of `nodes`.
-    pub fn append(&mut self, nodes: &dyn Nodes, pages: &[Page]) -> Result<NodeWrites, Halt> {
+    pub fn append(&mut self, nodes: &dyn Nodes, pages: &[Page]) -> Result<NodeWrites, Abort> {
         match self.of {
             Type::String => self.append_to::<ByteString>(nodes, pages),
             Type::List => self.append_to::<List>(nodes, pages),
@@ -43,7 +43,7 @@ impl Draft {
         &mut self,
         nodes: &dyn Nodes,
         pages: &[Page],
-    ) -> Result<NodeWrites, Halt> {
+    ) -> Result<NodeWrites, Abort> {
         let mut value = match self.record.clone() {
             Some(record) => C::open(self.context.clone(), record)?,
             None => C::new(self.context.clone()),
@@ -60,11 +60,11 @@ impl Draft {
 /// A value that can be built from pages.
 pub(crate) trait Fill: Collection {
     /// Returns false for a page of another type, or with an element that is there already.
-    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Halt>;
+    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Abort>;
 }
 
 impl Fill for ByteString {
-    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Halt> {
+    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Abort> {
         let Page::Bytes(bytes) = page else {
             return Ok(false);
         };
@@ -78,7 +78,7 @@ impl Fill for ByteString {
 }
 
 impl Fill for List {
-    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Halt> {
+    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Abort> {
         let Page::Elements(Piece::List(elements)) = page else {
             return Ok(false);
         };
@@ -89,7 +89,7 @@ impl Fill for List {
 }
 
 impl Fill for Set {
-    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Halt> {
+    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Abort> {
         let Page::Elements(Piece::Set(members)) = page else {
             return Ok(false);
         };
@@ -98,7 +98,7 @@ impl Fill for Set {
 }
 
 impl Fill for SortedSet {
-    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Halt> {
+    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Abort> {
         let Page::Elements(Piece::SortedSet(members)) = page else {
             return Ok(false);
         };
@@ -109,7 +109,7 @@ impl Fill for SortedSet {
 }
 
 impl Fill for Hash {
-    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Halt> {
+    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Abort> {
         let Page::Elements(Piece::Hash(fields)) = page else {
             return Ok(false);
         };
@@ -118,7 +118,7 @@ impl Fill for Hash {
 }
 
 impl Fill for Stream {
-    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Halt> {
+    fn fill(&mut self, nodes: &dyn Nodes, page: &Page) -> Result<bool, Abort> {
         let Page::Elements(Piece::Stream(piece)) = page else {
             return Ok(false);
         };
@@ -127,7 +127,7 @@ impl Fill for Stream {
 }
 
 /// Adds all items, and returns whether `add` was true for each.
-fn all<T>(items: &[T], mut add: impl FnMut(&T) -> Result<bool, Halt>) -> Result<bool, Halt> {
+fn all<T>(items: &[T], mut add: impl FnMut(&T) -> Result<bool, Abort>) -> Result<bool, Abort> {
     items
         .iter()
         .try_fold(true, |so_far, item| Ok(add(item)? && so_far))

@@ -11,7 +11,7 @@ use crate::archive::rdb::stream::BackLength;
 use crate::archive::rdb::{
     Field, REDIS_8_VERSION, Strings, VALKEY_9_VERSION, put_length, value_type,
 };
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// The number of elements that one halt loads.
 const PREFETCH_LEN: usize = 1 << 16;
@@ -30,7 +30,7 @@ pub(crate) enum Dump {
 
 impl Dump {
     /// Begins with a key's record.
-    pub(crate) fn open(of: Type, context: Context, stored: Stored) -> Result<Self, Halt> {
+    pub(crate) fn open(of: Type, context: Context, stored: Stored) -> Result<Self, Abort> {
         Ok(match of {
             Type::String => Self::String(StringDump::new(ByteString::open(context, stored)?)),
             Type::List => {
@@ -101,12 +101,12 @@ impl Dump {
 
     /// Halts until all elements are in memory. A command that writes all pages would otherwise halt for each of them,
     /// and begin again with the first.
-    pub(crate) fn prefetch(&self, nodes: &dyn Nodes) -> Result<(), Halt> {
-        let by_rank = |len: u64, read: &dyn Fn(Range<u64>) -> Result<(), Halt>| {
+    pub(crate) fn prefetch(&self, nodes: &dyn Nodes) -> Result<(), Abort> {
+        let by_rank = |len: u64, read: &dyn Fn(Range<u64>) -> Result<(), Abort>| {
             let mut starts = (0..len).step_by(PREFETCH_LEN);
             starts.try_for_each(|start| read(start..start + PREFETCH_LEN as u64))
         };
-        let by_cursor = |scan: &dyn Fn(u64) -> Result<u64, Halt>| {
+        let by_cursor = |scan: &dyn Fn(u64) -> Result<u64, Abort>| {
             let mut cursor = scan(0)?;
             while cursor != 0 {
                 cursor = scan(cursor)?;
@@ -151,7 +151,7 @@ impl Dump {
         nodes: &dyn Nodes,
         strings: &mut Strings,
         out: &mut Vec<u8>,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let begin = out.len();
         match self {
             Self::String(dump) => return dump.next(nodes, strings, out),

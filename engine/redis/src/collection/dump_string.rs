@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::{ByteString, Collection, Nodes};
 use crate::archive::rdb::{Strings, put_length, put_lzf_head};
@@ -40,7 +40,7 @@ impl StringDump {
         nodes: &dyn Nodes,
         strings: &mut Strings,
         out: &mut Vec<u8>,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let extent = self.string.page(nodes, &mut self.left)?;
         match self.pass {
             Pass::Plain => out.extend_from_slice(&extent),

@@ -10,7 +10,7 @@ use super::overflow::{Contents, ELEMENT_BYTES};
 use super::paging::{split_off, within};
 use super::run::{Part, Run, Visitor, same};
 use super::{Collection, Context, End, NoNodes, Nodes, Saved, Stored, Type, page_len, take_page};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// A search reads this many elements first and twice as many each time after, so that it halts O(log n) times.
 const FIRST_SEARCH_LEN: u64 = 32;
@@ -43,7 +43,7 @@ impl Collection for List {
         }
     }
 
-    fn open(context: Context, stored: Stored) -> Result<Self, Halt> {
+    fn open(context: Context, stored: Stored) -> Result<Self, Abort> {
         if !stored.is_large {
             let layout = Layout::Packed(Run::decode(stored.bytes)?);
             return Ok(Self {
@@ -75,7 +75,7 @@ impl Collection for List {
         self.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt> {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
         match self.layout {
             Layout::Packed(run) => Ok(self.buffer.save_packed(run)),
             Layout::Large(deque) if deque.len() == 0 => Ok(self.buffer.save_packed(Run::default())),
@@ -88,30 +88,30 @@ impl Collection for List {
 
 impl List {
     /// The element at `index`.
-    pub fn get(&self, nodes: &dyn Nodes, index: u64) -> Result<Option<Bytes>, Halt> {
+    pub fn get(&self, nodes: &dyn Nodes, index: u64) -> Result<Option<Bytes>, Abort> {
         Ok(self.range(nodes, index..index.saturating_add(1))?.pop())
     }
 
     /// The elements at those of `indexes` that the list has.
-    pub fn range(&self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<Vec<Bytes>, Halt> {
+    pub fn range(&self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<Vec<Bytes>, Abort> {
         self.elements(nodes, self.contents(nodes, indexes)?)
     }
 
     /// About the size of the elements at `indexes`.
-    pub fn bytes_at(&self, nodes: &dyn Nodes, indexes: &Range<u64>) -> Result<u64, Halt> {
+    pub fn bytes_at(&self, nodes: &dyn Nodes, indexes: &Range<u64>) -> Result<u64, Abort> {
         self.buffer
             .estimate_bytes(self, indexes.end - indexes.start, || {
                 self.contents(nodes, indexes.clone())
             })
     }
 
-    fn contents(&self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<Contents, Halt> {
+    fn contents(&self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<Contents, Abort> {
         let mut contents = Contents::for_ranks(nodes, &indexes, self.len())?;
         self.visit(nodes, indexes, &mut |run, entry| contents.push(run, entry))?;
         Ok(contents)
     }
 
-    fn elements(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<Bytes>, Halt> {
+    fn elements(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<Bytes>, Abort> {
         let pairs = contents.finish(nodes, &self.buffer)?;
         Ok(pairs.into_iter().map(|(_, element)| element).collect())
     }
@@ -122,7 +122,7 @@ impl List {
         nodes: &dyn Nodes,
         indexes: Range<u64>,
         mut visit: impl FnMut(&[u8]),
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let mut are_all = true;
         self.visit(nodes, indexes, &mut |_, entry| {
             are_all &= !entry.value.overflows;
@@ -140,7 +140,7 @@ impl List {
         nodes: &dyn Nodes,
         left: &mut Range<u64>,
         from: End,
-    ) -> Result<Vec<Bytes>, Halt> {
+    ) -> Result<Vec<Bytes>, Abort> {
         *left = within(left, 0, self.len());
         let len = page_len(self.bytes(), self.len());
         take_page(left, from, len, |indexes| {
@@ -159,7 +159,7 @@ impl List {
         from: End,
         matches_max: u64,
         compared_max: u64,
-    ) -> Result<Vec<u64>, Halt> {
+    ) -> Result<Vec<u64>, Abort> {
         let (mut left, _) = split_off(0..self.len(), from, compared_max);
         let matches_max = usize::try_from(matches_max).unwrap_or(usize::MAX);
         let mut found = Vec::new();
@@ -179,7 +179,7 @@ impl List {
     }
 
     /// Adds an element at one end.
-    pub fn push(&mut self, nodes: &dyn Nodes, end: End, element: &[u8]) -> Result<(), Halt> {
+    pub fn push(&mut self, nodes: &dyn Nodes, end: End, element: &[u8]) -> Result<(), Abort> {
         let name = match end {
             End::Front => "LPUSH",
             End::Back => "RPUSH",
@@ -189,7 +189,7 @@ impl List {
     }
 
     /// Removes up to `count` elements at one end, and returns them in order from that end.
-    pub fn pop(&mut self, nodes: &dyn Nodes, end: End, count: u64) -> Result<Vec<Bytes>, Halt> {
+    pub fn pop(&mut self, nodes: &dyn Nodes, end: End, count: u64) -> Result<Vec<Bytes>, Abort> {
         if count.min(self.len()) == 1 {
             return Ok(Vec::from_iter(self.pop_one(nodes, end)?));
         }
@@ -205,7 +205,7 @@ impl List {
     }
 
     /// Removes the element at one end, if there is one.
-    pub fn pop_one(&mut self, nodes: &dyn Nodes, end: End) -> Result<Option<Bytes>, Halt> {
+    pub fn pop_one(&mut self, nodes: &dyn Nodes, end: End) -> Result<Option<Bytes>, Abort> {
         let element = match &mut self.layout {
             Layout::Packed(run) if !run.is_empty() => pop(nodes, &mut self.buffer, run, end)?,
             Layout::Large(deque) if deque.len() > 0 => deque.pop(nodes, &mut self.buffer, end)?,
@@ -216,7 +216,7 @@ impl List {
     }
 
     /// Replaces the element at `index`. Returns whether there is one.
-    pub fn set(&mut self, nodes: &dyn Nodes, index: u64, element: &[u8]) -> Result<bool, Halt> {
+    pub fn set(&mut self, nodes: &dyn Nodes, index: u64, element: &[u8]) -> Result<bool, Abort> {
         if index >= self.len() {
             return Ok(false);
         }
@@ -236,7 +236,7 @@ impl List {
         pivot: &[u8],
         side: End,
         element: &[u8],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let Some(index) = self.positions(nodes, pivot, End::Front, 1, u64::MAX)?.pop() else {
             return Ok(false);
         };
@@ -257,7 +257,7 @@ impl List {
         element: &[u8],
         from: End,
         count_max: u64,
-    ) -> Result<u64, Halt> {
+    ) -> Result<u64, Abort> {
         let mut indexes = self.positions(nodes, element, from, count_max, u64::MAX)?;
         if indexes.is_empty() {
             return Ok(0);
@@ -280,7 +280,7 @@ impl List {
     }
 
     /// Removes all elements outside `keep`.
-    pub fn trim(&mut self, nodes: &dyn Nodes, keep: Range<u64>) -> Result<(), Halt> {
+    pub fn trim(&mut self, nodes: &dyn Nodes, keep: Range<u64>) -> Result<(), Abort> {
         let keep = within(&keep, 0, self.len());
         if keep.end - keep.start == self.len() {
             return Ok(());
@@ -303,7 +303,7 @@ impl List {
         nodes: &dyn Nodes,
         indexes: Range<u64>,
         visitor: &mut Visitor<'_>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         match &self.layout {
             Layout::Packed(run) => Ok(run.visit(indexes, visitor)?),
             Layout::Large(deque) => deque.visit(nodes, &self.buffer, indexes, visitor),
@@ -316,7 +316,7 @@ impl List {
         nodes: &dyn Nodes,
         element: &[u8],
         indexes: Range<u64>,
-    ) -> Result<Vec<u64>, Halt> {
+    ) -> Result<Vec<u64>, Abort> {
         let mut candidates = Vec::new();
         let mut index = indexes.start;
         self.visit(nodes, indexes, &mut |_, entry| {
@@ -343,7 +343,7 @@ impl List {
         Ok(found)
     }
 
-    fn add(&mut self, nodes: &dyn Nodes, end: End, element: &[u8]) -> Result<(), Halt> {
+    fn add(&mut self, nodes: &dyn Nodes, end: End, element: &[u8]) -> Result<(), Abort> {
         match &mut self.layout {
             Layout::Packed(run) => {
                 *run = run.splice(run.end(end), &[(Part::EMPTY, Part::inline(element))]);
@@ -359,7 +359,7 @@ impl List {
         index: u64,
         replaces: bool,
         element: &[u8],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         match &mut self.layout {
             Layout::Packed(run) => {
                 *run = run.splice(
@@ -372,14 +372,14 @@ impl List {
         }
     }
 
-    fn cut(&mut self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<(), Halt> {
+    fn cut(&mut self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<(), Abort> {
         match &mut self.layout {
             Layout::Packed(run) => Ok(splice(&mut self.buffer, run, indexes, &[])?),
             Layout::Large(deque) => deque.remove_range(nodes, &mut self.buffer, indexes),
         }
     }
 
-    fn retain(&mut self, nodes: &dyn Nodes, keep: Range<u64>) -> Result<(), Halt> {
+    fn retain(&mut self, nodes: &dyn Nodes, keep: Range<u64>) -> Result<(), Abort> {
         let (len, kept) = (self.len(), keep.end - keep.start);
         let removed = len - kept;
         // Removing costs a few bytes of tombstones an element, and rebuilding costs the bytes that stay.
@@ -402,7 +402,7 @@ impl List {
 
     /// A list is unpacked from the size of a leaf on, so that a short busy queue does not rewrite all its jobs each
     /// time. A queue that hovers around empty stays packed, as it would otherwise need an id and a sweep for each job.
-    fn unpack_if_full(&mut self) -> Result<(), Halt> {
+    fn unpack_if_full(&mut self) -> Result<(), Abort> {
         let limits = self.buffer.limits();
         if let Layout::Packed(run) = &self.layout
             && (run.size() > limits.packed_bytes

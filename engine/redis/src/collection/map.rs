@@ -7,8 +7,8 @@ use super::overflow::Contents;
 use super::run::{Entry, Run, same};
 use super::table::Table;
 use super::{Context, Damaged, NoNodes, Nodes, Pager, Picks, Saved, Stored, page_len};
+use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
-use trilith_store::halt::Halt;
 use trilith_store::random::Random;
 
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ impl Map {
         context: Context,
         stored: Stored,
         rest: impl FnOnce(&mut Decoder<'_>) -> Result<(), Damaged>,
-    ) -> Result<Self, Halt> {
+    ) -> Result<Self, Abort> {
         if !stored.is_large {
             let layout = Layout::Packed(Run::decode(stored.bytes)?);
             return Ok(Self {
@@ -63,9 +63,9 @@ impl Map {
     /// `rest` writes what follows the table in a header.
     pub(super) fn save(
         self,
-        new_id: &mut dyn FnMut() -> Result<u64, Halt>,
+        new_id: &mut dyn FnMut() -> Result<u64, Abort>,
         rest: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<Saved, Halt> {
+    ) -> Result<Saved, Abort> {
         match self.layout {
             Layout::Packed(run) => Ok(self.buffer.save_packed(run)),
             Layout::Large(table) if table.len() == 0 => Ok(self.buffer.save_packed(Run::default())),
@@ -95,12 +95,12 @@ impl Map {
     }
 
     /// Moves the entries of a packed map that is over the limit into a table, and returns them if it did.
-    pub(super) fn unpack_if_full(&mut self) -> Result<Option<Run>, Halt> {
+    pub(super) fn unpack_if_full(&mut self) -> Result<Option<Run>, Abort> {
         self.unpack_unless_room(0)
     }
 
     /// The same for a record that has `other_bytes` besides the map.
-    pub(super) fn unpack_unless_room(&mut self, other_bytes: usize) -> Result<Option<Run>, Halt> {
+    pub(super) fn unpack_unless_room(&mut self, other_bytes: usize) -> Result<Option<Run>, Abort> {
         let run = match &mut self.layout {
             Layout::Packed(run) if run.size() + other_bytes > self.buffer.limits().packed_bytes => {
                 std::mem::take(run)
@@ -116,14 +116,14 @@ impl Map {
         Ok(Some(run))
     }
 
-    pub(super) fn contains(&self, nodes: &dyn Nodes, key: &[u8]) -> Result<bool, Halt> {
+    pub(super) fn contains(&self, nodes: &dyn Nodes, key: &[u8]) -> Result<bool, Abort> {
         match &self.layout {
             Layout::Packed(run) => Ok(find(run, key)?.is_some()),
             Layout::Large(table) => table.contains(nodes, &self.buffer, key),
         }
     }
 
-    pub(super) fn get(&self, nodes: &dyn Nodes, key: &[u8]) -> Result<Option<Bytes>, Halt> {
+    pub(super) fn get(&self, nodes: &dyn Nodes, key: &[u8]) -> Result<Option<Bytes>, Abort> {
         match &self.layout {
             Layout::Packed(run) => {
                 Ok(find(run, key)?.map(|entry| run.bytes().slice_ref(entry.value.bytes)))
@@ -138,7 +138,7 @@ impl Map {
         nodes: &dyn Nodes,
         command: &'static str,
         key: &[u8],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let was_there = match &mut self.layout {
             Layout::Packed(run) => match find(run, key)? {
                 Some(old) => {
@@ -159,7 +159,7 @@ impl Map {
         &self,
         nodes: &dyn Nodes,
         keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let keys = keys.into_iter();
         match &self.layout {
             Layout::Large(table) if !at_most_one(&keys) => {
@@ -169,7 +169,7 @@ impl Map {
         }
     }
 
-    pub(super) fn all(&self, nodes: &dyn Nodes) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    pub(super) fn all(&self, nodes: &dyn Nodes) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         match &self.layout {
             Layout::Packed(run) => {
                 let mut contents = Contents::for_len(nodes, 0)?;
@@ -183,7 +183,7 @@ impl Map {
     }
 
     /// Visits the keys and values of a packed map. False if it is large.
-    pub(super) fn visit_packed(&self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Halt> {
+    pub(super) fn visit_packed(&self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Abort> {
         let Layout::Packed(run) = &self.layout else {
             return Ok(false);
         };
@@ -198,7 +198,7 @@ impl Map {
         &self,
         nodes: &dyn Nodes,
         pager: &mut Pager,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         match &self.layout {
             Layout::Packed(_) if pager.bucket > 0 => Ok(Vec::new()),
             Layout::Packed(_) => self.all(nodes).inspect(|_| pager.bucket = 1),
@@ -216,7 +216,7 @@ impl Map {
         nodes: &dyn Nodes,
         cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Halt> {
+    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Abort> {
         match &self.layout {
             Layout::Packed(_) => Ok((0, self.all(nodes)?)),
             Layout::Large(table) => table.scan(nodes, &self.buffer, cursor, count),
@@ -229,7 +229,7 @@ impl Map {
         random: &mut Random,
         count: usize,
         picks: Picks,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         let run = match &self.layout {
             Layout::Packed(run) => run,
             Layout::Large(table) => return table.random(nodes, &self.buffer, random, count, picks),

@@ -4,7 +4,7 @@
 //! table. The tree of a sorted set, or of a hash's deadlines, is then filled from keys that the caller has sorted too.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::buffer::Buffer;
 use super::hash::{DEADLINE_BYTES, Deadlines, deadline_in};
@@ -130,7 +130,7 @@ impl MapDraft {
     ///
     /// # Errors
     /// `Failed`: they are not of this draft.
-    pub fn page_of(&self, entries: &[(Bytes, Bytes)]) -> Result<Page, Halt> {
+    pub fn page_of(&self, entries: &[(Bytes, Bytes)]) -> Result<Page, Abort> {
         let pairs = entries
             .iter()
             .map(|(key, value)| (key.slice(POSITION_BYTES..), value.clone()));
@@ -177,7 +177,7 @@ impl MapDraft {
         &mut self,
         nodes: &dyn Nodes,
         entries: &[(Bytes, Bytes)],
-    ) -> Result<NodeWrites, Halt> {
+    ) -> Result<NodeWrites, Abort> {
         let (mut buffer, mut tree) = (self.buffer.clone(), self.tree);
         let keys: Vec<_> = entries
             .iter()
@@ -202,7 +202,7 @@ impl MapDraft {
     ///
     /// # Errors
     /// `Failed`: the table was not filled.
-    pub fn finish(self) -> Result<(Draft, NodeWrites), Halt> {
+    pub fn finish(self) -> Result<(Draft, NodeWrites), Abort> {
         let Self {
             mut draft,
             mut buffer,

@@ -71,8 +71,8 @@ pub use string::{ByteString, SHORT_STRING_BYTES};
 pub use types::Type;
 
 use trilith_store::Error;
+use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
-use trilith_store::halt::Halt;
 
 /// The sizes that a write aims at. They may differ from write to write; reads do not depend on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,13 +164,13 @@ pub trait Nodes {
     ///
     /// # Errors
     /// `Cold` if it is not in memory.
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt>;
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort>;
 
     /// The bytes of a node.
     ///
     /// # Errors
     /// `Cold` if it is not in memory, `Failed` if it does not exist.
-    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
+    fn node(&self, key: NodeKey) -> Result<Bytes, Abort> {
         self.find(key)?.ok_or_else(|| records::missing(key))
     }
 
@@ -178,13 +178,13 @@ pub trait Nodes {
     ///
     /// # Errors
     /// `Cold`, with all that are not in memory.
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt>;
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort>;
 
     /// As [`Self::find`], for a node that the caller only inspects. It is neither charged nor retained.
     ///
     /// # Errors
     /// As [`Self::find`].
-    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         self.find(key)
     }
 
@@ -192,7 +192,7 @@ pub trait Nodes {
     ///
     /// # Errors
     /// As [`Self::prefetch`].
-    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Abort> {
         self.prefetch(keys)
     }
 
@@ -206,7 +206,7 @@ pub trait Nodes {
     ///
     /// # Errors
     /// `OverQuota`.
-    fn charge(&self, bytes: u64) -> Result<(), Halt> {
+    fn charge(&self, bytes: u64) -> Result<(), Abort> {
         let _ = bytes;
         Ok(())
     }
@@ -217,11 +217,11 @@ pub trait Nodes {
 pub struct NoNodes;
 
 impl Nodes for NoNodes {
-    fn find(&self, _: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find(&self, _: NodeKey) -> Result<Option<Bytes>, Abort> {
         Err(Damaged.into())
     }
 
-    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Abort> {
         Ok(())
     }
 }
@@ -336,11 +336,11 @@ pub trait Collection: Sized {
     ///
     /// # Errors
     /// `Failed`: the record is damaged.
-    fn open(context: Context, stored: Stored) -> Result<Self, Halt>;
+    fn open(context: Context, stored: Stored) -> Result<Self, Abort>;
 
     /// Hides the elements that have expired by `now_ms`. Only the fields of a hash can expire.
     #[inline]
-    fn hide_expired(&mut self, _nodes: &dyn Nodes, _now_ms: u64) -> Result<Expiring, Halt> {
+    fn hide_expired(&mut self, _nodes: &dyn Nodes, _now_ms: u64) -> Result<Expiring, Abort> {
         Ok(Expiring::default())
     }
 
@@ -362,7 +362,7 @@ pub trait Collection: Sized {
     ///
     /// # Errors
     /// Those of `new_id`.
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt>;
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort>;
 }
 
 /// Frees a bounded part of what removals have detached from a collection. Its elements stay the same.
@@ -371,7 +371,7 @@ pub(crate) fn prune(
     nodes: &dyn Nodes,
     context: Context,
     stored: Stored,
-) -> Result<Saved, Halt> {
+) -> Result<Saved, Abort> {
     let no_id = &mut || Err(Damaged.into());
     if of == Type::SortedSet {
         let mut set = SortedSet::open(context, stored)?;
@@ -396,7 +396,7 @@ pub enum End {
 #[derive(Clone, Copy, Debug)]
 struct Damaged;
 
-impl From<Damaged> for Halt {
+impl From<Damaged> for Abort {
     #[cold]
     fn from(_: Damaged) -> Self {
         Error::corrupt("reading a collection", "a record or node is malformed").into()

@@ -12,8 +12,8 @@ use super::buffer::Buffer;
 use super::paging::{MAX_PAGE_BYTES, within};
 use super::run::{Entry, Part, Run, Span};
 use super::{Collection, Damaged, End, Nodes};
+use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
-use trilith_store::halt::Halt;
 
 /// What an element takes in memory once it is decoded, besides its bytes.
 pub(super) const ELEMENT_BYTES: u64 = 96;
@@ -96,7 +96,7 @@ impl Buffer {
         nodes: &dyn Nodes,
         run: &Run,
         part: Part<'_>,
-    ) -> Result<Bytes, Halt> {
+    ) -> Result<Bytes, Abort> {
         match part.overflow()? {
             Some(overflow) => self.read(nodes, overflow.node),
             None => Ok(run.bytes().slice_ref(part.bytes)),
@@ -109,8 +109,8 @@ impl Buffer {
         &self,
         whole: &impl Collection,
         count: u64,
-        contents: impl FnOnce() -> Result<Contents, Halt>,
-    ) -> Result<u64, Halt> {
+        contents: impl FnOnce() -> Result<Contents, Abort>,
+    ) -> Result<u64, Abort> {
         let by_mean = whole.bytes() / whole.len().max(1) * count;
         if self.is_legacy() || !(by_mean..whole.bytes()).contains(&self.limits().step_bytes()) {
             return Ok(by_mean);
@@ -154,7 +154,7 @@ struct Missing {
 impl Contents {
     /// Charges for `len` entries that are going to be [pushed](Self::push).
     #[inline]
-    pub(super) fn for_len(nodes: &dyn Nodes, len: u64) -> Result<Self, Halt> {
+    pub(super) fn for_len(nodes: &dyn Nodes, len: u64) -> Result<Self, Abort> {
         nodes.charge(len.saturating_mul(ELEMENT_BYTES))?;
         Ok(Self {
             pairs: Vec::new(),
@@ -164,7 +164,11 @@ impl Contents {
 
     /// Charges for those of `ranks` that a collection of `len` entries has.
     #[inline]
-    pub(super) fn for_ranks(nodes: &dyn Nodes, ranks: &Range<u64>, len: u64) -> Result<Self, Halt> {
+    pub(super) fn for_ranks(
+        nodes: &dyn Nodes,
+        ranks: &Range<u64>,
+        len: u64,
+    ) -> Result<Self, Abort> {
         let ranks = within(ranks, 0, len);
         Self::for_len(nodes, ranks.end - ranks.start)
     }
@@ -191,7 +195,7 @@ impl Contents {
     }
 
     /// Charges for the entries of a run, and adds them.
-    pub(super) fn push_all(&mut self, nodes: &dyn Nodes, run: &Run) -> Result<(), Halt> {
+    pub(super) fn push_all(&mut self, nodes: &dyn Nodes, run: &Run) -> Result<(), Abort> {
         nodes.charge(run.len() as u64 * ELEMENT_BYTES)?;
         self.pairs.reserve(run.len());
         Ok(run.entries().try_for_each(|entry| self.push(run, entry?))?)
@@ -244,7 +248,7 @@ impl Contents {
     }
 
     /// Copies the inline parts and charges for them, so that they do not keep their nodes in memory.
-    pub(super) fn copied(mut self, nodes: &dyn Nodes) -> Result<Self, Halt> {
+    pub(super) fn copied(mut self, nodes: &dyn Nodes) -> Result<Self, Abort> {
         for (key, value) in &mut self.pairs {
             nodes.charge((key.len() + value.len()) as u64)?;
             (*key, *value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
@@ -262,7 +266,7 @@ impl Contents {
         mut self,
         nodes: &dyn Nodes,
         buffer: &Buffer,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         buffer.prefetch(nodes, self.missing.iter().map(|part| part.node))?;
         for Missing {
             pair, is_key, node, ..

@@ -1,7 +1,7 @@
 //! Reads a value of any type as a series of bounded pages, from which it can be built again.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::{
     ByteString, Collection, Context, End, Hash, List, Nodes, Pager, Set, SortedSet, Stored, Stream,
@@ -22,9 +22,9 @@ pub enum Page {
 }
 
 /// Reads the next page; `None` after the last. If it halts, the same page is read again.
-pub trait ReadPages: FnMut(&dyn Nodes) -> Result<Option<Page>, Halt> + Send + Sync {}
+pub trait ReadPages: FnMut(&dyn Nodes) -> Result<Option<Page>, Abort> + Send + Sync {}
 
-impl<F: FnMut(&dyn Nodes) -> Result<Option<Page>, Halt> + Send + Sync> ReadPages for F {}
+impl<F: FnMut(&dyn Nodes) -> Result<Option<Page>, Abort> + Send + Sync> ReadPages for F {}
 
 impl Page {
     /// The page with these elements, unless there are none.
@@ -81,7 +81,7 @@ impl Page {
 ///
 /// # Errors
 /// `Failed`: the record is damaged.
-pub fn pages(of: Type, context: Context, stored: Stored) -> Result<Box<dyn ReadPages>, Halt> {
+pub fn pages(of: Type, context: Context, stored: Stored) -> Result<Box<dyn ReadPages>, Abort> {
     let (mut left, mut pager) = (0..u64::MAX, Pager::BOUNDED);
     Ok(match of {
         Type::String => {

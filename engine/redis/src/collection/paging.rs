@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{End, NodeKey, Nodes};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 const PAGE_LEN_MAX: u64 = 1000;
 const PAGE_BYTES: u64 = 1 << 20;
@@ -41,8 +41,8 @@ pub(super) fn take_page<T>(
     left: &mut Range<u64>,
     from: End,
     len: u64,
-    read: impl FnOnce(Range<u64>) -> Result<Vec<T>, Halt>,
-) -> Result<Vec<T>, Halt> {
+    read: impl FnOnce(Range<u64>) -> Result<Vec<T>, Abort>,
+) -> Result<Vec<T>, Abort> {
     if left.is_empty() {
         return Ok(Vec::new());
     }
@@ -77,19 +77,19 @@ pub(super) fn within(ranks: &Range<u64>, offset: u64, len: u64) -> Range<u64> {
 pub(crate) struct PageByPage<'a>(pub &'a dyn Nodes);
 
 impl Nodes for PageByPage<'_> {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         self.0.find(key)
     }
 
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort> {
         self.0.prefetch(keys)
     }
 
-    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         self.0.find_transient(key)
     }
 
-    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Abort> {
         self.0.prefetch_transient(keys)
     }
 }
@@ -98,11 +98,11 @@ impl Nodes for PageByPage<'_> {
 pub(super) struct Transient<'a>(pub &'a dyn Nodes);
 
 impl Nodes for Transient<'_> {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         self.0.find_transient(key)
     }
 
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort> {
         self.0.prefetch_transient(keys)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::overflow::ELEMENT_BYTES;
 use super::{Damaged, Nodes};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
 /// Whether an element may be picked more than once.
@@ -24,8 +24,8 @@ impl Picks {
         len: u64,
         random: &mut Random,
         count: usize,
-        read: impl Fn(std::ops::Range<u64>) -> Result<Vec<T>, Halt>,
-    ) -> Result<Vec<T>, Halt> {
+        read: impl Fn(std::ops::Range<u64>) -> Result<Vec<T>, Abort>,
+    ) -> Result<Vec<T>, Abort> {
         if count as u64 > len / 3 {
             return self.among(nodes, read(0..len)?, random, count);
         }
@@ -45,7 +45,7 @@ impl Picks {
         mut all: Vec<T>,
         random: &mut Random,
         count: usize,
-    ) -> Result<Vec<T>, Halt> {
+    ) -> Result<Vec<T>, Abort> {
         let len = all.len();
         if self == Self::Repeating && len > 0 {
             nodes.charge(count as u64 * ELEMENT_BYTES)?;

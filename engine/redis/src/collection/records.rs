@@ -3,16 +3,16 @@
 use bytes::Bytes;
 
 use super::{NodeKey, Nodes};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::ranges::{Lookups, Machine, Records};
 use trilith_store::{Error, Runtime, Storage};
 
 impl<S: Storage, R: Runtime, M: Machine> Nodes for Lookups<'_, S, R, M> {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         Ok(self.get(&key.internal_key())?.map(|(bytes, _)| bytes))
     }
 
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort> {
         prefetch_nodes(self, keys, u64::MAX)
     }
 }
@@ -22,7 +22,7 @@ pub(crate) fn prefetch_nodes(
     records: &dyn Records,
     keys: &[NodeKey],
     max_bytes: u64,
-) -> Result<(), Halt> {
+) -> Result<(), Abort> {
     let mut keys = keys
         .iter()
         .map(|key| Bytes::copy_from_slice(&key.internal_key()));
@@ -30,7 +30,7 @@ pub(crate) fn prefetch_nodes(
 }
 
 #[cold]
-pub(super) fn missing(key: NodeKey) -> Halt {
+pub(super) fn missing(key: NodeKey) -> Abort {
     let detail = format!(
         "node {} of collection {} in range {} is missing",
         key.node, key.collection, key.home.range

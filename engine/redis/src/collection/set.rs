@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::map::{Layout, Map};
 use super::run::{Part, order};
 use super::{Collection, Context, End, Nodes, Pager, Picks, Saved, Stored, Type};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 use trilith_store::sorted::sort_cold;
 
@@ -22,7 +22,7 @@ impl Collection for Set {
         Self(Map::new(context))
     }
 
-    fn open(context: Context, stored: Stored) -> Result<Self, Halt> {
+    fn open(context: Context, stored: Stored) -> Result<Self, Abort> {
         Map::open(context, stored, |_| Ok(())).map(Self)
     }
 
@@ -38,7 +38,7 @@ impl Collection for Set {
         self.0.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt> {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
         self.0.save(new_id, |_| {})
     }
 }
@@ -48,12 +48,12 @@ impl Set {
     pub const ORDERED_LEN_MAX: u64 = 512;
 
     /// Whether `member` is there.
-    pub fn contains(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Halt> {
+    pub fn contains(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Abort> {
         self.0.contains(nodes, member)
     }
 
     /// Adds `member`. Returns whether it is new.
-    pub fn insert(&mut self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Halt> {
+    pub fn insert(&mut self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Abort> {
         let is_new = match &mut self.0.layout {
             Layout::Packed(run) => {
                 let span = match run.find(|entry| numeric_order(entry.key.bytes, member).is_ge())? {
@@ -74,7 +74,7 @@ impl Set {
     }
 
     /// Removes `member`. Returns whether it was there.
-    pub fn remove(&mut self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Halt> {
+    pub fn remove(&mut self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Abort> {
         self.0.remove(nodes, "SREM", member)
     }
 
@@ -83,7 +83,7 @@ impl Set {
         &self,
         nodes: &dyn Nodes,
         members: impl IntoIterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.0.prefetch(nodes, members)
     }
 
@@ -93,23 +93,23 @@ impl Set {
         nodes: &dyn Nodes,
         cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<Bytes>), Halt> {
+    ) -> Result<(u64, Vec<Bytes>), Abort> {
         let (cursor, pairs) = self.0.scan(nodes, cursor, count)?;
         Ok((cursor, members(pairs)))
     }
 
     /// Visits the members if the set is packed. Returns whether it is.
-    pub fn visit_packed(&self, mut visit: impl FnMut(&[u8])) -> Result<bool, Halt> {
+    pub fn visit_packed(&self, mut visit: impl FnMut(&[u8])) -> Result<bool, Abort> {
         self.0.visit_packed(|member, _| visit(member))
     }
 
     /// The next page of members, which is empty at the end. `pager` advances only on success.
-    pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Vec<Bytes>, Halt> {
+    pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Vec<Bytes>, Abort> {
         Ok(self.ordered_if_few(members(self.0.page(nodes, pager)?)))
     }
 
     /// All members.
-    pub fn all(&self, nodes: &dyn Nodes) -> Result<Vec<Bytes>, Halt> {
+    pub fn all(&self, nodes: &dyn Nodes) -> Result<Vec<Bytes>, Abort> {
         Ok(self.ordered_if_few(members(self.0.all(nodes)?)))
     }
 
@@ -120,7 +120,7 @@ impl Set {
         random: &mut Random,
         count: usize,
         picks: Picks,
-    ) -> Result<Vec<Bytes>, Halt> {
+    ) -> Result<Vec<Bytes>, Abort> {
         self.0.random(nodes, random, count, picks).map(members)
     }
 

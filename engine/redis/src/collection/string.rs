@@ -11,9 +11,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use trilith_store::abort::Abort;
 use trilith_store::codec::put_varint;
-use trilith_store::halt::Halt;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 use super::buffer::{Buffer, FIRST_BUCKET, read_count};
 use super::{Collection, Context, Damaged, Limits, Nodes, PageByPage, Saved, Stored, Type};
@@ -59,7 +59,7 @@ impl Collection for ByteString {
         Self::of(context, Bytes::new())
     }
 
-    fn open(context: Context, stored: Stored) -> Result<Self, Halt> {
+    fn open(context: Context, stored: Stored) -> Result<Self, Abort> {
         if !stored.is_large {
             return Ok(Self::of(context, stored.bytes));
         }
@@ -70,7 +70,7 @@ impl Collection for ByteString {
         };
         Ok(Self {
             buffer,
-            len: size(VALUE_BYTES_MAX)?,
+            len: size(MAX_VALUE_BYTES)?,
             page_bytes: size(MAX_PAGE_BYTES)?,
             whole: None,
         })
@@ -90,7 +90,7 @@ impl Collection for ByteString {
         self.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt> {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
         match self.whole {
             Some(bytes) => Ok(Saved {
                 record: Some(Stored {
@@ -138,7 +138,7 @@ impl ByteString {
     }
 
     /// Those of the bytes at `range` that it has.
-    pub(crate) fn read(&self, nodes: &dyn Nodes, range: Range<usize>) -> Result<Bytes, Halt> {
+    pub(crate) fn read(&self, nodes: &dyn Nodes, range: Range<usize>) -> Result<Bytes, Abort> {
         let range = range.start.min(self.len)..range.end.min(self.len);
         if let Some(whole) = &self.whole {
             return Ok(whole.slice(range));
@@ -173,7 +173,7 @@ impl ByteString {
     }
 
     /// Takes the first extent off the bytes `left`. It is empty once they are used up.
-    pub(crate) fn page(&self, nodes: &dyn Nodes, left: &mut Range<usize>) -> Result<Bytes, Halt> {
+    pub(crate) fn page(&self, nodes: &dyn Nodes, left: &mut Range<usize>) -> Result<Bytes, Abort> {
         let part = aligned(left.clone(), self.extent_bytes())
             .next()
             .unwrap_or_default();
@@ -188,7 +188,7 @@ impl ByteString {
         nodes: &dyn Nodes,
         range: Range<usize>,
         mut visit: impl FnMut(usize, &[u8]) -> Option<T>,
-    ) -> Result<Option<T>, Halt> {
+    ) -> Result<Option<T>, Abort> {
         let mut loaded = range.start;
         for part in aligned(range.clone(), self.extent_bytes()) {
             // The stretches double, so that an early result reads little and a long search halts only a few times.
@@ -208,7 +208,7 @@ impl ByteString {
         &self,
         nodes: &dyn Nodes,
         offsets: impl Iterator<Item = usize>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.buffer.prefetch(
             nodes,
             offsets.flat_map(|at| [self.extent_at(at), self.page_at(at)]),
@@ -216,7 +216,7 @@ impl ByteString {
     }
 
     /// Pads it with zeros to at least `len` bytes.
-    pub(crate) fn grow(&mut self, nodes: &dyn Nodes, len: usize) -> Result<(), Halt> {
+    pub(crate) fn grow(&mut self, nodes: &dyn Nodes, len: usize) -> Result<(), Abort> {
         match len > self.len {
             true => self.write(nodes, len, &[]),
             false => Ok(()),
@@ -229,7 +229,7 @@ impl ByteString {
         nodes: &dyn Nodes,
         offset: usize,
         bytes: &[u8],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let range = offset..offset + bytes.len();
         let len = self.len.max(range.end);
         if len > self.buffer.limits().max_edited_bytes() && !self.buffer.is_legacy() {
@@ -254,7 +254,12 @@ impl ByteString {
         self.buffer.charge(nodes)
     }
 
-    fn write_extent(&mut self, nodes: &dyn Nodes, offset: usize, bytes: &[u8]) -> Result<(), Halt> {
+    fn write_extent(
+        &mut self,
+        nodes: &dyn Nodes,
+        offset: usize,
+        bytes: &[u8],
+    ) -> Result<(), Abort> {
         let number = self.extent_at(offset);
         let old = self.buffer.find(nodes, number)?;
         if !old.as_ref().is_some_and(Bytes::is_empty) {
@@ -283,7 +288,7 @@ impl ByteString {
     }
 
     /// Loads the extents of a range with one halt, and the pages of those that are split with another.
-    fn prefetch(&self, nodes: &dyn Nodes, range: Range<usize>) -> Result<(), Halt> {
+    fn prefetch(&self, nodes: &dyn Nodes, range: Range<usize>) -> Result<(), Abort> {
         if range.len() <= self.page_bytes {
             return Ok(());
         }

@@ -3,19 +3,19 @@
 use super::keyspace::internal_key;
 use super::state::Stop;
 use super::{Command, Reply, State, compare, dump, expiry, keys, moving, strings, transaction};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// Runs `command` and returns its reply. An error of the command itself is a reply, the same on every replica. A
 /// command or transaction that exceeds its quota has no effect.
 ///
 /// # Errors
 /// Those of the state: the command has to run again, or the store has failed.
-pub fn apply(command: &Command, state: &mut State<'_>) -> Result<Reply, Halt> {
+pub fn apply(command: &Command, state: &mut State<'_>) -> Result<Reply, Abort> {
     state.within_quota(command, |state| step(command, state))
 }
 
 /// Runs a command as part of a unit, which the caller has to undo if the quota is exceeded.
-pub fn step(command: &Command, state: &mut State<'_>) -> Result<Reply, Halt> {
+pub fn step(command: &Command, state: &mut State<'_>) -> Result<Reply, Abort> {
     let (database, command) = command.unwrapped();
     if let Command::Exec(transaction) = command {
         return transaction::exec(transaction, state, &mut step);
@@ -24,14 +24,14 @@ pub fn step(command: &Command, state: &mut State<'_>) -> Result<Reply, Halt> {
     let before = state.begin(command.is_write().then(|| command.spec()).flatten());
     let reply = match run(command, state).inspect_err(|_| state.undo(before)) {
         Ok(reply) | Err(Stop::Reply(reply)) => reply,
-        Err(Stop::Halt(Halt::Cold(mut cold))) => {
+        Err(Stop::Halt(Abort::CacheMiss(mut cold))) => {
             // One halt for each of a thousand keys would run the command a thousand times.
             let others = command
                 .keys()
                 .skip(1)
                 .map(|key| internal_key(state.home(key), key));
             cold.keys.extend(others.map(|key| key.to_vec().into()));
-            return Err(Halt::Cold(cold));
+            return Err(Abort::CacheMiss(cold));
         }
         Err(Stop::Halt(halt)) => return Err(halt),
     };

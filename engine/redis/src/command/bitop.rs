@@ -1,7 +1,7 @@
 //! BITOP: values combined bit by bit.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::sorted::sort_cold;
 
 use super::args::{Args, is};
@@ -155,7 +155,7 @@ fn combine(
     strings: &[ByteString],
     nodes: &dyn Nodes,
     range: std::ops::Range<usize>,
-) -> Result<Vec<u8>, Halt> {
+) -> Result<Vec<u8>, Abort> {
     use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
     let repeated_len = if operation == One { range.len() } else { 0 };
     nodes.charge((range.len() + repeated_len) as u64)?;

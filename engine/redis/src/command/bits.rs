@@ -1,7 +1,7 @@
 //! Commands on the bits of a value, the highest bit of the first byte first.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::args::Args;
 use super::number::parse_integer;
@@ -10,7 +10,7 @@ use super::substring::{is_reversed, stretch};
 use super::{Reply, State};
 use crate::collection::{ByteString, Collection, Nodes};
 use trilith_store::Result;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 /// A part of a value. Negative positions count from the end.
 #[derive(Clone, Copy)]
@@ -51,7 +51,7 @@ pub(super) fn parse_offset(word: &[u8], width: Option<u8>) -> Result<u64, Reply>
     let last = |offset: u64| offset + u64::from(width.unwrap_or(1)) - 1;
     let offset = offset.and_then(|offset| u64::try_from(offset).ok());
     offset
-        .filter(|&offset| last(offset) / 8 < VALUE_BYTES_MAX as u64)
+        .filter(|&offset| last(offset) / 8 < MAX_VALUE_BYTES as u64)
         .ok_or(BAD_OFFSET)
 }
 
@@ -163,7 +163,7 @@ fn place(number: u64) -> Reply {
 }
 
 /// The byte that has a bit, if the string is that long.
-fn byte_of(string: &ByteString, nodes: &dyn Nodes, offset: u64) -> Result<Option<u8>, Halt> {
+fn byte_of(string: &ByteString, nodes: &dyn Nodes, offset: u64) -> Result<Option<u8>, Abort> {
     Ok(string
         .read(nodes, bytes_of(offset, offset))?
         .first()
@@ -196,7 +196,7 @@ pub(super) fn setbit(
     Ok(Reply::Int(was_on.into()))
 }
 
-fn count(string: &ByteString, nodes: &dyn Nodes, within: Stretch) -> Result<u64, Halt> {
+fn count(string: &ByteString, nodes: &dyn Nodes, within: Stretch) -> Result<u64, Abort> {
     let ones = |bytes: &[u8]| {
         bytes
             .iter()
@@ -223,7 +223,7 @@ fn find(
     nodes: &dyn Nodes,
     is_on: bool,
     within: Stretch,
-) -> Result<Option<u64>, Halt> {
+) -> Result<Option<u64>, Abort> {
     let Some((first, last)) = within.of(string.size()) else {
         return Ok(None);
     };

@@ -13,8 +13,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
-use trilith_store::halt::Halt;
 
 use super::number::parse_integer;
 use super::spec::Growth;
@@ -133,7 +133,7 @@ impl Stamp {
     }
 
     /// Whether the value with this id has this stamp.
-    pub fn is_on(self, nodes: &dyn Nodes, home: Home, collection: u64) -> Result<bool, Halt> {
+    pub fn is_on(self, nodes: &dyn Nodes, home: Home, collection: u64) -> Result<bool, Abort> {
         let node = nodes.find(NodeKey {
             home,
             collection,

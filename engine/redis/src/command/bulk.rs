@@ -11,10 +11,10 @@ use crate::collection::{
     NodeWrites, Nodes, Page, Saved, Set, SortedSet, Stored, Stream, Type,
 };
 use bytes::Bytes;
+use trilith_store::abort::Abort;
 use trilith_store::db::Meta;
-use trilith_store::halt::Halt;
 use trilith_store::random::Random;
-use trilith_store::ranges::{Action, Counts};
+use trilith_store::ranges::{Counts, WriteOp};
 
 /// Receives records, in no particular order.
 pub type Emit<'a> = &'a mut dyn FnMut(&[u8], &[u8], Meta);
@@ -34,11 +34,11 @@ pub struct BulkEncoder {
 struct Unwritten;
 
 impl Nodes for Unwritten {
-    fn find(&self, _: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find(&self, _: NodeKey) -> Result<Option<Bytes>, Abort> {
         Ok(None)
     }
 
-    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Abort> {
         Ok(())
     }
 }
@@ -54,17 +54,17 @@ struct Loaded {
 /// A new collection of any type.
 trait Growing: Send + Sync {
     /// Returns its size afterwards.
-    fn add(&mut self, page: &Page) -> Result<u64, Halt>;
+    fn add(&mut self, page: &Page) -> Result<u64, Abort>;
 
-    fn finish(self: Box<Self>, last_id: &mut u64) -> Result<(Type, Saved), Halt>;
+    fn finish(self: Box<Self>, last_id: &mut u64) -> Result<(Type, Saved), Abort>;
 }
 
 impl<C: Fill + Send + Sync> Growing for C {
-    fn add(&mut self, page: &Page) -> Result<u64, Halt> {
+    fn add(&mut self, page: &Page) -> Result<u64, Abort> {
         self.fill(&NoNodes, page).map(|_| self.bytes())
     }
 
-    fn finish(self: Box<Self>, last_id: &mut u64) -> Result<(Type, Saved), Halt> {
+    fn finish(self: Box<Self>, last_id: &mut u64) -> Result<(Type, Saved), Abort> {
         let saved = self.save(&mut || {
             *last_id += 1;
             Ok(*last_id)
@@ -92,7 +92,7 @@ impl BulkEncoder {
         value: &[u8],
         deadline_ms: u64,
         emit: Emit<'_>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if value.len() > Limits::default().max_whole_bytes() {
             let mut string = ByteString::of(Context::default(), Bytes::copy_from_slice(value));
             string.chunk();
@@ -104,7 +104,7 @@ impl BulkEncoder {
             key,
             value,
             Meta {
-                of: Type::String.stored(false),
+                value_type: Type::String.stored(false),
                 deadline_ms,
             },
             emit,
@@ -118,7 +118,7 @@ impl BulkEncoder {
         (database, key): (u8, &[u8]),
         part: Bytes,
         emit: Emit<'_>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let home = self.mode.home_of(database, key);
         let string = self.string.get_or_insert_with(|| {
             let last_id = &mut self.ranges[usize::from(home.range)].census.last_id;
@@ -137,7 +137,7 @@ impl BulkEncoder {
     }
 
     /// Adds a piece to the open collection, or opens one. Returns its size.
-    pub fn add_piece(&mut self, piece: Piece) -> Result<u64, Halt> {
+    pub fn add_piece(&mut self, piece: Piece) -> Result<u64, Abort> {
         let open = self.open.get_or_insert_with(|| {
             let context = Context {
                 seed: self.random.next(),
@@ -160,7 +160,7 @@ impl BulkEncoder {
         (database, key): (u8, &[u8]),
         deadline_ms: u64,
         emit: Emit<'_>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let home = self.mode.home_of(database, key);
         let (of, record) = match self.open.take() {
             Some(open) => {
@@ -209,7 +209,7 @@ impl BulkEncoder {
     pub fn discard(&mut self, internal_key: &[u8], value: &[u8], meta: Meta) {
         let record = Stored {
             bytes: Bytes::copy_from_slice(value),
-            is_large: matches!(Type::of(meta.of), Ok((_, true))),
+            is_large: matches!(Type::of(meta.value_type), Ok((_, true))),
         };
         if let Some(((home, loaded), id)) = self.range_of(internal_key).zip(record.id()) {
             loaded.garbage.push(garbage_key(home, id));
@@ -232,10 +232,10 @@ impl BulkEncoder {
             .zip(self.ranges)
             .filter(|(_, loaded)| loaded.counts.keys > 0);
         ranges.map(|(range, loaded)| {
-            let put = |value| Action::Put(value, Meta::default());
+            let put = |value| WriteOp::Put(value, Meta::default());
             // An entry without a write would not change the counts.
             let census = match loaded.census == Census::default() {
-                true => Action::Delete,
+                true => WriteOp::Delete,
                 false => put(loaded.census.encode()),
             };
             let notes = loaded

@@ -105,7 +105,7 @@ impl Census {
     /// The counts of each database, if the range has `all` together.
     pub fn databases(&self, all: Counts) -> Databases {
         let mut counts = self.counts;
-        counts[0] = self.counts.into_iter().fold(all, Counts::less);
+        counts[0] = self.counts.into_iter().fold(all, Counts::minus);
         counts
     }
 }

@@ -10,9 +10,9 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+use trilith_store::abort::Abort;
 use trilith_store::db::Meta;
-use trilith_store::halt::Halt;
-use trilith_store::ranges::{Action, Changes, Records};
+use trilith_store::ranges::{Changes, Records, WriteOp};
 use trilith_store::sorted::SortedMap;
 
 use super::keyspace::{DATABASES, keys_of, split_key};
@@ -32,9 +32,9 @@ pub fn key_size(internal_key: &[u8], len: u64, deadline_ms: u64) -> u64 {
 ///
 /// # Errors
 /// Those of `records`.
-pub fn stored_size(records: &dyn Records, internal_key: &[u8]) -> Result<u64, Halt> {
+pub fn stored_size(records: &dyn Records, internal_key: &[u8]) -> Result<u64, Abort> {
     match records.value_len(internal_key)? {
-        Some((_, meta)) if Type::of(meta.of)?.1 => {
+        Some((_, meta)) if Type::of(meta.value_type)?.1 => {
             let header = records.get(internal_key)?;
             header.map_or(Ok(0), |(bytes, meta)| {
                 record_size(internal_key, bytes, meta)
@@ -46,8 +46,8 @@ pub fn stored_size(records: &dyn Records, internal_key: &[u8]) -> Result<u64, Ha
     }
 }
 
-fn record_size(internal_key: &[u8], bytes: bytes::Bytes, meta: Meta) -> Result<u64, Halt> {
-    let (_, is_large) = Type::of(meta.of)?;
+fn record_size(internal_key: &[u8], bytes: bytes::Bytes, meta: Meta) -> Result<u64, Abort> {
+    let (_, is_large) = Type::of(meta.value_type)?;
     Ok(key_size(
         internal_key,
         Stored { bytes, is_large }.total_bytes(),
@@ -78,10 +78,10 @@ impl SizeChange {
         range: u16,
         below: &dyn Records,
         changes: &Changes,
-        writes: &mut dyn Iterator<Item = (&[u8], &Action)>,
-    ) -> Result<Self, Halt> {
+        writes: &mut dyn Iterator<Item = (&[u8], &WriteOp)>,
+    ) -> Result<Self, Abort> {
         let mut databases = Sizes::default();
-        for (start, end) in changes.cleared() {
+        for (start, end) in changes.deleted_ranges() {
             for (database, size) in (0..).zip(&mut databases) {
                 size.is_cleared |= (start..end).contains(&&keys_of(Home { range, database }).0[..]);
             }
@@ -91,12 +91,12 @@ impl SizeChange {
                 continue;
             };
             let size = &mut databases[usize::from(database)];
-            if let Action::Put(bytes, meta) = action {
+            if let WriteOp::Put(bytes, meta) = action {
                 size.bytes += record_size(place, bytes.clone(), *meta)? as i64;
             }
             if !size.is_cleared {
                 let before = stored_size(below, place);
-                if let Err(Halt::Cold(_)) = before {
+                if let Err(Abort::CacheMiss(_)) = before {
                     // A halt for each key would take quadratic time.
                     let rest = writes
                         .map(|(place, _)| place)

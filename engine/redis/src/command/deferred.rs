@@ -3,7 +3,7 @@
 //! A read of keys that the transaction has not written so far has the same reply on the state before it, which the host
 //! pins. So any number of such reads takes the memory of one page.
 
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::{Command, Meta, Pager, Paging, Reply, Scope, Shape, State};
 
@@ -28,12 +28,12 @@ pub(super) fn should_defer(command: &Command, state: &State<'_>) -> bool {
 }
 
 /// Leaves a read to the host, and returns the placeholder for its reply.
-pub(super) fn defer(command: &Command, state: &mut State<'_>) -> Result<Reply, Halt> {
+pub(super) fn defer(command: &Command, state: &mut State<'_>) -> Result<Reply, Abort> {
     state.select(command.unwrapped().0);
     // The host has to know now whether the reply depends on a deadline. Loading cold keys for that would fill memory.
     for key in command.keys() {
         match state.meta(key) {
-            Err(Halt::Cold(_))
+            Err(Abort::CacheMiss(_))
             | Ok(Some(Meta {
                 has_field_deadlines: true,
                 ..

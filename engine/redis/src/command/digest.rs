@@ -1,7 +1,7 @@
 //! DIGEST: the 64-bit XXH3 hash of a string, in hexadecimal.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::{ReadPage, Reply, Shape, State, Stop, long};
@@ -27,7 +27,7 @@ pub(super) fn digest(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     )
 }
 
-pub(super) fn digest_of(string: &ByteString, nodes: &dyn Nodes) -> Result<String, Halt> {
+pub(super) fn digest_of(string: &ByteString, nodes: &dyn Nodes) -> Result<String, Abort> {
     let mut hasher = Xxh3Default::new();
     string.search(nodes, 0..string.size(), |_, part| {
         hasher.update(part);

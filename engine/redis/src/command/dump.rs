@@ -20,7 +20,7 @@ use crate::collection::{
     Context, Dump, Limits, LiveFields, PageByPage, Pager, Stored, dump_fields,
 };
 use trilith_store::Result;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 const TOO_LARGE: Reply = Reply::error(
     "ERR value exceeds the 512 MiB limit of DUMP and RESTORE; transfer it with `trilith backup` and `trilith import`",
@@ -193,7 +193,7 @@ pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
         ..Context::default()
     };
     let mut dump = Dump::open(of, context, Stored { bytes, is_large })?;
-    if dump.bytes() > VALUE_BYTES_MAX as u64 {
+    if dump.bytes() > MAX_VALUE_BYTES as u64 {
         return Ok(TOO_LARGE);
     }
     if of == Type::String {
@@ -219,7 +219,7 @@ fn dump_live_fields(hash: &LiveFields, state: &State<'_>) -> Result<Reply, Stop>
         fields.extend(page);
     }
     let out = dump_fields(&fields, &mut Strings::new(true));
-    if out.len() > VALUE_BYTES_MAX {
+    if out.len() > MAX_VALUE_BYTES {
         return Ok(TOO_LARGE);
     }
     let version = dump_version(out[0]);

@@ -24,7 +24,7 @@ use super::payload::EFFECTS;
 use super::{Author, Commands, SEMANTICS_0_3, State, Tally, events};
 use trilith_store::codec::{Decoder, put_bytes, put_signed, put_varint};
 use trilith_store::db::Meta;
-use trilith_store::ranges::{Action, Changes, Counts, Machine as _};
+use trilith_store::ranges::{Changes, Counts, Machine as _, WriteOp};
 use trilith_store::record::ValueType;
 use trilith_store::sorted::SortedMap;
 
@@ -106,7 +106,7 @@ pub fn no_effects_payload() -> Bytes {
 
 /// The payload that completes a [bulk load](super::bulk) of a range. Any of its keys may be due.
 pub(super) fn load_payload(
-    writes: impl Iterator<Item = (Vec<u8>, Action)>,
+    writes: impl Iterator<Item = (Vec<u8>, WriteOp)>,
     counts: Counts,
 ) -> Bytes {
     let mut out = vec![EFFECTS];
@@ -123,21 +123,21 @@ fn put_part(out: &mut Vec<u8>, counts: Counts, commands: &[u8]) {
     put_bytes(out, commands);
 }
 
-fn put_write(out: &mut Vec<u8>, key: &[u8], action: &Action) {
+fn put_write(out: &mut Vec<u8>, key: &[u8], action: &WriteOp) {
     out.push(match action {
-        Action::Delete => DELETE,
-        Action::Put(..) => PUT,
-        Action::DeleteUpto(_) => DELETE_UPTO,
+        WriteOp::Delete => DELETE,
+        WriteOp::Put(..) => PUT,
+        WriteOp::DeleteRange(_) => DELETE_UPTO,
     });
     put_bytes(out, key);
     match action {
-        Action::Delete => {}
-        Action::Put(value, meta) => {
-            out.push(meta.of.number());
+        WriteOp::Delete => {}
+        WriteOp::Put(value, meta) => {
+            out.push(meta.value_type.number());
             put_varint(out, meta.deadline_ms);
             put_bytes(out, value);
         }
-        Action::DeleteUpto(end) => put_bytes(out, end),
+        WriteOp::DeleteRange(end) => put_bytes(out, end),
     }
 }
 
@@ -151,18 +151,18 @@ pub(super) fn read(
     let (mut from, mut tally) = (Decoder::new(effects), Tally::default());
     while let Some(kind) = from.u8() {
         match kind {
-            DELETE => changes.push(from.bytes()?, Action::Delete),
+            DELETE => changes.push(from.bytes()?, WriteOp::Delete),
             PUT => {
                 let key = from.bytes()?;
                 let meta = Meta {
-                    of: ValueType::new(from.u8()?)?,
+                    value_type: ValueType::new(from.u8()?)?,
                     deadline_ms: from.varint()?,
                 };
-                changes.push(key, Action::Put(payload.slice_ref(from.bytes()?), meta));
+                changes.push(key, WriteOp::Put(payload.slice_ref(from.bytes()?), meta));
             }
             DELETE_UPTO => changes.push(
                 from.bytes()?,
-                Action::DeleteUpto(payload.slice_ref(from.bytes()?)),
+                WriteOp::DeleteRange(payload.slice_ref(from.bytes()?)),
             ),
             PART => {
                 let counts = &mut changes.part(range, 0).counts;

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use trilith_store::abort::Abort;
 use trilith_store::db::Meta;
-use trilith_store::halt::Halt;
-use trilith_store::ranges::{Action, Changes, Records};
+use trilith_store::ranges::{Changes, Records, WriteOp};
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 use super::keyspace::{DATABASES, keys_of, split_field_deadline, split_key};
@@ -29,7 +29,7 @@ pub(super) struct CountChange {
 }
 
 fn has_field_deadlines(meta: &Meta) -> bool {
-    Type::has_field_deadlines(meta.of)
+    Type::has_field_deadlines(meta.value_type)
 }
 
 impl CountChange {
@@ -38,17 +38,17 @@ impl CountChange {
         range: u16,
         below: &dyn Records,
         changes: &Changes,
-    ) -> Result<Option<Box<Self>>, Halt> {
+    ) -> Result<Option<Box<Self>>, Abort> {
         let moved = (changes.writes()).filter_map(|(place, _)| split_field_deadline(place));
-        let hashes = SortedSet::of(moved.collect());
-        if hashes.is_empty() && !changes.clears() {
+        let hashes = SortedSet::from_vec(moved.collect());
+        if hashes.is_empty() && !changes.has_range_deletes() {
             return Ok(None);
         }
         let mut change = Self {
             range,
             ..Self::default()
         };
-        for (start, end) in changes.cleared() {
+        for (start, end) in changes.deleted_ranges() {
             for (database, is_cleared) in (0..).zip(&mut change.is_cleared) {
                 *is_cleared |= (start..end).contains(&&keys_of(Home { range, database }).0[..]);
             }
@@ -56,12 +56,12 @@ impl CountChange {
         // A later write to a key replaces an earlier one.
         let mut expires_after = BTreeMap::<&[u8], _>::new();
         for (place, action) in changes.writes() {
-            if let Action::DeleteUpto(end) = action {
+            if let WriteOp::DeleteRange(end) = action {
                 for (key, after) in &mut expires_after {
                     Option::take_if(after, |_| (place..&end[..]).contains(key));
                 }
             } else if let Some(hash) = split_key(place).filter(|hash| hashes.contains(hash)) {
-                let expires = matches!(action, Action::Put(_, meta) if has_field_deadlines(meta));
+                let expires = matches!(action, WriteOp::Put(_, meta) if has_field_deadlines(meta));
                 expires_after.insert(place, Some((usize::from(hash.0), expires)));
             }
         }

@@ -6,7 +6,7 @@ use super::args::Args;
 use super::state::{Meta, Stop};
 use super::{Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State};
 use trilith_store::Result;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// Room for the entry's time on top of the longest relative time, some 35,000 years: the sum is certain to fit when the
 /// command is parsed, so it cannot fail when it is applied.
@@ -195,7 +195,11 @@ impl ExpireCondition {
 }
 
 /// Gives an existing key another deadline; one that has passed removes the key.
-pub(super) fn set_deadline(key: &Bytes, expiry: Expiry, state: &mut State<'_>) -> Result<(), Halt> {
+pub(super) fn set_deadline(
+    key: &Bytes,
+    expiry: Expiry,
+    state: &mut State<'_>,
+) -> Result<(), Abort> {
     let deadline_ms = match expiry {
         Expiry::Keep => return Ok(()),
         Expiry::Clear => 0,

@@ -6,7 +6,7 @@ use super::{
     Command, Commands, Placeholder, Quota, Reply, Volatile, events, split_deadline, split_garbage,
 };
 use trilith_store::db::{Content, Entry};
-use trilith_store::ranges::{Action, Applicable, Changes, Machine};
+use trilith_store::ranges::{ApplyInput, Changes, Machine, WriteOp};
 
 /// The bytes of every record, in the order of their keys.
 pub fn records(keyspace: &mut Volatile) -> Vec<&mut Bytes> {
@@ -40,7 +40,7 @@ pub fn apply_entry(keyspace: &mut Volatile, range: u16, payload: Bytes, time_ms:
         seed: 1,
         content: Content::Command(payload),
     };
-    let next = Applicable {
+    let next = ApplyInput {
         entry: &entry,
         range: range.into(),
         is_archived: true,
@@ -55,7 +55,7 @@ pub fn apply_entry(keyspace: &mut Volatile, range: u16, payload: Bytes, time_ms:
     events::decode(&changes.events).for_each(drop);
     for (key, action) in changes.writes() {
         split_deadline(key);
-        if let Action::Put(value, _) = action {
+        if let WriteOp::Put(value, _) = action {
             split_garbage(key, value);
         }
     }

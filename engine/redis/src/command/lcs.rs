@@ -7,7 +7,7 @@ use super::state::Stop;
 use super::{Reply, State};
 use crate::collection::Type;
 use trilith_store::Result;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 /// The form of LCS's answer.
 #[derive(Clone, Copy)]
@@ -127,7 +127,7 @@ impl Table {
     fn of(one: &[u8], other: &[u8], state: &State<'_>) -> Result<Option<Self>, Stop> {
         let width = other.len() + 1;
         let size = width.saturating_mul(one.len() + 1);
-        if size > VALUE_BYTES_MAX / size_of::<u32>() {
+        if size > MAX_VALUE_BYTES / size_of::<u32>() {
             return Ok(None);
         }
         state.reserve(size * size_of::<u32>())?;

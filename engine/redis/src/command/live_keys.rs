@@ -67,7 +67,7 @@ impl<'a, S: Storage, R: Runtime> KeySnapshot<'a, S, R> {
             let Some(meta) = found.filter(|meta| is_alive(meta.deadline_ms, now_ms)) else {
                 return Ok(false);
             };
-            if Type::has_field_deadlines(meta.of)
+            if Type::has_field_deadlines(meta.value_type)
                 && let Some((bytes, meta)) = records.get(place)?
             {
                 let last = Value::stored(bytes, meta)?.last_field_deadline(home, records)?;

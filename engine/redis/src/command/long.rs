@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{DeferredReads, Reply, State, Stop};
 use crate::collection::{ByteString, Nodes};
 use crate::frame;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::task::Task;
 use trilith_store::{MaybeSend, MaybeSync, Result};
 
@@ -64,9 +64,9 @@ pub enum Shape {
 }
 
 /// Reads the next page, which is empty at the end. If it halts, the same page is read again.
-pub trait ReadPage: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend {}
+pub trait ReadPage: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Abort> + MaybeSend {}
 
-impl<F: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend> ReadPage for F {}
+impl<F: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Abort> + MaybeSend> ReadPage for F {}
 
 /// What the host has to read from the pinned state.
 pub enum Pager {
@@ -80,7 +80,7 @@ pub(super) fn reply(
     state: &mut State<'_>,
     shape: Shape,
     len: u64,
-    mut pager: impl FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + Send + 'static,
+    mut pager: impl FnMut(&dyn Nodes) -> Result<Vec<Reply>, Abort> + Send + 'static,
 ) -> Result<Reply, Stop> {
     let is_long = state.scope.paging == Paging::IfLong && len > WHOLE_MAX;
     let (mut all, mut bytes, max_bytes) = (Vec::new(), 0, max_whole_bytes(state));
@@ -231,8 +231,8 @@ pub(super) fn encoded(
     state: &State<'_>,
     shape: Shape,
     len: u64,
-    visit: impl FnOnce(&mut dyn FnMut(&[u8])) -> Result<bool, Halt>,
-) -> Result<Option<Reply>, Halt> {
+    visit: impl FnOnce(&mut dyn FnMut(&[u8])) -> Result<bool, Abort>,
+) -> Result<Option<Reply>, Abort> {
     debug_assert_ne!(
         shape,
         Shape::Pairs,

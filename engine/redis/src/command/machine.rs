@@ -20,9 +20,9 @@ use super::{
 };
 use crate::collection::Home;
 use crate::slot::RANGE_COUNT;
+use trilith_store::abort::Abort;
 use trilith_store::db::Entry;
-use trilith_store::halt::Halt;
-use trilith_store::ranges::{Applicable, Changes, Counts, Machine, Records};
+use trilith_store::ranges::{ApplyInput, Changes, Counts, Machine, Records};
 use trilith_store::sorted::SortedSet;
 
 /// Runs commands, and counts the keys: exactly, as every write knows what it replaces.
@@ -47,7 +47,7 @@ pub struct Commands {
     votes_alone: Option<VotesAlone>,
 }
 
-/// See [`Machine::commits_alone`].
+/// See [`Machine::is_sole_voter`].
 pub(crate) type VotesAlone = fn(node: u64, incarnation: u128, configuration: &[u8]) -> bool;
 
 /// What an entry changes in the machine itself.
@@ -162,7 +162,7 @@ impl Commands {
 
     /// Whether a range is [plain](Census::is_plain). Only then may a write be blind: it would leave behind the nodes or the
     /// field deadline of what it replaces.
-    fn is_plain(&self, range: u16, below: &impl Records) -> Result<bool, Halt> {
+    fn is_plain(&self, range: u16, below: &impl Records) -> Result<bool, Abort> {
         if self.plain.lock().contains(&range) {
             return Ok(true);
         }
@@ -182,11 +182,11 @@ impl Machine for Commands {
 
     fn apply(
         &self,
-        next: Applicable<'_>,
+        next: ApplyInput<'_>,
         pipeline: Option<&Pipeline>,
         below: &impl Records,
         changes: &mut Changes,
-    ) -> Result<(Reply, Tally), Halt> {
+    ) -> Result<(Reply, Tally), Abort> {
         let entry = next.entry;
         let range = u16::try_from(next.range).map_err(|_| malformed())?;
         let parsed = pipeline.and_then(|pipeline| pipeline.parsed(entry.payload().len()));
@@ -267,12 +267,16 @@ impl Machine for Commands {
     }
 
     #[inline]
-    fn answer(pipeline: &mut Pipeline, reply: Option<Reply>, state: Option<&impl Records>) -> bool {
+    fn deliver_reply(
+        pipeline: &mut Pipeline,
+        reply: Option<Reply>,
+        state: Option<&impl Records>,
+    ) -> bool {
         pipeline.answer(reply, state.map(|state| state as &dyn Records))
     }
 
     #[inline]
-    fn applied(&self, tally: Tally, change: Counts) {
+    fn on_applied(&self, tally: Tally, change: Counts) {
         // Most writes change none of these, and an atomic update costs more than the test.
         if change != Counts::default() {
             self.keys.fetch_add(change.keys, Relaxed);
@@ -299,12 +303,12 @@ impl Machine for Commands {
         }
     }
 
-    fn is_watched(&self) -> bool {
+    fn has_listeners(&self) -> bool {
         self.watchers()
             .any(|watcher| watcher.is_on() || watcher.wants_messages())
     }
 
-    fn watched(&self, events: &[u8]) {
+    fn notify_listeners(&self, events: &[u8]) {
         let has_messages = self.has_messages.load(Relaxed);
         self.has_messages.store(false, Relaxed);
         for watcher in self.watchers() {
@@ -327,7 +331,7 @@ impl Machine for Commands {
         }
     }
 
-    fn replaced(&self, range: u32) {
+    fn on_replaced(&self, range: u32) {
         if let Ok(range) = range.try_into() {
             self.data_size.forget(range);
             self.expiring_hashes.forget(range);
@@ -342,7 +346,7 @@ impl Machine for Commands {
         }
     }
 
-    fn commits_alone(
+    fn is_sole_voter(
         &self,
         range: u32,
         node: u64,
@@ -364,7 +368,7 @@ impl Machine for Commands {
         split_key(place).is_some()
     }
 
-    fn recount(&self, change: Counts) {
+    fn adjust_counts(&self, change: Counts) {
         self.keys.fetch_add(change.keys, Relaxed);
         self.with_deadline.fetch_add(change.with_deadline, Relaxed);
         // The new keys may expire at any time.
@@ -376,14 +380,14 @@ impl Machine for Commands {
 ///
 /// # Errors
 /// Those of the state.
-pub fn read_ahead_of_upkeep(payload: &Bytes, state: &mut State<'_>) -> Result<(), Halt> {
+pub fn read_ahead_of_upkeep(payload: &Bytes, state: &mut State<'_>) -> Result<(), Abort> {
     let range = state.scope.ranges.start;
     run(&Payload::decode_known(payload, None)?, range, state).map(drop)
 }
 
 /// Runs a payload that depends on the state. Upkeep answers how much it has removed.
 #[inline]
-fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply, Halt> {
+fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply, Abort> {
     let mut removed = 0;
     match payload {
         Payload::Command { command, .. } => return apply(command, state),

@@ -155,4 +155,4 @@ pub use waits::{Source, Wait};
 /// The longest key that a command may name, in bytes. Less than a record's: the store puts the range in
 /// front, and in one of its entries the deadline too.
 pub const KEY_BYTES_MAX: usize =
-    trilith_store::record::KEY_BYTES_MAX - keyspace::DEADLINE_PREFIX_BYTES;
+    trilith_store::record::MAX_KEY_BYTES - keyspace::DEADLINE_PREFIX_BYTES;

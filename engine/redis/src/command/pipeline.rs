@@ -88,7 +88,7 @@ impl Pipeline {
         self.next().filter(|_| payload_len < MAX_SHARED_BYTES)
     }
 
-    /// See [`Machine::answer`](trilith_store::ranges::Machine::answer).
+    /// See [`Machine::deliver_reply`](trilith_store::ranges::Machine::deliver_reply).
     #[inline]
     pub(super) fn answer(&mut self, reply: Option<Reply>, mut state: Option<&dyn Records>) -> bool {
         self.answers
@@ -147,7 +147,8 @@ impl Pipeline {
         match found.ok()? {
             None => self.add_read(Reply::Null, 0, 1),
             Some((value, meta))
-                if meta.of == Type::String.stored(false) && is_alive(meta.deadline_ms, time_ms) =>
+                if meta.value_type == Type::String.stored(false)
+                    && is_alive(meta.deadline_ms, time_ms) =>
             {
                 self.add_read(Reply::Bulk(value), 1, 0);
             }

@@ -15,9 +15,9 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use super::keyspace::is_node;
 use super::payload::malformed;
 use super::{Value, is_alive};
+use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::db::Meta;
-use trilith_store::halt::Halt;
 use trilith_store::ranges::{Counts, Records};
 
 /// How much of a record was read. Each includes those before it.
@@ -52,10 +52,19 @@ pub struct ReadSet<'a> {
 
 /// A hash of a record, and of whether it has expired.
 fn mark(record: Option<(&[u8], Meta)>, now_ms: u64) -> u128 {
-    record.map_or(0, |(value, Meta { of, deadline_ms })| {
-        let state = of.number() << 1 | u8::from(is_alive(deadline_ms, now_ms));
-        xxh3_128_with_seed(value, state.into()) ^ u128::from(deadline_ms)
-    })
+    record.map_or(
+        0,
+        |(
+            value,
+            Meta {
+                value_type: of,
+                deadline_ms,
+            },
+        )| {
+            let state = of.number() << 1 | u8::from(is_alive(deadline_ms, now_ms));
+            xxh3_128_with_seed(value, state.into()) ^ u128::from(deadline_ms)
+        },
+    )
 }
 
 fn mark_of_value(found: Option<&(Bytes, Meta)>, now_ms: u64) -> u128 {
@@ -109,7 +118,7 @@ impl<'a> ReadSet<'a> {
 }
 
 /// Whether everything in an encoded read set is the same in these records at this time.
-pub fn read_set_holds(read_set: &[u8], records: &dyn Records, now_ms: u64) -> Result<bool, Halt> {
+pub fn read_set_holds(read_set: &[u8], records: &dyn Records, now_ms: u64) -> Result<bool, Abort> {
     let mut from = Decoder::new(read_set);
     while !from.is_empty() {
         let ((key, extent), before) = from
@@ -133,7 +142,7 @@ pub fn read_set_holds(read_set: &[u8], records: &dyn Records, now_ms: u64) -> Re
 }
 
 impl Records for ReadSet<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
+    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort> {
         let found = self.below.get(key)?;
         // No node changes without its collection's header, which was read before it.
         if !is_node(key) {
@@ -143,13 +152,13 @@ impl Records for ReadSet<'_> {
         Ok(found)
     }
 
-    fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+    fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Abort> {
         let found = self.below.meta(key)?;
         self.record(key, Extent::Meta, mark_of_meta(found, self.now_ms));
         Ok(found)
     }
 
-    fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Halt> {
+    fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Abort> {
         if !self.marks_lengths {
             return Ok(self
                 .get(key)?
@@ -161,11 +170,11 @@ impl Records for ReadSet<'_> {
     }
 
     /// Not noted: scripts in a cluster may not run commands about all keys.
-    fn counts(&self, range: u32) -> Result<Counts, Halt> {
+    fn counts(&self, range: u32) -> Result<Counts, Abort> {
         self.below.counts(range)
     }
 
-    fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Halt> {
+    fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Abort> {
         self.below.prefetch(keys, max_bytes)
     }
 }

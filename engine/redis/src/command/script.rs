@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::transaction::is_unchanged;
 use super::{Command, Paging, Quota, Reply, STORAGE_FULL, State, Watched, step};
 use crate::Mode;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::task::Task;
 use trilith_store::{MaybeSend, MaybeSync};
 
@@ -75,15 +75,15 @@ pub trait Script: fmt::Debug + MaybeSend + MaybeSync {
 #[derive(Debug)]
 pub enum Interrupt {
     /// A command has halted.
-    Halt(Halt),
+    Halt(Abort),
     /// It takes too long for a thread that serves clients, and is to run again on one of its own.
     Slow,
     /// It was killed, or has passed a limit. This is the reply, also of a transaction around it.
     Abort(Reply),
 }
 
-impl From<Halt> for Interrupt {
-    fn from(halt: Halt) -> Self {
+impl From<Abort> for Interrupt {
+    fn from(halt: Abort) -> Self {
         Self::Halt(halt)
     }
 }
@@ -257,12 +257,12 @@ impl<'a, 'b> Calls<'a, 'b> {
     }
 
     /// Stops a script that has exceeded its quota, or its share of it.
-    fn checked<T>(&self, ended: Result<T, Halt>) -> Result<T, Interrupt> {
+    fn checked<T>(&self, ended: Result<T, Abort>) -> Result<T, Interrupt> {
         match ended {
-            Err(Halt::OverQuota) if self.may_take_long() => {
+            Err(Abort::OverQuota) if self.may_take_long() => {
                 Err(Interrupt::Abort(self.state.scope.bounds.quota.refusal()))
             }
-            Err(Halt::OverQuota) => Err(Interrupt::Slow),
+            Err(Abort::OverQuota) => Err(Interrupt::Slow),
             Ok(_) if !self.state.pagers.is_empty() => Err(Interrupt::Slow),
             Ok(_) if !self.may_take_long() && self.holds_over(SHARED_QUOTA_PARTS) => {
                 Err(Interrupt::Slow)

@@ -4,7 +4,7 @@
 //! The host runs the search on a pinned state, without holding back writes, and then runs everything again with the result.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::WrittenNodes;
 use crate::collection::{FieldSearch, Home, Nodes, PersistentFields};
@@ -51,7 +51,7 @@ impl Search {
     }
 
     /// Takes one bounded step on the state that the command has read. Returns the result after the last.
-    pub fn step(&mut self, stored: &dyn Nodes) -> Result<Option<SearchResult>, Halt> {
+    pub fn step(&mut self, stored: &dyn Nodes) -> Result<Option<SearchResult>, Abort> {
         let found = self.fields.step(&self.written.over(stored))?;
         Ok(found.map(|fields| SearchResult {
             hash: self.hash,

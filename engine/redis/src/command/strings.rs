@@ -10,7 +10,7 @@ use super::number::{format_integer, parse_integer};
 use super::state::{Stop, string};
 use super::{Command, Condition, Expiry, Reply, Set, State, Type, Value, long};
 use trilith_store::Result;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 /// The value would become too long.
 pub(super) const TOO_LONG: Reply =
@@ -274,7 +274,7 @@ pub(super) fn append((key, tail): (&Bytes, &Bytes), state: &mut State<'_>) -> Re
         return Ok(length(tail.len()));
     }
     let len = string.size() + tail.len();
-    if len > VALUE_BYTES_MAX {
+    if len > MAX_VALUE_BYTES {
         return Ok(TOO_LONG);
     }
     if tail.is_empty() {

@@ -8,7 +8,7 @@ use super::strings::{TOO_LONG, length};
 use super::{Reply, State, long};
 use crate::collection::Collection;
 use trilith_store::Result;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 /// Reads the key, and the first and the last position.
 pub(super) fn read_getrange(args: &mut Args<'_>) -> Result<(Bytes, i64, i64), Reply> {
@@ -59,7 +59,7 @@ pub(super) fn setrange(
     }
     let offset = usize::try_from(offset).unwrap_or(usize::MAX);
     let end = offset.saturating_add(part.len());
-    if end > VALUE_BYTES_MAX {
+    if end > MAX_VALUE_BYTES {
         return Ok(TOO_LONG);
     }
     string.write(state, offset, &part)?;

@@ -11,7 +11,7 @@ use super::state::Stop;
 use super::{Command, Paging, Reply, State, Type, Value};
 use crate::collection::detached_in;
 use trilith_store::Result;
-use trilith_store::halt::{Cold, Halt};
+use trilith_store::abort::{Abort, CacheMiss};
 
 /// A transaction stops looking for further records to load once it has found this many.
 const MAX_COLD_KEYS: usize = 100_000;
@@ -159,7 +159,10 @@ pub(super) fn watch(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop
 }
 
 /// Whether the watched keys have not changed.
-pub(super) fn is_unchanged(transaction: &Transaction, state: &mut State<'_>) -> Result<bool, Halt> {
+pub(super) fn is_unchanged(
+    transaction: &Transaction,
+    state: &mut State<'_>,
+) -> Result<bool, Abort> {
     for Watched {
         database,
         key,
@@ -175,20 +178,20 @@ pub(super) fn is_unchanged(transaction: &Transaction, state: &mut State<'_>) -> 
 }
 
 /// Runs one command of a transaction.
-type Step<'a> = dyn FnMut(&Command, &mut State<'_>) -> Result<Reply, Halt> + 'a;
+type Step<'a> = dyn FnMut(&Command, &mut State<'_>) -> Result<Reply, Abort> + 'a;
 
 /// Runs a transaction, each of its commands by `step`.
 pub fn exec(
     transaction: &Transaction,
     state: &mut State<'_>,
     step: &mut Step<'_>,
-) -> Result<Reply, Halt> {
+) -> Result<Reply, Abort> {
     if !is_unchanged(transaction, state)? {
         return Ok(Reply::NullArray);
     }
     state.scope.paging = Paging::indirect(state.scope.paging != Paging::Never);
     let mut replies = Vec::with_capacity(transaction.commands.len());
-    let mut cold = Box::new(Cold {
+    let mut cold = Box::new(CacheMiss {
         keys: Vec::new(),
         with_value: false,
     });
@@ -200,7 +203,7 @@ pub fn exec(
         match ended {
             Ok(reply) => replies.push(reply),
             // The others still run, to find what they need: a halt for each would take quadratic time.
-            Err(Halt::Cold(more)) => {
+            Err(Abort::CacheMiss(more)) => {
                 cold.keys.extend(more.keys);
                 cold.with_value |= more.with_value;
                 if cold.keys.len() >= MAX_COLD_KEYS {
@@ -208,13 +211,13 @@ pub fn exec(
                 }
             }
             // Commands were skipped, so only a run with their records can tell.
-            Err(Halt::OverQuota) if !cold.keys.is_empty() => break,
+            Err(Abort::OverQuota) if !cold.keys.is_empty() => break,
             Err(halt) => return Err(halt),
         }
     }
     match cold.keys.is_empty() {
         true => Ok(Reply::Array(replies)),
-        false => Err(Halt::Cold(cold)),
+        false => Err(Abort::CacheMiss(cold)),
     }
 }
 

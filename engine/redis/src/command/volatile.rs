@@ -9,9 +9,9 @@ use super::payload::{Bounds, Quota};
 use super::{Command, Reply, Scope, State, Value, apply};
 use crate::Mode;
 use crate::collection::{Limits, Type};
+use trilith_store::abort::Abort;
 use trilith_store::db::Meta;
-use trilith_store::halt::Halt;
-use trilith_store::ranges::{Action, Changes, Counts, Records};
+use trilith_store::ranges::{Changes, Counts, Records, WriteOp};
 
 /// See the module. Expired keys and the nodes of removed collections are never swept.
 #[derive(Clone, Debug, Default)]
@@ -55,12 +55,12 @@ impl Volatile {
     pub(super) fn commit(&mut self, changes: &Changes) {
         for (key, action) in changes.writes() {
             match action {
-                Action::Put(value, meta) => {
+                WriteOp::Put(value, meta) => {
                     self.records
                         .insert(Bytes::copy_from_slice(key), (value.clone(), *meta));
                 }
-                Action::Delete => drop(self.records.remove(key)),
-                Action::DeleteUpto(end) => {
+                WriteOp::Delete => drop(self.records.remove(key)),
+                WriteOp::DeleteRange(end) => {
                     self.records.retain(|other, _| other < key || other >= end)
                 }
             }
@@ -86,11 +86,11 @@ impl Volatile {
 }
 
 impl Records for Volatile {
-    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
+    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort> {
         Ok(self.records.get(key).cloned())
     }
 
-    fn counts(&self, range: u32) -> Result<Counts, Halt> {
+    fn counts(&self, range: u32) -> Result<Counts, Abort> {
         let start = span_of(range).start;
         let places = self.records.range(start.clone()..).map(|(place, _)| place);
         let places = places.take_while(|place| place.starts_with(&start));

@@ -264,7 +264,7 @@ impl Client {
             reply.as_ref(),
         );
         cluster.digest.add_all([cluster.now_us, self.app as u64]);
-        let grain_us = if self.random.coin() { RACE_US } else { 1 };
+        let grain_us = if self.random.coin_flip() { RACE_US } else { 1 };
         self.next_us = (cluster.now_us + self.random.below(THINK_US)).next_multiple_of(grain_us);
     }
 }

@@ -100,7 +100,9 @@ impl Queue {
         let (count, line) = match self.usage {
             Usage::Handoff => (1, format!("BLPOP {key} 0")),
             Usage::Reliable => (1, format!("BLMOVE {key} {key}-moved LEFT RIGHT {timeout}")),
-            Usage::Shared if random.coin() => (1, format!("BLPOP {key}-empty {key} {timeout}")),
+            Usage::Shared if random.coin_flip() => {
+                (1, format!("BLPOP {key}-empty {key} {timeout}"))
+            }
             Usage::Shared => (
                 3,
                 format!("BLMPOP {timeout} 2 {key} {key}-empty LEFT COUNT 3"),

@@ -167,7 +167,7 @@ pub(super) fn draw(shape: Shape, seed: u64) -> (History, Model) {
         }
         if !doubtful.is_empty() && random.below(4) == 0 {
             let id = doubtful.swap_remove(random.index(doubtful.len()));
-            if random.coin() {
+            if random.coin_flip() {
                 model.apply(&history.operations()[id].op);
             }
         }
@@ -221,7 +221,7 @@ fn draw_simple(shape: Shape, random: &mut Random, unique: u64, model: &Model) ->
         7 => Op::Cas {
             key: register,
             expected: match model.values.get(&register) {
-                Some(Value::Register(value)) if random.coin() => Some(*value),
+                Some(Value::Register(value)) if random.coin_flip() => Some(*value),
                 _ => None,
             },
             value: unique,
@@ -256,9 +256,9 @@ fn change(reply: &mut Reply, random: &mut Random) {
         Reply::Value(some) if random.below(3) == 0 => *some = None,
         Reply::Value(Some(value)) => change_value(value, random),
         Reply::Existed(flag) | Reply::Swapped(flag) => *flag = !*flag,
-        Reply::Count(count) => *count += if random.coin() { 1 } else { -1 },
+        Reply::Count(count) => *count += if random.coin_flip() { 1 } else { -1 },
         Reply::Length(len) => {
-            *len = if random.coin() {
+            *len = if random.coin_flip() {
                 *len + 1
             } else {
                 len.saturating_sub(1)
@@ -283,8 +283,8 @@ fn change(reply: &mut Reply, random: &mut Random) {
 fn change_value(value: &mut Value, random: &mut Random) {
     match value {
         Value::Register(value) => *value = 4 * random.below(8),
-        Value::Counter(count) => *count += if random.coin() { 1 } else { -1 },
-        Value::List(list) if random.coin() => {
+        Value::Counter(count) => *count += if random.coin_flip() { 1 } else { -1 },
+        Value::List(list) if random.coin_flip() => {
             list.pop();
             if list.is_empty() {
                 list.push(4);

@@ -217,7 +217,7 @@ impl Clients {
         let any_machine = client.choose_machine(cluster);
         // Some requests leave it to the node to find the leader.
         let is_plain = match operation.intent.is_write {
-            false => client.random.coin(),
+            false => client.random.coin_flip(),
             true => client.random.below(5) == 0,
         };
         let leader = self.leaders.get(&range).copied().filter(|_| !is_plain);

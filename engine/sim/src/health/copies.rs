@@ -128,7 +128,7 @@ impl Simulation {
         let (disk, mut directory) = (machine.disk.survivor(mode), machine.directory.copy());
         disk.keep_no_log();
         directory.map = node.view().map.clone();
-        if random.coin() {
+        if random.coin_flip() {
             self.kill(index, CrashMode::ProcessKilled, 100);
         }
         self.health.copies.backups.push(Backup {
@@ -236,7 +236,7 @@ impl Simulation {
     }
 
     fn start_clone(&mut self, mut backup: Backup) {
-        if backup.random.coin() {
+        if backup.random.coin_flip() {
             let down_ms = 50 + backup.random.below(MAX_DOWN_MS);
             self.kill(backup.index, CrashMode::ProcessKilled, down_ms);
         }

@@ -351,7 +351,7 @@ impl Ring {
         } = clients.load;
         let number = match pattern {
             Pattern::Sequence => clients.drawn,
-            Pattern::Hot if clients.random.coin() => 0,
+            Pattern::Hot if clients.random.coin_flip() => 0,
             _ => clients.random.below(u64::from(keys)),
         };
         clients.drawn += 1;

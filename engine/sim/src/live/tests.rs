@@ -379,7 +379,7 @@ fn anything(ring: &Ring, dice: &mut trilith_store::random::Random) -> String {
         13 => format!("drop {} {node}", dice.below(300)),
         14 => format!("skew {node} {}", dice.below(120_000) as i64 - 60_000),
         15 if ring.cluster.machines.len() < 7 => "add".into(),
-        _ if dice.coin() => format!("drain {node}"),
+        _ if dice.coin_flip() => format!("drain {node}"),
         _ => ["quorum 3 2 2", "quorum 3 3 1"][dice.index(2)].into(),
     }
 }

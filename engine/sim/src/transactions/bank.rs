@@ -122,7 +122,7 @@ impl Bank {
 /// Runs one connection: a transaction with watches, or a pipeline of transfers and audits.
 pub(super) async fn run(bank: &Mutex<Bank>, client: &mut Client) {
     if client.trusts_reads && client.random.below(3) == 0 {
-        match client.random.coin() {
+        match client.random.coin_flip() {
             true => transfer_watched(bank, client).await,
             false => audit_watched(bank, client).await,
         };
@@ -130,7 +130,7 @@ pub(super) async fn run(bank: &Mutex<Bank>, client: &mut Client) {
     }
     let (mut transfers, mut requests) = (Vec::new(), Vec::new());
     for _ in 0..=client.random.below(MAX_PIPELINE) {
-        let transfer = (client.random.coin()).then(|| draw_transfer(&mut client.random));
+        let transfer = (client.random.coin_flip()).then(|| draw_transfer(&mut client.random));
         let is_plain = transfer.is_none() && client.random.below(4) == 0;
         let method = if is_plain {
             Method::Plain

@@ -93,7 +93,7 @@ impl Lists {
         };
         // Transactions that only read are not logged, and so take another path.
         let may_append = random.below(4) > 0;
-        let accesses = (0..len).map(|_| self.draw_access(may_append && random.coin(), random));
+        let accesses = (0..len).map(|_| self.draw_access(may_append && random.coin_flip(), random));
         Draft::new(method, accesses.collect())
     }
 

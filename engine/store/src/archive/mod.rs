@@ -1,5 +1,5 @@
 //! The options, statistics and file names of a node's archive. They are part of the store's interface; the archive itself
-//! is written by whatever implements [`ApplyHook`](crate::ranges::ApplyHook).
+//! is written by an implementation of [`ApplyHook`](crate::ranges::ApplyHook).
 
 mod options;
 mod stats;
@@ -7,19 +7,19 @@ mod stats;
 use crate::storage::Object;
 
 pub use options::{ArchiveOptions, Fsync, SavePoint};
-pub use stats::{AofStats, ArchiveStats, Began, Busy, JobStats, RdbStats};
+pub use stats::{AofStats, ArchiveStats, JobConflict, JobStart, JobStats, RdbStats};
 
-/// The end of the name of a file of the archive that is not complete. A file gets its own name by
-/// [`Storage::replace`](crate::Storage::replace) when it is complete and synced.
+/// The suffix of an incomplete archive file. [`Storage::replace`](crate::Storage::replace) gives the file its final name
+/// once it is complete and synced.
 pub const DRAFT_SUFFIX: &str = ".draft";
 
-/// The name of the snapshot.
-pub const DUMP: &str = "dump.rdb";
+/// The name of the RDB snapshot.
+pub const RDB_FILE: &str = "dump.rdb";
 
 /// The name of the file that lists the files of the AOF.
 pub const AOF_MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
 
-/// The file of the archive that becomes `name` when it is complete.
+/// Returns the temporary archive file that is renamed to `name` once it is complete.
 ///
 /// ```
 /// # use trilith_store as trilith;

@@ -2,52 +2,52 @@
 
 use std::time::Duration;
 
-/// When the files of the AOF are synced. No client's answer waits for it: the log makes writes durable.
+/// The fsync policy of the AOF. Replies never wait for it, because the WAL makes writes durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fsync {
-    /// As soon as there is anything.
+    /// As soon as there is new data.
     Always,
-    /// Each second.
+    /// Once per second.
     #[default]
     EverySecond,
-    /// When the host chooses to, and before the log drops the entries that are in them.
+    /// When the host chooses to, and before the WAL drops the corresponding entries.
     No,
 }
 
-/// When a snapshot (RDB) is written without being requested: so long after the last one, if there have been so many
-/// changes since.
+/// A condition for an automatic RDB snapshot: a minimum time and a minimum number of changes since the last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SavePoint {
-    /// Since the last snapshot.
+    /// The minimum time since the last snapshot.
     pub after: Duration,
-    /// Keys set or removed since; with 0 a snapshot is written even if nothing has changed.
+    /// The minimum number of keys set or removed since the last snapshot. With 0, a snapshot is written even without
+    /// changes.
     pub changes: u64,
 }
 
 impl SavePoint {
-    /// This often, if anything has changed.
+    /// Creates a save point that triggers at this interval if anything has changed.
     pub fn every(after: Duration) -> Self {
         Self { after, changes: 1 }
     }
 }
 
-/// Which files the archive consists of, and when they are written. Everything is off by default.
+/// The settings of the AOF and of RDB snapshots. Both are disabled by default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchiveOptions {
     /// Whether commands are appended to an AOF.
     pub aof: bool,
-    /// When the AOF is synced.
+    /// The fsync policy of the AOF.
     pub fsync: Fsync,
-    /// The AOF is rewritten when it has grown by this many percent since the last rewrite; 0 for never.
+    /// The growth since the last rewrite, in percent, that triggers an AOF rewrite; 0 disables automatic rewrites.
     pub rewrite_percent: u32,
-    /// A smaller AOF, in bytes, is not rewritten because it has grown.
+    /// The minimum size of the AOF for a rewrite triggered by growth.
     pub rewrite_least_bytes: u64,
-    /// How long replaced files are kept, for going back in time.
+    /// The retention period of replaced files, for point-in-time recovery.
     pub retain: Duration,
-    /// The most bytes of them that are kept.
+    /// The maximum total size of the retained files.
     pub retain_bytes: u64,
-    /// How often a snapshot (RDB) is written if something has changed; `None` for only on request. An open store takes
-    /// several points instead (`CONFIG SET save`).
+    /// The interval between RDB snapshots, if anything has changed; `None` for snapshots only on request. An open store
+    /// accepts several save points instead (`CONFIG SET save`).
     pub save_every: Option<Duration>,
     /// How long an operation on an archive file may take before the store continues without it; `None` for no limit.
     pub stall_timeout: Option<Duration>,

@@ -1,13 +1,13 @@
-//! Numbers about the archive.
+//! Statistics of the archive.
 
 use crate::Error;
 
 /// The archive's state, as INFO reports it.
 #[derive(Clone, Debug, Default)]
 pub struct ArchiveStats {
-    /// The AOF.
+    /// Statistics of the append-only file.
     pub aof: AofStats,
-    /// Snapshots.
+    /// Statistics of RDB snapshots.
     pub rdb: RdbStats,
     /// Whether an operation on an AOF or RDB file has exceeded the stall timeout and is still pending.
     pub is_stalled: bool,
@@ -16,72 +16,73 @@ pub struct ArchiveStats {
 /// The AOF's state.
 #[derive(Clone, Debug, Default)]
 pub struct AofStats {
-    /// Whether the store has one.
+    /// Whether the store writes an AOF.
     pub is_enabled: bool,
-    /// Why nothing can be written to it at present, if nothing can.
-    pub trouble: Option<Error>,
-    /// The second since which changes are missing in it, until the next base is written.
+    /// The error that currently prevents writes to the AOF, if any.
+    pub write_error: Option<Error>,
+    /// The time, in seconds, since which the AOF lacks changes. The next base file closes the gap.
     pub gap_s: Option<u64>,
-    /// Bytes of its base.
+    /// The size of the base file.
     pub base_bytes: u64,
-    /// Bytes of its base and of the commands since.
+    /// The size of the base file and the commands since.
     pub bytes: u64,
-    /// The same after the last rewrite.
+    /// The value of `bytes` after the last rewrite.
     pub rewritten_bytes: u64,
-    /// Bytes of replaced files that are kept.
+    /// The total size of the retained, replaced files.
     pub history_bytes: u64,
     /// Bytes of applied changes that are yet to be written.
     pub waiting_bytes: u64,
     /// Bytes written since the store was opened.
     pub written_bytes: u64,
-    /// Rewrites of it.
+    /// Statistics of AOF rewrites.
     pub rewrites: JobStats,
 }
 
-/// The snapshots' state.
+/// The state of RDB snapshots.
 #[derive(Clone, Debug, Default)]
 pub struct RdbStats {
-    /// Keys that were set or removed since the last one.
+    /// The number of keys set or removed since the last snapshot.
     pub changes: u64,
-    /// When the last one was complete, in seconds since the Unix epoch; when the store was opened if there is none.
+    /// The completion time of the last snapshot in seconds since the Unix epoch, or else the time at which the store was
+    /// opened.
     pub last_s: u64,
-    /// Writing them.
+    /// Statistics of the jobs that write snapshots.
     pub saves: JobStats,
 }
 
 /// The state of one kind of background job.
 #[derive(Clone, Debug, Default)]
 pub struct JobStats {
-    /// How long the present one has been running, in milliseconds.
+    /// The elapsed time of the running job, if there is one.
     pub running_ms: Option<u64>,
-    /// It will begin when another job has ended.
+    /// Whether a job is scheduled to start after another has ended.
     pub is_scheduled: bool,
-    /// Keys written by the present one.
+    /// The number of keys that the running job has written.
     pub keys: u64,
-    /// Keys that it has to write.
+    /// The number of keys that the running job has to write in total.
     pub keys_total: u64,
-    /// How long the last one took, in milliseconds.
+    /// The duration of the last job.
     pub last_ms: Option<u64>,
-    /// How often it was done.
-    pub done: u64,
-    /// Why the last one failed, if it did.
+    /// The number of jobs that have succeeded.
+    pub successes: u64,
+    /// The error of the last job, if it failed.
     pub error: Option<Error>,
-    /// How often it has failed since it last succeeded.
+    /// The number of failures since the last success.
     pub failures: u64,
 }
 
-/// How a job has begun.
+/// Whether a requested job has started or was scheduled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Began {
-    /// It is running.
+pub enum JobStart {
+    /// The job is running.
     Now,
-    /// It begins when the running job has ended.
+    /// The job will start when the running job has ended.
     Later,
 }
 
-/// Why a job has not begun: another one is running.
+/// The running job that prevents another from starting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Busy {
+pub enum JobConflict {
     /// A snapshot is being written.
     Saving,
     /// The AOF is being rewritten.

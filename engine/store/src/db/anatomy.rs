@@ -1,4 +1,4 @@
-//! The parts of a store at one moment, for tools that draw it. Numbers about it are in [`Stats`](super::Stats).
+//! The structure of a store at one moment, for visualisation. For metrics, see [`Stats`](super::Stats).
 
 use std::ops::Bound;
 
@@ -23,39 +23,39 @@ pub struct Anatomy {
     pub segments: Vec<u64>,
 }
 
-/// A memtable.
+/// The size of a memtable, as part of an [`Anatomy`].
 #[derive(Clone, Debug, Serialize)]
 pub struct MemtableAnatomy {
-    /// Its number.
+    /// The memtable's ID.
     pub id: u64,
-    /// Bytes that it takes, those of its large values included.
+    /// The memory used, including large values.
     pub bytes: usize,
-    /// Versions of keys in it.
+    /// The number of key versions.
     pub entries: u64,
 }
 
-/// A sorted table.
+/// The metadata of an SSTable, as part of an [`Anatomy`].
 #[derive(Clone, Debug, Serialize)]
 pub struct TableAnatomy {
-    /// Its number.
+    /// The file number.
     pub id: u64,
-    /// Bytes of its file.
+    /// The file size.
     pub bytes: u64,
-    /// Versions of keys in it.
+    /// The number of key versions.
     pub entries: u64,
-    /// Tombstones among them.
+    /// The number of entries that are tombstones.
     pub deletes: u64,
-    /// The first key that it may hold.
+    /// The lower bound of the table's keys.
     pub smallest: Bytes,
-    /// The last key that it may hold; `None` if it covers everything from the first one on.
+    /// The upper bound of the table's keys; `None` if it is unbounded.
     pub largest: Option<Bytes>,
-    /// Bytes of its filter.
+    /// The size of the filter.
     pub filter_bytes: u64,
-    /// Bytes of its index.
+    /// The size of the index.
     pub index_bytes: u64,
-    /// Its data blocks.
+    /// The number of data blocks.
     pub data_blocks: u64,
-    /// What made it, for people: "flush", "compaction to level 3".
+    /// The operation that created the table, for display: "flush" or "compaction to level 3".
     pub creator: Box<str>,
 }
 

@@ -1,4 +1,4 @@
-//! What applying entries changes, and the lock that gives one task at a time the right to do so.
+//! The state that applying entries modifies, and the lock that gives one task at a time access to it.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -13,18 +13,18 @@ use super::tree::MemtableWriter;
 use super::wal::Pending;
 use crate::{Result, Runtime, Storage};
 
-/// With memtables of 64 MiB, replay takes one or two seconds at most.
+/// Converts the memtable size to a limit on replay cost. With 64 MiB memtables, replay takes at most one or two seconds.
 const BYTES_PER_REPLAYED_RECORD: usize = 16;
 
-/// There is one for each store, and the task that holds it applies. `T` is the layer's scratch space.
+/// The apply state of a store. Only the task that holds it may apply entries. `T` is the layer's scratch space.
 pub struct Applier<T> {
     pub(crate) writer: MemtableWriter,
     /// The index and the time of the last entry that was applied from the queue.
     pub(super) index: u64,
     pub(super) time_ms: u64,
-    /// The log position after it.
+    /// The WAL position after the last applied entry.
     pub(super) position: u64,
-    /// An atomic batch is applied in part. Nothing of it is visible before all of it is applied.
+    /// Whether an atomic batch is partially applied. None of it is visible until all of it is applied.
     pub(crate) is_in_batch: bool,
     /// The work that a restart would repeat: see [`Self::add_replay_cost`].
     replay_cost: usize,
@@ -32,16 +32,16 @@ pub struct Applier<T> {
 }
 
 impl<T> Applier<T> {
-    /// Counts work that the active memtable stands for, in units of about one record that is read or written. Records
-    /// that are overwritten in place do not fill it, but replay has to write each of them again.
+    /// Adds to the work that replaying the active memtable would take, in units of about one record read or written.
+    /// In-place overwrites do not fill the memtable, but replay has to repeat each of them.
     #[inline]
     pub(crate) fn add_replay_cost(&mut self, records: usize) {
         self.replay_cost += records;
     }
 
-    /// Whether a memtable of this capacity stands for so much work that it has to be flushed.
+    /// Whether the replay cost is so high that a memtable of this capacity has to be flushed.
     #[inline]
-    pub(super) fn is_replay_long(&self, memtable_bytes: usize) -> bool {
+    pub(super) fn exceeds_replay_limit(&self, memtable_bytes: usize) -> bool {
         self.replay_cost >= memtable_bytes / BYTES_PER_REPLAYED_RECORD
     }
 
@@ -50,22 +50,22 @@ impl<T> Applier<T> {
     }
 }
 
-/// Holds the applier while no task does. Unlike an async mutex it has no queue: a task whose entry was applied by
-/// another one never takes it.
+/// Stores the applier while no task holds it. Unlike an async mutex it has no queue: a task whose entry was applied by
+/// another task never acquires it.
 pub(super) struct ApplyLock<T, W> {
-    applier: Mutex<Option<Idle<T, W>>>,
-    /// How many tasks wait in [`Self::take`], and how often that has returned.
+    applier: Mutex<Option<IdleApplier<T, W>>>,
+    /// The number of tasks waiting in [`Self::take`], and the number of times that it has succeeded.
     waiting: AtomicUsize,
-    taken: AtomicU64,
+    acquisitions: AtomicU64,
 }
 
 /// The applier, and an empty buffer for the entries that it takes from the queue.
-pub(super) type Idle<T, W> = (Applier<T>, VecDeque<Pending<W>>);
+pub(super) type IdleApplier<T, W> = (Applier<T>, VecDeque<Pending<W>>);
 
-/// Counts one waiting task.
-struct Waiting<'a, S: Storage, R: Runtime>(&'a AtomicUsize, &'a Context<S, R>);
+/// Decrements the number of waiting tasks when dropped.
+struct WaiterGuard<'a, S: Storage, R: Runtime>(&'a AtomicUsize, &'a Context<S, R>);
 
-impl<S: Storage, R: Runtime> Drop for Waiting<'_, S, R> {
+impl<S: Storage, R: Runtime> Drop for WaiterGuard<'_, S, R> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, SeqCst);
         self.1.notify();
@@ -73,7 +73,7 @@ impl<S: Storage, R: Runtime> Drop for Waiting<'_, S, R> {
 }
 
 impl<T: Default, W> ApplyLock<T, W> {
-    /// The lock of a store whose last applied entry has this index and time.
+    /// Creates the lock for a store whose last applied entry has this index and time.
     pub(super) fn new(writer: MemtableWriter, index: u64, time_ms: u64) -> Self {
         let applier = Applier {
             writer,
@@ -87,12 +87,12 @@ impl<T: Default, W> ApplyLock<T, W> {
         Self {
             applier: Mutex::new(Some((applier, VecDeque::new()))),
             waiting: AtomicUsize::new(0),
-            taken: AtomicU64::new(0),
+            acquisitions: AtomicU64::new(0),
         }
     }
 
     #[inline]
-    pub(super) fn try_take(&self) -> Option<Idle<T, W>> {
+    pub(super) fn try_take(&self) -> Option<IdleApplier<T, W>> {
         self.applier.lock().take()
     }
 
@@ -100,9 +100,9 @@ impl<T: Default, W> ApplyLock<T, W> {
         self.applier.lock().is_some()
     }
 
-    /// The caller has to notify the waiting tasks.
+    /// Releases the applier. The caller has to notify the waiting tasks.
     #[inline]
-    pub(super) fn put_back(&self, applier: Option<Idle<T, W>>) {
+    pub(super) fn put_back(&self, applier: Option<IdleApplier<T, W>>) {
         *self.applier.lock() = applier;
     }
 
@@ -110,7 +110,7 @@ impl<T: Default, W> ApplyLock<T, W> {
     pub(super) async fn take<S: Storage, R: Runtime>(
         &self,
         context: &Context<S, R>,
-    ) -> Result<Idle<T, W>> {
+    ) -> Result<IdleApplier<T, W>> {
         let attempt = || match context.health.failure() {
             Some(error) => Some(Err(error)),
             None => self.try_take().map(Ok),
@@ -120,11 +120,11 @@ impl<T: Default, W> ApplyLock<T, W> {
             Some(taken) => taken?,
             None => {
                 self.waiting.fetch_add(1, SeqCst);
-                waiting = Some(Waiting(&self.waiting, context));
+                waiting = Some(WaiterGuard(&self.waiting, context));
                 context.wait_until(attempt).await?
             }
         };
-        self.taken.fetch_add(1, SeqCst);
+        self.acquisitions.fetch_add(1, SeqCst);
         drop(waiting);
         Ok(taken)
     }
@@ -140,8 +140,9 @@ impl<T: Default, W> ApplyLock<T, W> {
             Poll::Pending
         })
         .await;
-        let taken = self.taken.load(SeqCst);
-        let may_continue = || self.waiting.load(SeqCst) == 0 || self.taken.load(SeqCst) != taken;
+        let acquisitions = self.acquisitions.load(SeqCst);
+        let may_continue =
+            || self.waiting.load(SeqCst) == 0 || self.acquisitions.load(SeqCst) != acquisitions;
         context.wait_until(|| may_continue().then_some(())).await;
     }
 }

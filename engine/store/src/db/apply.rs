@@ -1,47 +1,50 @@
-//! Applies entries in the order of the log: the one way from the log to the tree, for all stores and for replay.
+//! Applies entries in log order. This is the only path from the WAL to the tree, for all stores and for replay.
 //!
-//! There is no dedicated task. A task whose entry is durable applies all durable entries; a future that is dropped on
-//! the way leaves its entry in the queue for the next. No task waits for memory while it holds the right to apply, as
-//! that lasts as long as a full disk keeps the flush failing.
+//! There is no dedicated task. Any task whose entry is durable applies all durable entries; a cancelled future leaves its
+//! entry in the queue for the next task. No task waits for memory while it holds the apply lock, because that wait lasts as
+//! long as a full disk makes the flush fail.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::applier::{Applier, Idle};
+use super::applier::{Applier, IdleApplier};
 use super::context::{APPLY, Counters};
 use super::core::Core;
 use super::layer::Layer;
 use super::wal::Pending;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
-/// How long an entry waits for a file descriptor before it runs again.
-const DESCRIPTOR_RETRY: Duration = Duration::from_millis(100);
+/// The delay before an entry runs again after file descriptors ran out.
+const DESCRIPTOR_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The exclusive right to apply. While it is held, the state is that between two entries.
-pub struct Applying<'a, S: Storage, R: Runtime, L: Layer<S, R>> {
+/// The guard of the apply lock. While it is held, the store is in a state between two entries.
+pub struct ApplyGuard<'a, S: Storage, R: Runtime, L: Layer<S, R>> {
     core: &'a Core<S, R, L>,
-    /// `None` only while this is dropped.
+    /// `None` only during `drop`.
     applier: Option<Applier<L::Scratch>>,
     /// Durable entries that are being applied. They return to the queue if that is interrupted.
-    taken: VecDeque<Pending<L::Waiter>>,
+    in_progress: VecDeque<Pending<L::Waiter>>,
 }
 
-impl<S: Storage, R: Runtime, L: Layer<S, R>> Drop for Applying<'_, S, R, L> {
+impl<S: Storage, R: Runtime, L: Layer<S, R>> Drop for ApplyGuard<'_, S, R, L> {
     fn drop(&mut self) {
-        self.core.wal.return_unapplied(&mut self.taken);
-        let queue = std::mem::take(&mut self.taken);
+        self.core.wal.return_unapplied(&mut self.in_progress);
+        let queue = std::mem::take(&mut self.in_progress);
         let idle = self.applier.take().map(|applier| (applier, queue));
         self.core.applier.put_back(idle);
         self.core.context.notify();
     }
 }
 
-impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> Applying<'a, S, R, L> {
-    fn new(core: &'a Core<S, R, L>, (applier, taken): Idle<L::Scratch, L::Waiter>) -> Self {
+impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> ApplyGuard<'a, S, R, L> {
+    fn new(
+        core: &'a Core<S, R, L>,
+        (applier, in_progress): IdleApplier<L::Scratch, L::Waiter>,
+    ) -> Self {
         Self {
             core,
             applier: Some(applier),
-            taken,
+            in_progress,
         }
     }
 
@@ -51,17 +54,19 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> Applying<'a, S, R, L> {
 
     #[inline]
     pub(crate) fn applier(&mut self) -> &mut Applier<L::Scratch> {
-        self.applier.as_mut().expect("it is taken only on drop")
+        self.applier
+            .as_mut()
+            .expect("the applier is taken only on drop")
     }
 
-    /// Hands the memtable to the flush, even if it is empty: the manifest then records how far the log is applied.
+    /// Freezes the memtable for a flush, even if it is empty: the manifest then records how far the log is applied.
     pub(crate) fn freeze(&mut self) {
-        // The log is kept from the first entry in its queue on.
-        self.core.wal.return_unapplied(&mut self.taken);
+        // The WAL is retained from the first entry in its queue onwards.
+        self.core.wal.return_unapplied(&mut self.in_progress);
         let (core, applier) = (self.core, self.applier());
         debug_assert!(!applier.is_in_batch, "a batch is flushed as a whole");
         applier.reset_replay_cost();
-        let position = L::freeze(core, applier.writer.active().id, applier.position);
+        let position = L::before_freeze(core, applier.writer.active().id, applier.position);
         applier
             .writer
             .freeze(&core.tree, applier.index, applier.time_ms, position);
@@ -78,51 +83,57 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> Applying<'a, S, R, L> {
     pub(crate) fn freeze_if_full(&mut self) -> bool {
         let (core, applier) = (self.core, self.applier());
         let is_full = core.tree.is_full(applier.writer.active())
-            || applier.is_replay_long(core.context.budget.memtable_bytes());
+            || applier.exceeds_replay_limit(core.context.budget.memtable_bytes());
         if is_full {
             self.freeze_unless_empty();
         }
         is_full
     }
 
-    /// Applies the entries that are durable, as far as there is memory for them.
+    /// Applies the durable entries, for as long as there is memory for them.
     async fn apply_durable(&mut self) -> Result<()> {
         let core = self.core;
         let mut may_lack_memory = true;
         loop {
-            core.context.health.check_alive()?;
-            if self.taken.is_empty() {
-                core.wal.take_durable(&mut self.taken);
+            core.context.health.check_not_failed()?;
+            if self.in_progress.is_empty() {
+                core.wal.take_durable(&mut self.in_progress);
             }
-            if self.taken.is_empty() {
+            if self.in_progress.is_empty() {
                 return Ok(());
             }
-            let applier = self.applier.as_mut().expect("it is taken only on drop");
+            let applier = self
+                .applier
+                .as_mut()
+                .expect("the applier is taken only on drop");
             if may_lack_memory
                 && !applier.is_in_batch
                 && !matches!(L::check_memory(core), Some(Ok(())))
             {
                 return L::before_stall(core).await;
             }
-            let applied = L::apply(core, applier, self.taken.make_contiguous()).await;
+            let applied = L::apply(core, applier, self.in_progress.make_contiguous()).await;
             let count = applied.map_err(|error| {
                 core.context.health.fail(error.clone());
                 error.into_kind(ErrorKind::Unknown)
             })?;
-            if self.end_step(count) {
+            if self.mark_applied(count) {
                 may_lack_memory = self.freeze_if_full();
             }
         }
     }
 
-    /// Records that the first `count` taken entries are applied. False if they end within an atomic batch.
+    /// Marks the first `count` entries in progress as applied. Returns false if they end within an atomic batch.
     #[inline]
-    fn end_step(&mut self, count: usize) -> bool {
-        let last = &self.taken[count - 1];
+    fn mark_applied(&mut self, count: usize) -> bool {
+        let last = &self.in_progress[count - 1];
         let (index, time_ms, position) = (last.entry.index, last.entry.time_ms, last.position);
         // Applying can pause between entries that a repair has logged again, and those share a position.
-        let is_shared = (self.taken.get(count)).is_some_and(|next| next.position == position);
-        let bytes = self.taken.drain(..count).map(|done| done.payload_len());
+        let is_shared = (self.in_progress.get(count)).is_some_and(|next| next.position == position);
+        let bytes = self
+            .in_progress
+            .drain(..count)
+            .map(|pending| pending.payload_len());
         self.core.wal.release(bytes.sum());
         let (core, applier) = (self.core, self.applier());
         if applier.is_in_batch {
@@ -136,29 +147,29 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> Applying<'a, S, R, L> {
     }
 }
 
-/// Withdraws the error of an entry that waits for a descriptor, also if its task is dropped.
-struct Reported<'a>(&'a Counters);
+/// Clears the background error of an entry that waits for a file descriptor, even if its task is cancelled.
+struct ErrorGuard<'a>(&'a Counters);
 
-impl Drop for Reported<'_> {
+impl Drop for ErrorGuard<'_> {
     fn drop(&mut self) {
         self.0.set_background_error(APPLY, None);
     }
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
-    /// Waits for the right to apply.
-    pub(crate) async fn begin_apply(&self) -> Result<Applying<'_, S, R, L>> {
+    /// Acquires the apply lock.
+    pub(crate) async fn begin_apply(&self) -> Result<ApplyGuard<'_, S, R, L>> {
         loop {
-            let mut applying = Applying::new(self, self.applier.take(&self.context).await?);
-            if !applying.applier().is_in_batch {
-                return Ok(applying);
+            let mut guard = ApplyGuard::new(self, self.applier.take(&self.context).await?);
+            if !guard.applier().is_in_batch {
+                return Ok(guard);
             }
-            // A task that was dropped has left a batch half applied.
-            Box::pin(applying.apply_durable()).await?;
+            // A cancelled task has left an atomic batch partially applied.
+            Box::pin(guard.apply_durable()).await?;
         }
     }
 
-    /// Lets other tasks apply. For a task that has much to apply, and does not hold the right now.
+    /// Lets other tasks apply. For a task that has a large backlog, and does not currently hold the apply lock.
     pub(crate) async fn yield_apply(&self) {
         self.applier.yield_turn(&self.context).await;
     }
@@ -167,7 +178,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     pub(super) async fn apply_upto(&self, position: u64) -> Result<()> {
         loop {
             if let Some(idle) = self.applier.try_take() {
-                let applied = Applying::new(self, idle).apply_durable().await;
+                let applied = ApplyGuard::new(self, idle).apply_durable().await;
                 if self.wal.applied() < position {
                     applied?;
                 }
@@ -179,9 +190,9 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    /// Waits until the position is applied, or until this task can take the right to apply and has memory to use it.
+    /// Waits until `position` is applied, or until the apply lock is free and there is memory for applying.
     async fn await_turn(&self, position: u64) -> Result<()> {
-        // Applying takes well under a microsecond a record, so checking again is cheaper than sleeping.
+        // Applying takes well under a microsecond per record, so spinning is cheaper than sleeping.
         for _ in 0..64 {
             if self.wal.applied() >= position {
                 return Ok(());
@@ -196,23 +207,23 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 return L::check_memory(self);
             }
             // Closing does not keep durable entries from being applied.
-            let failed = self.context.health.check_alive().err()?;
-            Some(Err(failed.into_kind(ErrorKind::Unknown)))
+            let error = self.context.health.check_not_failed().err()?;
+            Some(Err(error.into_kind(ErrorKind::Unknown)))
         };
         self.context.wait_until(check).await
     }
 
-    /// Waits before an entry whose read has failed runs again. Returns the error instead unless descriptors ran out: a
-    /// committed entry cannot be skipped, and that shortage is no reason to stop the store.
+    /// Waits before an entry is retried because its read ran out of file descriptors; any other error is returned. A
+    /// committed entry cannot be skipped, and such a shortage is no reason to stop the store.
     pub(crate) async fn await_descriptor(&self, error: Error) -> Result<()> {
         let context = &self.context;
         if error.kind() != ErrorKind::OutOfDescriptors || context.is_stopping() {
             return Err(error);
         }
         context.counters.set_background_error(APPLY, Some(error));
-        let _reported = Reported(&context.counters);
+        let _error_guard = ErrorGuard(&context.counters);
         context.notify();
-        context.sleep(DESCRIPTOR_RETRY).await;
+        context.sleep(DESCRIPTOR_RETRY_DELAY).await;
         Ok(())
     }
 }

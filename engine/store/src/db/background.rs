@@ -1,4 +1,4 @@
-//! The background tasks that flush, compact, sync the log and rotate it.
+//! The background tasks that flush, compact, and sync and rotate the WAL.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,16 +7,16 @@ use std::time::Duration;
 use super::context::{COMPACTION, FLUSH, Sync};
 use super::core::Core;
 use super::layer::Layer;
-use super::tree::Frozen;
+use super::tree::FrozenMemtable;
 use super::wal::Ticket;
 use crate::lsm::compaction::Choice;
 use crate::lsm::levels::Edit;
 use crate::storage::Durability;
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 
-/// How long to wait before a failed flush or compaction is tried again.
-const RETRY: Duration = Duration::from_secs(1);
-/// How much a loss of power can take under [`Sync::EverySecond`].
+/// The delay before a failed flush or compaction is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Bounds the writes that a power loss can discard under [`Sync::EverySecond`].
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
@@ -25,15 +25,15 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         while let Some(oldest) = self.tree.next_to_flush().await {
             match self.flush_oldest(oldest).await {
                 Ok(()) => context.counters.set_background_error(FLUSH, None),
-                // What is not flushed is in the log.
+                // Unflushed data is still in the WAL.
                 Err(_) if context.is_stopping() => return,
                 Err(error) => {
                     tracing::error!(%error, "flush failed; retrying");
-                    self.run_short(&error);
+                    self.reclaim_if_full(&error);
                     self.drop_retained_if_full(&error).await;
                     context.counters.set_background_error(FLUSH, Some(error));
                     context.notify();
-                    context.sleep(RETRY).await;
+                    context.sleep(RETRY_DELAY).await;
                     if !self.tree.has_frozen() {
                         // Only removing old segments has failed. The error rejects writes, so no flush would clear it.
                         context.counters.set_background_error(FLUSH, None);
@@ -43,11 +43,12 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    async fn flush_oldest(&self, oldest: Frozen) -> Result<()> {
+    async fn flush_oldest(&self, oldest: FrozenMemtable) -> Result<()> {
         L::before_flush(self).await?;
-        // The deletes that are to free space are in newer memtables. Flushing them all as one drops the deleted records
-        // instead of writing them. It is tried first, as a browser is slow to free the space of an attempt that has failed.
-        if self.is_short()
+        // The deletes that should free space are in newer memtables, and flushing all memtables as one drops the deleted
+        // records instead of writing them. This is tried first, because a browser is slow to free the space of a failed
+        // attempt.
+        if self.is_reclaiming()
             && let all @ [_, _, ..] = &self.tree.frozen()[..]
         {
             match self.flush(all).await {
@@ -60,7 +61,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 
     /// Flushes the oldest frozen memtables, given oldest first, with one commit of the manifest.
-    async fn flush(&self, memtables: &[Frozen]) -> Result<()> {
+    async fn flush(&self, memtables: &[FrozenMemtable]) -> Result<()> {
         let counters = &self.context.counters;
         let bytes_before = counters.flush_bytes.load(Relaxed);
         let edit = self.tree.write_level0(memtables).await?;
@@ -75,35 +76,36 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.tree.remove(segments).await
     }
 
-    /// Returns the segments of the log that are no longer needed.
-    async fn commit_flush(&self, memtables: &[Frozen], edit: &Edit) -> Result<Vec<Object>> {
+    /// Commits a flush to the manifest. Returns the WAL segments that are no longer needed.
+    async fn commit_flush(&self, memtables: &[FrozenMemtable], edit: &Edit) -> Result<Vec<Object>> {
         let newest = &memtables[memtables.len() - 1];
         let prepared = L::prepare_flush(self, newest).await?;
         let opened = self.tree.open_added(edit).await?;
         let mut manifest = self.edit_manifest().await;
-        // Tables that were ingested since have advanced it already.
+        // SSTables that were ingested in the meantime may have advanced `applied_seq` already.
         manifest.applied_seq = manifest.applied_seq.max(newest.seq);
         L::record_flush(self, newest, prepared, &mut manifest);
         let log_start = manifest.log_start;
         let (committed, _) = manifest.commit_tables(edit, opened, memtables).await?;
-        self.layer.flushed(newest);
+        self.layer.on_flushed(newest);
         drop(committed);
         self.tree.retire(memtables).await;
         let retention = L::log_retention(self).await;
         Ok(self.wal.drop_segments_before(log_start, retention))
     }
 
-    /// Freezes the active memtable and waits until all memtables are in tables. Fails with what prevents that.
+    /// Freezes the active memtable, and waits until all memtables are flushed. Returns the error that prevents that, if
+    /// any.
     pub(super) async fn flush_all(&self) -> Result<()> {
         self.begin_apply().await?.freeze_unless_empty();
         self.tree.await_flush_before(u64::MAX).await
     }
 
-    /// Removes the segments before the current one if every entry is in tables. A flush does that too, but a segment
-    /// that was current during the last flush would otherwise stay until the next.
+    /// Removes the segments before the current one if every entry has been flushed. A flush does that too, but a segment
+    /// that was current during the last flush would otherwise remain until the next.
     pub(super) async fn drop_flushed_segments(&self) -> Result<()> {
         let first = {
-            let _applying = self.begin_apply().await?;
+            let _guard = self.begin_apply().await?;
             let is_flushed = self
                 .tree
                 .view()
@@ -142,19 +144,19 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             .await
         {
             let compacted = self.compact(&choice).await;
-            self.tree.tables_changed();
+            self.tree.on_tables_changed();
             match compacted {
                 Ok(()) => counters.set_background_error(COMPACTION, None),
                 Err(error) if error.kind() == ErrorKind::Closed => return,
                 Err(error) => {
                     tracing::error!(%error, "compaction failed");
                     if error.kind() == ErrorKind::Corrupt {
-                        self.tree.mark_damaged(&choice);
+                        self.tree.mark_corrupt(&choice);
                     }
                     self.drop_retained_if_full(&error).await;
                     counters.set_background_error(COMPACTION, Some(error));
                     self.context.notify();
-                    self.context.sleep(RETRY).await;
+                    self.context.sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -186,7 +188,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    /// Runs a rotation that has begun in this epoch.
+    /// Spawns the task for a WAL rotation that began in `epoch`.
     pub(super) fn spawn_rotation(&self, epoch: u64) {
         self.spawn(Work::Upkeep, move |this| async move {
             if let Err(error) = this.rotate(epoch).await {
@@ -200,10 +202,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     async fn rotate(&self, epoch: u64) -> Result<()> {
         let position = self.wal.lock().end().position;
         match self
-            .reach(Ticket { epoch, position }, Durability::Synced)
+            .try_await_durable(Ticket { epoch, position }, Durability::Synced)
             .await?
         {
-            true => self.wal.rotate(epoch, self.cuts_full_log()).await,
+            true => self.wal.rotate(epoch, self.truncates_full_log()).await,
             false => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! A batch: several writes that happen all or not at all, and how the log carries them.
+//! Atomic write batches, and their encoding in the WAL.
 //!
 //! ```text
 //! payload   tag u8 = 1 · count varint · ops
@@ -12,12 +12,12 @@
 
 use bytes::Bytes;
 
-use super::context::Effect;
+use super::context::SpaceEffect;
 use crate::codec::{Decoder, put_bytes, put_varint};
-use crate::record::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::record::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::{Error, ErrorKind, Result};
 
-/// The first byte of a payload that is a batch. Others begin conditional writes and a node's commands.
+/// The first byte of a batch's payload. Other tags mark conditional writes and a node's commands.
 pub(crate) const BATCH_TAG: u8 = 1;
 
 const PUT: u8 = 1;
@@ -66,7 +66,7 @@ impl Batch {
         put_bytes(&mut self.ops, key);
         put_bytes(&mut self.ops, value);
         self.has_puts = true;
-        self.counted()
+        self.count_op()
     }
 
     /// Adds a write that sets `key` to `value` and expires at `deadline_ms`, in milliseconds since the Unix epoch. A
@@ -81,7 +81,7 @@ impl Batch {
         put_bytes(&mut self.ops, key);
         put_bytes(&mut self.ops, value);
         self.has_puts = true;
-        self.counted()
+        self.count_op()
     }
 
     /// Adds a delete of `key`. The key does not have to exist.
@@ -89,7 +89,7 @@ impl Batch {
         self.check(key, &[]);
         self.ops.push(DELETE);
         put_bytes(&mut self.ops, key);
-        self.counted()
+        self.count_op()
     }
 
     /// Adds a delete of all keys from `start` (inclusive) to `end` (exclusive), or to the end of the keyspace if `end`
@@ -103,7 +103,7 @@ impl Batch {
         if let Some(end) = end {
             put_bytes(&mut self.ops, end);
         }
-        self.counted()
+        self.count_op()
     }
 
     /// Returns the number of operations in the batch.
@@ -121,29 +121,29 @@ impl Batch {
         self.ops.len()
     }
 
-    /// What it does to the room that the store takes.
-    pub(crate) fn effect(&self) -> Effect {
+    /// Returns whether the batch may grow the store or can only free space.
+    pub(crate) fn effect(&self) -> SpaceEffect {
         match self.has_puts {
-            true => Effect::Grows,
-            false => Effect::Frees,
+            true => SpaceEffect::Grows,
+            false => SpaceEffect::Frees,
         }
     }
 
     fn check(&mut self, key: &[u8], value: &[u8]) {
-        if key.len() > KEY_BYTES_MAX {
+        if key.len() > MAX_KEY_BYTES {
             self.invalid.get_or_insert("key exceeds 65,535 bytes");
         }
-        if value.len() > VALUE_BYTES_MAX {
+        if value.len() > MAX_VALUE_BYTES {
             self.invalid.get_or_insert("value exceeds 512 MiB");
         }
     }
 
-    fn counted(&mut self) -> &mut Self {
+    fn count_op(&mut self) -> &mut Self {
         self.count += 1;
         self
     }
 
-    /// The payload of the log entry, or what is wrong with the batch.
+    /// Returns the payload of the log entry, or the error of the first invalid operation.
     pub(crate) fn into_payload(self) -> Result<Bytes> {
         if let Some(detail) = self.invalid {
             return Err(Error::new(ErrorKind::Invalid, "writing a batch", detail));
@@ -156,9 +156,9 @@ impl Batch {
     }
 }
 
-/// The payload of a batch of one put, without building a batch first.
+/// Returns the payload of a batch with a single put, without building a [`Batch`] first.
 pub(crate) fn put_payload(key: &[u8], value: &[u8], deadline_ms: u64) -> Result<Bytes> {
-    if key.len() > KEY_BYTES_MAX || value.len() > VALUE_BYTES_MAX {
+    if key.len() > MAX_KEY_BYTES || value.len() > MAX_VALUE_BYTES {
         let mut batch = Batch::new();
         batch.check(key, value);
         return batch.into_payload();
@@ -176,7 +176,7 @@ pub(crate) fn put_payload(key: &[u8], value: &[u8], deadline_ms: u64) -> Result<
     Ok(payload.into())
 }
 
-/// One operation of a batch, as apply sees it.
+/// A decoded operation of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Op<'a> {
     Put {
@@ -196,21 +196,21 @@ pub(crate) enum Op<'a> {
 /// Iterates over the operations of a batch's payload.
 pub(crate) struct Ops<'a> {
     rest: Decoder<'a>,
-    left: u64,
+    remaining: u64,
 }
 
 impl<'a> Ops<'a> {
-    /// `None` when the payload is not a batch's.
+    /// Returns `None` if the payload is not a batch.
     pub(crate) fn new(payload: &'a [u8]) -> Option<Self> {
         let mut rest = Decoder::new(payload);
         if rest.u8()? != BATCH_TAG {
             return None;
         }
-        let left = rest.varint()?;
-        Some(Self { rest, left })
+        let remaining = rest.varint()?;
+        Some(Self { rest, remaining })
     }
 
-    /// The next operation; `None` where the payload is not what [`Batch`] writes.
+    /// Decodes the next operation. Returns `None` if the payload is malformed.
     fn decode(&mut self) -> Option<Op<'a>> {
         let rest = &mut self.rest;
         Some(match rest.u8()? {
@@ -245,10 +245,10 @@ impl<'a> Iterator for Ops<'a> {
     type Item = Result<Op<'a>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.left = self.left.checked_sub(1)?;
+        self.remaining = self.remaining.checked_sub(1)?;
         let op = self.decode();
         if op.is_none() {
-            self.left = 0;
+            self.remaining = 0;
         }
         Some(op.ok_or_else(|| Error::corrupt("applying a batch", "malformed payload")))
     }
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn one_put_is_a_batch_of_one() {
+    fn put_payload_equals_a_batch_of_one() {
         let mut batch = Batch::new();
         batch.put_until(b"k", b"v", 9);
         assert_eq!(
@@ -305,9 +305,9 @@ mod tests {
     }
 
     #[test]
-    fn a_key_too_long_is_invalid_and_a_truncated_payload_corrupt() {
+    fn an_oversized_key_is_invalid_and_a_truncated_payload_is_corrupt() {
         let mut batch = Batch::new();
-        batch.put(&[0; KEY_BYTES_MAX + 1], b"v");
+        batch.put(&[0; MAX_KEY_BYTES + 1], b"v");
         assert_eq!(batch.into_payload().unwrap_err().kind(), ErrorKind::Invalid);
         let payload = put_payload(b"key", b"value", 0).unwrap();
         let ops: Vec<_> = Ops::new(&payload[..payload.len() - 1]).unwrap().collect();

@@ -1,4 +1,4 @@
-//! A copy of a live store.
+//! Checkpoints: consistent copies of a live store.
 
 use super::Db;
 use super::layer::Layer;
@@ -26,7 +26,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
                 wal.durable(),
             )
         };
-        core.reach(durable, Durability::Written).await?;
+        core.try_await_durable(durable, Durability::Written).await?;
         let mut objects = Vec::new();
         for (segment, end) in &segments {
             if segment.start < durable.position || segments.len() == 1 {
@@ -46,7 +46,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             };
             objects.push((Object::Table(id), bytes));
         }
-        // The copy's log ends where this one is durable, in the middle of what may come.
+        // The checkpoint's WAL ends at the current durable position, and not with a clean shutdown.
         manifest.clean = false;
         manifest.staged.clear();
         let copied = core

@@ -1,33 +1,33 @@
-//! Methods that released versions offer on every store, and that only a node's store has a use for.
+//! Stubs for methods that released versions expose on every store, but that apply only to a node's store.
 
 use super::{Db, Embedded, Options};
-use crate::archive::{ArchiveStats, Began, Busy, SavePoint};
+use crate::archive::{ArchiveStats, JobConflict, JobStart, SavePoint};
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 #[doc(hidden)]
 impl<S: Storage, R: Runtime> Db<S, R> {
-    /// The same as [`Db::open`].
+    /// Alias of [`Db::open`].
     pub async fn open_with(storage: S, runtime: R, _: Embedded, options: Options) -> Result<Self> {
         Self::open(storage, runtime, options).await
     }
 
-    /// The kind of store.
+    /// Returns the marker type of an embedded store.
     pub fn machine(&self) -> &Embedded {
         &Embedded
     }
 
-    /// Returns at once: an embedded store does not count its keys.
+    /// Returns immediately: an embedded store does not count its keys.
     pub async fn await_counts(&self) -> Result<()> {
         Ok(())
     }
 
-    /// An embedded store has no archive.
+    /// Returns empty statistics: an embedded store has no archive.
     pub fn archive(&self) -> ArchiveStats {
         ArchiveStats::default()
     }
 
-    /// Fails: use [`Db::checkpoint`].
-    pub async fn save(&self) -> Result<Result<()>, Busy> {
+    /// Always fails; use [`Db::checkpoint`] instead.
+    pub async fn save(&self) -> Result<Result<()>, JobConflict> {
         let detail = "not supported by an embedded store; create a checkpoint instead";
         Ok(Err(Error::new(
             ErrorKind::Invalid,
@@ -36,18 +36,18 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         )))
     }
 
-    /// Does nothing without an archive.
-    pub fn save_in_background(&self, _scheduled: bool) -> Result<Began, Busy> {
-        Ok(Began::Now)
+    /// No-op: an embedded store has no archive.
+    pub fn save_in_background(&self, _scheduled: bool) -> Result<JobStart, JobConflict> {
+        Ok(JobStart::Now)
     }
 
-    /// False, unless there are no points: nothing would write the snapshots.
+    /// Returns `true` only if `points` is empty: an embedded store cannot write RDB snapshots.
     pub fn set_save_points(&self, points: Vec<SavePoint>) -> bool {
         points.is_empty()
     }
 
-    /// Does nothing without an archive.
-    pub fn rewrite_aof(&self) -> Result<Began, Busy> {
-        Ok(Began::Now)
+    /// No-op: an embedded store has no archive.
+    pub fn rewrite_aof(&self) -> Result<JobStart, JobConflict> {
+        Ok(JobStart::Now)
     }
 }

@@ -1,34 +1,34 @@
-//! A write of one key on a condition, and how the log carries it.
+//! Compare-and-set on a single key, and its encoding in the WAL.
 //!
 //! ```text
 //! payload   tag u8 = 4 · key · expected · value · deadline varint
 //! ```
 //!
-//! The key is a varint length and that many bytes; `expected` and `value` are a byte that says whether there is
-//! one, and then the same. No value expected: the key must not be there. No value: the key is removed.
+//! The key is a varint length followed by its bytes. `expected` and `value` are encoded likewise, after a presence byte. An
+//! absent `expected` requires that the key does not exist; an absent `value` deletes the key.
 
 use bytes::Bytes;
 
-use super::context::Effect;
-use super::embedded::Outcome;
-use super::tree::Needs;
+use super::context::SpaceEffect;
+use super::embedded::ConditionResult;
+use super::tree::EntryFootprint;
 use super::{Db, batch};
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::{Result, Runtime, Storage};
 
-/// The lower tags belong to batches and to a node's commands: a node's store is refused, not misread.
+/// Lower tags belong to batches and to a node's commands, so a node's store is rejected rather than misread.
 const TAG: u8 = 4;
 
-/// What is to be written, and on which condition.
+/// A compare-and-set operation: writes `value` if the key's current value is `expected`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Conditional<'a> {
+pub(crate) struct ConditionalWrite<'a> {
     pub key: &'a [u8],
     pub expected: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
     pub deadline_ms: u64,
 }
 
-impl<'a> Conditional<'a> {
+impl<'a> ConditionalWrite<'a> {
     fn encode(&self) -> Bytes {
         let value_bytes = self.value.map_or(0, <[u8]>::len);
         let expected_bytes = self.expected.map_or(0, <[u8]>::len);
@@ -45,21 +45,21 @@ impl<'a> Conditional<'a> {
         payload.into()
     }
 
-    /// `None` where the payload is not what [`Self::encode`] writes.
+    /// Decodes the output of [`Self::encode`]. Returns `None` for any other payload.
     pub(crate) fn decode(payload: &'a [u8]) -> Option<Self> {
-        let mut rest = Decoder::new(payload);
-        if rest.u8()? != TAG {
+        let mut decoder = Decoder::new(payload);
+        if decoder.u8()? != TAG {
             return None;
         }
-        let key = rest.bytes()?;
-        let mut part = || match rest.u8()? {
+        let key = decoder.bytes()?;
+        let mut read_optional = || match decoder.u8()? {
             0 => Some(None),
-            1 => rest.bytes().map(Some),
+            1 => decoder.bytes().map(Some),
             _ => None,
         };
-        let (expected, value) = (part()?, part()?);
-        let deadline_ms = rest.varint()?;
-        rest.is_empty().then_some(Self {
+        let (expected, value) = (read_optional()?, read_optional()?);
+        let deadline_ms = decoder.varint()?;
+        decoder.is_empty().then_some(Self {
             key,
             expected,
             value,
@@ -101,9 +101,9 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         value: Option<&[u8]>,
         deadline_ms: u64,
     ) -> Result<bool> {
-        // Refuses what is too long.
+        // Rejects an oversized key or value.
         batch::put_payload(key, value.unwrap_or_default(), 0)?;
-        let conditional = Conditional {
+        let conditional = ConditionalWrite {
             key,
             expected,
             value,
@@ -111,12 +111,12 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         };
         let payload = conditional.encode();
         let large_bytes = self.core().context.options.large_value_bytes;
-        let mut needs = Needs::default();
+        let mut footprint = EntryFootprint::default();
         let inline = value.filter(|value| value.len() < large_bytes);
-        needs.add(key.len() + inline.map_or(0, <[u8]>::len));
-        self.core().tree.check_size(payload.len(), &needs)?;
-        let effect = value.map_or(Effect::Frees, |_| Effect::Grows);
-        let outcome = Outcome::default();
+        footprint.add(key.len() + inline.map_or(0, <[u8]>::len));
+        self.core().tree.check_size(payload.len(), &footprint)?;
+        let effect = value.map_or(SpaceEffect::Frees, |_| SpaceEffect::Grows);
+        let outcome = ConditionResult::default();
         self.write_entry(payload, effect, Some(&outcome)).await?;
         outcome.get()
     }
@@ -131,7 +131,7 @@ mod tests {
     use crate::{MemoryStorage, Options};
 
     #[test]
-    fn a_lock_is_not_taken_twice_after_the_clock_has_stepped_back() {
+    fn a_lock_is_not_acquired_twice_after_a_backward_clock_step() {
         let (runtime, storage) = (TestRuntime::new(1), MemoryStorage::new());
         runtime.block_on(async {
             let opening = Db::open(storage, runtime.clone(), Options::default());
@@ -140,31 +140,31 @@ mod tests {
             runtime.skew_wall(-3_600_000);
             let ttl = Duration::from_secs(30);
             db.put_for(b"lock", b"first", ttl).await.unwrap();
-            let second = || db.compare_and_set(b"lock", None, Some(b"second"), 0);
-            assert!(!second().await.unwrap());
+            let acquire_again = || db.compare_and_set(b"lock", None, Some(b"second"), 0);
+            assert!(!acquire_again().await.unwrap());
             runtime.sleep(ttl).await;
-            assert!(second().await.unwrap());
+            assert!(acquire_again().await.unwrap());
             db.close().await.unwrap();
         });
     }
 
     #[test]
-    fn what_was_encoded_is_decoded_and_nothing_else() {
+    fn encoding_round_trips_and_rejects_wrong_lengths() {
         for expected in [None, Some(&b""[..]), Some(b"old")] {
             for value in [None, Some(&b""[..]), Some(b"new")] {
-                let conditional = Conditional {
+                let conditional = ConditionalWrite {
                     key: b"key",
                     expected,
                     value,
                     deadline_ms: 12_345,
                 };
                 let payload = conditional.encode();
-                assert_eq!(Conditional::decode(&payload), Some(conditional));
+                assert_eq!(ConditionalWrite::decode(&payload), Some(conditional));
                 for len in 0..payload.len() {
-                    assert_eq!(Conditional::decode(&payload[..len]), None);
+                    assert_eq!(ConditionalWrite::decode(&payload[..len]), None);
                 }
                 let longer = [&payload[..], b"x"].concat();
-                assert_eq!(Conditional::decode(&longer), None);
+                assert_eq!(ConditionalWrite::decode(&longer), None);
             }
         }
     }

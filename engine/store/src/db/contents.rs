@@ -1,15 +1,15 @@
-//! Compares what the storage contains with what the manifest names, when a store is opened.
+//! Reconciles the storage's objects with the manifest when a store is opened.
 
-use crate::archive::{AOF_MANIFEST, DUMP};
-use crate::log::is_unbegun;
+use crate::archive::{AOF_MANIFEST, RDB_FILE};
+use crate::log::is_uninitialised;
 use crate::lsm::manifest::Manifest;
 use crate::sorted::{SortedSet, sort_cold};
 use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage};
 
-/// The manifest of a store that is yet to be made.
-pub(super) fn new_store<R: Runtime>(contents: &Contents, runtime: &R) -> Result<Manifest> {
-    let ours = |object: &&(Object, u64)| !matches!(object.0, Object::Archive(_));
-    if let Some((object, _)) = contents.objects.iter().find(ours) {
+/// Returns the manifest for a new store. Fails if the storage already contains data or an archive.
+pub(super) fn new_manifest<R: Runtime>(contents: &Contents, runtime: &R) -> Result<Manifest> {
+    let is_store_object = |object: &&(Object, u64)| !matches!(object.0, Object::Archive(_));
+    if let Some((object, _)) = contents.objects.iter().find(is_store_object) {
         return Err(Error::new(
             ErrorKind::Missing,
             "opening the store",
@@ -17,9 +17,9 @@ pub(super) fn new_store<R: Runtime>(contents: &Contents, runtime: &R) -> Result<
         )
         .on(object.clone()));
     }
-    let archive = [AOF_MANIFEST, DUMP].map(|name| Object::Archive(name.into()));
-    let archived = |object: &&(Object, u64)| archive.contains(&object.0);
-    if let Some((object, _)) = contents.objects.iter().find(archived) {
+    let archive = [AOF_MANIFEST, RDB_FILE].map(|name| Object::Archive(name.into()));
+    let is_archive = |object: &&(Object, u64)| archive.contains(&object.0);
+    if let Some((object, _)) = contents.objects.iter().find(is_archive) {
         return Err(Error::new(
             ErrorKind::Missing,
             "opening the store",
@@ -34,18 +34,18 @@ pub(super) fn new_store<R: Runtime>(contents: &Contents, runtime: &R) -> Result<
     })
 }
 
-/// Makes sure that no object's number is given out again.
-pub(super) fn note_objects(contents: &Contents, manifest: &mut Manifest) {
-    let objects = contents.objects.iter().map(|(object, _)| number_of(object));
-    manifest.next_object = objects
+/// Advances `next_object` past all existing objects, so that no ID is reused.
+pub(super) fn skip_used_ids(contents: &Contents, manifest: &mut Manifest) {
+    let ids = contents.objects.iter().map(|(object, _)| object_id(object));
+    manifest.next_object = ids
         .max()
         .unwrap_or(0)
         .max(manifest.next_object.saturating_sub(1))
         + 1;
 }
 
-/// The segments to replay, in order. Those that were never begun are not among them.
-pub(super) async fn segments_of<S: Storage>(
+/// Returns the WAL segments to replay, in order, excluding those that were never initialised.
+pub(super) async fn segments_to_replay<S: Storage>(
     storage: &S,
     contents: &Contents,
     manifest: &Manifest,
@@ -71,16 +71,16 @@ pub(super) async fn segments_of<S: Storage>(
         )
         .on(Object::Segment(manifest.log_start)));
     }
-    // A crash may bring back what the last opening removed, so they need not be at the end. Should one of them have
-    // held records after all, positions and indexes will not follow each other.
-    let mut begun = Vec::with_capacity(segments.len());
+    // A crash can resurrect segments that the last open removed, so uninitialised ones are not only at the end. If a
+    // skipped segment did contain records, that shows as a gap in positions and indexes.
+    let mut initialised = Vec::with_capacity(segments.len());
     for segment in segments {
         let reader = storage.open(Object::Segment(segment)).await?;
-        if !is_unbegun(&reader, segment, manifest.store_id).await? {
-            begun.push(segment);
+        if !is_uninitialised(&reader, segment, manifest.store_id).await? {
+            initialised.push(segment);
         }
     }
-    let segments = begun;
+    let segments = initialised;
     if segments.is_empty()
         && manifest.log_synced.segment >= manifest.log_start
         && manifest.log_synced.offset > 0
@@ -93,9 +93,9 @@ pub(super) async fn segments_of<S: Storage>(
     Ok(segments)
 }
 
-/// Objects that neither the manifest nor the log needs: leftovers of work that a crash cut short.
+/// Returns the objects that neither the manifest nor the WAL references: leftovers of work interrupted by a crash.
 pub(super) fn orphans(contents: &Contents, manifest: &Manifest, segments: &[u64]) -> Vec<Object> {
-    let tables = SortedSet::of(manifest.file_ids().collect());
+    let tables = SortedSet::from_vec(manifest.file_ids().collect());
     contents
         .objects
         .iter()
@@ -109,7 +109,7 @@ pub(super) fn orphans(contents: &Contents, manifest: &Manifest, segments: &[u64]
         .collect()
 }
 
-fn number_of(object: &Object) -> u64 {
+fn object_id(object: &Object) -> u64 {
     match object {
         Object::Table(id) | Object::Segment(id) => *id,
         Object::Archive(_) => 0,

@@ -6,40 +6,40 @@ use std::sync::{Arc, Weak};
 use super::applier::ApplyLock;
 use super::context::Context;
 use super::layer::Layer;
-use super::reserve::{Reserve, unless_full};
+use super::reserve::{Reserve, ignore_full};
 use super::tree::{ManifestEdit, Tree};
 use super::wal::Wal;
-use super::warm::Warm;
+use super::warm::WarmState;
 use crate::{ErrorKind, MaybeSend, Result, Runtime, Storage, Work};
 
-/// See the module. Its methods are the work that involves both the log and the tree.
+/// An open store's components. Its methods implement the work that involves both the WAL and the tree.
 ///
-/// Locks are taken in this order: the right to apply, the manifest, the layer's, the log.
+/// Lock order: the apply lock, the manifest, the layer's locks, the WAL.
 pub struct Core<S: Storage, R: Runtime, L: Layer<S, R>> {
-    pub(super) myself: Weak<Self>,
+    pub(super) weak_self: Weak<Self>,
     pub(crate) context: Arc<Context<S, R>>,
     pub(crate) wal: Wal<S, R, L::Waiter>,
     pub(crate) tree: Arc<Tree<S, R>>,
     pub(crate) layer: L,
     pub(super) applier: ApplyLock<L::Scratch, L::Waiter>,
     pub(super) reserve: Reserve,
-    pub(super) warm: Arc<Warm>,
+    pub(super) warm: Arc<WarmState>,
     /// Whether the memory budget was ever changed.
     pub(super) is_resized: AtomicBool,
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
-    /// Runs a background task that holds the store until it ends.
+    /// Spawns a background task that keeps the store alive until it finishes.
     pub(crate) fn spawn<F>(&self, work: Work, task: impl FnOnce(Arc<Self>) -> F)
     where
         F: Future<Output = ()> + MaybeSend + 'static,
     {
-        if let Some(this) = self.myself.upgrade() {
+        if let Some(this) = self.weak_self.upgrade() {
             self.context.spawn(work, task(this));
         }
     }
 
-    /// Begins a change of the manifest, which also records how far the log is synced.
+    /// Begins a manifest edit, which also records the WAL's synced position.
     pub(crate) async fn edit_manifest(&self) -> ManifestEdit<'_, S, R> {
         let mut manifest = self.tree.edit_manifest().await;
         if let Some(watermark) = self.wal.lock().watermark() {
@@ -48,14 +48,14 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         manifest
     }
 
-    /// Asks the background tasks to end.
+    /// Signals the background tasks to stop.
     pub(super) fn request_stop(&self) {
         self.context.request_stop();
         self.tree.wake_workers();
         self.layer.stop();
     }
 
-    /// Ends the background tasks if opening has failed, so that the storage is unlocked when the error is returned.
+    /// Stops the background tasks if opening has failed, so that the storage is unlocked when the error is returned.
     pub(crate) async fn stop_on_error<T>(&self, result: Result<T>) -> Result<T> {
         if result.is_err() {
             self.stop().await;
@@ -73,24 +73,24 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         if health.is_closed() {
             return Ok(());
         }
-        // No entry is appended from here on; pending entries are finished.
-        let stopped = health.stopped();
+        // Reject new appends from here on; pending entries still complete.
+        let read_only_error = health.read_only_error();
         health.close();
-        let synced = match stopped {
+        let synced = match read_only_error {
             None => self.sync_all().await,
             Some(error) => Err(error),
         };
         self.stop().await;
         match synced {
-            // In such a storage, acknowledged entries are durable already. Elsewhere a sync can fail for lack of space
-            // that was promised.
+            // On a storage with a reserve, acknowledged entries are already durable. On others, a sync can run out of space
+            // for writes that were accepted earlier.
             Err(error) if error.kind() == ErrorKind::Full && self.keeps_reserve() => return Ok(()),
             synced => synced?,
         }
         let mut manifest = self.edit_manifest().await;
         manifest.clean = true;
-        unless_full(manifest.commit().await.map(drop))?;
-        self.leave_reserve().await;
+        ignore_full(manifest.commit().await.map(drop))?;
+        self.refill_reserve_on_close().await;
         Ok(())
     }
 }

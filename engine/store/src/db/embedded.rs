@@ -7,13 +7,13 @@ use bytes::Bytes;
 
 use super::applier::Applier;
 use super::batch::{Op, Ops};
-use super::conditional::Conditional;
+use super::conditional::ConditionalWrite;
 use super::context::{OnFull, Policy};
 use super::core::Core;
 use super::layer::{Layer, ReplayEnd};
-use super::tree::{Frozen, MemtableWriter, Meta, Tree};
-use super::wal::{Appended, Content, Entry, Pending};
-use crate::log::{Log, LogKind, Replayed};
+use super::tree::{FrozenMemtable, MemtableWriter, Meta, Tree};
+use super::wal::{AppendResult, Content, Entry, Pending};
+use crate::log::{LogKind, ReplayedRecord, SegmentWriter};
 use crate::lsm::manifest::{Manifest, RangeRecord};
 use crate::record::ValueType;
 use crate::storage::Durability;
@@ -23,22 +23,22 @@ use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Embedded;
 
-/// Whether the condition of a conditional write held, once the write is applied.
+/// Receives whether a conditional write's condition held, when the write is applied.
 #[derive(Clone, Default)]
-pub struct Outcome(Arc<OnceLock<bool>>);
+pub struct ConditionResult(Arc<OnceLock<bool>>);
 
-impl Outcome {
+impl ConditionResult {
     pub(super) fn get(&self) -> Result<bool> {
         let detail = "the write was applied during a WAL repair";
-        let unknown = || Error::new(ErrorKind::Unknown, "waiting for a reply", detail);
-        self.0.get().copied().ok_or_else(unknown)
+        let unknown_outcome = || Error::new(ErrorKind::Unknown, "waiting for a reply", detail);
+        self.0.get().copied().ok_or_else(unknown_outcome)
     }
 }
 
 impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
-    type Waiter = Outcome;
+    type Waiter = ConditionResult;
     type Scratch = ();
-    /// The index and the time of the last entry.
+    /// The index and timestamp of the last entry.
     type Replay = (u64, u64);
     type Prepared = ();
 
@@ -67,12 +67,12 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
     fn replay(
         &self,
         last: &mut (u64, u64),
-        record: Replayed,
+        record: ReplayedRecord,
         start: u64,
-        committed: &mut VecDeque<Pending<Outcome>>,
+        committed: &mut VecDeque<Pending<ConditionResult>>,
     ) -> Result<()> {
         let fail = |kind, detail: String| Err(Error::new(kind, "replaying the WAL", detail));
-        let Replayed {
+        let ReplayedRecord {
             kind, range, index, ..
         } = record;
         if kind != LogKind::Entry || range != 0 {
@@ -87,13 +87,13 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
                 format!("entry {index} follows entry {}", last.0),
             );
         }
-        // Older entries are in tables.
+        // Older entries are already in SSTables.
         if index > last.0 {
             *last = (index, record.time_ms);
             committed.push_back(Pending {
                 start,
                 position: record.position,
-                ..Pending::new(0, Entry::of_record(&record), None)
+                ..Pending::new(0, Entry::from_record(&record), None)
             });
         }
         Ok(())
@@ -103,7 +103,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         _: &Core<S, R, Self>,
         (index, time_ms): (u64, u64),
         _: &mut Manifest,
-        _: &mut VecDeque<Pending<Outcome>>,
+        _: &mut VecDeque<Pending<ConditionResult>>,
     ) -> Result<ReplayEnd> {
         Ok(ReplayEnd {
             next_index: index + 1,
@@ -114,18 +114,18 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
     }
 
     #[inline]
-    fn appended(core: &Core<S, R, Self>, appended: &Appended) {
+    fn on_append(core: &Core<S, R, Self>, appended: &AppendResult) {
         core.grow_reserve_for(appended.ticket.position);
     }
 
-    /// Admission bounds the memory of new writes, and lets deletes through a stall. So only replay waits here.
+    /// Waits only during replay: admission control bounds the memory of new writes, and lets deletes through a stall.
     #[inline]
     fn check_memory(core: &Core<S, R, Self>) -> Option<Result<()>> {
         if !core.wal.is_replaying() || !core.tree.lacks_memory() {
             return Some(Ok(()));
         }
         match core.context.counters.flush_error()? {
-            // All of it was in memory before the restart too.
+            // The same data fitted in memory before the restart.
             error if error.kind() == ErrorKind::Full => Some(Ok(())),
             error => Some(Err(error)),
         }
@@ -134,12 +134,12 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
     async fn apply(
         core: &Core<S, R, Self>,
         applier: &mut Applier<()>,
-        entries: &[Pending<Outcome>],
+        entries: &[Pending<ConditionResult>],
     ) -> Result<usize> {
         let (Pending { entry, waiter, .. }, writer) = (&entries[0], &mut applier.writer);
         if let Some(ops) = Ops::new(entry.payload()) {
             for op in ops {
-                write(&core.tree, writer, entry.payload(), op?);
+                apply_op(&core.tree, writer, entry.payload(), op?);
             }
         } else if let Content::Command(payload) = &entry.content {
             let op = check_condition(core, entry, writer.seq()).await?;
@@ -147,14 +147,14 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
                 outcome.0.get_or_init(|| op.is_some());
             }
             if let Some(op) = op {
-                write(&core.tree, writer, payload, op);
+                apply_op(&core.tree, writer, payload, op);
             }
         }
         writer.publish(&core.tree);
         Ok(1)
     }
 
-    async fn prepare_flush(core: &Core<S, R, Self>, frozen: &Frozen) -> Result<()> {
+    async fn prepare_flush(core: &Core<S, R, Self>, frozen: &FrozenMemtable) -> Result<()> {
         // Replayed entries are synced when the log is reopened.
         match core.wal.is_replaying() {
             true => Ok(()),
@@ -162,7 +162,12 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         }
     }
 
-    fn record_flush(core: &Core<S, R, Self>, frozen: &Frozen, (): (), manifest: &mut Manifest) {
+    fn record_flush(
+        core: &Core<S, R, Self>,
+        frozen: &FrozenMemtable,
+        (): (),
+        manifest: &mut Manifest,
+    ) {
         manifest.ranges = vec![RangeRecord {
             term: 1,
             applied_index: frozen.index,
@@ -184,16 +189,16 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         core.drop_flushed_segments()
     }
 
-    async fn cut_log(core: &Core<S, R, Self>, cause: &Error) -> Result<bool> {
-        if !core.wal.cut_back(cause).await? {
+    async fn truncate_log(core: &Core<S, R, Self>, cause: &Error) -> Result<bool> {
+        if !core.wal.truncate(cause).await? {
             return Ok(false);
         }
-        core.await_space_after_cut().await;
+        core.await_space_after_truncation().await;
         core.wal.end_repair();
         Ok(true)
     }
 
-    /// Nothing has been acknowledged that is not in tables, so the manifest can give the old log up first.
+    /// All acknowledged writes are in SSTables, so the manifest can drop the old WAL before the new one is written.
     async fn rewrite_log(core: &Core<S, R, Self>, segment: u64) -> Result<Vec<Object>> {
         match write_pending(core, segment).await {
             Ok(log) => Ok(core.wal.lock().switch_to(log)),
@@ -205,9 +210,9 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
     }
 }
 
-/// Applies an operation that is a part of `payload`.
+/// Applies `op`, which borrows from `payload`, to the memtable.
 #[inline]
-fn write<S: Storage, R>(
+fn apply_op<S: Storage, R>(
     tree: &Tree<S, R>,
     writer: &mut MemtableWriter,
     payload: &Bytes,
@@ -220,7 +225,7 @@ fn write<S: Storage, R>(
             deadline_ms,
         } => {
             let meta = Meta {
-                of: ValueType::BYTES,
+                value_type: ValueType::BYTES,
                 deadline_ms,
             };
             writer.put(tree, key, value, meta, || payload.slice_ref(value));
@@ -230,18 +235,18 @@ fn write<S: Storage, R>(
     }
 }
 
-/// The operation of a conditional write, if its condition holds at `seq`.
+/// Evaluates a conditional write at `seq`, and returns its operation if the condition holds.
 async fn check_condition<'e, S: Storage, R: Runtime>(
     core: &Core<S, R, Embedded>,
     entry: &'e Entry,
     seq: u64,
 ) -> Result<Option<Op<'e>>> {
-    let Some(Conditional {
+    let Some(ConditionalWrite {
         key,
         expected,
         value,
         deadline_ms,
-    }) = Conditional::decode(entry.payload())
+    }) = ConditionalWrite::decode(entry.payload())
     else {
         let detail = format!(
             "entry {} is not a batch: this store belongs to a server node",
@@ -256,9 +261,9 @@ async fn check_condition<'e, S: Storage, R: Runtime>(
         }
     };
     let found = found.filter(|&(_, deadline_ms)| deadline_ms == 0 || deadline_ms > entry.time_ms);
-    let holds = found.as_ref().map(|(value, _)| &value[..]) == expected;
+    let is_match = found.as_ref().map(|(value, _)| &value[..]) == expected;
     Ok(
-        holds.then_some(value.map_or(Op::Delete { key }, |value| Op::Put {
+        is_match.then_some(value.map_or(Op::Delete { key }, |value| Op::Put {
             key,
             value,
             deadline_ms,
@@ -266,11 +271,11 @@ async fn check_condition<'e, S: Storage, R: Runtime>(
     )
 }
 
-/// Starts the log again with a segment that holds the pending entries.
+/// Restarts the WAL with a new segment that contains the pending entries.
 async fn write_pending<S: Storage, R: Runtime>(
     core: &Core<S, R, Embedded>,
     segment: u64,
-) -> Result<Log<S::Writer>> {
+) -> Result<SegmentWriter<S::Writer>> {
     let mut manifest = core.edit_manifest().await;
     manifest.log_start = segment;
     drop(manifest.commit().await?);
@@ -281,7 +286,7 @@ async fn write_pending<S: Storage, R: Runtime>(
     for pending in core.wal.lock().pending() {
         log.append(&pending.entry.record(pending.range))?;
     }
-    log.settle(log.end(), Durability::Synced).await?;
-    log.note_synced(log.end());
+    log.persist(log.end(), Durability::Synced).await?;
+    log.mark_synced(log.end());
     Ok(log)
 }

@@ -1,63 +1,62 @@
-//! What a kind of store adds to the log and the tree.
+//! The `Layer` trait: the behaviour that each kind of store adds to the WAL and the tree.
 //!
-//! Opening, appending, applying, flushing and repairing are the same for all stores. A layer says what entries mean,
-//! and what the manifest has to record so that the log before a flush can go. [`Embedded`](super::Embedded) has one
-//! sequence of batches; [`Ranges`](crate::ranges::Ranges) has the logs of many replicas. A program contains the code of
-//! the layers that it opens.
+//! Opening, appending, applying, flushing and repairing are common to all stores. A layer interprets entries, and decides
+//! what the manifest must record so that the WAL can be truncated after a flush. [`Embedded`](super::Embedded) has one
+//! sequence of batches; [`Ranges`](crate::ranges::Ranges) has the logs of many replicas.
 //!
-//! That is why the kind of store is a type and not a flag: the plain npm module never references `Ranges`, so it
-//! contains none of that code.
+//! The layer is a type rather than a flag so that a program links only the layers that it opens: the plain npm module never
+//! references `Ranges`, so it contains none of that code.
 
 use std::collections::VecDeque;
 
 use super::applier::Applier;
 use super::context::Policy;
 use super::core::Core;
-use super::tree::Frozen;
-use super::wal::{Appended, Pending};
-use crate::log::Replayed;
+use super::tree::FrozenMemtable;
+use super::wal::{AppendResult, Pending};
+use crate::log::ReplayedRecord;
 use crate::lsm::manifest::Manifest;
 use crate::{Contents, Error, MaybeSend, MaybeSync, Object, Result, Runtime, Storage};
 
-/// Where the log continues after it was read.
+/// The state from which the WAL continues after replay.
 pub struct ReplayEnd {
     /// The next index of a store with one sequence of entries.
     pub(crate) next_index: u64,
-    /// The time of the last entry.
+    /// The timestamp of the last entry.
     pub(crate) time_ms: u64,
-    /// The position at which a new log begins, if there is no segment.
+    /// The start position of a new WAL, if no segment exists.
     pub(crate) start: u64,
-    /// The log is known to have failed, so it must not be synced again.
+    /// Whether the WAL is known to have failed, in which case it must not be synced again.
     pub(crate) has_failed: bool,
 }
 
-/// See the module. It cannot be implemented outside of this crate.
+/// Interprets WAL entries for one kind of store. It cannot be implemented outside this crate.
 pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static {
-    /// Where the reply to a pending entry goes.
+    /// The receiver of a pending entry's result.
     type Waiter: MaybeSend + MaybeSync + 'static;
-    /// Buffers for the task that applies.
+    /// Reusable buffers for the task that applies entries.
     type Scratch: Default + MaybeSend;
-    /// What is known while the log is read.
+    /// The layer's state during WAL replay.
     type Replay: MaybeSend;
-    /// What [`Self::prepare_flush`] has made durable.
+    /// The result of [`Self::prepare_flush`], passed to [`Self::record_flush`].
     type Prepared: MaybeSend;
 
-    /// The choices in which this kind of store differs from others.
+    /// The behaviour specific to this kind of store.
     const POLICY: Policy;
 
-    /// Checks that the manifest is of this kind of store, or completes a new one. May move the start of the log.
+    /// Checks that the manifest belongs to this kind of store, or initialises a new one. May move the start of the WAL.
     fn begin_replay(&self, manifest: &mut Manifest, contents: &Contents) -> Result<Self::Replay>;
 
-    /// Takes the next record of the log, which begins at `start`. Adds to `committed` what no later record can void.
+    /// Replays the WAL record at `start`, and adds to `committed` the entries that no later record can void.
     fn replay(
         &self,
         replay: &mut Self::Replay,
-        record: Replayed,
+        record: ReplayedRecord,
         start: u64,
         committed: &mut VecDeque<Pending<Self::Waiter>>,
     ) -> Result<()>;
 
-    /// Adds the other committed entries once the log is read, and updates the manifest that is committed next.
+    /// Adds the remaining committed entries at the end of replay, and updates the manifest before it is committed.
     fn end_replay(
         core: &Core<S, R, Self>,
         replay: Self::Replay,
@@ -66,27 +65,27 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
     ) -> Result<ReplayEnd>;
 
     /// Called after each append.
-    fn appended(core: &Core<S, R, Self>, appended: &Appended);
+    fn on_append(core: &Core<S, R, Self>, on_append: &AppendResult);
 
     /// `Ok` if there is memory for the next entry, an error if there never will be, and `None` until either is known.
     fn check_memory(core: &Core<S, R, Self>) -> Option<Result<()>>;
 
-    /// Called with the right to apply before it is released to wait for memory.
+    /// Called with the apply lock held, before the lock is released to wait for memory.
     fn before_stall(_core: &Core<S, R, Self>) -> impl Future<Output = Result<()>> + MaybeSend {
         async { Ok(()) }
     }
 
-    /// Applies some of the next entries of the queue, and returns how many: at least one. An error stops the store.
-    /// Nothing has been applied if the future is dropped.
+    /// Applies a non-empty prefix of `entries`, and returns its length. An error stops the store. If the future is dropped,
+    /// nothing has been applied.
     fn apply(
         core: &Core<S, R, Self>,
         applier: &mut Applier<Self::Scratch>,
         entries: &[Pending<Self::Waiter>],
     ) -> impl Future<Output = Result<usize>> + MaybeSend;
 
-    /// Called before a memtable is frozen. Returns the log position that its flush makes unnecessary, given that of
-    /// the last entry applied from the queue.
-    fn freeze(_core: &Core<S, R, Self>, _memtable: u64, applied: u64) -> u64 {
+    /// Called before a memtable is frozen. Returns the position up to which its flush makes the WAL obsolete. `applied` is
+    /// the position of the last entry applied from the queue.
+    fn before_freeze(_core: &Core<S, R, Self>, _memtable: u64, applied: u64) -> u64 {
         applied
     }
 
@@ -95,38 +94,38 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
         async { Ok(()) }
     }
 
-    /// Makes durable what has to be before the tables of a flush are committed.
+    /// Persists any state that must be durable before a flush's SSTables are committed.
     fn prepare_flush(
         core: &Core<S, R, Self>,
-        frozen: &Frozen,
+        frozen: &FrozenMemtable,
     ) -> impl Future<Output = Result<Self::Prepared>> + MaybeSend;
 
-    /// Records in the manifest which entries are in tables, and where the log starts.
+    /// Records in the manifest which entries are in SSTables, and where the WAL starts.
     fn record_flush(
         core: &Core<S, R, Self>,
-        frozen: &Frozen,
+        frozen: &FrozenMemtable,
         prepared: Self::Prepared,
         manifest: &mut Manifest,
     );
 
-    /// Called once that manifest is committed, before any other can be.
-    fn flushed(&self, _frozen: &Frozen) {}
+    /// Called after a flush has committed its manifest, and before any other manifest commit.
+    fn on_flushed(&self, _frozen: &FrozenMemtable) {}
 
-    /// How many bytes of segments to retain that replay no longer needs.
+    /// Returns how many bytes of WAL segments to retain beyond those that replay needs.
     fn log_retention(_core: &Core<S, R, Self>) -> impl Future<Output = u64> + MaybeSend {
         async { 0 }
     }
 
-    /// Whether the manifest records every applied entry. No memtable is frozen, and nothing is being applied.
+    /// Whether the manifest covers every applied entry. Called while no memtable is frozen and no apply is running.
     fn is_flushed(core: &Core<S, R, Self>) -> bool;
 
-    /// The lowest sequence number that is reserved for tables which are being ingested.
+    /// The lowest sequence number that is reserved for SSTables being ingested.
     fn oldest_ingest(&self) -> Option<u64> {
         None
     }
 
-    /// Called when the log has failed in a way that may have lost records.
-    fn log_failed(
+    /// Called after a WAL failure that may have lost records.
+    fn on_log_failure(
         _core: &Core<S, R, Self>,
         _error: &Error,
     ) -> impl Future<Output = ()> + MaybeSend {
@@ -138,23 +137,23 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
         core: &Core<S, R, Self>,
     ) -> impl Future<Output = Result<()>> + MaybeSend;
 
-    /// Whether the log can do without the space of the released reserve.
+    /// Whether the reserve may be refilled, because the WAL no longer needs the released space.
     fn may_refill_reserve(_core: &Core<S, R, Self>) -> bool {
         true
     }
 
-    /// Repairs a log that is out of space by cutting it back to its durable part. False if it has to be rewritten instead.
-    fn cut_log(
+    /// Repairs a full WAL by truncating it to its durable prefix. Returns `false` if it must be rewritten instead.
+    fn truncate_log(
         core: &Core<S, R, Self>,
         cause: &Error,
     ) -> impl Future<Output = Result<bool>> + MaybeSend;
 
-    /// Writes everything that is not in tables to a new segment and switches to it. Returns the old segments.
+    /// Writes all entries that are not in SSTables to a new segment and switches to it. Returns the old segments.
     fn rewrite_log(
         core: &Core<S, R, Self>,
         segment: u64,
     ) -> impl Future<Output = Result<Vec<Object>>> + MaybeSend;
 
-    /// Called when background tasks are asked to end.
+    /// Called when shutdown of the background tasks is requested.
     fn stop(&self) {}
 }

@@ -37,29 +37,29 @@ pub use crate::lsm::trace::{BlockKind, BlockSource};
 pub use crate::memory::AccessOrder;
 pub(crate) use crate::memory::AccessTable;
 pub use anatomy::{Anatomy, MemtableAnatomy, TableAnatomy};
-pub use apply::Applying;
+pub use apply::ApplyGuard;
 pub use batch::Batch;
 pub use context::{Access, Context, MIN_FREE_BYTES, Options, Sync, closing};
 pub use embedded::{Embedded, Embedded as BatchesOnly};
 pub use layer::Layer;
 #[doc(hidden)]
-pub use sorter::{Sorted, Sorter};
+pub use sorter::{SortedRecords, Sorter};
 pub use stats::{LevelStats, Stats};
 pub use tree::{
-    Explanation, MIN_COMMAND_BYTES, Meta, NEEDS_NO_LOOK_BYTES, Needs, Pin, Range, Scan, ScopedPin,
-    Snapshot, Step,
+    EntryFootprint, Explanation, MIN_COMMAND_BYTES, Meta, Pin, Range, SIZE_CHECK_THRESHOLD_BYTES,
+    Scan, ScopedPin, Snapshot, Step,
 };
 pub use verify::Verified;
 pub use wal::{Content, Entry, Ticket};
 pub use warm::WarmStats;
 
 pub(crate) use self::applier::Applier;
-use self::context::Effect;
+use self::context::SpaceEffect;
 pub(crate) use self::core::Core;
 pub(crate) use self::layer::ReplayEnd;
 pub(crate) use self::open::Opening;
-pub(crate) use self::reserve::unless_full;
-use self::tree::Timed;
+pub(crate) use self::reserve::ignore_full;
+use self::tree::TimedTrace;
 pub(crate) use self::write::as_rejection;
 use crate::record::hash_key;
 use crate::{Result, Runtime, Storage};
@@ -109,7 +109,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Clone for Db<S, R, L> {
     }
 }
 
-/// When the last handle is dropped, the background tasks are asked to end.
+/// Stops the background tasks when the last clone of the [`Db`] is dropped.
 struct Handle<S: Storage, R: Runtime, L: Layer<S, R>>(Arc<Core<S, R, L>>);
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Drop for Handle<S, R, L> {
@@ -236,7 +236,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         {
             let keys = keys.iter().map(AsRef::as_ref);
             let hashed: Vec<_> = keys.map(|key| (hash_key(key), key)).collect();
-            tree.known_of_batch(&hashed, |i, found| {
+            tree.lookup_memory_batch(&hashed, |i, found| {
                 known[i] = true;
                 values[i] = found
                     .filter(|&(_, deadline_ms)| self.is_alive(deadline_ms))
@@ -273,8 +273,9 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     pub async fn flush(&self) -> Result<()> {
         self.core().flush_all().await?;
         if L::POLICY.defers_apply {
-            // The flush has synced the entries that are not in tables, unless the WAL failed: a repair waits for the flush.
-            self.core().sync_unless_stuck().await?;
+            // The flush has synced the entries that are not in SSTables, unless the WAL has failed: its repair waits for
+            // the flush.
+            self.core().sync_with_repair_timeout().await?;
         }
         Ok(())
     }
@@ -322,11 +323,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         Ok(self.explain_steps(key).await?.0)
     }
 
-    /// As [`Db::explain`], with the time in nanoseconds at which each step was done.
+    /// Like [`Db::explain`], but also returns the time in nanoseconds at which each lookup step finished.
     #[doc(hidden)]
     pub async fn explain_steps(&self, key: &[u8]) -> Result<(Explanation, Vec<u64>)> {
         let core = self.core();
-        let mut steps = Timed::new(&core.context.runtime);
+        let mut steps = TimedTrace::new(&core.context.runtime);
         let found = core.tree.readable()?.get_latest(key, &mut steps).await?;
         let (mut explanation, after_ns) = steps.finish();
         let alive = found.filter(|&(_, deadline_ms)| self.is_alive(deadline_ms));
@@ -353,7 +354,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # Errors
     /// `Full`, `ReadOnly` or `Closed` if writes are stalled and the store cannot accept more.
     pub async fn admit(&self, bytes: usize) -> Result<()> {
-        self.core().admit(bytes, Effect::Grows).await
+        self.core().admit(bytes, SpaceEffect::Grows).await
     }
 
     /// Returns the total size of the memtables: data that is in the WAL but not yet in SSTables.
@@ -368,7 +369,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         &self.core().context.runtime
     }
 
-    /// Whether what expires at `deadline_ms` is still there.
+    /// Whether a value with this deadline has not expired yet.
     #[inline]
     fn is_alive(&self, deadline_ms: u64) -> bool {
         deadline_ms == 0 || deadline_ms > self.runtime().wall_ms()

@@ -1,35 +1,35 @@
-//! Opens a store of any kind: its manifest, the tables that it names, and the log since.
+//! Opens a store of any kind: loads the manifest and its SSTables, and replays the WAL.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use super::applier::ApplyLock;
-use super::contents::{new_store, note_objects, orphans, segments_of};
+use super::contents::{new_manifest, orphans, segments_to_replay, skip_used_ids};
 use super::context::{Context, Options};
 use super::core::Core;
 use super::layer::{Layer, ReplayEnd};
-use super::reserve::unless_full;
+use super::reserve::ignore_full;
 use super::tree::{self, Tree};
 use super::wal::{Pending, Wal, WalReader};
 use super::{Db, Handle, warm};
-use crate::log::{Log, SegmentEnd};
+use crate::log::{SegmentEnd, SegmentWriter};
 use crate::lsm::manifest::{LogPosition, Manifest};
 use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 
-/// Entries that are known to be committed are applied while the log is read, once they span this much of it.
+/// During replay, committed entries are applied whenever they span this many bytes of the WAL.
 const REPLAY_BATCH_BYTES: u64 = 256 << 10;
 
-/// What the log needs before it can be appended to.
+/// The state of the WAL after recovery, which determines what must happen before the first append.
 enum LogState {
-    Sound,
-    /// Space, for which the store waits in the background.
+    Writable,
+    /// The storage is full; the store waits for space in the background.
     Full(Error),
-    /// To be rewritten, as it cannot be synced.
+    /// The WAL cannot be synced, and must be rewritten.
     Failed,
 }
 
-/// A store whose log has been read. Call [`Self::apply_log`], then [`Self::finish`]; dropping it stops the store.
+/// A store whose WAL has been read. Call [`Self::apply_log`], then [`Self::finish`]; dropping it stops the store.
 pub(crate) struct Opening<S: Storage, R: Runtime, L: Layer<S, R>> {
     db: Db<S, R, L>,
     contents: Contents,
@@ -37,19 +37,19 @@ pub(crate) struct Opening<S: Storage, R: Runtime, L: Layer<S, R>> {
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
-    /// Reads the store in `storage`, or creates one there.
+    /// Loads the store in `storage`, or creates a new one.
     pub(crate) async fn begin(storage: S, runtime: R, layer: L, options: Options) -> Result<Self> {
         let contents = storage.load().await?;
         let mut manifest = match &contents.meta {
             Some(meta) => Manifest::decode(meta)?,
-            None => new_store(&contents, &runtime)?,
+            None => new_manifest(&contents, &runtime)?,
         };
         let replay = layer.begin_replay(&mut manifest, &contents)?;
         let has_crashed = contents.meta.is_some() && !manifest.clean;
-        // After the next commit, a crash is not a clean end.
+        // Clear the clean-shutdown flag, so that a crash after the next commit is detected.
         (manifest.clean, manifest.host_epoch) = (false, contents.host_epoch);
-        note_objects(&contents, &mut manifest);
-        let segments = segments_of(&storage, &contents, &manifest).await?;
+        skip_used_ids(&contents, &mut manifest);
+        let segments = segments_to_replay(&storage, &contents, &manifest).await?;
         let orphans = orphans(&contents, &manifest, &segments);
         let watermark = manifest.log_synced;
         let last_segment = segments.last().copied().unwrap_or(0);
@@ -58,22 +58,22 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
             handle: Arc::new(Handle(core)),
         };
         let core = db.core();
-        core.find_reserve(&contents).await;
+        core.load_reserve(&contents).await;
         core.spawn(Work::Flush, Core::flush_forever);
         if has_crashed && core.tree.has_huge_pages() {
-            // While the log is read. Otherwise page faults take a quarter of the time of replay.
+            // Pre-fault the hash table during replay. Otherwise page faults take a quarter of the replay time.
             core.spawn(Work::Upkeep, |core| async move {
                 core.tree.populate_hash_table().await
             });
         }
-        let recovered = core.recover(
+        let recovery = core.recover(
             replay,
             &segments,
             watermark,
             orphans,
             contents.meta.is_none(),
         );
-        let log = core.stop_on_error(recovered.await).await?;
+        let log = core.stop_on_error(recovery.await).await?;
         Ok(Self { db, contents, log })
     }
 
@@ -81,12 +81,12 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
         &self.db
     }
 
-    /// What the storage contained before anything was changed.
+    /// The storage's contents before recovery changed anything.
     pub(crate) fn contents(&self) -> &Contents {
         &self.contents
     }
 
-    /// Applies the committed entries that are left.
+    /// Applies the remaining committed entries.
     pub(crate) async fn apply_log(&self) -> Result<()> {
         let core = self.db.core();
         let end = core.wal.lock().end().position;
@@ -95,14 +95,14 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
         Ok(())
     }
 
-    /// Makes the log ready for appends, and starts the background tasks.
+    /// Makes the WAL writable, and starts the background tasks.
     pub(crate) async fn finish(self) -> Result<Db<S, R, L>> {
         let core = self.db.core();
         match self.log {
-            LogState::Sound => core.open_reserve().await,
+            LogState::Writable => core.open_reserve().await,
             LogState::Full(error) => {
                 tracing::warn!(%error, "storage is full; read-only until space is freed");
-                core.context.health.refuse_writes(error.clone());
+                core.context.health.set_read_only(error.clone());
                 core.spawn_repair(error);
             }
             LogState::Failed => {
@@ -114,10 +114,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
         core.spawn(Work::Compaction, Core::compact_forever);
         core.spawn(Work::Upkeep, Core::sync_forever);
         if let Some(interval) = core.context.storage.owner_check_interval() {
-            core.spawn(Work::Upkeep, |core| core.watch_owner(interval));
+            core.spawn(Work::Upkeep, |core| core.monitor_ownership(interval));
         }
         core.spawn(Work::Upkeep, |core| async move {
-            core.tree.prepare_pages_forever().await
+            core.tree.populate_arena_forever().await
         });
         warm::start(&core.warm, &core.context, &core.tree, &self.contents);
         Ok(self.db)
@@ -145,8 +145,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         let (index, time_ms) =
             flushed.map_or((0, 0), |range| (range.applied_index, range.applied_time_ms));
         let (tree, writer) = Tree::open(Arc::clone(&context), memory, manifest).await?;
-        Ok(Arc::new_cyclic(|myself| Self {
-            myself: myself.clone(),
+        Ok(Arc::new_cyclic(|weak_self| Self {
+            weak_self: weak_self.clone(),
             wal: Wal::new(Arc::clone(&context), last_segment),
             context,
             tree: Arc::new(tree),
@@ -158,7 +158,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }))
     }
 
-    /// Reads the log, records in the manifest that the store is in use, and reopens the log.
+    /// Replays the WAL, marks the store as open in the manifest, and reopens the WAL for appends.
     async fn recover(
         &self,
         mut replay: L::Replay,
@@ -174,30 +174,32 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         let mut manifest = self.edit_manifest().await;
         let end = L::end_replay(self, replay, &mut manifest, &mut committed)?;
         self.wal.queue_replayed(&mut committed);
-        let no_space = self.commit_at_all(manifest.encode()).await?;
+        let full_error = self.commit_using_reserve(manifest.encode()).await?;
         let has_data = manifest.install().applied_seq > 0;
-        let opens_full = self.cuts_full_log();
-        if let Some(error) = no_space.as_ref().filter(|_| is_new || !opens_full) {
+        let can_open_full = self.truncates_full_log();
+        if let Some(error) = full_error.as_ref().filter(|_| is_new || !can_open_full) {
             return Err(error.clone());
         }
-        unless_full(self.context.storage.remove(orphans).await)?;
+        ignore_full(self.context.storage.remove(orphans).await)?;
         let last = reader.end();
-        let is_readable = opens_full && (has_data || last.is_some());
+        let is_readable = can_open_full && (has_data || last.is_some());
         let (log, state) = match self.reopen_log(last, &end).await? {
             (_, LogState::Full(error)) if !is_readable => return Err(error),
-            (log, LogState::Sound) => (log, no_space.map_or(LogState::Sound, LogState::Full)),
+            (log, LogState::Writable) => {
+                (log, full_error.map_or(LogState::Writable, LogState::Full))
+            }
             other => other,
         };
         self.wal.resume(
             log,
-            matches!(state, LogState::Sound),
+            matches!(state, LogState::Writable),
             end.next_index,
             end.time_ms,
         );
         Ok(state)
     }
 
-    /// Hands every record to the layer. Returns the committed entries that are not applied yet.
+    /// Passes every WAL record to the layer. Returns the committed entries that are not yet applied.
     async fn read_log(
         &self,
         reader: &mut WalReader<'_, S, R, L::Waiter>,
@@ -219,52 +221,57 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         Ok(committed)
     }
 
-    /// Frees their space for the flushes of replay. The manifest that does not name them has to be durable first.
+    /// Removes orphans to free space for flushes during replay. The manifest that omits them must be durable first.
     async fn remove_orphans_early(&self, orphans: Vec<Object>) -> Result<()> {
         if orphans.is_empty() {
             return Ok(());
         }
         let manifest = self.edit_manifest().await;
-        self.commit_at_all(manifest.encode()).await?;
-        unless_full(self.context.storage.remove(orphans).await)
+        self.commit_using_reserve(manifest.encode()).await?;
+        ignore_full(self.context.storage.remove(orphans).await)
     }
 
     async fn replay_upto(&self, position: u64) -> Result<()> {
         let health = &self.context.health;
-        // No write is waiting, so the cause of a failure is of more use than that an outcome is unknown.
-        let cause = || health.check_alive().err().and_then(|_| health.stopped());
+        // No writer is waiting, so the root cause is more useful than an unknown-outcome error.
+        let cause = || {
+            health
+                .check_not_failed()
+                .err()
+                .and_then(|_| health.read_only_error())
+        };
         self.apply_upto(position)
             .await
             .map_err(|error| cause().unwrap_or(error))
     }
 
-    /// Continues the last segment, or creates the first.
+    /// Reopens the last segment, or creates the first.
     async fn reopen_log(
         &self,
         last: Option<(u64, SegmentEnd)>,
         end: &ReplayEnd,
-    ) -> Result<(Log<S::Writer>, LogState)> {
-        let (opened, closed) = match &last {
+    ) -> Result<(SegmentWriter<S::Writer>, LogState)> {
+        let (opened, fallback) = match &last {
             Some((id, last)) if end.has_failed => {
-                return Ok((Log::unresumed(*id, last), LogState::Failed));
+                return Ok((SegmentWriter::without_writer(*id, last), LogState::Failed));
             }
             Some((id, last)) => (
                 self.wal.reopen_segment(*id, last).await,
-                Log::unresumed(*id, last),
+                SegmentWriter::without_writer(*id, last),
             ),
             None => {
                 let id = self.context.new_id();
                 (
                     self.wal.create_segment(id, end.start, end.time_ms).await,
-                    Log::unopened(0),
+                    SegmentWriter::unopened(0),
                 )
             }
         };
         match opened {
-            Ok(log) => Ok((log, LogState::Sound)),
-            Err(error) if error.kind() == ErrorKind::Full => Ok((closed, LogState::Full(error))),
+            Ok(log) => Ok((log, LogState::Writable)),
+            Err(error) if error.kind() == ErrorKind::Full => Ok((fallback, LogState::Full(error))),
             Err(error) if error.kind() == ErrorKind::Failed && last.is_some() => {
-                Ok((closed, LogState::Failed))
+                Ok((fallback, LogState::Failed))
             }
             Err(error) => Err(error),
         }

@@ -1,28 +1,27 @@
-//! Repairs the log after a write or a sync has failed, while the store stays open.
+//! Repairs the WAL after a failed write or sync, while the store stays open.
 //!
-//! The entries that the log was asked to hold are in memory, in its order. No writes are accepted until a new segment
-//! holds them.
+//! All appended entries are still in memory, in WAL order. Writes are rejected until a new segment contains them.
 //!
-//! *No space*: the store checks each second whether there is some. An embedded store rolls back the entries that were
-//! not durable instead ([`OnFull`]). *Any other error*: the file is never synced again. Applied entries go to tables,
-//! everything else to the new segment, and the old segments stay until then. If that fails too, the store accepts no
-//! writes until it is opened again.
+//! *Out of space*: the store polls for free space every second. An embedded store instead rolls back the entries that were
+//! not durable ([`OnFull`]). *Any other error*: the file is never synced again. Applied entries are flushed to SSTables and
+//! the rest written to the new segment; the old segments are kept until then. If that also fails, the store is read-only
+//! until it is reopened.
 
 use std::time::Duration;
 
-use super::apply::Applying;
+use super::apply::ApplyGuard;
 use super::context::{MIN_FREE_BYTES, OnFull};
 use super::core::Core;
 use super::layer::Layer;
 use crate::{Error, ErrorKind, Result, Runtime, Storage, Work};
 
-/// The time between two attempts, and between two checks for space.
-const RETRY: Duration = Duration::from_secs(1);
-/// How often to try to write a new segment on storage that fails.
+/// The interval between repair attempts, and between checks for free space.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The limit on attempts to write a new segment to a failing storage.
 const MAX_ATTEMPTS: u32 = 5;
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
-    /// Reports that the log of this epoch has failed. Starts a repair, unless there was one.
+    /// Reports a WAL failure in `epoch`. Starts a repair, unless one has already started for that epoch.
     pub(super) fn repair(&self, error: Error, epoch: u64) {
         let mut wal = self.wal.lock();
         let has_begun = wal.end().epoch == epoch && wal.begin_repair(&error);
@@ -32,16 +31,16 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    /// Runs a repair that has begun.
+    /// Spawns the repair task. The WAL must already be in the repairing state.
     pub(crate) fn spawn_repair(&self, error: Error) {
         tracing::warn!(%error, "WAL failed; rejecting writes until it is repaired");
-        self.run_short(&error);
+        self.reclaim_if_full(&error);
         self.spawn(Work::Upkeep, |this| async move {
             let Err(error) = this.repair_log(error).await else {
                 return tracing::info!("WAL repaired; accepting writes again");
             };
             tracing::error!(%error, "cannot repair the WAL; read-only until the store is reopened");
-            L::log_failed(&this, &error).await;
+            L::on_log_failure(&this, &error).await;
             this.wal.set_broken(error);
         });
     }
@@ -51,24 +50,24 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.drop_retained_if_full(&cause).await;
         let waits_for_space =
             |error: &Error| L::POLICY.on_full == OnFull::Wait && error.kind() == ErrorKind::Full;
-        // A new log needs a flush, which may need deletes first, which need a log. A cut needs no space.
-        if cause.kind() == ErrorKind::Full && L::cut_log(self, &cause).await? {
+        // A new WAL needs a flush, which may first need deletes, which need a WAL. Truncation needs no space.
+        if cause.kind() == ErrorKind::Full && L::truncate_log(self, &cause).await? {
             return Ok(());
         }
         let (mut error, mut attempts) = (cause.clone(), 0);
         loop {
             match waits_for_space(&error) {
                 true => self.await_space().await,
-                false => L::log_failed(self, &error).await,
+                false => L::on_log_failure(self, &error).await,
             }
             if self.context.is_stopping() {
                 return Err(error);
             }
-            let Err(failed) = self.rewrite_log().await else {
+            let Err(rewrite_error) = self.rewrite_log().await else {
                 self.wal.report_rollback(cause);
                 return Ok(());
             };
-            (error, attempts) = (failed, attempts + 1);
+            (error, attempts) = (rewrite_error, attempts + 1);
             if attempts >= MAX_ATTEMPTS {
                 self.wal
                     .report_rollback(cause.clone().into_kind(ErrorKind::Unknown));
@@ -80,49 +79,49 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             }
             tracing::debug!(%error, "cannot repair the WAL; retrying");
             if !waits_for_space(&error) {
-                self.context.sleep(RETRY).await;
+                self.context.sleep(RETRY_INTERVAL).await;
             }
         }
     }
 
-    /// Where there is a reserve, it decides which writes there is space for, so very little is enough.
-    pub(crate) async fn await_space_after_cut(&self) {
-        while self.is_short() && !self.context.is_stopping() {
-            if self.has_some_room().await {
+    /// Waits for free space after a truncation. With a reserve, which decides what writes fit, very little is enough.
+    pub(crate) async fn await_space_after_truncation(&self) {
+        while self.is_reclaiming() && !self.context.is_stopping() {
+            if self.has_space_for_manifest().await {
                 return;
             }
-            self.context.sleep(RETRY).await;
+            self.context.sleep(RETRY_INTERVAL).await;
         }
         self.await_space().await;
     }
 
     async fn await_space(&self) {
         while !self.context.is_stopping() {
-            self.context.sleep(RETRY).await;
+            self.context.sleep(RETRY_INTERVAL).await;
             match self.context.storage.room().await {
                 Ok(Some(free)) if free < MIN_FREE_BYTES => {}
                 Ok(_) => return,
-                // An attempt will show what is wrong.
+                // Proceed: the repair attempt will report the actual error.
                 Err(error) => return tracing::warn!(%error, "cannot determine free space"),
             }
         }
     }
 
-    /// Writes everything that is applied to tables, and everything else to a new log, which ends the repair.
+    /// Flushes all applied entries to SSTables and writes the rest to a new WAL, which completes the repair.
     pub(super) async fn rewrite_log(&self) -> Result<()> {
         self.wal.await_rotation().await;
         let applying = self.flush_applied().await?;
-        let old = L::rewrite_log(self, self.context.new_id()).await?;
+        let old_segments = L::rewrite_log(self, self.context.new_id()).await?;
         drop(applying);
-        if let Err(error) = self.tree.remove(old).await {
-            // They are removed when the store is opened next.
+        if let Err(error) = self.tree.remove(old_segments).await {
+            // The segments are removed on the next open.
             tracing::warn!(%error, "cannot remove the failed WAL's segments");
         }
         Ok(())
     }
 
-    /// Waits until everything that is applied is in tables. Nothing more is applied while the returned right is held.
-    async fn flush_applied(&self) -> Result<Applying<'_, S, R, L>> {
+    /// Flushes all applied entries to SSTables. Returns the apply lock's guard, which blocks further applies.
+    async fn flush_applied(&self) -> Result<ApplyGuard<'_, S, R, L>> {
         loop {
             self.tree.await_flush_before(u64::MAX).await?;
             let mut applying = self.begin_apply().await?;

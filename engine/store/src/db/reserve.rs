@@ -1,12 +1,12 @@
-//! A reserve of storage, so that a store whose storage is full can still be deleted from, closed and opened.
+//! Reserved space, so that a store on a full storage can still be deleted from, closed and opened.
 //!
-//! The reserve is a few objects that are never read. When something finds no room they are removed, and only deletes
-//! are taken: the log, flushes and compactions then have the room to free what is dead. Once the reserve could be
-//! written again there is room for every write. That is the test, and not what the host reports: browsers do not tell.
+//! The reserve consists of filler objects (*pieces*) that are never read. When a write runs out of space, they are removed
+//! and only deletes are accepted, so the WAL, flushes and compactions can reclaim garbage. All writes are accepted again
+//! once the reserve can be refilled. The host's free space is not consulted, because browsers do not report it.
 //!
-//! A store needs as much as one flush may write, and a little for its log. That is written in the background, as the store
-//! grows. The *minimum*, which is enough to empty the store, is written before the first write is accepted. It allows for
-//! what the storage allocates ahead ([`Storage::allocation_bytes`]).
+//! The reserve covers one flush, plus a little for the WAL, and grows with the store in the background. The *minimum*,
+//! which is enough to empty the store, is written before the first write is accepted. It allows for the storage's
+//! preallocation ([`Storage::allocation_bytes`]).
 //!
 //! While the reserve is released, all frozen memtables are flushed together, which drops the records that were deleted
 //! since, and value files are rewritten from 5% garbage. A delete waits up to 10 s for the space that it needs.
@@ -21,58 +21,58 @@ use bytes::Bytes;
 use super::context::{COMPACTION, FLUSH, OnFull};
 use super::core::Core;
 use super::layer::Layer;
+use crate::fifo_lock::FifoMutex;
 use crate::lsm::levels::TableMeta;
 use crate::random::Random;
 use crate::storage::{Contents, Durability, Writer as _};
-use crate::turns::Lock;
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 
 const PIECE_PREFIX: &str = "reserve/";
-/// How large an object of the reserve is: browsers free larger values at once, and smaller ones when they see fit.
+/// The size of one filler object. Browsers free larger values immediately, but smaller ones only lazily.
 const PIECE_BYTES: u64 = 256 << 10;
-/// The objects that are written at the same time to free space: a segment, an SSTable and a value file.
+/// The number of objects written concurrently to reclaim space: a segment, an SSTable and a value file.
 const RECLAIM_OBJECTS: u64 = 3;
-/// The time between two attempts to make room.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// The same once there was some room, but not enough: each attempt writes a part of the reserve.
-const AGAIN_AFTER_MOST: Duration = Duration::from_secs(16);
-/// How long a delete may wait for the room that it needs itself.
+/// The interval between attempts to reclaim space.
+const RECLAIM_INTERVAL: Duration = Duration::from_secs(1);
+/// The backoff limit while the reserve can be refilled only in part, since each attempt writes that part again.
+const MAX_RECLAIM_INTERVAL: Duration = Duration::from_secs(16);
+/// The longest that a delete waits for the space to record it.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
-const DELETE_POLL: Duration = Duration::from_millis(50);
+const DELETE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// See the module.
+/// The state of the reserved space, which is released when the storage fills up.
 #[derive(Debug)]
 pub(super) struct Reserve {
-    /// Locked while pieces are written or removed, so that no task removes or replaces what another one writes.
-    pieces: Lock<Pieces>,
-    /// The position of the log from which on there should be more.
+    /// Locked while pieces are written or removed, so that no task removes or replaces a piece that another is writing.
+    pieces: FifoMutex<Pieces>,
+    /// The WAL position at which the reserve must grow next.
     grows_at: AtomicU64,
     is_growing: AtomicBool,
-    /// Room is being made.
-    is_short: AtomicBool,
+    /// Whether the storage is full and space is being reclaimed.
+    is_reclaiming: AtomicBool,
 }
 
-/// The objects of the reserve that are in the storage, numbered from 0.
+/// The reserve's filler objects that exist in the storage, numbered from 0.
 #[derive(Debug, Default)]
 struct Pieces {
     /// All pieces below this number are complete.
     complete: u64,
-    /// No piece has this number or a higher one. A crash can leave pieces after a missing or incomplete one.
+    /// One past the highest piece number. A crash can leave pieces after a missing or incomplete one.
     end: u64,
 }
 
 impl Default for Reserve {
     fn default() -> Self {
         Self {
-            pieces: Lock::new(Pieces::default()),
+            pieces: FifoMutex::new(Pieces::default()),
             grows_at: AtomicU64::new(u64::MAX),
             is_growing: AtomicBool::new(false),
-            is_short: AtomicBool::new(false),
+            is_reclaiming: AtomicBool::new(false),
         }
     }
 }
 
-fn piece(number: u64) -> Object {
+fn piece_object(number: u64) -> Object {
     Object::Archive(format!("{PIECE_PREFIX}{number}").into())
 }
 
@@ -80,7 +80,7 @@ fn piece_number(object: &Object) -> Option<u64> {
     let Object::Archive(name) = object else {
         return None;
     };
-    // The type bounds what a stray name can make `give_up_reserve` enumerate.
+    // `u16` bounds how many pieces a stray name can make `release_reserve` enumerate.
     let number: u16 = name.strip_prefix(PIECE_PREFIX)?.parse().ok()?;
     Some(number.into())
 }
@@ -91,18 +91,18 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.context.storage.keeps_reserve()
     }
 
-    /// Whether a log without space is cut back. Otherwise it waits for space, and is rewritten.
+    /// Whether a full WAL is truncated. Otherwise the store waits for space and rewrites it.
     #[inline]
-    pub(super) fn cuts_full_log(&self) -> bool {
+    pub(super) fn truncates_full_log(&self) -> bool {
         L::POLICY.on_full == OnFull::Reject || self.keeps_reserve()
     }
 
-    /// Whether room is being made.
-    pub(crate) fn is_short(&self) -> bool {
-        self.reserve.is_short.load(SeqCst)
+    /// Whether the storage is full and space is being reclaimed.
+    pub(crate) fn is_reclaiming(&self) -> bool {
+        self.reserve.is_reclaiming.load(SeqCst)
     }
 
-    /// Grows the reserve if the log, which ends at `position`, has outgrown it.
+    /// Grows the reserve if the WAL, which ends at `position`, has outgrown it.
     #[inline]
     pub(crate) fn grow_reserve_for(&self, position: u64) {
         if position >= self.reserve.grows_at.load(Relaxed) {
@@ -110,18 +110,22 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    /// Counts the pieces that an earlier run has left.
-    pub(super) async fn find_reserve(&self, contents: &Contents) {
-        let is_whole = |number: &u64| contents.objects.contains(&(piece(*number), PIECE_BYTES));
+    /// Counts the reserve's pieces left by a previous run.
+    pub(super) async fn load_reserve(&self, contents: &Contents) {
+        let is_complete = |number: &u64| {
+            contents
+                .objects
+                .contains(&(piece_object(*number), PIECE_BYTES))
+        };
         let objects = contents.objects.iter();
         let last = objects.filter_map(|(object, _)| piece_number(object)).max();
         *self.reserve.pieces.lock().await = Pieces {
-            complete: (0..).take_while(is_whole).count() as u64,
+            complete: (0..).take_while(is_complete).count() as u64,
             end: last.map_or(0, |last| last + 1),
         };
     }
 
-    /// How many pieces one object needs beyond its length while it is written.
+    /// The number of pieces that cover the preallocation of one object while it is written.
     fn pieces_per_object(&self) -> u64 {
         self.context
             .storage
@@ -133,33 +137,33 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         1 + RECLAIM_OBJECTS * self.pieces_per_object()
     }
 
-    /// How many pieces there should be, and whether there will never have to be more.
-    fn wanted_pieces(&self) -> (u64, bool) {
+    /// Returns the target number of pieces, and whether that is the reserve's final size.
+    fn target_pieces(&self) -> (u64, bool) {
         let view = self.tree.view();
         let log_bytes = {
             let wal = self.wal.lock();
             let start = wal.segments().front().map_or(0, |first| first.start);
             wal.end().position.saturating_sub(start)
         };
-        let (stored, most) = (
+        let (stored_bytes, max_bytes) = (
             log_bytes + view.levels.total_bytes(),
             self.context.budget.memtable_bytes() as u64,
         );
-        let for_flush = stored.min(most).div_ceil(PIECE_BYTES);
-        (self.min_pieces() + for_flush, stored >= most)
+        let flush_pieces = stored_bytes.min(max_bytes).div_ceil(PIECE_BYTES);
+        (self.min_pieces() + flush_pieces, stored_bytes >= max_bytes)
     }
 
-    /// Writes the minimum, and starts on the rest. A store that was full may have lost its reserve, and writes that ran
-    /// ahead of the refill would take that space for good.
+    /// Writes the minimum reserve, and the rest in the background. A store that was full may have lost its reserve, and
+    /// writes ahead of the refill would consume that space permanently.
     pub(super) async fn open_reserve(&self) {
-        if !self.keeps_reserve() || self.is_short() {
+        if !self.keeps_reserve() || self.is_reclaiming() {
             return;
         }
         let filled = self
             .write_pieces(&mut *self.reserve.pieces.lock().await, self.min_pieces())
             .await;
         if let Err(error) = filled {
-            self.run_short(&error);
+            self.reclaim_if_full(&error);
         }
         self.grow_reserve();
     }
@@ -171,11 +175,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             return;
         }
         self.spawn(Work::Upkeep, |this| async move {
-            if !this.is_short()
+            if !this.is_reclaiming()
                 && let Err(error) = this.fill_reserve().await
                 && error.kind() == ErrorKind::Full
             {
-                this.run_short(&error);
+                this.reclaim_if_full(&error);
             }
             this.reserve.is_growing.store(false, SeqCst);
         });
@@ -185,15 +189,19 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     async fn fill_reserve(&self) -> Result<()> {
         let mut pieces = self.reserve.pieces.lock().await;
         let end = self.wal.lock().end().position;
-        let (wanted, is_all) = self.wanted_pieces();
-        self.write_pieces(&mut pieces, wanted).await?;
-        let next = if is_all { u64::MAX } else { end + PIECE_BYTES };
+        let (target, is_final) = self.target_pieces();
+        self.write_pieces(&mut pieces, target).await?;
+        let next = if is_final {
+            u64::MAX
+        } else {
+            end + PIECE_BYTES
+        };
         self.reserve.grows_at.store(next, Relaxed);
         Ok(())
     }
 
-    async fn write_pieces(&self, pieces: &mut Pieces, wanted: u64) -> Result<()> {
-        for number in pieces.complete..wanted {
+    async fn write_pieces(&self, pieces: &mut Pieces, target: u64) -> Result<()> {
+        for number in pieces.complete..target {
             pieces.end = pieces.end.max(number + 1);
             self.write_piece(number).await?;
             pieces.complete = number + 1;
@@ -202,29 +210,33 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 
     async fn write_piece(&self, number: u64) -> Result<()> {
-        // Random bytes, as storages may compress.
-        let mut random = Random::new(self.context.runtime.seed());
-        let words = std::iter::repeat_with(|| random.next().to_le_bytes());
+        // Random bytes, because the storage may compress.
+        let mut rng = Random::new(self.context.runtime.seed());
+        let words = std::iter::repeat_with(|| rng.next().to_le_bytes());
         let bytes: Vec<u8> = words.take(PIECE_BYTES as usize / 8).flatten().collect();
         let written = async {
-            let mut writer = self.context.storage.create(piece(number)).await?;
+            let mut writer = self.context.storage.create(piece_object(number)).await?;
             let end = writer.append(&bytes)?;
             writer.settle(end, Durability::Written).await
         };
         let written = written.await;
         if written.is_err() {
-            let _ = self.context.storage.remove(vec![piece(number)]).await;
+            let _ = self
+                .context
+                .storage
+                .remove(vec![piece_object(number)])
+                .await;
         }
         written
     }
 
-    /// Removes the reserve. Returns how many complete pieces it had.
-    pub(crate) async fn give_up_reserve(&self) -> u64 {
+    /// Removes the reserve's pieces. Returns how many were complete.
+    pub(crate) async fn release_reserve(&self) -> u64 {
         let mut pieces = self.reserve.pieces.lock().await;
         match self
             .context
             .storage
-            .remove((0..pieces.end).map(piece).collect())
+            .remove((0..pieces.end).map(piece_object).collect())
             .await
         {
             Ok(()) => pieces.end = 0,
@@ -233,12 +245,12 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         std::mem::take(&mut pieces.complete)
     }
 
-    /// Commits the meta blob, using the room of the reserve if necessary. Returns the error if there is still no room.
-    pub(super) async fn commit_at_all(&self, meta: Bytes) -> Result<Option<Error>> {
+    /// Commits the meta blob, releasing the reserve if necessary. Returns `Ok(Some(error))` if the storage is still full.
+    pub(super) async fn commit_using_reserve(&self, meta: Bytes) -> Result<Option<Error>> {
         let is_full = |error: &Error| error.kind() == ErrorKind::Full;
         let mut committed = self.context.storage.commit(meta.clone()).await;
         if committed.as_ref().is_err_and(is_full) && self.keeps_reserve() {
-            self.give_up_reserve().await;
+            self.release_reserve().await;
             committed = self.context.storage.commit(meta).await;
         }
         match committed {
@@ -247,146 +259,151 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    /// Whether there is room for as little as the meta blob.
-    pub(super) async fn has_some_room(&self) -> bool {
+    /// Whether there is at least enough space to commit the meta blob.
+    pub(super) async fn has_space_for_manifest(&self) -> bool {
         let manifest = self.tree.edit_manifest().await;
-        !matches!(self.commit_at_all(manifest.encode()).await, Ok(Some(_)))
+        !matches!(
+            self.commit_using_reserve(manifest.encode()).await,
+            Ok(Some(_))
+        )
     }
 
-    /// Whether the released reserve still has room for a new segment and an SSTable, which emptying the store needs.
+    /// Whether the released reserve still has space for a new segment and an SSTable, as needed to empty the store.
     pub(crate) async fn has_headroom(&self) -> bool {
         let mut pieces = self.reserve.pieces.lock().await;
         if pieces.complete > 0 {
             return true;
         }
-        // The last piece stands for the second object.
+        // The extra piece represents the second object.
         let count = self.pieces_per_object() + 1;
         let is_written = self.write_pieces(&mut pieces, count).await.is_ok();
-        // Any that stay behind are removed with the reserve.
+        // Pieces that cannot be removed now are removed with the reserve.
         pieces.complete = 0;
-        self.context.discard((0..count).map(piece).collect()).await;
+        self.context
+            .discard((0..count).map(piece_object).collect())
+            .await;
         is_written
     }
 
-    /// Leaves as much of the reserve as there is room for to the next opening of the store.
-    pub(super) async fn leave_reserve(&self) {
-        if self.is_short()
+    /// Refills as much of the reserve as fits, for the next open.
+    pub(super) async fn refill_reserve_on_close(&self) {
+        if self.is_reclaiming()
             && let Err(error) = self.fill_reserve().await
         {
             tracing::debug!(%error, "cannot refill reserved space");
         }
     }
 
-    /// Something has found no room: from now on only deletes are taken, until there is enough again.
-    pub(crate) fn run_short(&self, error: &Error) {
+    /// Handles an out-of-space error: accepts only deletes until enough space is reclaimed. Ignores other errors.
+    pub(crate) fn reclaim_if_full(&self, error: &Error) {
         if error.kind() != ErrorKind::Full || !self.keeps_reserve() {
             return;
         }
-        self.context.health.take_deletes_only(error.clone());
-        if self.reserve.is_short.swap(true, SeqCst) {
+        self.context.health.set_delete_only(error.clone());
+        if self.reserve.is_reclaiming.swap(true, SeqCst) {
             return;
         }
         tracing::warn!(%error, "storage is full; accepting only deletes until space is freed");
-        self.spawn(Work::Upkeep, Self::make_room_again);
+        self.spawn(Work::Upkeep, Self::reclaim_until_refilled);
     }
 
-    /// Frees what is dead until the reserve can be written again.
-    async fn make_room_again(self: Arc<Self>) {
-        let mut freed_at = None;
-        let mut pause = AGAIN_AFTER;
-        self.give_up_reserve().await;
+    /// Reclaims garbage until the reserve can be refilled.
+    async fn reclaim_until_refilled(self: Arc<Self>) {
+        let mut reclaimed_at = None;
+        let mut backoff = RECLAIM_INTERVAL;
+        self.release_reserve().await;
         loop {
-            self.await_log().await;
+            self.await_wal_ready().await;
             if self.context.is_stopping() {
                 return;
             }
             let applied = self.wal.applied();
-            if freed_at != Some(applied) {
-                match self.free_what_is_dead().await {
-                    Ok(()) => freed_at = Some(applied),
+            if reclaimed_at != Some(applied) {
+                match self.reclaim_garbage().await {
+                    Ok(()) => reclaimed_at = Some(applied),
                     Err(error) => tracing::debug!(%error, "cannot reclaim space"),
                 }
             }
-            if self.is_at_ease()
+            if self.background_work_has_space()
                 && L::may_refill_reserve(&self)
                 && self.fill_reserve().await.is_ok()
             {
                 break;
             }
-            pause = match self.give_up_reserve().await {
-                0 => AGAIN_AFTER,
-                _ => (pause * 2).min(AGAIN_AFTER_MOST),
+            backoff = match self.release_reserve().await {
+                0 => RECLAIM_INTERVAL,
+                _ => (backoff * 2).min(MAX_RECLAIM_INTERVAL),
             };
-            self.context.sleep(pause).await;
+            self.context.sleep(backoff).await;
         }
-        self.reserve.is_short.store(false, SeqCst);
-        self.context.health.take_all();
+        self.reserve.is_reclaiming.store(false, SeqCst);
+        self.context.health.clear_delete_only();
         self.context.notify();
     }
 
-    /// Waits until the log is not being replayed or repaired.
-    async fn await_log(&self) {
+    /// Waits until the WAL is not being replayed or repaired.
+    async fn await_wal_ready(&self) {
         let is_ready = || !self.wal.is_replaying() && !self.wal.lock().is_repairing();
         self.context
             .wait_until(|| (is_ready() || self.context.is_stopping()).then_some(()))
             .await;
     }
 
-    /// Whether no flush and no compaction waits for room.
-    fn is_at_ease(&self) -> bool {
+    /// Whether no flush or compaction is waiting for free space.
+    fn background_work_has_space(&self) -> bool {
         let error = self.context.counters.background_error();
         error.is_none_or(|error| error.kind() != ErrorKind::Full)
     }
 
-    /// Has the log begin a new segment, which frees the old ones once their entries are in tables; then merges tables,
-    /// all of them if any holds deletes.
-    async fn free_what_is_dead(&self) -> Result<()> {
+    /// Rotates the WAL and flushes, so that the old segments can be removed. Then compacts the SSTables, all of them if any
+    /// contains tombstones.
+    async fn reclaim_garbage(&self) -> Result<()> {
         let epoch = {
             let mut wal = self.wal.lock();
-            // This is repeated while there is no room, and empty segments would use up the rest.
+            // This repeats while the storage is full, so empty segments would use up the remaining space.
             (wal.has_records() && wal.begin_rotation()).then(|| wal.end().epoch)
         };
         if let Some(epoch) = epoch {
             self.spawn_rotation(epoch);
         }
         self.wal.await_rotation().await;
-        // They failed for lack of room, and may try again.
+        // Let flushes and compactions that ran out of space retry.
         self.context.counters.set_background_error(FLUSH, None);
         self.context.counters.set_background_error(COMPACTION, None);
         self.flush_all().await?;
         L::drop_flushed_segments(self).await?;
         self.tree.quiesce().await?;
         let levels = Arc::clone(&self.tree.view().levels);
-        let holds_deletes = |meta: &TableMeta| meta.deletes > 0 || meta.range_deletes > 0;
-        if levels.all().any(|(_, meta)| holds_deletes(meta)) {
+        let has_tombstones = |meta: &TableMeta| meta.deletes > 0 || meta.range_deletes > 0;
+        if levels.all().any(|(_, meta)| has_tombstones(meta)) {
             self.tree.compact_all().await?;
         }
         Ok(())
     }
 
-    /// Waits and returns true if a delete that has failed is to be repeated: the reserve is there for it. `deadline` is
-    /// kept from one attempt to the next.
+    /// Returns whether to retry a delete that ran out of space, after a pause for the reserve to be released. `deadline`
+    /// persists across attempts.
     pub(super) async fn await_delete_retry(
         &self,
         error: &Error,
         deadline: &mut Option<Duration>,
     ) -> bool {
-        if error.kind() != ErrorKind::Full || !self.is_short() {
+        if error.kind() != ErrorKind::Full || !self.is_reclaiming() {
             return false;
         }
         let now = self.context.runtime.monotonic();
-        let retries = now < *deadline.get_or_insert(now + DELETE_TIMEOUT);
-        if retries {
-            self.context.sleep(DELETE_POLL).await;
+        let should_retry = now < *deadline.get_or_insert(now + DELETE_TIMEOUT);
+        if should_retry {
+            self.context.sleep(DELETE_POLL_INTERVAL).await;
         }
-        retries
+        should_retry
     }
 }
 
-/// Ignores a lack of room, for writes that the store can do without, such as a note that it was closed.
-pub(crate) fn unless_full(done: Result<()>) -> Result<()> {
-    match done {
+/// Ignores out-of-space errors, for optional writes such as the clean-shutdown flag.
+pub(crate) fn ignore_full(result: Result<()>) -> Result<()> {
+    match result {
         Err(error) if error.kind() == ErrorKind::Full => Ok(()),
-        done => done,
+        result => result,
     }
 }

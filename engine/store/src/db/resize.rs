@@ -1,7 +1,7 @@
-//! Changing the memory budget of a store that is open.
+//! Changes the memory budget of an open store.
 //!
-//! The block cache follows at once. The arena, and memtables with it, shrinks as chunks are flushed and evicted, and
-//! grows at most to its size when the store was opened: the cache gets the rest. The hash table stays as it is.
+//! The block cache is resized immediately. The arena, including the memtables, shrinks as chunks are flushed and evicted,
+//! and grows at most to its initial size; the block cache gets the rest. The hash table is not resized.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -12,11 +12,10 @@ use super::core::Core;
 use super::layer::Layer;
 use crate::{Runtime, Storage, Work};
 
-/// The time between two checks of what can be released.
-const LOOKS_APART: Duration = Duration::from_secs(1);
+const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The least that the block cache gets: filters and indexes are in it, too.
-const CACHE_BYTES_LEAST: usize = 256 << 10;
+/// The block cache needs a minimum size because it also holds filters and indexes.
+const MIN_CACHE_BYTES: usize = 256 << 10;
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// Changes the memory budget ([`Options::memory_bytes`](crate::Options::memory_bytes)) of the open store.
@@ -26,44 +25,44 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// to the block cache and does not raise the batch size limit.
     pub fn set_memory_bytes(&self, bytes: usize) -> usize {
         let core = self.core();
-        let opened = core.context.options.budget();
-        let (table_bytes, arena_bytes) = (opened.table_bytes, opened.arena_bytes);
-        // The rest is shared, as when a store is opened.
-        let shared = (bytes / 128 * 121).saturating_sub(table_bytes);
+        let initial = core.context.options.budget();
+        let (table_bytes, arena_bytes) = (initial.table_bytes, initial.arena_bytes);
+        // Split the remainder between the arena and the block cache in the same ratio as on open.
+        let remainder = (bytes / 128 * 121).saturating_sub(table_bytes);
         let arena_bytes = core
             .tree
             .memory()
-            .limit_arena(arena_bytes.min(shared - shared / 14 * 5));
-        let cache_bytes = shared.saturating_sub(arena_bytes).max(CACHE_BYTES_LEAST);
+            .limit_arena(arena_bytes.min(remainder - remainder / 14 * 5));
+        let cache_bytes = remainder.saturating_sub(arena_bytes).max(MIN_CACHE_BYTES);
         core.tree.cache().set_capacity(cache_bytes as u64);
-        core.context.budget.set(&core.context.options.budget_of(
+        core.context.budget.set(&core.context.options.budget_from(
             table_bytes,
             arena_bytes,
             cache_bytes,
         ));
         core.tree.update_pressure();
         if !core.is_resized.swap(true, SeqCst) {
-            core.spawn(Work::Upkeep, give_up_memory_forever);
+            core.spawn(Work::Upkeep, release_memory_forever);
         }
         bytes.max(table_bytes + arena_bytes + cache_bytes)
     }
 }
 
-/// The task that releases memory beyond the limit. It keeps running after that: a large write that was in the log
-/// when the limit came takes some back.
-async fn give_up_memory_forever<S: Storage, R: Runtime, L: Layer<S, R>>(core: Arc<Core<S, R, L>>) {
+/// Releases memory above the limit. The task keeps running afterwards, because a large write that was already in the WAL
+/// when the limit was lowered can allocate memory again.
+async fn release_memory_forever<S: Storage, R: Runtime, L: Layer<S, R>>(core: Arc<Core<S, R, L>>) {
     while !core.context.is_stopping() {
         if core.tree.is_full(&core.tree.view().active)
             && let Err(error) = core.flush_all().await
         {
             tracing::debug!(%error, "cannot flush a memtable that exceeds the memory budget");
         }
-        // SAFETY: `release` is called for chunks that no memtable owns and no slot points at. A reader that still
-        // reads there for an old slot reads atomic words, and trusts none of them (see `memory`).
+        // SAFETY: `release` is called only for chunks that no memtable owns and no slot points to. A reader that follows a
+        // stale slot into one reads atomic words, and treats them as untrusted (see `memory`).
         let release = |start, bytes| unsafe { core.context.runtime.release(start, bytes) };
-        while core.tree.memory().give_up_chunks(release) {
+        while core.tree.memory().release_chunks(release) {
             core.context.runtime.breathe().await;
         }
-        core.context.sleep(LOOKS_APART).await;
+        core.context.sleep(RELEASE_INTERVAL).await;
     }
 }

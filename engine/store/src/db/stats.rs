@@ -1,4 +1,4 @@
-//! Numbers about a store.
+//! Store statistics.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -139,8 +139,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             pressure: core.tree.pressure().get(),
             memory: core.tree.memory().stats(),
             cache: core.tree.cache().stats(),
-            trouble: core.context.health.trouble(),
-            cuts: core.wal.cuts(),
+            trouble: core.context.health.write_error(),
+            cuts: core.wal.truncations(),
             warm: core.warm.stats(),
             ..Stats::default()
         };

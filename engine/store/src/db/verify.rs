@@ -1,9 +1,9 @@
-//! Checking everything that a store has written.
+//! Integrity verification of a store's files.
 
 use super::Db;
 use super::layer::Layer;
 use super::wal::Segment;
-use crate::log::{Expected, SegmentReader};
+use crate::log::{ExpectedSegment, SegmentReader};
 use crate::{Error, Object, Result, Runtime, Storage};
 
 /// The result of [`Db::verify`].
@@ -38,7 +38,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # Errors
     /// Fails only if an earlier fatal error has stopped the store.
     pub async fn verify(&self) -> Result<Verified> {
-        self.core().context.health.check_alive()?;
+        self.core().context.health.check_not_failed()?;
         let mut verified = Verified::default();
         let view = self.core().tree.view();
         if let Err(error) = view.levels.check_invariants() {
@@ -63,25 +63,25 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         };
         for (Segment { id, start }, end) in segments {
             verified.segments += 1;
-            let is_kept = || {
+            let still_exists = || {
                 self.core()
                     .wal
                     .lock()
                     .segments()
                     .iter()
-                    .any(|kept| kept.id == id)
+                    .any(|segment| segment.id == id)
             };
             match self.verify_segment(id, start, end).await {
                 Ok(entries) => verified.entries += entries,
-                Err(error) if is_kept() => verified.problems.push(error),
-                // It was flushed and dropped meanwhile.
+                Err(error) if still_exists() => verified.problems.push(error),
+                // The segment was removed after a concurrent flush.
                 Err(_) => {}
             }
         }
         Ok(verified)
     }
 
-    /// Reads a segment up to what is known to be synced; what lies behind is being written.
+    /// Verifies a segment up to the synced position, and returns its number of entries. The rest is still being written.
     async fn verify_segment(&self, segment: u64, start: u64, end: u64) -> Result<u64> {
         let reader = self
             .core()
@@ -89,14 +89,14 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             .storage
             .open(Object::Segment(segment))
             .await?;
-        let expected = Expected {
+        let expected = ExpectedSegment {
             segment,
-            store: self.core().context.store_id,
+            store_id: self.core().context.store_id,
             start: Some(start),
             synced_upto: end,
             synced_offset: 0,
-            // What follows the synced part need not be whole.
-            last: true,
+            // Data after the synced position may be incomplete.
+            is_last: true,
         };
         let mut reader = SegmentReader::open(reader, expected).await?;
         let mut entries = 0;

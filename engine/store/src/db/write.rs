@@ -1,63 +1,63 @@
-//! The path of a write: it is admitted at a pace that background work can follow, appended, and waited for.
+//! The write path: admission at a rate that background work can sustain, the WAL append, and the wait for durability.
 //!
-//! An entry that is not durable is not visible.
+//! An entry becomes visible only once it is durable.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use super::context::{Effect, OnFull};
+use super::context::{OnFull, SpaceEffect};
 use super::core::Core;
 use super::layer::Layer;
-use super::wal::{Pending, Reached, Ticket, WalGuard};
+use super::wal::{DurabilityResult, Pending, Ticket, WalGuard};
 use crate::storage::Durability;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
-/// How long stalled writers wait for readers to release memory. Most hold it for a moment, as a flush does that has
-/// just ended.
+/// How long stalled writers wait for readers to release memory. Most pin it only briefly, like a flush that has just
+/// finished.
 const PINNED_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often they check: no signal is sent when the last reader releases memory.
-const PINNED_POLL: Duration = Duration::from_millis(5);
-/// Long enough for a repair of the WAL to check for space several times.
+/// Stalled writers must poll, because no signal is sent when the last reader releases memory.
+const PINNED_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Long enough for a WAL repair to check for free space several times.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
-const REPAIR_POLL: Duration = Duration::from_millis(100);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What has become of a write stall.
-enum Stall {
-    Over,
-    /// Nothing is left to flush, and readers hold the memory.
+/// The state of a write stall that is no longer waiting for background work.
+enum StallState {
+    Ended,
+    /// Nothing is left to flush, but readers pin the memory.
     Pinned,
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
-    /// Waits, if it must, before `bytes` may be appended. Costs a few loads while there is no backlog.
+    /// Applies backpressure before `bytes` are appended. Costs a few atomic loads while there is no backlog.
     #[inline]
-    pub(crate) async fn admit(&self, bytes: usize, effect: Effect) -> Result<()> {
-        if self.tree.pressure().is_off() && self.wal.has_room() {
+    pub(crate) async fn admit(&self, bytes: usize, effect: SpaceEffect) -> Result<()> {
+        if self.tree.pressure().is_off() && self.wal.has_capacity() {
             return Ok(());
         }
-        self.admit_slowly(bytes, effect).await
+        self.admit_slow(bytes, effect).await
     }
 
     #[cold]
-    async fn admit_slowly(&self, bytes: usize, effect: Effect) -> Result<()> {
+    async fn admit_slow(&self, bytes: usize, effect: SpaceEffect) -> Result<()> {
         let (context, pressure) = (&self.context, self.tree.pressure());
         let rate = loop {
-            context.health.check_takes(effect)?;
+            context.health.check_accepts(effect)?;
             self.tree.update_pressure();
             let rate = pressure.rate();
             if rate > 0.0 {
                 break rate;
             }
             match self.await_end_of_stall().await {
-                // A flush or compaction that waits for space may need this very delete, and memory has room for it.
+                // A flush or compaction that is waiting for space may depend on this delete, and there is memory for it.
                 Err(error)
                     if error.kind() == ErrorKind::Full
-                        && effect == Effect::Frees
+                        && effect == SpaceEffect::Frees
                         && !self.tree.is_pinned(&self.tree.view()) =>
                 {
                     return Ok(());
                 }
-                ended => ended?,
+                result => result?,
             }
         };
         if !pressure.is_off()
@@ -70,24 +70,24 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         Ok(())
     }
 
-    /// Waits until the pending entries are few enough, and helps to apply them: their writers may be waiting here
-    /// themselves, or be gone.
+    /// Waits until the pending entries are within their budget, and helps to apply them: their writers may be waiting here
+    /// too, or may have been cancelled.
     async fn drain_pending(&self) {
-        let is_done = || self.wal.has_room() || self.context.health.stopped().is_some();
+        let is_done = || self.wal.has_capacity() || self.context.health.read_only_error().is_some();
         while !is_done() {
             let last = {
                 let wal = self.wal.lock();
                 let position = wal.pending().back().map(|last| last.position);
                 position.map(|position| Ticket {
-                    // The log may just have failed, and then lacks the entry.
+                    // The WAL may have just failed, in which case the entry is not in it.
                     position: position.min(wal.end().position),
                     ..wal.end()
                 })
             };
             match last {
                 // The outcome is reported to the entry's writer.
-                Some(ticket) => drop(self.finish(ticket).await),
-                // The applier has taken them, and returns those that it cannot apply.
+                Some(ticket) => drop(self.await_applied(ticket).await),
+                // The applier has taken the entries, and puts back any that it cannot apply.
                 None => {
                     let has_changed = || is_done() || !self.wal.lock().pending().is_empty();
                     (self.context.wait_until(|| has_changed().then_some(()))).await;
@@ -96,13 +96,13 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    /// Waits until stalled writers may continue, or until there is no prospect of that.
+    /// Waits until a write stall ends. Fails if it cannot be expected to end.
     async fn await_end_of_stall(&self) -> Result<()> {
         let context = &self.context;
         context.counters.stopped_writes.fetch_add(1, Relaxed);
         self.tree.wake_workers();
         let mut pinned_since = None;
-        while let Stall::Pinned = context.wait_until(|| self.check_stall()).await? {
+        while let StallState::Pinned = context.wait_until(|| self.check_stall()).await? {
             let now = context.runtime.monotonic();
             if now >= *pinned_since.get_or_insert(now) + PINNED_TIMEOUT {
                 return Err(Error::new(
@@ -111,62 +111,67 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                     "open scans are pinning memtables; finish or drop them, or raise the memory budget",
                 ));
             }
-            context.sleep(PINNED_POLL).await;
+            context.sleep(PINNED_POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// `None` while writers have to wait for background work.
-    fn check_stall(&self) -> Option<Result<Stall>> {
+    /// Returns `None` while writers must wait for background work.
+    fn check_stall(&self) -> Option<Result<StallState>> {
         self.tree.update_pressure();
         if self.tree.pressure().rate() > 0.0 {
-            return Some(Ok(Stall::Over));
+            return Some(Ok(StallState::Ended));
         }
         if self.context.is_stopping() {
-            return Some(self.context.health.check_writable().map(|()| Stall::Over));
+            return Some(
+                self.context
+                    .health
+                    .check_writable()
+                    .map(|()| StallState::Ended),
+            );
         }
         let view = self.tree.view();
         if view.frozen.is_empty() && self.tree.is_pinned(&view) {
-            return Some(Ok(Stall::Pinned));
+            return Some(Ok(StallState::Pinned));
         }
         let error = self.context.counters.background_error()?;
         Some(Err(as_rejection(error)))
     }
 
-    /// Logs and queues the entries that `make` returns. Their order is fixed when this returns.
+    /// Logs and queues the entries that `build` returns. Their order is fixed when this returns.
     ///
     /// # Errors
     /// `Full`, `ReadOnly` and `Closed`: nothing was written.
     pub(crate) fn append<E: Iterator<Item = Pending<L::Waiter>>>(
         &self,
-        effect: Effect,
-        make: impl FnOnce(&mut WalGuard<'_, S, R, L::Waiter>) -> E,
+        effect: SpaceEffect,
+        build: impl FnOnce(&mut WalGuard<'_, S, R, L::Waiter>) -> E,
     ) -> Result<Ticket> {
         let mut wal = self.wal.lock();
-        self.context.health.check_takes(effect)?;
-        let entries = make(&mut wal);
+        self.context.health.check_accepts(effect)?;
+        let entries = build(&mut wal);
         wal.append(entries);
         self.end_append(wal)
     }
 
-    /// Releases the log, and starts the background work that the append has made due.
+    /// Releases the WAL's lock, and starts any background work that the append requires.
     pub(crate) fn end_append(&self, wal: WalGuard<'_, S, R, L::Waiter>) -> Result<Ticket> {
         let mut appended = wal.finish();
         if let Some(error) = appended.repair.take() {
             self.spawn_repair(error);
         }
-        if appended.rotates {
+        if appended.needs_rotation {
             self.spawn_rotation(appended.ticket.epoch);
         }
-        L::appended(self, &appended);
+        L::on_append(self, &appended);
         appended.rejection.map_or(Ok(appended.ticket), Err)
     }
 
-    /// Waits until everything up to the ticket is durable and applied.
+    /// Waits until everything up to `ticket` is durable and applied.
     ///
     /// # Errors
     /// `Full` if the entry was rolled back for lack of space; `Unknown` if it may or may not survive.
-    pub(crate) async fn finish(&self, ticket: Ticket) -> Result<()> {
+    pub(crate) async fn await_applied(&self, ticket: Ticket) -> Result<()> {
         self.await_durable(ticket, self.wal.durability()).await?;
         let position = match L::POLICY.on_full == OnFull::Wait && self.keeps_reserve() {
             true => self.wal.lock().durable_position_of(ticket),
@@ -175,44 +180,48 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.apply_upto(position).await
     }
 
-    /// Waits until the log has reached `to` up to the ticket, however long a repair takes.
-    pub(crate) async fn await_durable(&self, ticket: Ticket, to: Durability) -> Result<()> {
-        while !self.reach(ticket, to).await? {
+    /// Waits until everything up to `ticket` has the durability `level`, however long a repair takes.
+    pub(crate) async fn await_durable(&self, ticket: Ticket, level: Durability) -> Result<()> {
+        while !self.try_await_durable(ticket, level).await? {
             self.wal.await_repair(ticket).await;
         }
         Ok(())
     }
 
-    /// The same without waiting for a repair: false if the log has failed first.
-    pub(super) async fn reach(&self, ticket: Ticket, to: Durability) -> Result<bool> {
+    /// Like [`Self::await_durable`], but returns `false` instead of waiting for a repair if the WAL fails.
+    pub(super) async fn try_await_durable(
+        &self,
+        ticket: Ticket,
+        level: Durability,
+    ) -> Result<bool> {
         loop {
-            match self.wal.reach(ticket, to).await? {
-                Reached::Durable => return Ok(true),
-                Reached::Repairing => return Ok(false),
-                Reached::Failed { error, epoch } => self.repair(error, epoch),
+            match self.wal.wait_durable(ticket, level).await? {
+                DurabilityResult::Durable => return Ok(true),
+                DurabilityResult::Repairing => return Ok(false),
+                DurabilityResult::Failed { error, epoch } => self.repair(error, epoch),
             }
         }
     }
 
-    /// Syncs the log up to a position, for a flush. If the log fails meanwhile, the entries will be in the repaired log
-    /// or in tables: the repair waits for that very flush.
+    /// Syncs the WAL up to `position`, for a flush. It does not wait for a repair, because the repair waits for this flush;
+    /// the entries then end up in the repaired WAL or in SSTables.
     pub(crate) async fn sync_upto(&self, position: u64) -> Result<()> {
         let epoch = self.wal.lock().end().epoch;
-        self.reach(Ticket { epoch, position }, Durability::Synced)
+        self.try_await_durable(Ticket { epoch, position }, Durability::Synced)
             .await
             .map(drop)
     }
 
-    /// [`Self::sync_all`], but fails with the cause of a repair that takes long. On a full disk it may never end.
-    pub(super) async fn sync_unless_stuck(&self) -> Result<()> {
+    /// Like [`Self::sync_all`], but fails with the repair's cause if a repair times out. On a full disk it may never end.
+    pub(super) async fn sync_with_repair_timeout(&self) -> Result<()> {
         let runtime = &self.context.runtime;
         let deadline = runtime.monotonic() + REPAIR_TIMEOUT;
         while let Some(ticket) = self.wal.unsynced()
-            && !self.reach(ticket, Durability::Synced).await?
+            && !self.try_await_durable(ticket, Durability::Synced).await?
         {
-            match self.context.health.stopped() {
+            match self.context.health.read_only_error() {
                 Some(cause) if runtime.monotonic() >= deadline => return Err(cause),
-                _ => runtime.sleep(REPAIR_POLL).await,
+                _ => runtime.sleep(REPAIR_POLL_INTERVAL).await,
             }
         }
         Ok(())
@@ -222,10 +231,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     pub(crate) async fn sync_all(&self) -> Result<()> {
         while let Some(ticket) = self.wal.unsynced() {
             if let Err(error) = self.await_durable(ticket, Durability::Synced).await {
-                // The log's own error says more than that the outcome is unknown.
+                // The WAL's own error is more informative than an unknown outcome.
                 return self.wal.lock().check_not_broken().and(Err(error));
             }
-            // After a rollback, the entries that have stayed may not be synced yet.
+            // After a rollback, the remaining entries may not be synced yet.
             if !self.wal.was_rolled_back(ticket) {
                 break;
             }
@@ -234,7 +243,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 }
 
-/// An error of background work, with the kind that a write gets which is rejected because of it.
+/// Converts a background error into the error for a write that is rejected because of it.
 pub(crate) fn as_rejection(error: Error) -> Error {
     match error.kind() {
         ErrorKind::Full => error,

@@ -1,4 +1,4 @@
-//! The writes of an embedded store.
+//! The write methods of an embedded store.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::batch::{self, Batch, Op, Ops};
-use super::context::Effect;
+use super::context::SpaceEffect;
 use super::core::Core;
-use super::embedded::Outcome;
-use super::tree::{NEEDS_NO_LOOK_BYTES, Needs};
+use super::embedded::ConditionResult;
+use super::tree::{EntryFootprint, SIZE_CHECK_THRESHOLD_BYTES};
 use super::wal::{Pending, Ticket};
 use super::{Db, Embedded};
 use crate::{Result, Runtime, Storage};
@@ -27,7 +27,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
     /// - `Unknown` if the write may or may not have been applied.
     pub async fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
         let payload = batch::put_payload(key, value, 0)?;
-        self.write_batch(payload, key.len() + value.len(), Effect::Grows)
+        self.write_batch(payload, key.len() + value.len(), SpaceEffect::Grows)
             .await
     }
 
@@ -42,7 +42,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1);
         let deadline_ms = self.runtime().wall_ms().saturating_add(ttl_ms);
         let payload = batch::put_payload(key, value, deadline_ms)?;
-        self.write_batch(payload, key.len() + value.len(), Effect::Grows)
+        self.write_batch(payload, key.len() + value.len(), SpaceEffect::Grows)
             .await
     }
 
@@ -82,10 +82,15 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         self.write_batch(payload, bytes, effect).await
     }
 
-    async fn write_batch(&self, payload: Bytes, user_bytes: usize, effect: Effect) -> Result<()> {
+    async fn write_batch(
+        &self,
+        payload: Bytes,
+        user_bytes: usize,
+        effect: SpaceEffect,
+    ) -> Result<()> {
         let core = self.core();
         core.tree
-            .check_size(payload.len(), &self.needs_of(&payload)?)?;
+            .check_size(payload.len(), &self.footprint_of(&payload)?)?;
         core.context
             .counters
             .user_bytes
@@ -93,47 +98,48 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         self.write_entry(payload, effect, None).await
     }
 
-    /// What a batch needs of the memory budget.
-    fn needs_of(&self, payload: &[u8]) -> Result<Needs> {
-        let mut needs = Needs::default();
-        // However small its records are, this much always fits.
-        if payload.len() < NEEDS_NO_LOOK_BYTES {
-            return Ok(needs);
+    /// Returns the memory that a batch requires when it is applied.
+    fn footprint_of(&self, payload: &[u8]) -> Result<EntryFootprint> {
+        let mut footprint = EntryFootprint::default();
+        // A payload this short always fits, however small its records are.
+        if payload.len() < SIZE_CHECK_THRESHOLD_BYTES {
+            return Ok(footprint);
         }
         for op in Ops::new(payload).into_iter().flatten() {
             match op? {
                 Op::Put { key, value, .. }
                     if value.len() >= self.core().context.options.large_value_bytes =>
                 {
-                    needs.add(key.len());
+                    footprint.add(key.len());
                 }
-                Op::Put { key, value, .. } => needs.add(key.len() + value.len()),
-                Op::Delete { key } => needs.add(key.len()),
+                Op::Put { key, value, .. } => footprint.add(key.len() + value.len()),
+                Op::Delete { key } => footprint.add(key.len()),
                 Op::DeleteRange { .. } => {}
             }
         }
-        Ok(needs)
+        Ok(footprint)
     }
 
     /// Admits an entry, appends it, and waits until it is applied.
     pub(super) async fn write_entry(
         &self,
         mut payload: Bytes,
-        effect: Effect,
-        outcome: Option<&Outcome>,
+        effect: SpaceEffect,
+        outcome: Option<&ConditionResult>,
     ) -> Result<()> {
         let (core, mut deadline) = (self.core(), None);
         loop {
-            let retry = (effect == Effect::Frees).then(|| payload.clone());
+            let retry_payload = (effect == SpaceEffect::Frees).then(|| payload.clone());
             let written = async move {
                 core.admit(payload.len(), effect).await?;
-                core.finish(self.append(payload, 0, effect, outcome)?).await
+                core.await_applied(self.append(payload, 0, effect, outcome)?)
+                    .await
             };
-            match (written.await, retry) {
-                (Err(error), Some(again))
+            match (written.await, retry_payload) {
+                (Err(error), Some(copy))
                     if core.await_delete_retry(&error, &mut deadline).await =>
                 {
-                    payload = again
+                    payload = copy
                 }
                 (written, _) => return written,
             }
@@ -144,8 +150,8 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         &self,
         payload: Bytes,
         seed: u64,
-        effect: Effect,
-        outcome: Option<&Outcome>,
+        effect: SpaceEffect,
+        outcome: Option<&ConditionResult>,
     ) -> Result<Ticket> {
         let now_ms = self.runtime().wall_ms();
         self.core().append(effect, |wal| {
@@ -166,10 +172,10 @@ impl<S: Storage, R: Runtime> Db<S, R> {
     pub fn submit(&self, payload: Bytes, seed: u64) -> Result<Submitted<S, R>> {
         self.core()
             .tree
-            .check_size(payload.len(), &Needs::default())?;
-        let outcome = Outcome::default();
+            .check_size(payload.len(), &EntryFootprint::default())?;
+        let outcome = ConditionResult::default();
         Ok(Submitted {
-            ticket: self.append(payload, seed, Effect::Grows, Some(&outcome))?,
+            ticket: self.append(payload, seed, SpaceEffect::Grows, Some(&outcome))?,
             core: Arc::clone(self.core()),
             outcome,
         })
@@ -180,7 +186,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
 pub struct Submitted<S: Storage, R: Runtime> {
     core: Arc<Core<S, R, Embedded>>,
     ticket: Ticket,
-    outcome: Outcome,
+    outcome: ConditionResult,
 }
 
 impl<S: Storage, R: Runtime> Submitted<S, R> {
@@ -190,7 +196,7 @@ impl<S: Storage, R: Runtime> Submitted<S, R> {
     /// `Full` if the entry was rolled back for lack of space. `Unknown` if it may or may not have been applied, and
     /// for a batch, which has no reply.
     pub async fn reply(self) -> Result<bool> {
-        self.core.finish(self.ticket).await?;
+        self.core.await_applied(self.ticket).await?;
         self.outcome.get()
     }
 }

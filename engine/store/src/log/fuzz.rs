@@ -1,25 +1,30 @@
-//! Entry points for the fuzzers: no input may cause a panic or an allocation out of proportion.
+//! Fuzzing entry points. No input may cause a panic or a disproportionate allocation.
 
 use super::record::{Frame, PREFIX_BYTES, checksum, decode};
-use super::{Beginning, Expected, Log, LogRecord, SegmentReader};
+use super::{ExpectedSegment, LogRecord, SegmentReader, SegmentStart, SegmentWriter};
 use crate::storage::{Reader, Writer};
 use crate::{Error, Result};
 
-/// A whole segment, replayed to its end.
-pub async fn replay<R: Reader>(reader: R, segment: u64, store: u128, last: bool) -> Result<()> {
-    let expected = Expected {
+/// Replays a whole segment.
+pub async fn replay<R: Reader>(
+    reader: R,
+    segment: u64,
+    store_id: u128,
+    is_last: bool,
+) -> Result<()> {
+    let expected = ExpectedSegment {
         segment,
-        store,
+        store_id,
         start: None,
         synced_upto: 0,
         synced_offset: 0,
-        last,
+        is_last,
     };
     let len = reader.len();
     let mut records = SegmentReader::open(reader, expected).await?;
     while records.next().await?.is_some() {}
     match records.finish().bytes {
-        sound if sound <= len => Ok(()),
+        valid_bytes if valid_bytes <= len => Ok(()),
         _ => Err(Error::corrupt(
             "replaying the WAL",
             "end offset out of bounds",
@@ -27,7 +32,7 @@ pub async fn replay<R: Reader>(reader: R, segment: u64, store: u128, last: bool)
     }
 }
 
-/// A record's body with the right checksum.
+/// Decodes `body` as a record with a valid checksum.
 pub fn record_body(body: &[u8]) {
     let frame = Frame {
         position: 1 << 32,
@@ -44,21 +49,21 @@ pub fn record_body(body: &[u8]) {
     }
 }
 
-/// Writes a sound segment of these records: a seed for a corpus.
+/// Writes a valid segment of `records`, to seed a corpus.
 pub fn write<W: Writer>(
     writer: W,
     segment: u64,
-    store: u128,
+    store_id: u128,
     records: &[LogRecord<'_>],
 ) -> Result<()> {
-    let beginning = Beginning {
+    let segment_start = SegmentStart {
         segment,
         start: 0,
         base_time_ms: records.first().map_or(0, |record| record.time_ms),
-        store,
+        store_id,
         synced_upto: 0,
     };
-    let mut log = Log::begin(writer, beginning)?;
+    let mut log = SegmentWriter::begin(writer, segment_start)?;
     log.release()?;
     for record in records {
         log.append(record)?;

@@ -1,63 +1,65 @@
-//! The one log of a store: the LSM's write-ahead log and the ring's replication log are the same bytes.
+//! A store's single log, which serves as both the LSM tree's write-ahead log and the ring's replication log.
 //!
-//! A log is a sequence of segments. Positions count bytes over all of them, headers included, so that a watermark is
-//! one number. A segment is synced whole before its successor's bytes are written: only the last one can have a tail.
+//! The log is a sequence of segments. A position counts bytes across all of them, including headers, so a watermark is one
+//! number. A segment is fully synced before its successor is written, so only the last can have a torn tail.
 //!
 //! This module encodes, appends and replays. The store decides when to sync, rotate and repair.
 
-mod behind;
 #[doc(hidden)]
 pub mod fuzz;
 mod record;
 mod replay;
 mod segment;
+mod tail_scan;
 
 use crate::storage::{Durability, MaybeSend, Writer};
 use crate::{Error, ErrorKind, Object, Result};
 
 pub use record::{LogKind, LogRecord};
 pub use replay::Cut;
-pub(crate) use replay::{Expected, Replayed, SegmentEnd, SegmentReader, is_unbegun};
+pub(crate) use replay::{
+    ExpectedSegment, ReplayedRecord, SegmentEnd, SegmentReader, is_uninitialised,
+};
 pub(crate) use segment::HEADER_BYTES;
 use segment::SegmentHeader;
 
-/// The longest payload of one record.
-pub(crate) const PAYLOAD_BYTES_MAX: usize = record::BODY_BYTES_MAX - 64;
+/// The maximum payload size of one record.
+pub(crate) const MAX_PAYLOAD_BYTES: usize = record::MAX_BODY_BYTES - 64;
 
-/// The segment that is being appended to.
-pub(crate) struct Log<W> {
+/// Appends records to one WAL segment.
+pub(crate) struct SegmentWriter<W> {
     /// `None` while the log is being replayed.
     writer: Option<W>,
     segment: u64,
     /// Position of the segment's first byte.
     start: u64,
-    /// Bytes of the segment, appended so far.
+    /// Bytes appended to the segment so far.
     bytes: u64,
     base_time_ms: u64,
     /// Position up to which everything is known to be synced.
     synced_upto: u64,
-    /// The newest watermark that a record of this segment carries.
-    told_upto: u64,
-    /// Records are kept in `buffer` until released.
+    /// The highest watermark written to a record of this segment.
+    logged_watermark: u64,
+    /// Whether records are held in `buffer` until [`Self::release`].
     held: bool,
     /// The header, until it is written.
     header: Option<[u8; HEADER_BYTES]>,
     buffer: Vec<u8>,
 }
 
-/// Where a new segment begins.
+/// The parameters of a new segment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Beginning {
+pub(crate) struct SegmentStart {
     pub segment: u64,
     pub start: u64,
     pub base_time_ms: u64,
-    pub store: u128,
+    pub store_id: u128,
     /// Position up to which the log is known to be synced.
     pub synced_upto: u64,
 }
 
-impl<W: Writer> Log<W> {
-    /// Takes the log's place while it is being replayed: nothing can be appended.
+impl<W: Writer> SegmentWriter<W> {
+    /// Returns a placeholder for use during replay. Appends to it fail.
     pub(crate) fn unopened(segment: u64) -> Self {
         Self {
             writer: None,
@@ -66,47 +68,46 @@ impl<W: Writer> Log<W> {
             bytes: 0,
             base_time_ms: 0,
             synced_upto: 0,
-            told_upto: 0,
+            logged_watermark: 0,
             held: true,
             header: None,
             buffer: Vec::new(),
         }
     }
 
-    /// Begins a segment in a fresh object. Nothing reaches it before [`Self::write_header`]: where a header is found,
-    /// the segment before must be whole. Appended records are held back until [`Self::release`]. Before that the header
-    /// must be synced, so that a missing header means that nothing was acknowledged, and the segment before must be
-    /// synced, so that only the last has a tail.
-    pub(crate) fn begin(writer: W, beginning: Beginning) -> Result<Self> {
-        let mut log = Self::prepare(writer, beginning);
+    /// Begins a segment in a new object, and writes its header; a header implies that the previous segment is complete.
+    /// Appended records are held back until [`Self::release`]. By then the header must be synced, so that a missing header
+    /// implies that nothing was acknowledged, and so must the previous segment, so that only the last can have a torn tail.
+    pub(crate) fn begin(writer: W, segment_start: SegmentStart) -> Result<Self> {
+        let mut log = Self::prepare(writer, segment_start);
         log.write_header()?;
         Ok(log)
     }
 
-    /// As [`Self::begin`], for a segment with a predecessor: nothing, not even the header, may reach the
-    /// storage before the predecessor is synced. [`Self::write_header`] comes then.
-    pub(crate) fn prepare(writer: W, beginning: Beginning) -> Self {
+    /// Like [`Self::begin`], for a segment with a predecessor. Nothing may reach the storage until the predecessor is
+    /// synced; call [`Self::write_header`] then.
+    pub(crate) fn prepare(writer: W, segment_start: SegmentStart) -> Self {
         let header = SegmentHeader {
-            segment: beginning.segment,
-            start: beginning.start,
-            base_time_ms: beginning.base_time_ms,
-            store: beginning.store,
+            segment: segment_start.segment,
+            start: segment_start.start,
+            base_time_ms: segment_start.base_time_ms,
+            store_id: segment_start.store_id,
         };
         Self {
             writer: Some(writer),
-            segment: beginning.segment,
-            start: beginning.start,
+            segment: segment_start.segment,
+            start: segment_start.start,
             bytes: HEADER_BYTES as u64,
-            base_time_ms: beginning.base_time_ms,
-            synced_upto: beginning.synced_upto,
-            told_upto: 0,
+            base_time_ms: segment_start.base_time_ms,
+            synced_upto: segment_start.synced_upto,
+            logged_watermark: 0,
             held: true,
             header: Some(header.encode()),
             buffer: Vec::new(),
         }
     }
 
-    /// Hands the header to the writer, unless that has been done.
+    /// Passes the header to the writer, unless it was already written.
     pub(crate) fn write_header(&mut self) -> Result<()> {
         if let Some(header) = self.header.take() {
             self.writer()?.append(&header)?;
@@ -114,12 +115,12 @@ impl<W: Writer> Log<W> {
         Ok(())
     }
 
-    /// Whether records are being held back; until they are released [`Self::settle`] covers only the header.
+    /// Whether records are being held back. Until they are released, [`Self::persist`] covers only the header.
     pub(crate) fn is_held(&self) -> bool {
         self.held
     }
 
-    /// Hands the records that were held back to the writer.
+    /// Passes the held-back records to the writer.
     pub(crate) fn release(&mut self) -> Result<()> {
         self.held = false;
         let held = std::mem::take(&mut self.buffer);
@@ -129,7 +130,7 @@ impl<W: Writer> Log<W> {
         Ok(())
     }
 
-    /// Goes on behind the sound part of a segment that was replayed.
+    /// Resumes appending after the valid prefix of a replayed segment.
     pub(crate) fn resume(writer: W, segment: u64, end: &SegmentEnd) -> Self {
         Self {
             writer: Some(writer),
@@ -138,15 +139,15 @@ impl<W: Writer> Log<W> {
             bytes: end.bytes,
             base_time_ms: end.base_time_ms,
             synced_upto: end.synced_upto,
-            told_upto: 0,
+            logged_watermark: 0,
             held: false,
             header: None,
             buffer: Vec::new(),
         }
     }
 
-    /// As [`Self::resume`], but without a writer until [`Self::cut_back`] brings one.
-    pub(crate) fn unresumed(segment: u64, end: &SegmentEnd) -> Self {
+    /// Like [`Self::resume`], but has no writer until [`Self::reset_writer`] supplies one.
+    pub(crate) fn without_writer(segment: u64, end: &SegmentEnd) -> Self {
         Self {
             start: end.position - end.bytes,
             bytes: end.bytes,
@@ -157,21 +158,21 @@ impl<W: Writer> Log<W> {
         }
     }
 
-    /// Goes on with another writer of the same segment, which has cut it at `bytes`.
-    pub(crate) fn cut_back(&mut self, writer: W, bytes: u64) {
+    /// Continues with a new writer of the same segment, which has been truncated to `bytes`.
+    pub(crate) fn reset_writer(&mut self, writer: W, bytes: u64) {
         self.writer = Some(writer);
         self.bytes = bytes;
         self.synced_upto = self.synced_upto.min(self.end());
-        self.told_upto = 0;
+        self.logged_watermark = 0;
     }
 
-    /// Appends a record and returns the position after it. Never waits.
+    /// Appends a record and returns the position after it. Never blocks.
     pub(crate) fn append(&mut self, record: &LogRecord<'_>) -> Result<u64> {
         self.stage(record);
         self.write_staged()
     }
 
-    /// Encodes a record and returns the position after it. [`Self::write_staged`] has to follow before any other call.
+    /// Encodes a record and returns the position after it. [`Self::write_staged`] must follow before any other call.
     #[inline]
     pub(crate) fn stage(&mut self, record: &LogRecord<'_>) -> u64 {
         let frame = record::Frame {
@@ -179,14 +180,14 @@ impl<W: Writer> Log<W> {
             base_time_ms: self.base_time_ms,
         };
         let before = self.buffer.len();
-        let news = (self.synced_upto > self.told_upto).then_some(self.synced_upto);
-        self.told_upto = self.synced_upto;
-        record::encode(record, frame, news, &mut self.buffer);
+        let watermark = (self.synced_upto > self.logged_watermark).then_some(self.synced_upto);
+        self.logged_watermark = self.synced_upto;
+        record::encode(record, frame, watermark, &mut self.buffer);
         self.bytes += (self.buffer.len() - before) as u64;
         self.end()
     }
 
-    /// Hands the staged records to the writer, all of them or none, and returns the position after them.
+    /// Passes the staged records to the writer, all or none, and returns the position after them.
     pub(crate) fn write_staged(&mut self) -> Result<u64> {
         if self.held || self.buffer.is_empty() {
             return Ok(self.end());
@@ -194,10 +195,10 @@ impl<W: Writer> Log<W> {
         self.bytes -= self.buffer.len() as u64;
         let appended = match &mut self.writer {
             Some(writer) => writer.append(&self.buffer),
-            None => Err(unopened(self.segment)),
+            None => Err(not_open_error(self.segment)),
         };
         self.buffer.clear();
-        // A rare huge record must not pin its memory.
+        // Do not retain the buffer of a rare huge record.
         if self.buffer.capacity() > 1 << 20 {
             self.buffer = Vec::new();
         }
@@ -205,30 +206,32 @@ impl<W: Writer> Log<W> {
         Ok(self.end())
     }
 
-    /// Ready when everything up to `position`, which lies in this segment, has reached `to`.
-    pub(crate) fn settle(
+    /// Returns a future that completes once everything up to `position`, in this segment, has the durability `level`.
+    pub(crate) fn persist(
         &self,
         position: u64,
-        to: Durability,
+        level: Durability,
     ) -> impl Future<Output = Result<()>> + MaybeSend + use<W> {
-        let settled = self
+        let future = self
             .writer
             .as_ref()
-            .ok_or_else(|| unopened(self.segment))
-            .map(|writer| writer.settle(position.saturating_sub(self.start), to));
-        async move { settled?.await }
+            .ok_or_else(|| not_open_error(self.segment))
+            .map(|writer| writer.settle(position.saturating_sub(self.start), level));
+        async move { future?.await }
     }
 
     fn writer(&mut self) -> Result<&mut W> {
-        self.writer.as_mut().ok_or_else(|| unopened(self.segment))
+        self.writer
+            .as_mut()
+            .ok_or_else(|| not_open_error(self.segment))
     }
 
     /// Records a successful sync. Later records carry it as their watermark.
-    pub(crate) fn note_synced(&mut self, position: u64) {
+    pub(crate) fn mark_synced(&mut self, position: u64) {
         self.synced_upto = self.synced_upto.max(position);
     }
 
-    /// Position behind the last record.
+    /// Position after the last record.
     pub(crate) fn end(&self) -> u64 {
         self.start + self.bytes
     }
@@ -238,12 +241,12 @@ impl<W: Writer> Log<W> {
         self.start
     }
 
-    /// Bytes appended to this segment, its header included.
+    /// Bytes appended to this segment, including its header.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The segment's number.
+    /// The segment's ID.
     pub(crate) fn segment(&self) -> u64 {
         self.segment
     }
@@ -254,7 +257,7 @@ impl<W: Writer> Log<W> {
     }
 }
 
-fn unopened(segment: u64) -> Error {
+fn not_open_error(segment: u64) -> Error {
     Error::new(
         ErrorKind::Closed,
         "appending to the WAL",

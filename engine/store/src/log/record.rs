@@ -1,14 +1,14 @@
-//! One record of the log, byte by byte.
+//! The binary encoding of a WAL record.
 //!
 //! ```text
-//! crc32   u32   over `len`, `body` and the position, so that a record found elsewhere is not one
+//! crc32   u32   over `len`, `body` and the position, so that a misplaced record is invalid
 //! len     u32   bytes of body; 0 marks the clean end of what was written
 //! body    kind u8 · range · term · index · time - base · seed · watermark · payload
 //! ```
 //!
-//! All fields of the body but the kind and the payload are varints. `base` is the time in the segment's header. The
-//! watermark is 0, or 1 + position - synced_upto: how far the log was known to be synced when this was written, given
-//! once after each sync. The fields are the ring's: an embedded store writes range 0, term 1.
+//! All body fields except the kind and the payload are varints. `base` is the time in the segment header. The watermark is
+//! 0, or 1 + position - synced_upto: the position known to be synced at the time of writing, recorded once after each sync.
+//! The fields come from the ring; an embedded store writes range 0, term 1.
 //!
 //! One watermark per sync suffices, because one intact record after a bad one distinguishes corruption from a torn
 //! tail. The other records are about three bytes shorter without it.
@@ -19,11 +19,11 @@ use crate::crc32;
 /// Bytes of `crc32` and `len`.
 pub(crate) const PREFIX_BYTES: usize = 8;
 
-/// The most bytes before the payload: the kind, and six varints.
+/// The maximum size before the payload: the prefix, the kind and six varints.
 const MAX_HEAD_BYTES: usize = PREFIX_BYTES + 1 + 6 * 10;
 
-/// The longest body: what a length field may claim before it is called damage.
-pub(crate) const BODY_BYTES_MAX: usize = 1 << 30;
+/// The maximum body size. A larger length field is treated as corruption.
+pub(crate) const MAX_BODY_BYTES: usize = 1 << 30;
 
 /// The kind of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum LogKind {
     Entry = 1,
     /// A range's term and vote.
     HardState = 2,
-    /// A range's entries from an index on are void.
+    /// Discards a range's entries from an index onwards.
     Truncate = 3,
     /// A range's members and quorums.
     Config = 4,
@@ -57,42 +57,42 @@ impl LogKind {
     }
 }
 
-/// A record of the log, its payload borrowed.
+/// A WAL record with a borrowed payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRecord<'a> {
-    /// Its kind.
+    /// The record's type.
     pub kind: LogKind,
-    /// The range whose log this belongs to.
+    /// The range whose log the record belongs to.
     pub range: u32,
     /// The leader's term.
     pub term: u64,
     /// The record's index in its range's log; the first is 1.
     pub index: u64,
-    /// The entry's time, in milliseconds since the Unix epoch: the only clock that apply sees.
+    /// The entry's timestamp in milliseconds since the Unix epoch. It is the only clock used when the entry is applied.
     pub time_ms: u64,
-    /// The entry's randomness; 0 where its command draws none.
+    /// The entry's random seed, or 0 if its command uses no randomness.
     pub seed: u64,
-    /// What it carries.
+    /// The record's data, whose encoding depends on `kind`.
     pub payload: &'a [u8],
 }
 
-/// Why bytes are not a record.
+/// The reason why bytes do not decode as a record.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Damage {
-    /// A length of zero: nothing was ever written here.
+pub(crate) enum DecodeError {
+    /// The length is zero: nothing was ever written here.
     Blank,
-    /// The bytes end before the record does; it would need this many.
-    Short(usize),
-    /// The checksum or the structure is wrong.
-    Broken(&'static str),
-    /// The record is sound but of a kind that this version does not know.
+    /// The input ends before the record does. Contains the number of bytes needed.
+    Incomplete(usize),
+    /// The checksum or the structure is invalid.
+    Corrupt(&'static str),
+    /// The record is intact, but its kind is unknown to this version.
     UnknownKind(u8),
 }
 
-/// The position and base time of a record, which its encoding needs.
+/// The position and base time against which a record is encoded.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Frame {
-    /// Bytes of log before the record, over all segments.
+    /// The record's position, in bytes across all segments.
     pub position: u64,
     /// The time in the segment's header.
     pub base_time_ms: u64,
@@ -130,64 +130,64 @@ pub(crate) fn encode(
     out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// A decoded record, the watermark it carries (0 for none), and the bytes it takes.
+/// A decoded record, with its watermark (0 for none) and its encoded size.
 #[derive(Debug)]
-pub(crate) struct Decoded<'a> {
+pub(crate) struct DecodedRecord<'a> {
     pub record: LogRecord<'a>,
     pub synced_upto: u64,
     pub bytes: usize,
 }
 
 /// Reads the record at the front of `bytes`.
-pub(crate) fn decode(bytes: &[u8], frame: Frame) -> Result<Decoded<'_>, Damage> {
+pub(crate) fn decode(bytes: &[u8], frame: Frame) -> Result<DecodedRecord<'_>, DecodeError> {
     let Some((prefix, rest)) = bytes.split_first_chunk::<PREFIX_BYTES>() else {
         return Err(if bytes.iter().all(|&byte| byte == 0) {
-            Damage::Blank
+            DecodeError::Blank
         } else {
-            Damage::Short(PREFIX_BYTES)
+            DecodeError::Incomplete(PREFIX_BYTES)
         });
     };
     let crc = u32::from_le_bytes([prefix[0], prefix[1], prefix[2], prefix[3]]);
     let len = u32::from_le_bytes([prefix[4], prefix[5], prefix[6], prefix[7]]) as usize;
     if len == 0 {
         return Err(if crc == 0 {
-            Damage::Blank
+            DecodeError::Blank
         } else {
-            Damage::Broken("zero-length record with a checksum")
+            DecodeError::Corrupt("zero-length record with a checksum")
         });
     }
-    if len > BODY_BYTES_MAX {
-        return Err(Damage::Broken("invalid record length"));
+    if len > MAX_BODY_BYTES {
+        return Err(DecodeError::Corrupt("invalid record length"));
     }
     let Some(body) = rest.get(..len) else {
-        return Err(Damage::Short(PREFIX_BYTES + len));
+        return Err(DecodeError::Incomplete(PREFIX_BYTES + len));
     };
     if checksum(&bytes[4..PREFIX_BYTES + len], frame.position) != crc {
-        return Err(Damage::Broken("checksum mismatch"));
+        return Err(DecodeError::Corrupt("checksum mismatch"));
     }
     let (record, watermark) = decode_body(body, frame.base_time_ms)?;
     let synced_upto = match watermark {
         0 => 0,
         watermark => frame.position.saturating_sub(watermark - 1),
     };
-    Ok(Decoded {
+    Ok(DecodedRecord {
         record,
         synced_upto,
         bytes: PREFIX_BYTES + len,
     })
 }
 
-fn decode_body(body: &[u8], base_time_ms: u64) -> Result<(LogRecord<'_>, u64), Damage> {
-    const SHORT: Damage = Damage::Broken("truncated record fields");
+fn decode_body(body: &[u8], base_time_ms: u64) -> Result<(LogRecord<'_>, u64), DecodeError> {
+    const TRUNCATED: DecodeError = DecodeError::Corrupt("truncated record fields");
     let mut fields = Decoder::new(body);
-    let kind = fields.u8().ok_or(SHORT)?;
-    let kind = LogKind::from_u8(kind).ok_or(Damage::UnknownKind(kind))?;
-    let range = u32::try_from(fields.varint().ok_or(SHORT)?).map_err(|_| SHORT)?;
-    let term = fields.varint().ok_or(SHORT)?;
-    let index = fields.varint().ok_or(SHORT)?;
-    let time_ms = base_time_ms.wrapping_add(fields.varint().ok_or(SHORT)?);
-    let seed = fields.varint().ok_or(SHORT)?;
-    let watermark = fields.varint().ok_or(SHORT)?;
+    let kind = fields.u8().ok_or(TRUNCATED)?;
+    let kind = LogKind::from_u8(kind).ok_or(DecodeError::UnknownKind(kind))?;
+    let range = u32::try_from(fields.varint().ok_or(TRUNCATED)?).map_err(|_| TRUNCATED)?;
+    let term = fields.varint().ok_or(TRUNCATED)?;
+    let index = fields.varint().ok_or(TRUNCATED)?;
+    let time_ms = base_time_ms.wrapping_add(fields.varint().ok_or(TRUNCATED)?);
+    let seed = fields.varint().ok_or(TRUNCATED)?;
+    let watermark = fields.varint().ok_or(TRUNCATED)?;
     let record = LogRecord {
         kind,
         range,
@@ -200,42 +200,42 @@ fn decode_body(body: &[u8], base_time_ms: u64) -> Result<(LogRecord<'_>, u64), D
     Ok((record, watermark))
 }
 
-/// The claims of bytes that may be a record: nothing is checked yet.
-pub(super) struct Claimed {
+/// The header fields of a possible record, before its checksum is verified.
+pub(super) struct Candidate {
     pub crc: u32,
     pub synced_upto: u64,
     pub bytes: usize,
 }
 
-/// Reads the claims of a record at the front of `bytes`.
-pub(super) fn peek(bytes: &[u8], frame: Frame) -> Option<Claimed> {
+/// Parses a possible record at the front of `bytes`, without verifying its checksum.
+pub(super) fn peek(bytes: &[u8], frame: Frame) -> Option<Candidate> {
     let (prefix, rest) = bytes.split_first_chunk::<PREFIX_BYTES>()?;
     let crc = u32::from_le_bytes([prefix[0], prefix[1], prefix[2], prefix[3]]);
     let len = u32::from_le_bytes([prefix[4], prefix[5], prefix[6], prefix[7]]) as usize;
     let body = rest.get(..len)?;
     let (_, watermark) = decode_body(body, frame.base_time_ms).ok()?;
-    // A record without a watermark says nothing about earlier bytes.
-    let behind = watermark.checked_sub(1)?;
-    Some(Claimed {
+    // A record without a watermark proves nothing about earlier bytes.
+    let distance = watermark.checked_sub(1)?;
+    Some(Candidate {
         crc,
-        synced_upto: frame.position.checked_sub(behind)?,
+        synced_upto: frame.position.checked_sub(distance)?,
         bytes: PREFIX_BYTES + len,
     })
 }
 
 pub(super) fn checksum(len_and_body: &[u8], position: u64) -> u32 {
-    let mut hasher = crc32::Hasher::new_with_initial(place_of(position));
+    let mut hasher = crc32::Hasher::new_with_initial(position_seed(position));
     hasher.update(len_and_body);
     hasher.finalize()
 }
 
-/// The initial value of the checksum of a record at this position.
-pub(super) fn checksum_start(frame: Frame) -> u32 {
-    place_of(frame.position)
+/// The initial checksum value for a record at `frame`.
+pub(super) fn initial_checksum(frame: Frame) -> u32 {
+    position_seed(frame.position)
 }
 
-/// The position is part of the initial value: a stale or misplaced record fails its checksum.
-fn place_of(position: u64) -> u32 {
+/// Folds the position into the initial checksum value, so that a stale or misplaced record fails its checksum.
+fn position_seed(position: u64) -> u32 {
     (position as u32) ^ (position >> 32) as u32
 }
 
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_reads_back_as_written() {
+    fn a_record_round_trips() {
         let mut out = Vec::new();
         encode(&sample(b"payload"), FRAME, Some(4200), &mut out);
         out.extend_from_slice(b"the next record");
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_found() {
+    fn every_bit_flip_is_detected() {
         let mut out = Vec::new();
         encode(&sample(b"payload"), FRAME, Some(4200), &mut out);
         for bit in 0..out.len() * 8 {
@@ -283,24 +283,30 @@ mod tests {
     }
 
     #[test]
-    fn a_record_found_at_another_position_is_no_record() {
+    fn a_record_at_another_position_fails_its_checksum() {
         let mut out = Vec::new();
         encode(&sample(b"payload"), FRAME, Some(4200), &mut out);
         let elsewhere = Frame {
             position: FRAME.position + 64,
             ..FRAME
         };
-        assert!(matches!(decode(&out, elsewhere), Err(Damage::Broken(_))));
+        assert!(matches!(
+            decode(&out, elsewhere),
+            Err(DecodeError::Corrupt(_))
+        ));
     }
 
     #[test]
-    fn every_truncation_is_short_or_blank() {
+    fn every_truncation_is_incomplete_or_blank() {
         let mut out = Vec::new();
         encode(&sample(b"payload"), FRAME, Some(4200), &mut out);
         for len in 1..out.len() {
-            assert!(matches!(decode(&out[..len], FRAME), Err(Damage::Short(_))));
+            assert!(matches!(
+                decode(&out[..len], FRAME),
+                Err(DecodeError::Incomplete(_))
+            ));
         }
-        assert_eq!(decode(&[0; 64], FRAME).unwrap_err(), Damage::Blank);
-        assert_eq!(decode(&[0; 3], FRAME).unwrap_err(), Damage::Blank);
+        assert_eq!(decode(&[0; 64], FRAME).unwrap_err(), DecodeError::Blank);
+        assert_eq!(decode(&[0; 3], FRAME).unwrap_err(), DecodeError::Blank);
     }
 }

@@ -1,52 +1,52 @@
-//! Reads segments back after a restart, and distinguishes a torn tail from damage.
+//! Replays segments after a restart, and distinguishes a torn tail from corruption.
 //!
-//! A tail is what a crash leaves behind: bytes that were never acknowledged as durable. Damage is anything else, and an
-//! error that names segment and offset. The durable watermark distinguishes them: the first record after each sync
-//! carries how far the log was synced, and so does the manifest. Bytes below a watermark were synced; so was everything in
-//! a segment that has a successor.
+//! A torn tail consists of bytes left by a crash that were never acknowledged as durable. Any other invalid data is
+//! corruption, which is reported with its segment and offset. The watermark distinguishes them: the first record after each
+//! sync carries the synced position, and so does the manifest. Bytes below a watermark were synced, as was every segment
+//! that has a successor.
 
 use bytes::{Buf, Bytes};
 
 use super::LogKind;
-use super::behind::Behind;
-use super::record::{Damage, Frame, PREFIX_BYTES, decode};
+use super::record::{DecodeError, Frame, PREFIX_BYTES, decode};
 use super::segment::{HEADER_BYTES, SegmentHeader};
+use super::tail_scan::TailScanner;
 use crate::{Error, ErrorKind, Object, Reader, Result};
 
-/// How much is read at once. Large, as replay is sequential and each read may be a transaction.
+/// The read size. It is large because replay is sequential, and each read may be a transaction.
 const READ_BYTES: u64 = 1 << 20;
 
-/// Bytes that a crash left behind the last whole record, and that were cut off.
+/// A torn tail: bytes that a crash left after the last complete record, and that were truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// The segment they were in.
+    /// The ID of the truncated segment.
     pub segment: u64,
-    /// Where they began.
+    /// The offset at which the segment was truncated.
     pub offset: u64,
-    /// How many there were, without the zeroes at the end of the segment.
+    /// The number of bytes discarded, excluding trailing zeroes.
     pub bytes: u64,
-    /// What was wrong there.
+    /// The reason why the data at `offset` was invalid.
     pub why: String,
 }
 
-/// What replay knows of a segment before reading it.
+/// The facts known about a segment before it is read, against which replay validates it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Expected {
+pub(crate) struct ExpectedSegment {
     pub segment: u64,
-    pub store: u128,
-    /// Position of the segment's first byte, if it is known from the segment before.
+    pub store_id: u128,
+    /// Position of the segment's first byte, if known from the previous segment.
     pub start: Option<u64>,
-    /// Position up to which the log is known to be durable: damage below is corruption.
+    /// Position up to which the log is known to be durable. Invalid data below it is corruption.
     pub synced_upto: u64,
-    /// The same, as an offset in this segment.
+    /// Offset in this segment up to which it is known to be durable.
     pub synced_offset: u64,
-    /// Whether a tail is allowed here.
-    pub last: bool,
+    /// Whether this is the last segment, which may have a torn tail.
+    pub is_last: bool,
 }
 
-/// A record as it comes back from the log.
+/// A record read from the WAL, with an owned payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replayed {
+pub struct ReplayedRecord {
     pub kind: LogKind,
     pub range: u32,
     pub term: u64,
@@ -54,39 +54,43 @@ pub struct Replayed {
     pub time_ms: u64,
     pub seed: u64,
     pub payload: Bytes,
-    /// Position behind the record.
+    /// Position after the record.
     pub position: u64,
 }
 
-/// How a segment ended.
+/// The state at the end of a replayed segment.
 #[derive(Debug)]
 pub(crate) struct SegmentEnd {
-    /// Length of its sound part; 0 when not even its header was.
+    /// Length of the segment's valid prefix, or 0 if even its header is invalid.
     pub bytes: u64,
-    /// Position behind its last record.
+    /// Position after the segment's last record.
     pub position: u64,
     pub base_time_ms: u64,
-    /// The highest watermark that was met.
+    /// The highest watermark seen.
     pub synced_upto: u64,
-    pub cut: Option<Cut>,
+    pub torn_tail: Option<Cut>,
 }
 
-/// Whether a segment was created but nothing of it, header included, was ever acknowledged as durable. Such a segment
-/// is no successor: the one before it may still have a tail.
-pub(crate) async fn is_unbegun<R: Reader>(reader: &R, segment: u64, store: u128) -> Result<bool> {
+/// Whether a segment was created, but none of it, not even its header, was ever acknowledged as durable. Such a segment
+/// does not count as a successor: the previous one may still have a torn tail.
+pub(crate) async fn is_uninitialised<R: Reader>(
+    reader: &R,
+    segment: u64,
+    store_id: u128,
+) -> Result<bool> {
     let len = reader.len().min(READ_BYTES);
     let bytes = match len {
         0 => return Ok(true),
         len => reader.read_at(0, len as u32).await?,
     };
-    if SegmentHeader::decode(&bytes, segment, store)?.is_some() {
+    if SegmentHeader::decode(&bytes, segment, store_id)?.is_some() {
         return Ok(false);
     }
-    let behind = bytes.get(HEADER_BYTES..).unwrap_or_default();
-    Ok(is_blank(behind))
+    let after_header = bytes.get(HEADER_BYTES..).unwrap_or_default();
+    Ok(is_blank(after_header))
 }
 
-/// Without an early exit, so that it is vectorised: a segment may end in many megabytes of zeroes.
+/// Whether all bytes are zero. No early exit, so that it is vectorised: a segment may end in megabytes of zeroes.
 fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().fold(0, |bits, byte| bits | byte) == 0
 }
@@ -94,9 +98,9 @@ fn is_blank(bytes: &[u8]) -> bool {
 /// Reads the records of one segment.
 pub(crate) struct SegmentReader<R> {
     reader: R,
-    expected: Expected,
+    expected: ExpectedSegment,
     header: SegmentHeader,
-    /// Bytes of the segment from `offset` on.
+    /// Buffered bytes of the segment, starting at `offset`.
     buffer: Bytes,
     offset: u64,
     synced_upto: u64,
@@ -105,13 +109,13 @@ pub(crate) struct SegmentReader<R> {
 }
 
 impl<R: Reader> SegmentReader<R> {
-    pub(crate) async fn open(reader: R, expected: Expected) -> Result<Self> {
-        let head = (reader.len()).min(HEADER_BYTES as u64) as u32;
-        let bytes = match head {
+    pub(crate) async fn open(reader: R, expected: ExpectedSegment) -> Result<Self> {
+        let header_len = (reader.len()).min(HEADER_BYTES as u64) as u32;
+        let bytes = match header_len {
             0 => Bytes::new(),
-            _ => reader.read_at(0, head).await?,
+            _ => reader.read_at(0, header_len).await?,
         };
-        let header = SegmentHeader::decode(&bytes, expected.segment, expected.store)?;
+        let header = SegmentHeader::decode(&bytes, expected.segment, expected.store_id)?;
         let mut this = Self {
             reader,
             expected,
@@ -119,7 +123,7 @@ impl<R: Reader> SegmentReader<R> {
                 segment: expected.segment,
                 start: expected.start.unwrap_or(0),
                 base_time_ms: 0,
-                store: expected.store,
+                store_id: expected.store_id,
             }),
             buffer: Bytes::new(),
             offset: HEADER_BYTES as u64,
@@ -150,11 +154,11 @@ impl<R: Reader> SegmentReader<R> {
         }
     }
 
-    /// The header is synced before any record is acknowledged, so without one there must be nothing else.
+    /// Handles a missing header. It is synced before any record is acknowledged, so the rest of the segment must be empty.
     async fn end_without_header(&mut self) -> Result<()> {
         let durable =
             self.expected.synced_upto > self.header.start || self.expected.synced_offset > 0;
-        if !self.expected.last || durable || !self.is_blank_from(HEADER_BYTES as u64).await? {
+        if !self.expected.is_last || durable || !self.is_blank_from(HEADER_BYTES as u64).await? {
             return Err(self.corrupt(0, "invalid segment header".into()));
         }
         self.end = Some(SegmentEnd {
@@ -162,26 +166,26 @@ impl<R: Reader> SegmentReader<R> {
             position: self.header.start,
             base_time_ms: 0,
             synced_upto: self.synced_upto,
-            cut: None,
+            torn_tail: None,
         });
         Ok(())
     }
 
-    /// Continues with the record at a position, and reads `read_bytes` at a time from there.
+    /// Seeks to the record at `position`, and reads `read_bytes` at a time from there.
     pub(crate) fn seek(&mut self, position: u64, read_bytes: u64) {
         let offset = position.saturating_sub(self.header.start);
         self.offset = offset.max(HEADER_BYTES as u64);
         (self.buffer, self.read_bytes) = (Bytes::new(), read_bytes);
     }
 
-    /// The next record; `None` at the end, which [`Self::finish`] then describes.
-    pub(crate) async fn next(&mut self) -> Result<Option<Replayed>> {
+    /// Returns the next record, or `None` at the end. [`Self::finish`] then describes how the segment ended.
+    pub(crate) async fn next(&mut self) -> Result<Option<ReplayedRecord>> {
         while self.end.is_none() {
             match decode(&self.buffer, self.frame()) {
                 Ok(decoded) => {
                     let (bytes, record) = (decoded.bytes, decoded.record);
                     self.synced_upto = self.synced_upto.max(decoded.synced_upto);
-                    let mut replayed = Replayed {
+                    let mut replayed = ReplayedRecord {
                         payload: self.buffer.slice(bytes - record.payload.len()..bytes),
                         kind: record.kind,
                         range: record.range,
@@ -196,14 +200,14 @@ impl<R: Reader> SegmentReader<R> {
                     replayed.position = self.header.start + self.offset;
                     return Ok(Some(replayed));
                 }
-                Err(Damage::UnknownKind(kind)) => return Err(self.unknown_kind(kind)),
-                Err(damage) => {
-                    let wanted = match damage {
-                        Damage::Short(wanted) => wanted,
+                Err(DecodeError::UnknownKind(kind)) => return Err(self.unknown_kind(kind)),
+                Err(error) => {
+                    let needed = match error {
+                        DecodeError::Incomplete(needed) => needed,
                         _ => PREFIX_BYTES,
                     };
-                    if !self.refill(wanted as u64).await? {
-                        self.finish_at(damage).await?;
+                    if !self.refill(needed as u64).await? {
+                        self.finish_at(error).await?;
                     }
                 }
             }
@@ -211,9 +215,9 @@ impl<R: Reader> SegmentReader<R> {
         Ok(None)
     }
 
-    /// How the segment ended. Only after [`Self::next`] returned `None`.
+    /// Returns the segment's end state. Call it only after [`Self::next`] has returned `None`.
     pub(crate) fn finish(self) -> SegmentEnd {
-        self.end.expect("next() has answered None")
+        self.end.expect("next() has returned None")
     }
 
     /// Position of the segment's first byte.
@@ -228,42 +232,41 @@ impl<R: Reader> SegmentReader<R> {
         }
     }
 
-    /// Makes at least `wanted` bytes from `offset` on available; `false` if the segment has no more
-    /// than are there already.
-    async fn refill(&mut self, wanted: u64) -> Result<bool> {
+    /// Buffers at least `needed` bytes from `offset`. Returns `false` if no further read is needed or possible.
+    async fn refill(&mut self, needed: u64) -> Result<bool> {
         let available = self.reader.len().saturating_sub(self.offset);
-        let have = self.buffer.len() as u64;
-        if have >= wanted || have >= available {
+        let buffered = self.buffer.len() as u64;
+        if buffered >= needed || buffered >= available {
             return Ok(false);
         }
-        let len = wanted.max(self.read_bytes).min(available);
+        let len = needed.max(self.read_bytes).min(available);
         self.buffer = self.reader.read_at(self.offset, len as u32).await?;
         Ok(true)
     }
 
-    /// Decides what the first undecodable byte means.
-    async fn finish_at(&mut self, damage: Damage) -> Result<()> {
+    /// Classifies the first undecodable record as a clean end, a torn tail or corruption.
+    async fn finish_at(&mut self, error: DecodeError) -> Result<()> {
         let position = self.header.start + self.offset;
-        let blank = damage == Damage::Blank && self.is_blank_from(self.offset).await?;
-        let why = match damage {
-            Damage::Blank => "gap between records",
-            Damage::Short(_) => "incomplete last record",
-            Damage::Broken(why) => why,
-            Damage::UnknownKind(_) => "unknown record type",
+        let blank = error == DecodeError::Blank && self.is_blank_from(self.offset).await?;
+        let reason = match error {
+            DecodeError::Blank => "gap between records",
+            DecodeError::Incomplete(_) => "incomplete last record",
+            DecodeError::Corrupt(reason) => reason,
+            DecodeError::UnknownKind(_) => "unknown record type",
         };
-        let promised = position < self.synced_upto
-            || (!blank && (!self.expected.last || self.is_promised_behind().await?));
-        if promised {
-            return Err(self.corrupt(self.offset, format!("{why} in synced data")));
+        let was_synced = position < self.synced_upto
+            || (!blank && (!self.expected.is_last || self.has_later_watermark().await?));
+        if was_synced {
+            return Err(self.corrupt(self.offset, format!("{reason} in synced data")));
         }
         let at_end = self.offset >= self.reader.len();
-        let cut = match blank || at_end {
+        let torn_tail = match blank || at_end {
             true => None,
             false => Some(Cut {
                 segment: self.expected.segment,
                 offset: self.offset,
                 bytes: self.written_end().await? - self.offset,
-                why: why.into(),
+                why: reason.into(),
             }),
         };
         self.end = Some(SegmentEnd {
@@ -271,21 +274,21 @@ impl<R: Reader> SegmentReader<R> {
             position,
             base_time_ms: self.header.base_time_ms,
             synced_upto: self.synced_upto,
-            cut,
+            torn_tail,
         });
         Ok(())
     }
 
-    /// Whether a sound record behind the damage shows that the damaged bytes had been synced.
-    async fn is_promised_behind(&self) -> Result<bool> {
+    /// Whether a valid record after the invalid bytes proves that they had been synced.
+    async fn has_later_watermark(&self) -> Result<bool> {
         let available = self.reader.len().saturating_sub(self.offset);
         let len = u32::try_from(available).unwrap_or(u32::MAX);
         let rest = self.reader.read_at(self.offset, len).await?;
         let frame = self.frame();
-        Ok(Behind::new(&rest, frame).any_promises(frame.position))
+        Ok(TailScanner::new(&rest, frame).has_watermark_past(frame.position))
     }
 
-    /// The offset after the last byte from `self.offset` on that is not zero. Preallocated space follows it.
+    /// Returns the offset after the last non-zero byte at or after `self.offset`. The rest is preallocated space.
     async fn written_end(&self) -> Result<u64> {
         let mut end = self.reader.len();
         while end > self.offset {

@@ -1,4 +1,4 @@
-//! The header that opens every segment of the log.
+//! The header at the start of every WAL segment.
 //!
 //! ```text
 //! magic      8 bytes   "TRILLOG\n"
@@ -28,7 +28,7 @@ pub(crate) struct SegmentHeader {
     pub segment: u64,
     pub start: u64,
     pub base_time_ms: u64,
-    pub store: u128,
+    pub store_id: u128,
 }
 
 impl SegmentHeader {
@@ -40,7 +40,7 @@ impl SegmentHeader {
         out.extend_from_slice(&self.segment.to_le_bytes());
         out.extend_from_slice(&self.start.to_le_bytes());
         out.extend_from_slice(&self.base_time_ms.to_le_bytes());
-        out.extend_from_slice(&self.store.to_le_bytes());
+        out.extend_from_slice(&self.store_id.to_le_bytes());
         out.extend_from_slice(&0u32.to_le_bytes());
         let crc = crc32::hash(&out);
         out.extend_from_slice(&crc.to_le_bytes());
@@ -49,8 +49,8 @@ impl SegmentHeader {
         header
     }
 
-    /// `Ok(None)` when the header was never completely written.
-    pub(crate) fn decode(bytes: &[u8], segment: u64, store: u128) -> Result<Option<Self>> {
+    /// Decodes and validates a header. Returns `Ok(None)` if it was never completely written.
+    pub(crate) fn decode(bytes: &[u8], segment: u64, store_id: u128) -> Result<Option<Self>> {
         let fail = |kind, detail: String| {
             Err(Error::new(kind, "reading the WAL header", detail)
                 .on(Object::Segment(segment))
@@ -63,18 +63,18 @@ impl SegmentHeader {
         if crc32::hash(body).to_le_bytes() != crc {
             return Ok(None);
         }
-        let header = Self::fields(body);
+        let header = Self::decode_fields(body);
         match header {
             Some((MAGIC, VERSION, header))
-                if header.segment == segment && header.store == store =>
+                if header.segment == segment && header.store_id == store_id =>
             {
                 Ok(Some(header))
             }
             Some((MAGIC, VERSION, header)) => fail(
                 ErrorKind::Corrupt,
                 format!(
-                    "file is segment {} of store {:032x}; this store is {store:032x}",
-                    header.segment, header.store
+                    "file is segment {} of store {:032x}; this store is {store_id:032x}",
+                    header.segment, header.store_id
                 ),
             ),
             Some((MAGIC, version, _)) => fail(
@@ -87,7 +87,7 @@ impl SegmentHeader {
         }
     }
 
-    fn fields(body: &[u8]) -> Option<(&[u8; 8], u32, Self)> {
+    fn decode_fields(body: &[u8]) -> Option<(&[u8; 8], u32, Self)> {
         let mut fields = Decoder::new(body);
         let magic = fields.take(8)?.try_into().ok()?;
         let version = fields.u32()?;
@@ -96,7 +96,7 @@ impl SegmentHeader {
             segment: fields.u64()?,
             start: fields.u64()?,
             base_time_ms: fields.u64()?,
-            store: fields.u128()?,
+            store_id: fields.u128()?,
         };
         Some((magic, version, header))
     }
@@ -110,11 +110,11 @@ mod tests {
         segment: 4,
         start: 1 << 40,
         base_time_ms: 1_700_000_000_000,
-        store: 77,
+        store_id: 77,
     };
 
     #[test]
-    fn a_header_reads_back_as_written() {
+    fn a_header_round_trips() {
         assert_eq!(
             SegmentHeader::decode(&HEADER.encode(), 4, 77).unwrap(),
             Some(HEADER)
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_header_is_none_and_a_strange_one_is_an_error() {
+    fn a_torn_header_is_none_and_a_mismatched_one_is_an_error() {
         let bytes = HEADER.encode();
         assert_eq!(SegmentHeader::decode(&bytes[..63], 4, 77).unwrap(), None);
         assert_eq!(SegmentHeader::decode(&[0; 64], 4, 77).unwrap(), None);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_refused_by_name() {
+    fn a_newer_version_is_rejected_with_its_number() {
         let mut bytes = HEADER.encode();
         bytes[8] = 2;
         let crc = crc32::hash(&bytes[..60]);

@@ -1,11 +1,11 @@
-//! The block cache: checked and decompressed blocks of tables, limited by the memory that they take.
+//! The block cache: verified and decompressed SSTable blocks, bounded by their memory usage.
 //!
-//! Open tables may keep blocks themselves (`sstable::pins`) and reserve part of the capacity for them; the cache only
-//! counts those.
+//! Open tables may pin blocks (`sstable::pins`) and reserve part of the capacity for them; the cache only accounts for that
+//! memory.
 //!
-//! It must never answer with another block: the key is the table's id (never reused) and the block's offset. Cached
-//! blocks and reserved memory must never add up to more than the capacity. It draws no randomness, so that the
-//! simulator replays its evictions.
+//! A lookup must never return the wrong block, so the key is the table's id (never reused) and the block's offset. Cached
+//! blocks and reserved memory must never exceed the capacity. The cache uses no randomness, so that the simulator can
+//! replay its evictions.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
@@ -18,21 +18,19 @@ use quick_cache::{OptionsBuilder, Weighter};
 use super::sstable::block::Block;
 use crate::striped::Striped;
 
-/// What an entry costs besides the block's own bytes: the key, the handle, the cache's bookkeeping and
-/// the allocation's header.
+/// Memory overhead per entry: the key, the handle, the cache's bookkeeping and the allocation header.
 const OVERHEAD_BYTES: u64 = 160;
 const SHARDS: usize = 32;
-/// Tables may keep blocks in up to half of the capacity.
-const PINNED_SHARE: u64 = 2;
-/// Reserved memory is taken from the cache in so many steps, as each locks all its shards.
-const PIN_STEPS: u64 = 256;
+/// Pinned blocks may use up to half of the capacity.
+const PINNED_SHARE_DIVISOR: u64 = 2;
+/// Reservations shrink the cache in units of its capacity divided by this number, because each resize locks all shards.
+const RESERVATION_UNITS: u64 = 256;
 
-/// A block as the cache holds it.
 #[derive(Clone, Debug)]
 pub(crate) enum CachedBlock {
     /// A data or index block.
     Entries(Block),
-    /// A piece of a filter.
+    /// A filter block.
     Filter(Bytes),
 }
 
@@ -59,7 +57,7 @@ impl Hash for Key {
     }
 }
 
-/// A fixed hasher for the two words of a key: an attacker cannot choose them.
+/// An unseeded hasher for cache keys, which an attacker cannot choose.
 #[derive(Clone, Copy, Debug, Default)]
 struct FixedHasher(u64);
 
@@ -91,66 +89,67 @@ impl Hasher for FixedHasher {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct ByMemory;
+struct MemoryWeighter;
 
-impl Weighter<Key, CachedBlock> for ByMemory {
+impl Weighter<Key, CachedBlock> for MemoryWeighter {
     fn weight(&self, _: &Key, block: &CachedBlock) -> u64 {
-        // Allocators round a size up to a class, of which each power of two has four. That adds up to a quarter.
+        // Allocators round up to a size class, with four classes per power of two. This adds up to 25%.
         let len = block.bytes().len() as u64;
         len.next_multiple_of(len.next_power_of_two().div_ceil(8)) + OVERHEAD_BYTES
     }
 }
 
-/// The state of the cache.
+/// Block cache statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BlockCacheStats {
-    /// Blocks found since the store opened.
+    /// Cache hits since the store was opened.
     pub hits: u64,
-    /// Blocks not found since the store opened.
+    /// Cache misses since the store was opened.
     pub misses: u64,
-    /// Memory taken at present, by blocks in the cache and by open tables.
+    /// Current memory usage of cached blocks and open tables.
     pub bytes: u64,
-    /// Blocks in the cache at present.
+    /// The current number of cached blocks.
     pub blocks: u64,
-    /// Memory that open tables take at present: the filter and index blocks that they keep, and what they need to be
-    /// open. Finding such a block is not counted as a hit.
+    /// Current memory usage of open tables: their pinned filter and index blocks, and their fixed overhead. Reading a
+    /// pinned block does not count as a hit.
     pub pinned_bytes: u64,
-    /// Memory it may take.
+    /// The cache's memory limit.
     pub capacity_bytes: u64,
 }
 
-/// Blocks of all tables of a store, up to so many bytes.
+/// A size-bounded block cache, shared by all tables of a store.
 #[derive(Debug)]
 pub struct BlockCache {
-    blocks: Cache<Key, CachedBlock, ByMemory, FixedHasher, DefaultLifecycle<Key, CachedBlock>>,
-    /// Fingerprints of the blocks that were not admitted lately.
+    blocks:
+        Cache<Key, CachedBlock, MemoryWeighter, FixedHasher, DefaultLifecycle<Key, CachedBlock>>,
+    /// Fingerprints of the blocks that were recently denied admission.
     rejected: Box<[AtomicU16]>,
-    /// The size of the blocks that were offered, until it reaches the capacity.
+    /// Total size of the blocks passed to `offer`; stops growing once it reaches the capacity.
     offered_bytes: AtomicU64,
     hits: Striped,
     misses: Striped,
-    /// Bytes reserved; changed under the lock of `set_aside`.
+    /// Bytes reserved by open tables. Modified only while `reserved` is locked.
     pinned: AtomicU64,
     capacity_bytes: AtomicU64,
-    /// The memory that the cached blocks have made room for: `pinned` rounded up to a step.
-    set_aside: Mutex<u64>,
+    /// The memory deducted from the capacity of `blocks`: `pinned`, rounded up to a reservation unit.
+    reserved: Mutex<u64>,
 }
 
 impl BlockCache {
-    /// A cache that takes up to `capacity_bytes` of memory, bookkeeping included.
+    /// Creates a cache that uses up to `capacity_bytes` of memory, including bookkeeping.
     pub fn new(capacity_bytes: u64) -> Self {
-        let expected = usize::try_from(capacity_bytes / 4096).unwrap_or(usize::MAX);
+        let expected_blocks = usize::try_from(capacity_bytes / 4096).unwrap_or(usize::MAX);
         let options = OptionsBuilder::new()
-            // As many on every machine: the simulator's runs must not depend on the cores.
+            // A fixed shard count, so that simulations do not depend on the number of cores.
             .shards(SHARDS)
-            .estimated_items_capacity(expected.clamp(1, 1 << 24))
+            .estimated_items_capacity(expected_blocks.clamp(1, 1 << 24))
             .weight_capacity(capacity_bytes)
             .build()
-            .expect("both capacities are given");
+            .expect("both capacities are set");
         let lifecycle = DefaultLifecycle::default();
         Self {
-            blocks: Cache::with_options(options, ByMemory, FixedHasher::default(), lifecycle),
-            rejected: (0..(expected / 4).clamp(64, 1 << 16))
+            blocks: Cache::with_options(options, MemoryWeighter, FixedHasher::default(), lifecycle),
+            rejected: (0..(expected_blocks / 4).clamp(64, 1 << 16))
                 .map(|_| AtomicU16::new(0))
                 .collect(),
             offered_bytes: AtomicU64::new(0),
@@ -158,63 +157,63 @@ impl BlockCache {
             misses: Striped::default(),
             pinned: AtomicU64::new(0),
             capacity_bytes: AtomicU64::new(capacity_bytes),
-            set_aside: Mutex::new(0),
+            reserved: Mutex::new(0),
         }
     }
 
-    /// Reserves `bytes` for a block that a table keeps. `false` once the tables' share is used up: then the block must
-    /// go through the cache.
+    /// Reserves `bytes` for a pinned block. Returns `false` if the share for pinned blocks is exhausted, in which case the
+    /// block must go through the cache.
     pub(crate) fn pin(&self, bytes: u64) -> bool {
-        let fits = |pinned: u64| pinned + bytes <= self.capacity() / PINNED_SHARE;
-        // Checked without the lock first: once the share is used up, every read comes here.
+        let fits = |pinned: u64| pinned + bytes <= self.capacity() / PINNED_SHARE_DIVISOR;
+        // Check without the lock first: once the share is exhausted, every read takes this path.
         if !fits(self.pinned.load(Ordering::Relaxed)) {
             return false;
         }
-        let mut set_aside = self.set_aside.lock();
+        let mut reserved = self.reserved.lock();
         let pinned = self.pinned.load(Ordering::Relaxed);
         let granted = fits(pinned);
         if granted {
-            self.set_pinned(&mut set_aside, pinned + bytes);
+            self.set_pinned(&mut reserved, pinned + bytes);
         }
         granted
     }
 
-    /// Counts `bytes` that an open table takes in any case.
-    pub(crate) fn take(&self, bytes: u64) {
-        let mut set_aside = self.set_aside.lock();
+    /// Charges an open table's fixed overhead to the cache, regardless of the limit on pinned blocks.
+    pub(crate) fn charge(&self, bytes: u64) {
+        let mut reserved = self.reserved.lock();
         let pinned = self.pinned.load(Ordering::Relaxed) + bytes;
-        self.set_pinned(&mut set_aside, pinned);
+        self.set_pinned(&mut reserved, pinned);
     }
 
-    /// Releases what was reserved or counted.
-    pub(crate) fn give_back(&self, bytes: u64) {
-        let mut set_aside = self.set_aside.lock();
+    /// Releases memory that was reserved by `pin` or `charge`.
+    pub(crate) fn release(&self, bytes: u64) {
+        let mut reserved = self.reserved.lock();
         let pinned = self.pinned.load(Ordering::Relaxed);
-        self.set_pinned(&mut set_aside, pinned.saturating_sub(bytes));
+        self.set_pinned(&mut reserved, pinned.saturating_sub(bytes));
     }
 
-    fn set_pinned(&self, set_aside: &mut u64, pinned: u64) {
+    fn set_pinned(&self, reserved: &mut u64, pinned: u64) {
         self.pinned.store(pinned, Ordering::Relaxed);
         let capacity = self.capacity();
-        let rounded = pinned.next_multiple_of((capacity / PIN_STEPS).max(1));
-        if rounded != *set_aside {
-            *set_aside = rounded;
+        let rounded = pinned.next_multiple_of((capacity / RESERVATION_UNITS).max(1));
+        if rounded != *reserved {
+            *reserved = rounded;
             self.blocks.set_capacity(capacity.saturating_sub(rounded));
         }
     }
 
-    /// The memory that it may take.
+    /// Returns the memory limit in bytes.
     pub(crate) fn capacity(&self) -> u64 {
         self.capacity_bytes.load(Ordering::Relaxed)
     }
 
-    /// Changes the memory that it may take. Blocks that tables keep stay with them.
+    /// Changes the memory limit. Blocks that are already pinned stay pinned.
     pub(crate) fn set_capacity(&self, capacity_bytes: u64) {
-        let mut set_aside = self.set_aside.lock();
+        let mut reserved = self.reserved.lock();
         self.capacity_bytes.store(capacity_bytes, Ordering::Relaxed);
-        // No rounded value equals this, so `set_pinned` passes the new capacity on.
-        *set_aside = u64::MAX;
-        self.set_pinned(&mut set_aside, self.pinned.load(Ordering::Relaxed));
+        // No rounded value equals this sentinel, which forces `set_pinned` to apply the new capacity.
+        *reserved = u64::MAX;
+        self.set_pinned(&mut reserved, self.pinned.load(Ordering::Relaxed));
     }
 
     #[inline]
@@ -225,7 +224,7 @@ impl BlockCache {
         } else {
             &self.misses
         };
-        counter.count();
+        counter.increment();
         found
     }
 
@@ -237,24 +236,24 @@ impl BlockCache {
         self.blocks.insert(Key { table, offset }, block);
     }
 
-    /// Inserts a block that is cheap to read again. Once the cache is full, that takes a second offer: random reads would
-    /// otherwise spend their time on evicting blocks that no one has used.
+    /// Inserts a block that is cheap to read again. Once the cache is full, a block is admitted only when it is offered a
+    /// second time; otherwise random reads would spend their time evicting unused blocks.
     pub(crate) fn offer(&self, table: u64, offset: u64, block: &CachedBlock) {
         let hash = FixedHasher::default().hash_one(Key { table, offset });
-        let (slot, print) = (
+        let (slot, fingerprint) = (
             &self.rejected[(hash >> 32) as usize % self.rejected.len()],
             hash as u16,
         );
         if self.offered_bytes.load(Ordering::Relaxed) < self.capacity() {
             self.offered_bytes
                 .fetch_add(block.bytes().len() as u64, Ordering::Relaxed);
-        } else if slot.load(Ordering::Relaxed) != print {
-            return slot.store(print, Ordering::Relaxed);
+        } else if slot.load(Ordering::Relaxed) != fingerprint {
+            return slot.store(fingerprint, Ordering::Relaxed);
         }
         self.insert(table, offset, block.clone());
     }
 
-    /// Hits, misses and memory.
+    /// Returns the hit and miss counts and the memory usage.
     pub fn stats(&self) -> BlockCacheStats {
         let pinned_bytes = self.pinned.load(Ordering::Relaxed);
         BlockCacheStats {
@@ -272,15 +271,15 @@ impl BlockCache {
 mod tests {
     use super::*;
 
-    fn filter(len: usize) -> CachedBlock {
+    fn filter_block(len: usize) -> CachedBlock {
         CachedBlock::Filter(Bytes::from(vec![7; len]))
     }
 
     #[test]
-    fn what_it_holds_stays_within_its_capacity() {
+    fn memory_usage_stays_within_capacity() {
         let cache = BlockCache::new(1 << 20);
         for offset in 0..4096 {
-            cache.insert(1, offset * 4096, filter(4096));
+            cache.insert(1, offset * 4096, filter_block(4096));
         }
         let stats = cache.stats();
         assert!(stats.bytes <= 1 << 20, "{stats:?}");
@@ -288,18 +287,18 @@ mod tests {
     }
 
     #[test]
-    fn a_block_counts_with_its_size_class() {
+    fn a_block_is_charged_by_its_size_class() {
         for (len, class) in [(0, 0), (3100, 3584), (4096, 4096), (4097, 5120)] {
             let cache = BlockCache::new(1 << 20);
-            cache.insert(1, 0, filter(len));
+            cache.insert(1, 0, filter_block(len));
             assert_eq!(cache.stats().bytes, class + OVERHEAD_BYTES);
         }
     }
 
     #[test]
-    fn what_is_pinned_is_taken_from_the_blocks_and_comes_back() {
+    fn pinned_memory_shrinks_the_cache_until_released() {
         let cache = BlockCache::new(1 << 20);
-        let fill = || (0..4096).for_each(|block| cache.insert(1, block * 4096, filter(4096)));
+        let fill = || (0..4096).for_each(|block| cache.insert(1, block * 4096, filter_block(4096)));
         fill();
         let before = cache.stats();
         let mut granted = 0;
@@ -310,23 +309,23 @@ mod tests {
             ((1 << 19) - 10_000..=1 << 19).contains(&granted),
             "{granted}"
         );
-        cache.take(100_000);
+        cache.charge(100_000);
         fill();
         let stats = cache.stats();
         assert_eq!(stats.pinned_bytes, granted + 100_000);
         assert!(stats.bytes <= 1 << 20, "{stats:?}");
         assert!(stats.blocks < before.blocks / 2, "{stats:?}");
-        cache.give_back(granted + 100_000);
+        cache.release(granted + 100_000);
         fill();
         assert_eq!(cache.stats().pinned_bytes, 0);
         assert_eq!(cache.stats().blocks, before.blocks);
     }
 
     #[test]
-    fn its_capacity_changes_while_it_holds_blocks() {
+    fn a_full_cache_can_be_resized() {
         let cache = BlockCache::new(1 << 20);
-        let fill = || (0..4096).for_each(|block| cache.insert(1, block * 4096, filter(4096)));
-        let held = |capacity: u64| {
+        let fill = || (0..4096).for_each(|block| cache.insert(1, block * 4096, filter_block(4096)));
+        let check_resize = |capacity: u64| {
             cache.set_capacity(capacity);
             fill();
             let bytes = cache.stats().bytes;
@@ -335,16 +334,16 @@ mod tests {
                 "{bytes} of {capacity}"
             );
         };
-        held(4 << 20);
-        held(512 << 10);
-        cache.take(100_000);
-        held(1 << 20);
+        check_resize(4 << 20);
+        check_resize(512 << 10);
+        cache.charge(100_000);
+        check_resize(1 << 20);
     }
 
     #[test]
-    fn a_block_is_found_under_its_own_place_only() {
+    fn lookups_match_both_table_and_offset() {
         let cache = BlockCache::new(1 << 20);
-        cache.insert(1, 4096, filter(10));
+        cache.insert(1, 4096, filter_block(10));
         assert!(cache.get(1, 4096).is_some());
         assert!(cache.get(4096, 1).is_none());
         assert!(cache.get(1, 4097).is_none());
@@ -353,9 +352,9 @@ mod tests {
     }
 
     #[test]
-    fn a_cache_of_nothing_holds_nothing() {
+    fn a_zero_capacity_cache_stores_nothing() {
         let cache = BlockCache::new(0);
-        cache.insert(1, 0, filter(10));
+        cache.insert(1, 0, filter_block(10));
         assert!(cache.get(1, 0).is_none());
     }
 }

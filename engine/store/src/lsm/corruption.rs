@@ -1,11 +1,11 @@
-//! Records and logs the reads that found an SSTable or a values file corrupt, whoever made them.
+//! Records and logs corruption that any read detects in an SSTable or a values file.
 
 use parking_lot::Mutex;
 
 use crate::sorted::SortedMap;
 use crate::{Error, ErrorKind, Object};
 
-/// The corruption that reads have found since a store was opened.
+/// The corruption that reads have detected since the store was opened.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Corruption {
@@ -20,7 +20,7 @@ pub struct Corruption {
 pub(crate) struct CorruptReads(Mutex<SortedMap<u64, (Error, u64)>>);
 
 impl CorruptReads {
-    /// Records the error of a read of `file` if it indicates corruption, and returns it.
+    /// Records `error` from a read of `file` if it indicates corruption, and returns the error.
     #[cold]
     pub(crate) fn record(&self, file: u64, error: Error) -> Error {
         if !matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::Missing) {
@@ -28,11 +28,12 @@ impl CorruptReads {
         }
         let error = error.on(Object::Table(file));
         let mut files = self.0.lock();
-        let (first, before) = files.remove(&file).unwrap_or_else(|| (error.clone(), 0));
-        let reads = before + 1;
-        files.insert(file, (first, reads));
+        let (first_error, previous_reads) =
+            files.remove(&file).unwrap_or_else(|| (error.clone(), 0));
+        let reads = previous_reads + 1;
+        files.insert(file, (first_error, reads));
         drop(files);
-        // A client may repeat the read without end, so only the 1st, 10th, 100th and so on are logged.
+        // A client may retry the read indefinitely, so log only the 1st, 10th, 100th failure and so on.
         if reads == 10_u64.pow(reads.ilog10()) {
             tracing::error!(%error, reads, "read corrupt data; check the disk and verify the store");
         }
@@ -41,9 +42,11 @@ impl CorruptReads {
 
     pub(crate) fn summary(&self, is_in_use: impl Fn(u64) -> bool) -> Corruption {
         let mut summary = Corruption::default();
-        for (&file, (first, reads)) in self.0.lock().iter() {
+        for (&file, (first_error, reads)) in self.0.lock().iter() {
             summary.reads += reads;
-            summary.files.extend(is_in_use(file).then(|| first.clone()));
+            summary
+                .files
+                .extend(is_in_use(file).then(|| first_error.clone()));
         }
         summary
     }

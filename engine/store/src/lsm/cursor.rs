@@ -1,25 +1,25 @@
-//! The common interface for reading records in order: memtables, tables, levels and merges of them are all cursors.
+//! The common interface for reading records in order, implemented for memtables, tables, levels and their merges.
 //!
-//! A cursor never changes its direction. Moving is synchronous as long as the bytes are in memory; when they are not,
-//! [`Cursor::seek`] or [`Cursor::step`] returns [`Position::Refill`] and [`Cursor::refill`] is awaited, which finishes
-//! that move. So a scan over what memory holds never enters the scheduler.
+//! A cursor never changes direction. Moves are synchronous while the data is in memory. Otherwise [`Cursor::seek`] or
+//! [`Cursor::step`] returns [`Position::Refill`], and the caller awaits [`Cursor::refill`] to complete the move. A scan of
+//! in-memory data therefore never yields to the scheduler.
 
 use crate::storage::MaybeSend;
 use crate::{Result, record::Record};
 
-/// A cursor's direction.
+/// The order in which a cursor returns records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// By (key ascending, seq descending).
+    /// Ordered by key ascending, then sequence number descending.
     Forward,
-    /// The exact reverse: by (key descending, seq ascending).
+    /// The exact reverse: key descending, then sequence number ascending.
     Backward,
 }
 
-/// Where a cursor stands after a move.
+/// A cursor's state after a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
-    /// On a record: [`Cursor::record`] shows it.
+    /// Positioned on a record, which [`Cursor::record`] returns.
     Record,
     /// The move needs bytes that are not in memory: await [`Cursor::refill`].
     Refill,
@@ -34,13 +34,13 @@ pub trait Cursor: MaybeSend {
     /// All versions of a key are visited. May be called at any time, any number of times.
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position>;
 
-    /// Moves one record on. Only from `Position::Record`.
+    /// Advances to the next record. Valid only at `Position::Record`.
     fn step(&mut self) -> Result<Position>;
 
-    /// Fetches the bytes that the last move needed and finishes it. Only from `Position::Refill`; never returns
-    /// `Refill`. If the future is dropped, call it again (or seek).
+    /// Loads the data that the last move needed, and completes the move. Valid only at `Position::Refill`; never returns
+    /// `Refill`. If the future is dropped, call `refill` again or seek.
     fn refill(&mut self) -> impl Future<Output = Result<Position>> + MaybeSend;
 
-    /// The record the cursor stands on. Only at `Position::Record` (panics otherwise: a bug).
+    /// Returns the current record. Panics unless the cursor is at `Position::Record`.
     fn record(&self) -> Record<'_>;
 }

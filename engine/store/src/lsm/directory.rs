@@ -1,6 +1,6 @@
-//! Finds the tables that a point read has to ask, with few cache misses.
+//! Finds the tables that a point read must check, with few CPU cache misses.
 //!
-//! The first bytes of the tables' bounds lie in one array, and the filters of all levels are prefetched together.
+//! The key prefixes of the tables' bounds are stored contiguously, and the filters of all levels are prefetched together.
 
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
@@ -9,19 +9,19 @@ use super::levels::{LEVELS, TableMeta};
 use super::sstable::Table;
 use crate::Reader;
 
-/// See the module.
-pub(crate) struct Directory<R>([Vec<Listed<R>>; LEVELS]);
+/// An index of the open tables by level and key range, for point reads.
+pub(crate) struct TableDirectory<R>([Vec<DirectoryEntry<R>>; LEVELS]);
 
-/// An open table in its level.
-pub(crate) struct Listed<R> {
-    /// The prefixes of the keys in its span.
+/// An open table with its level, metadata and key bounds.
+pub(crate) struct DirectoryEntry<R> {
+    /// The prefixes of the table's lower and upper key bounds.
     prefixes: RangeInclusive<u128>,
     pub level: usize,
     pub meta: Arc<TableMeta>,
     pub table: Table<R>,
 }
 
-/// The first bytes of a key. Keys whose prefixes differ are in the same order as those.
+/// Returns the first 16 bytes of `key` as an integer, zero-padded. If two prefixes differ, they order like their keys.
 #[inline]
 fn prefix(key: &[u8]) -> u128 {
     let padded = || {
@@ -32,7 +32,7 @@ fn prefix(key: &[u8]) -> u128 {
     u128::from_be_bytes(key.first_chunk().copied().unwrap_or_else(padded))
 }
 
-impl<R> Listed<R> {
+impl<R> DirectoryEntry<R> {
     #[inline]
     fn ends_before(&self, prefix: u128, key: &[u8]) -> bool {
         let last = *self.prefixes.end();
@@ -46,20 +46,20 @@ impl<R> Listed<R> {
     }
 }
 
-impl<R> Default for Directory<R> {
+impl<R> Default for TableDirectory<R> {
     fn default() -> Self {
         Self(Default::default())
     }
 }
 
-impl<R: Reader> Directory<R> {
-    /// Adds the next table in its level's order.
+impl<R: Reader> TableDirectory<R> {
+    /// Appends a table. Tables must be added in their level's order.
     pub(super) fn push(&mut self, level: usize, meta: &Arc<TableMeta>, table: &Table<R>) {
         let last = match meta.span().end {
             Bound::Included(key) | Bound::Excluded(key) => prefix(key),
             Bound::Unbounded => u128::MAX,
         };
-        self.0[level].push(Listed {
+        self.0[level].push(DirectoryEntry {
             prefixes: prefix(&meta.smallest)..=last,
             level,
             meta: Arc::clone(meta),
@@ -67,33 +67,41 @@ impl<R: Reader> Directory<R> {
         });
     }
 
-    /// The tables that may have a version of `key` or a range delete over it, newest first.
+    /// Returns the tables that may contain a version of `key` or a range delete covering it, newest first.
     #[inline]
-    pub(crate) fn candidates(&self, hash: u64, key: &[u8]) -> impl Iterator<Item = &Listed<R>> {
-        self.holding(hash, key)
-            .filter(move |listed| !listed.table.rules_out(hash))
+    pub(crate) fn candidates(
+        &self,
+        hash: u64,
+        key: &[u8],
+    ) -> impl Iterator<Item = &DirectoryEntry<R>> {
+        self.covering(hash, key)
+            .filter(move |entry| !entry.table.rules_out(hash))
     }
 
-    /// The tables whose span has `key`, newest first.
+    /// Returns the tables whose key range covers `key`, newest first.
     #[inline]
-    pub(crate) fn holding(&self, hash: u64, key: &[u8]) -> impl Iterator<Item = &Listed<R>> {
+    pub(crate) fn covering(
+        &self,
+        hash: u64,
+        key: &[u8],
+    ) -> impl Iterator<Item = &DirectoryEntry<R>> {
         let (prefix, [level_0, sorted @ ..]) = (prefix(key), &self.0);
         let upper = level_0
             .iter()
-            .filter(move |listed| listed.prefixes.contains(&prefix));
+            .filter(move |entry| entry.prefixes.contains(&prefix));
         upper
             .clone()
-            .for_each(|listed| listed.table.prefetch_filter(hash));
+            .for_each(|entry| entry.table.prefetch_filter(hash));
         let lower = sorted.each_ref().map(|level| {
-            let at = level.partition_point(|listed| listed.ends_before(prefix, key));
+            let at = level.partition_point(|entry| entry.ends_before(prefix, key));
             level
                 .get(at)
-                .inspect(|listed| listed.table.prefetch_filter(hash))
+                .inspect(|entry| entry.table.prefetch_filter(hash))
         });
         upper
             .chain(lower.into_iter().flatten())
-            .filter(move |listed| {
-                !(listed.starts_after(prefix, key) || listed.ends_before(prefix, key))
+            .filter(move |entry| {
+                !(entry.starts_after(prefix, key) || entry.ends_before(prefix, key))
             })
     }
 }
@@ -105,10 +113,11 @@ mod tests {
     use crate::{Db, MemoryStorage, Options};
 
     #[test]
-    fn tables_match_the_levels_whatever_keys_have_in_common() {
-        for common in [0, 14, 15, 16, 40] {
-            // Trailing zeros look like the padding of a prefix.
-            let key = |n: usize| [vec![b'k'; common], vec![(n / 3) as u8], vec![0; n % 3]].concat();
+    fn lookups_match_the_levels_for_any_common_prefix_length() {
+        for prefix_len in [0, 14, 15, 16, 40] {
+            // Trailing zeros are indistinguishable from a prefix's padding.
+            let key =
+                |n: usize| [vec![b'k'; prefix_len], vec![(n / 3) as u8], vec![0; n % 3]].concat();
             let runtime = TestRuntime::new(1);
             let options = Options {
                 memtable_bytes: Some(4096),
@@ -132,9 +141,9 @@ mod tests {
             assert!(view.levels.all().count() > 5);
 
             for key in (0..620).map(key) {
-                let found = view.tables.directory.holding(hash_key(&key), &key);
-                let expected = view.levels.holding(&key).map(|(_, meta)| meta.id);
-                assert!(found.map(|listed| listed.meta.id).eq(expected), "{key:?}");
+                let found = view.tables.directory.covering(hash_key(&key), &key);
+                let expected = view.levels.covering(&key).map(|(_, meta)| meta.id);
+                assert!(found.map(|entry| entry.meta.id).eq(expected), "{key:?}");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! A cursor over the tables of one level, which do not overlap, one after the other.
+//! A cursor that concatenates the non-overlapping tables of one level.
 
 use std::sync::Arc;
 
@@ -9,53 +9,57 @@ use super::sstable::{CursorOptions, TableCursor};
 use crate::record::Record;
 use crate::{Reader, Result};
 
-/// See the module. A table's cursor is made when its turn comes, so a short scan costs the same in a level of any size.
+/// Iterates over a sorted run. Table cursors are created lazily, so the cost of a short scan is independent of the level's
+/// size.
 pub(crate) struct LevelCursor<R: Reader> {
     tables: SortedRun,
-    open: Arc<OpenTables<R>>,
+    open_tables: Arc<OpenTables<R>>,
     direction: Direction,
     options: CursorOptions,
     current: Option<TableCursor<R>>,
     /// Index of the current table.
-    at: usize,
+    index: usize,
 }
 
 impl<R: Reader> LevelCursor<R> {
     pub(crate) fn new(
         tables: SortedRun,
-        open: &Arc<OpenTables<R>>,
+        open_tables: &Arc<OpenTables<R>>,
         direction: Direction,
         options: CursorOptions,
     ) -> Self {
         Self {
             tables,
-            open: Arc::clone(open),
+            open_tables: Arc::clone(open_tables),
             direction,
             options,
             current: None,
-            at: 0,
+            index: 0,
         }
     }
 
-    /// Makes the cursor of table `at` and seeks in it; `None` past the last table.
-    fn enter(&mut self, at: usize, key: Option<&[u8]>) -> Result<Position> {
-        self.at = at;
+    /// Creates a cursor for the table at `index` and seeks to `key`. Returns `Position::End` past the last table.
+    fn seek_in_table(&mut self, index: usize, key: Option<&[u8]>) -> Result<Position> {
+        self.index = index;
         self.current = None;
-        let Some(meta) = self.tables.get(at) else {
+        let Some(meta) = self.tables.get(index) else {
             return Ok(Position::End);
         };
-        let cursor = self.open.get(meta.id)?.cursor(self.direction, self.options);
+        let cursor = self
+            .open_tables
+            .get(meta.id)?
+            .cursor(self.direction, self.options);
         self.current.insert(cursor).seek(key)
     }
 
-    /// Goes on to the next tables as long as the present one is at its end.
-    fn proceed(&mut self, mut position: Position) -> Result<Position> {
+    /// Advances to the next table for as long as the current one is exhausted.
+    fn skip_exhausted(&mut self, mut position: Position) -> Result<Position> {
         while position == Position::End && self.current.is_some() {
             let next = match self.direction {
-                Direction::Forward => self.at + 1,
-                Direction::Backward => self.at.wrapping_sub(1),
+                Direction::Forward => self.index + 1,
+                Direction::Backward => self.index.wrapping_sub(1),
             };
-            position = self.enter(next, None)?;
+            position = self.seek_in_table(next, None)?;
         }
         Ok(position)
     }
@@ -63,11 +67,10 @@ impl<R: Reader> LevelCursor<R> {
 
 impl<R: Reader> Cursor for LevelCursor<R> {
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position> {
-        let at = match (key, self.direction) {
+        let index = match (key, self.direction) {
             (None, Direction::Forward) => 0,
             (None, Direction::Backward) => self.tables.len().wrapping_sub(1),
-            // The last table that begins at or before the key; moving forward may find it
-            // exhausted.
+            // The last table that starts at or before the key. If all its keys are smaller, `skip_exhausted` moves on.
             (Some(key), Direction::Forward) => self
                 .tables
                 .partition_point(|meta| &*meta.smallest <= key)
@@ -77,8 +80,8 @@ impl<R: Reader> Cursor for LevelCursor<R> {
                 .partition_point(|meta| &*meta.smallest < key)
                 .wrapping_sub(1),
         };
-        let position = self.enter(at, key)?;
-        self.proceed(position)
+        let position = self.seek_in_table(index, key)?;
+        self.skip_exhausted(position)
     }
 
     fn step(&mut self) -> Result<Position> {
@@ -86,7 +89,7 @@ impl<R: Reader> Cursor for LevelCursor<R> {
             Some(cursor) => cursor.step()?,
             None => Position::End,
         };
-        self.proceed(position)
+        self.skip_exhausted(position)
     }
 
     async fn refill(&mut self) -> Result<Position> {
@@ -95,7 +98,7 @@ impl<R: Reader> Cursor for LevelCursor<R> {
                 Some(cursor) => cursor.refill().await?,
                 None => Position::End,
             };
-            match self.proceed(position)? {
+            match self.skip_exhausted(position)? {
                 Position::Refill => continue,
                 position => return Ok(position),
             }

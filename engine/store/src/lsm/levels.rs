@@ -1,7 +1,7 @@
-//! The shape of the tree: which tables exist, at which level, over which keys.
+//! The tree's structure: its tables, with their levels and key ranges.
 //!
-//! A [`Levels`] is one immutable version; readers hold it while an [`Edit`] makes the next. Nothing here
-//! opens a table or does I/O: everything is decided from [`TableMeta`], which the manifest keeps.
+//! A [`Levels`] is an immutable version, which readers hold while an [`Edit`] produces the next. This module opens no
+//! tables and does no I/O: it relies only on the [`TableMeta`] stored in the manifest.
 
 use std::cmp::Reverse;
 use std::ops::{Deref, Range};
@@ -13,43 +13,43 @@ use crate::sorted::{SortedMap, SortedSet, sort_cold, sort_cold_by_key};
 use crate::storage::Object;
 use crate::{Error, Result};
 
-/// How many levels there are, level 0 included.
+/// The number of levels, including level 0.
 pub const LEVELS: usize = 7;
 
-/// The deepest level.
-pub const LAST: usize = LEVELS - 1;
+/// The index of the bottommost level.
+pub const LAST_LEVEL: usize = LEVELS - 1;
 
-/// How much of one file of large values is still used.
+/// The size of a values file, and how much of it is still referenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ValuesUse {
-    /// Bytes in it.
+pub struct ValuesUsage {
+    /// The file's size.
     pub bytes: u64,
-    /// Bytes that tables refer to.
-    pub referenced: u64,
-    /// Tables that refer to it.
-    pub referrers: u64,
+    /// The bytes that tables reference.
+    pub referenced_bytes: u64,
+    /// The number of tables that reference the file.
+    pub ref_count: u64,
 }
 
-impl ValuesUse {
-    /// Bytes that nothing refers to.
+impl ValuesUsage {
+    /// Returns the number of unreferenced bytes.
     pub fn garbage(&self) -> u64 {
-        self.bytes.saturating_sub(self.referenced)
+        self.bytes.saturating_sub(self.referenced_bytes)
     }
 }
 
-/// A step from one version to the next. A table that is removed and added again has moved.
+/// A version edit: the difference between one version and the next. Removing and re-adding a table moves it.
 #[derive(Clone, Debug, Default)]
 pub struct Edit {
     /// Ids of tables to remove.
     pub remove: Vec<u64>,
     /// Tables to add, and their level.
     pub add: Vec<(usize, Arc<TableMeta>)>,
-    /// Files of large values to add.
+    /// Values files to add.
     pub values: Vec<ValuesFile>,
 }
 
 impl Edit {
-    /// The files that it adds.
+    /// Returns the files that the edit adds.
     pub fn added(&self) -> Vec<Object> {
         let tables = self.add.iter().map(|(_, table)| table.id);
         let values = self.values.iter().map(|file| file.id);
@@ -57,34 +57,34 @@ impl Edit {
     }
 }
 
-/// What an [`Edit`] made.
+/// The result of applying an [`Edit`].
 #[derive(Clone, Debug)]
-pub struct Applied {
+pub struct EditResult {
     /// The next version.
     pub levels: Levels,
-    /// Files of large values that no table refers to any more: to be removed once no reader holds an earlier version.
+    /// Values files that are no longer referenced. They can be deleted once no reader holds an earlier version.
     pub dead_values: Vec<u64>,
 }
 
-/// One version of the tree. Cloning shares.
+/// An immutable version of the tree. Clones share their data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Levels {
     levels: [Arc<Vec<Arc<TableMeta>>>; LEVELS],
     bytes: [u64; LEVELS],
-    values: Arc<SortedMap<u64, ValuesUse>>,
+    values: Arc<SortedMap<u64, ValuesUsage>>,
 }
 
-/// Tables that are sorted by key and do not overlap. Shares the list of the level that it is a part of.
+/// Non-overlapping tables sorted by key, as a slice of a level's shared table list.
 #[derive(Clone, Debug)]
 pub(crate) struct SortedRun {
     level: Arc<Vec<Arc<TableMeta>>>,
-    part: Range<usize>,
+    indices: Range<usize>,
 }
 
 impl From<Vec<Arc<TableMeta>>> for SortedRun {
     fn from(tables: Vec<Arc<TableMeta>>) -> Self {
         Self {
-            part: 0..tables.len(),
+            indices: 0..tables.len(),
             level: Arc::new(tables),
         }
     }
@@ -94,14 +94,14 @@ impl Deref for SortedRun {
     type Target = [Arc<TableMeta>];
 
     fn deref(&self) -> &Self::Target {
-        &self.level[self.part.clone()]
+        &self.level[self.indices.clone()]
     }
 }
 
-const CHECKING: &str = "checking the levels";
+const CHECK_CONTEXT: &str = "checking the levels";
 
 impl Levels {
-    /// The tables of a level: level 0 newest first, the others by key.
+    /// Returns the tables of a level: newest first in level 0, in key order otherwise.
     ///
     /// # Panics
     /// If there is no such level.
@@ -109,7 +109,7 @@ impl Levels {
         &self.levels[level]
     }
 
-    /// Every table with its level.
+    /// Iterates over all tables with their levels.
     pub fn all(&self) -> impl Iterator<Item = (usize, &Arc<TableMeta>)> {
         self.levels
             .iter()
@@ -117,17 +117,17 @@ impl Levels {
             .flat_map(|(level, tables)| tables.iter().map(move |table| (level, table)))
     }
 
-    /// Files of large values, by id.
-    pub fn values(&self) -> &SortedMap<u64, ValuesUse> {
+    /// Returns the values files by id.
+    pub fn values(&self) -> &SortedMap<u64, ValuesUsage> {
         &self.values
     }
 
-    /// Bytes in a level's tables.
+    /// Returns the total size of a level's tables.
     pub fn bytes(&self, level: usize) -> u64 {
         self.bytes[level]
     }
 
-    /// Bytes in all tables and files of large values.
+    /// Returns the total size of all tables and values files.
     pub fn total_bytes(&self) -> u64 {
         let values = self.values.values().map(|file| file.bytes);
         self.bytes
@@ -137,51 +137,51 @@ impl Levels {
             .fold(0, u64::saturating_add)
     }
 
-    /// The read cost of level 0 in sorted runs: the largest number of its tables that hold the same key. Where ranges
-    /// arrive whole there are many tables beside each other, which cost a comparison each.
+    /// Returns the read cost of level 0 in sorted runs: the maximum number of tables that overlap one key. Ingesting whole
+    /// ranges creates many disjoint tables, which cost a comparison each, so every eight tables count as at least one run.
     pub fn level_0_runs(&self) -> usize {
-        const BESIDE: usize = 8;
+        const TABLES_PER_RUN: usize = 8;
         let mut tables: Vec<Span<'_>> = self.levels[0].iter().map(|table| table.span()).collect();
         sort_cold_by_key(&mut tables, |span| span.start);
-        let (mut most, mut open) = (0, Vec::<Span<'_>>::new());
+        let (mut max_overlap, mut active) = (0, Vec::<Span<'_>>::new());
         for &span in &tables {
-            open.retain(|other| !other.ends_before(span.start));
-            open.push(span);
-            most = open.len().max(most);
+            active.retain(|other| !other.ends_before(span.start));
+            active.push(span);
+            max_overlap = active.len().max(max_overlap);
         }
-        most.max(tables.len() / BESIDE)
+        max_overlap.max(tables.len() / TABLES_PER_RUN)
     }
 
-    /// The tables that may hold `key`, in the order to ask them: the first that has a version of the key
-    /// has the newest. The reference for `Directory`, which reads use.
+    /// Returns the tables that may contain `key` in lookup order: the first with a version of the key has the newest. The
+    /// reference implementation for `TableDirectory`, which reads use.
     #[cfg(test)]
-    pub(crate) fn holding(&self, key: &[u8]) -> impl Iterator<Item = (usize, &Arc<TableMeta>)> {
+    pub(crate) fn covering(&self, key: &[u8]) -> impl Iterator<Item = (usize, &Arc<TableMeta>)> {
         self.all()
             .filter(move |(_, table)| table.span().contains(key))
     }
 
-    /// The one table of a level below 0 that may hold `key`.
-    pub(crate) fn holder(&self, level: usize, key: &[u8]) -> Option<&Arc<TableMeta>> {
+    /// Returns the only table in `level` that may contain `key`. Not for level 0.
+    pub(crate) fn covering_table(&self, level: usize, key: &[u8]) -> Option<&Arc<TableMeta>> {
         let tables = &self.levels[level];
         let at = tables.partition_point(|table| table.span().ends_before(key));
         tables.get(at).filter(|table| *table.smallest <= *key)
     }
 
-    /// The tables of a level below 0 that share a key with `span`; a binary search.
+    /// Returns the tables in `level` that overlap `span`, by binary search. Not for level 0.
     pub fn run(&self, level: usize, span: Span<'_>) -> &[Arc<TableMeta>] {
-        &self.levels[level][self.positions_of(level, span)]
+        &self.levels[level][self.overlapping_indices(level, span)]
     }
 
-    /// As [`Self::run`], without a borrow. `None` if it is empty.
+    /// Like [`Self::run`], but returns an owned run, or `None` if it is empty.
     pub(crate) fn shared_run(&self, level: usize, span: Span<'_>) -> Option<SortedRun> {
-        let part = self.positions_of(level, span);
-        (!part.is_empty()).then(|| SortedRun {
+        let indices = self.overlapping_indices(level, span);
+        (!indices.is_empty()).then(|| SortedRun {
             level: Arc::clone(&self.levels[level]),
-            part,
+            indices,
         })
     }
 
-    fn positions_of(&self, level: usize, span: Span<'_>) -> Range<usize> {
+    fn overlapping_indices(&self, level: usize, span: Span<'_>) -> Range<usize> {
         debug_assert!(level > 0, "level 0 is not sorted by key");
         let tables = &self.levels[level];
         let from = tables.partition_point(|table| table.span().ends_before(span.start));
@@ -189,7 +189,7 @@ impl Levels {
         from..to.max(from)
     }
 
-    /// The tables of any level that share a key with `span`, in the level's order.
+    /// Returns the tables in `level`, which may be 0, that overlap `span`, in the level's order.
     pub fn overlapping(&self, level: usize, span: Span<'_>) -> Vec<Arc<TableMeta>> {
         if level > 0 {
             return self.run(level, span).to_vec();
@@ -201,18 +201,18 @@ impl Levels {
             .collect()
     }
 
-    /// The version that an edit results in; an error if it would break an invariant.
-    pub fn apply(&self, edit: &Edit) -> Result<Applied> {
+    /// Applies `edit` and returns the next version. Fails if the edit would violate an invariant.
+    pub fn apply(&self, edit: &Edit) -> Result<EditResult> {
         let mut next = self.clone();
         next.remove(&edit.remove)?;
         let values = Arc::make_mut(&mut next.values);
         for file in &edit.values {
-            let fresh = ValuesUse {
+            let usage = ValuesUsage {
                 bytes: file.bytes,
-                referenced: 0,
-                referrers: 0,
+                referenced_bytes: 0,
+                ref_count: 0,
             };
-            if values.insert(file.id, fresh).is_some() {
+            if values.insert(file.id, usage).is_some() {
                 return Err(
                     Error::corrupt("updating the levels", "duplicate values file")
                         .on(Object::Table(file.id)),
@@ -223,12 +223,12 @@ impl Levels {
             next.add(*level, table)?;
         }
         let values = Arc::make_mut(&mut next.values);
-        let dead = values.iter().filter(|(_, file)| file.referrers == 0);
+        let dead = values.iter().filter(|(_, file)| file.ref_count == 0);
         let dead_values: Vec<u64> = dead.map(|(&id, _)| id).collect();
-        values.retain(|_, file| file.referrers > 0);
+        values.retain(|_, file| file.ref_count > 0);
         next.sort();
         next.check_invariants()?;
-        Ok(Applied {
+        Ok(EditResult {
             levels: next,
             dead_values,
         })
@@ -242,17 +242,18 @@ impl Levels {
                 continue;
             }
             Arc::make_mut(tables).retain(|table| {
-                let goes = ids.remove(&table.id);
-                if goes {
+                let removed = ids.remove(&table.id);
+                if removed {
                     self.bytes[level] = self.bytes[level].saturating_sub(table.bytes);
-                    for used in &table.values {
-                        if let Some(file) = values.get_mut(&used.id) {
-                            file.referenced = file.referenced.saturating_sub(used.bytes);
-                            file.referrers = file.referrers.saturating_sub(1);
+                    for values_ref in &table.values {
+                        if let Some(file) = values.get_mut(&values_ref.id) {
+                            file.referenced_bytes =
+                                file.referenced_bytes.saturating_sub(values_ref.bytes);
+                            file.ref_count = file.ref_count.saturating_sub(1);
                         }
                     }
                 }
-                !goes
+                !removed
             });
         }
         match ids.first() {
@@ -266,18 +267,18 @@ impl Levels {
     }
 
     fn add(&mut self, level: usize, table: &Arc<TableMeta>) -> Result<()> {
-        let refused =
+        let reject =
             |detail| Err(Error::corrupt("updating the levels", detail).on(Object::Table(table.id)));
         let Some(tables) = self.levels.get_mut(level) else {
-            return refused("no such level");
+            return reject("no such level");
         };
         let values = Arc::make_mut(&mut self.values);
-        for used in &table.values {
-            let Some(file) = values.get_mut(&used.id) else {
-                return refused("SSTable refers to a missing values file");
+        for values_ref in &table.values {
+            let Some(file) = values.get_mut(&values_ref.id) else {
+                return reject("SSTable refers to a missing values file");
             };
-            file.referenced = file.referenced.saturating_add(used.bytes);
-            file.referrers += 1;
+            file.referenced_bytes = file.referenced_bytes.saturating_add(values_ref.bytes);
+            file.ref_count += 1;
         }
         self.bytes[level] = self.bytes[level].saturating_add(table.bytes);
         Arc::make_mut(tables).push(Arc::clone(table));
@@ -286,11 +287,11 @@ impl Levels {
 
     fn sort(&mut self) {
         let (first, rest) = self.levels.split_at_mut(1);
-        // Sorting is stable and levels are nearly sorted, but a level that did not change stays shared.
+        // Check the order first, so that unchanged levels stay shared. The sort is stable, and levels are nearly sorted.
         for tables in first {
-            if !tables.is_sorted_by(|a, b| age(a) >= age(b)) {
+            if !tables.is_sorted_by(|a, b| recency(a) >= recency(b)) {
                 sort_cold_by_key(Arc::make_mut(tables).as_mut_slice(), |table| {
-                    Reverse(age(table))
+                    Reverse(recency(table))
                 });
             }
         }
@@ -306,56 +307,58 @@ impl Levels {
         let mut referenced: SortedMap<u64, (u64, u64)> = SortedMap::new();
         for (_, table) in self.all() {
             table.check()?;
-            for used in &table.values {
-                let sum = referenced.entry(used.id).or_default();
-                *sum = (sum.0.saturating_add(used.bytes), sum.1 + 1);
+            for values_ref in &table.values {
+                let sum = referenced.entry(values_ref.id).or_default();
+                *sum = (sum.0.saturating_add(values_ref.bytes), sum.1 + 1);
             }
         }
         let mut ids: Vec<u64> = self.all().map(|(_, table)| table.id).collect();
         sort_cold(&mut ids, Ord::cmp);
-        if let Some(twice) = ids.windows(2).find(|pair| pair[0] == pair[1]) {
+        if let Some(duplicate) = ids.windows(2).find(|pair| pair[0] == pair[1]) {
             let detail = "duplicate SSTable";
-            return Err(Error::corrupt(CHECKING, detail).on(Object::Table(twice[0])));
+            return Err(Error::corrupt(CHECK_CONTEXT, detail).on(Object::Table(duplicate[0])));
         }
         self.check_order()?;
         for (&id, file) in self.values.iter() {
             if ids.binary_search(&id).is_ok() {
                 let detail = "values file and SSTable share an ID";
-                return Err(Error::corrupt(CHECKING, detail).on(Object::Table(id)));
+                return Err(Error::corrupt(CHECK_CONTEXT, detail).on(Object::Table(id)));
             }
-            if referenced.remove(&id) != Some((file.referenced, file.referrers)) {
+            if referenced.remove(&id) != Some((file.referenced_bytes, file.ref_count)) {
                 let detail = "wrong reference count for values file";
-                return Err(Error::corrupt(CHECKING, detail).on(Object::Table(id)));
+                return Err(Error::corrupt(CHECK_CONTEXT, detail).on(Object::Table(id)));
             }
         }
         match referenced.first_key_value() {
             None => Ok(()),
-            Some((&id, _)) => Err(
-                Error::corrupt(CHECKING, "referenced values file is missing").on(Object::Table(id)),
-            ),
+            Some((&id, _)) => Err(Error::corrupt(
+                CHECK_CONTEXT,
+                "referenced values file is missing",
+            )
+            .on(Object::Table(id))),
         }
     }
 
     fn check_order(&self) -> Result<()> {
-        let clash = |level: usize, a: &TableMeta, b: &TableMeta, how: &str| {
-            let detail = format!("SSTables {} and {} in level {level} {how}", a.id, b.id);
-            Err(Error::corrupt(CHECKING, detail).on(Object::Table(b.id)))
+        let violation = |level: usize, a: &TableMeta, b: &TableMeta, problem: &str| {
+            let detail = format!("SSTables {} and {} in level {level} {problem}", a.id, b.id);
+            Err(Error::corrupt(CHECK_CONTEXT, detail).on(Object::Table(b.id)))
         };
         for (i, newer) in self.levels[0].iter().enumerate() {
             for older in &self.levels[0][i + 1..] {
-                if age(newer) < age(older) {
-                    return clash(0, newer, older, "are out of order");
+                if recency(newer) < recency(older) {
+                    return violation(0, newer, older, "are out of order");
                 }
-                let mixed = older.largest_seq >= newer.smallest_seq;
-                if mixed && newer.span().overlaps(older.span()) {
-                    return clash(0, newer, older, "overlap in keys and sequence numbers");
+                let seqs_overlap = older.largest_seq >= newer.smallest_seq;
+                if seqs_overlap && newer.span().overlaps(older.span()) {
+                    return violation(0, newer, older, "overlap in keys and sequence numbers");
                 }
             }
         }
         for level in 1..LEVELS {
             for pair in self.levels[level].windows(2) {
                 if !pair[0].span().ends_before(&pair[1].smallest) {
-                    return clash(level, &pair[0], &pair[1], "overlap");
+                    return violation(level, &pair[0], &pair[1], "overlap");
                 }
             }
         }
@@ -368,8 +371,8 @@ pub(in crate::lsm) fn sort_by_smallest_key(tables: &mut [Arc<TableMeta>]) {
     sort_cold(tables, |a, b| a.smallest.cmp(&b.smallest));
 }
 
-/// What level 0 is sorted by, newest first.
-fn age(table: &TableMeta) -> (u64, u64) {
+/// Returns the sort key for level 0, which is sorted in descending order (newest first).
+fn recency(table: &TableMeta) -> (u64, u64) {
     (table.largest_seq, table.id)
 }
 

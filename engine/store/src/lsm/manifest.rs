@@ -1,15 +1,14 @@
-//! The manifest: the one blob that says what a store consists of. It is handed to `Storage::commit`, which
-//! replaces it atomically, so it is always written whole.
-//! At about 100 bytes per SSTable, that is cheap up to tens of thousands of SSTables.
+//! The manifest: a single blob that describes a store's contents. `Storage::commit` replaces it atomically, so it is always
+//! written in full. At about 100 bytes per SSTable, that is cheap for up to tens of thousands of SSTables.
 //!
-//! Decoding must survive any bytes: damage is `Corrupt`, a later format is `Newer`, nothing panics, and
-//! memory is taken only in proportion to the bytes that are there.
+//! Decoding must accept arbitrary input without panicking: corruption is reported as `Corrupt` and a later format as
+//! `Newer`, and memory is allocated only in proportion to the input's size.
 //!
 //! # Format
 //!
-//! Version 2 says that the store's records may have types, which an engine of version 1 would take for damage.
+//! Version 2 indicates that records may have types, which a version 1 engine would treat as corruption.
 //! Version 3 adds staged tables, and a table's sequence numbers here may be higher than those in its file.
-//! Version 4 has the same layout, and says that the log may hold entries which version 3 cannot apply.
+//! Version 4 has the same layout, and indicates that the log may contain entries which version 3 cannot apply.
 //!
 //! Integers are little-endian; `varint` is LEB128; `bytes` is a varint length and that many bytes.
 //!
@@ -81,122 +80,122 @@ use crate::storage::Object;
 use crate::{Error, ErrorKind, Result};
 use tables::{put_levels, put_staged, take_levels, take_staged};
 
-/// The newest format this engine reads, which it writes for stores whose records may have types.
+/// The newest supported format version, written for stores whose records may have types.
 pub const FORMAT_VERSION: u32 = 4;
 
-/// The format of stores whose values are all plain bytes.
+/// The format version for stores whose values are all plain bytes.
 const UNTYPED_VERSION: u32 = 1;
 
 const MAGIC: &[u8; 8] = b"TRILMETA";
-const CRC_AT: usize = 8;
-const VERSION_AT: usize = 12;
-const BODY_AT: usize = 16;
+const CRC_OFFSET: usize = 8;
+const VERSION_OFFSET: usize = 12;
+const BODY_OFFSET: usize = 16;
 
 const FLAG_HOST_EPOCH: u8 = 1;
 const FLAG_CLEAN: u8 = 2;
 const FLAG_STAGED: u8 = 4;
 
-const READING: &str = "reading the manifest";
+const READ_CONTEXT: &str = "reading the manifest";
 
-/// A position in the log.
+/// A position in the WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
     /// The segment's object id.
     pub segment: u64,
-    /// A byte offset in it.
+    /// The byte offset within the segment.
     pub offset: u64,
 }
 
-/// The record of each replicated range, committed atomically with the data it describes.
+/// The persistent state of a replicated range, committed atomically with the data it describes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeRecord {
-    /// Which range.
+    /// The range's id.
     pub range: u32,
-    /// The latest term it has seen.
+    /// The latest term that the replica has seen.
     pub term: u64,
-    /// The node it voted for in that term.
+    /// The node that the replica voted for in `term`.
     pub vote: Option<u64>,
-    /// Its members, as the ring encodes them; not decoded here.
+    /// The range's membership configuration, encoded by the ring and opaque here.
     pub configuration: Bytes,
-    /// The last log index that the tables and their memtables' flushes contain.
+    /// The index of the last log entry whose writes are flushed to tables.
     pub applied_index: u64,
-    /// That entry's term.
+    /// The term of the entry at `applied_index`.
     pub applied_term: u64,
-    /// That entry's time, in milliseconds.
+    /// The timestamp of the entry at `applied_index`, in milliseconds.
     pub applied_time_ms: u64,
-    /// The first index that the log still holds.
+    /// The index of the oldest entry that is still in the log.
     pub log_start_index: u64,
     /// The incarnation of this replica: a node's next replica of the range has a larger number.
     pub incarnation: u128,
-    /// How many keys are in it, as far as they were counted; differences make it signed.
+    /// The number of keys in the range, as far as counted. Signed, because it is accumulated from deltas.
     pub keys: i64,
     /// The ring's durable flags; not interpreted here.
     pub flags: u32,
 }
 
-/// The part of a range's next state that is written so far. Readers do not see it.
+/// The files written so far for a range's incoming snapshot. They are invisible to readers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Staged {
-    /// Which range.
+pub struct StagedSnapshot {
+    /// The range's id.
     pub range: u32,
-    /// Where to continue, as the ranges' layer encodes it; not decoded here.
+    /// The resume position, encoded by the `ranges` layer and opaque here.
     pub progress: Bytes,
     /// The tables, in key order.
     pub tables: Vec<Arc<TableMeta>>,
-    /// Their files of large values.
+    /// The values files that the tables reference.
     pub values: Vec<ValuesFile>,
 }
 
-impl Staged {
-    /// The ids of its files.
+impl StagedSnapshot {
+    /// Returns the ids of the staged tables and values files.
     pub fn ids(&self) -> impl Iterator<Item = u64> + '_ {
         let tables = self.tables.iter().map(|table| table.id);
         tables.chain(self.values.iter().map(|file| file.id))
     }
 }
 
-/// Everything that a store needs when it is opened.
+/// The persistent metadata needed to open a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
-    /// Drawn once, when the store was made.
+    /// A random id, generated when the store was created.
     pub store_id: u128,
-    /// The host's boot when this was written, where the host knows it.
+    /// Identifies the host's boot during which the manifest was written, if the host provides such an id.
     pub host_epoch: Option<u128>,
-    /// The next object id to give out; all that exist are smaller.
+    /// The next object id to allocate; all existing ids are smaller.
     pub next_object: u64,
     /// The newest sequence number that the tables contain.
     pub applied_seq: u64,
     /// The first log segment that replay needs.
     pub log_start: u64,
-    /// The log is known to be synced up to here: damage before it is corruption, not a torn tail.
+    /// The WAL is known to be synced up to this position, so invalid data before it is corruption, not a torn tail.
     pub log_synced: LogPosition,
-    /// Whether the store was closed cleanly after this was written.
+    /// Whether the store was closed cleanly after this manifest was written.
     pub clean: bool,
-    /// Whether records may have types: set for good when a node opens the store.
+    /// Whether records may have types. Set permanently when a node opens the store.
     pub typed: bool,
-    /// The ranges, by number, each once.
+    /// One record per range, sorted by range id.
     pub ranges: Vec<RangeRecord>,
-    /// The store's settings, as their owner encodes them; not decoded here.
+    /// The store's settings, encoded by their owner and opaque here.
     pub settings: Bytes,
-    /// The tables and files of large values.
+    /// The live tables and values files.
     pub levels: Levels,
-    /// Those of snapshots that are being received, at most one for each range.
-    pub staged: Vec<Staged>,
+    /// The files of snapshots that are being received, with at most one snapshot per range.
+    pub staged: Vec<StagedSnapshot>,
 }
 
 impl Manifest {
-    /// The blob to commit.
+    /// Encodes the manifest for `Storage::commit`.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(256 + self.levels.all().count() * 96);
         out.extend_from_slice(MAGIC);
-        out.extend_from_slice(&[0; VERSION_AT - CRC_AT]);
+        out.extend_from_slice(&[0; VERSION_OFFSET - CRC_OFFSET]);
         let version = if self.typed {
             FORMAT_VERSION
         } else {
             UNTYPED_VERSION
         };
         out.extend_from_slice(&version.to_le_bytes());
-        self.put_store(&mut out);
+        self.put_store_fields(&mut out);
         put_varint(&mut out, self.ranges.len() as u64);
         for range in &self.ranges {
             put_range(&mut out, range);
@@ -205,29 +204,29 @@ impl Manifest {
         if !self.staged.is_empty() {
             put_staged(&mut out, &self.staged);
         }
-        let crc = crc32::hash(&out[VERSION_AT..]);
-        out[CRC_AT..VERSION_AT].copy_from_slice(&crc.to_le_bytes());
+        let crc = crc32::hash(&out[VERSION_OFFSET..]);
+        out[CRC_OFFSET..VERSION_OFFSET].copy_from_slice(&crc.to_le_bytes());
         out.into()
     }
 
-    /// Reads what [`Manifest::encode`] wrote and checks every invariant of the levels.
+    /// Decodes the output of [`Manifest::encode`], and checks every invariant of the levels.
     pub fn decode(blob: &[u8]) -> Result<Self> {
-        let (version, body) = open(blob)?;
+        let (version, body) = check_envelope(blob)?;
         let mut input = Decoder::new(body);
-        let mut manifest = Self::take(&mut input)?;
+        let mut manifest = Self::decode_body(&mut input)?;
         manifest.typed = version > UNTYPED_VERSION;
         if !input.is_empty() {
-            return Err(damaged(blob, &input, "trailing bytes"));
+            return Err(corruption_error(blob, &input, "trailing bytes"));
         }
         manifest.check()?;
         Ok(manifest)
     }
 
-    /// The ids of all tables and files of large values that it names.
+    /// Returns the ids of all live and staged tables and values files.
     pub(crate) fn file_ids(&self) -> impl Iterator<Item = u64> + '_ {
         let tables = self.levels.all().map(|(_, table)| table.id);
         let live = tables.chain(self.levels.values().keys().copied());
-        live.chain(self.staged.iter().flat_map(Staged::ids))
+        live.chain(self.staged.iter().flat_map(StagedSnapshot::ids))
     }
 
     fn check(&self) -> Result<()> {
@@ -236,17 +235,18 @@ impl Manifest {
             .windows(2)
             .any(|pair| pair[0].range >= pair[1].range)
         {
-            return Err(Error::corrupt(READING, "ranges out of order"));
+            return Err(Error::corrupt(READ_CONTEXT, "ranges out of order"));
         }
         match self.file_ids().find(|&id| id >= self.next_object) {
             None => Ok(()),
             Some(id) => {
-                Err(Error::corrupt(READING, "file ID was never allocated").on(Object::Table(id)))
+                Err(Error::corrupt(READ_CONTEXT, "file ID was never allocated")
+                    .on(Object::Table(id)))
             }
         }
     }
 
-    fn put_store(&self, out: &mut Vec<u8>) {
+    fn put_store_fields(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.store_id.to_le_bytes());
         let clean = if self.clean { FLAG_CLEAN } else { 0 };
         let epoch = if self.host_epoch.is_some() {
@@ -275,32 +275,32 @@ impl Manifest {
         put_bytes(out, &self.settings);
     }
 
-    fn take(input: &mut Decoder<'_>) -> Result<Self> {
+    fn decode_body(input: &mut Decoder<'_>) -> Result<Self> {
         let mut manifest = Self {
-            store_id: need(input.u128(), "store id")?,
+            store_id: require(input.u128(), "store id")?,
             ..Self::default()
         };
-        let flags = need(input.u8(), "flags")?;
+        let flags = require(input.u8(), "flags")?;
         if flags & !(FLAG_CLEAN | FLAG_HOST_EPOCH | FLAG_STAGED) != 0 {
-            return Err(Error::corrupt(READING, "unknown flags"));
+            return Err(Error::corrupt(READ_CONTEXT, "unknown flags"));
         }
         manifest.clean = flags & FLAG_CLEAN != 0;
         if flags & FLAG_HOST_EPOCH != 0 {
-            manifest.host_epoch = Some(need(input.u128(), "host epoch")?);
+            manifest.host_epoch = Some(require(input.u128(), "host epoch")?);
         }
-        manifest.next_object = number(input, "next object id")?;
-        manifest.applied_seq = number(input, "applied sequence number")?;
-        manifest.log_start = number(input, "log start")?;
-        manifest.log_synced.segment = number(input, "synced segment")?;
-        manifest.log_synced.offset = number(input, "synced offset")?;
+        manifest.next_object = take_u64(input, "next object id")?;
+        manifest.applied_seq = take_u64(input, "applied sequence number")?;
+        manifest.log_start = take_u64(input, "log start")?;
+        manifest.log_synced.segment = take_u64(input, "synced segment")?;
+        manifest.log_synced.offset = take_u64(input, "synced offset")?;
         manifest.settings = take_bytes(input, "settings")?;
-        // Counts are not trusted with memory: vectors grow as their elements are read.
-        for _ in 0..number(input, "number of ranges")? {
+        // Counts are untrusted, so vectors are not preallocated but grow as elements are decoded.
+        for _ in 0..take_u64(input, "number of ranges")? {
             manifest.ranges.push(take_range(input)?);
         }
         manifest.levels = take_levels(input)?;
         if flags & FLAG_STAGED != 0 {
-            for _ in 0..number(input, "number of staged ranges")? {
+            for _ in 0..take_u64(input, "number of staged ranges")? {
                 manifest.staged.push(take_staged(input)?);
             }
         }
@@ -308,56 +308,61 @@ impl Manifest {
     }
 }
 
-/// Checks the envelope and returns the format version and the body.
-fn open(blob: &[u8]) -> Result<(u32, &[u8])> {
+/// Validates the header and checksum, and returns the format version and the body.
+fn check_envelope(blob: &[u8]) -> Result<(u32, &[u8])> {
     let mut header = Decoder::new(blob);
     if header.take(MAGIC.len()) != Some(MAGIC) {
-        return Err(Error::corrupt(READING, "bad magic number").at(0));
+        return Err(Error::corrupt(READ_CONTEXT, "bad magic number").at(0));
     }
-    let crc = need(header.u32(), "checksum")?;
+    let crc = require(header.u32(), "checksum")?;
     if crc32::hash(header.rest()) != crc {
-        return Err(Error::corrupt(READING, "checksum mismatch").at(CRC_AT as u64));
+        return Err(Error::corrupt(READ_CONTEXT, "checksum mismatch").at(CRC_OFFSET as u64));
     }
-    // The checksum covers the version and has its place in all versions: a damaged blob is never
-    // mistaken for a newer one.
-    match need(header.u32(), "version")? {
-        0 => Err(Error::corrupt(READING, "invalid format version 0").at(VERSION_AT as u64)),
+    // The checksum covers the version and has the same offset in all versions, so a corrupt manifest is never mistaken for
+    // a newer one.
+    match require(header.u32(), "version")? {
+        0 => {
+            Err(Error::corrupt(READ_CONTEXT, "invalid format version 0").at(VERSION_OFFSET as u64))
+        }
         version if version > FORMAT_VERSION => {
             let detail = format!(
                 "unsupported format version {version} (supported: up to version {FORMAT_VERSION})"
             );
-            Err(Error::new(ErrorKind::Newer, READING, detail))
+            Err(Error::new(ErrorKind::Newer, READ_CONTEXT, detail))
         }
-        version => Ok((version, &blob[BODY_AT..])),
+        version => Ok((version, &blob[BODY_OFFSET..])),
     }
 }
 
-fn damaged(blob: &[u8], input: &Decoder<'_>, detail: &str) -> Error {
-    Error::corrupt(READING, detail).at((blob.len() - input.rest().len()) as u64)
+fn corruption_error(blob: &[u8], input: &Decoder<'_>, detail: &str) -> Error {
+    Error::corrupt(READ_CONTEXT, detail).at((blob.len() - input.rest().len()) as u64)
 }
 
-fn need<T>(found: Option<T>, what: &str) -> Result<T> {
-    found.ok_or_else(|| Error::corrupt(READING, format!("truncated or invalid {what}")))
+fn require<T>(value: Option<T>, field: &str) -> Result<T> {
+    value.ok_or_else(|| Error::corrupt(READ_CONTEXT, format!("truncated or invalid {field}")))
 }
 
-fn number(input: &mut Decoder<'_>, what: &str) -> Result<u64> {
-    need(input.varint(), what)
+fn take_u64(input: &mut Decoder<'_>, field: &str) -> Result<u64> {
+    require(input.varint(), field)
 }
 
-fn small_number(input: &mut Decoder<'_>, what: &str) -> Result<u32> {
-    need(
+fn take_u32(input: &mut Decoder<'_>, field: &str) -> Result<u32> {
+    require(
         input.varint().and_then(|number| u32::try_from(number).ok()),
-        what,
+        field,
     )
 }
 
-/// The sum of a number and a difference that follows it.
-fn sum(base: u64, input: &mut Decoder<'_>, what: &str) -> Result<u64> {
-    need(input.varint().and_then(|more| base.checked_add(more)), what)
+/// Decodes a delta and returns its sum with `base`.
+fn take_delta(base: u64, input: &mut Decoder<'_>, field: &str) -> Result<u64> {
+    require(
+        input.varint().and_then(|delta| base.checked_add(delta)),
+        field,
+    )
 }
 
-fn take_bytes(input: &mut Decoder<'_>, what: &str) -> Result<Bytes> {
-    Ok(Bytes::copy_from_slice(need(input.bytes(), what)?))
+fn take_bytes(input: &mut Decoder<'_>, field: &str) -> Result<Bytes> {
+    Ok(Bytes::copy_from_slice(require(input.bytes(), field)?))
 }
 
 fn zigzag(number: i64) -> u64 {
@@ -388,24 +393,24 @@ fn put_range(out: &mut Vec<u8>, range: &RangeRecord) {
 
 fn take_range(input: &mut Decoder<'_>) -> Result<RangeRecord> {
     Ok(RangeRecord {
-        range: small_number(input, "range")?,
-        term: number(input, "term")?,
-        vote: match need(input.u8(), "vote")? {
+        range: take_u32(input, "range")?,
+        term: take_u64(input, "term")?,
+        vote: match require(input.u8(), "vote")? {
             0 => None,
-            1 => Some(number(input, "vote")?),
+            1 => Some(take_u64(input, "vote")?),
             _ => {
-                return Err(Error::corrupt(READING, "invalid vote flag"));
+                return Err(Error::corrupt(READ_CONTEXT, "invalid vote flag"));
             }
         },
         configuration: take_bytes(input, "configuration")?,
-        applied_index: number(input, "applied index")?,
-        applied_term: number(input, "applied term")?,
-        applied_time_ms: number(input, "applied time")?,
-        log_start_index: number(input, "log start index")?,
-        incarnation: u128::from(number(input, "incarnation")?) << 64
-            | u128::from(number(input, "incarnation")?),
-        keys: unzigzag(number(input, "number of keys")?),
-        flags: small_number(input, "range flags")?,
+        applied_index: take_u64(input, "applied index")?,
+        applied_term: take_u64(input, "applied term")?,
+        applied_time_ms: take_u64(input, "applied time")?,
+        log_start_index: take_u64(input, "log start index")?,
+        incarnation: u128::from(take_u64(input, "incarnation")?) << 64
+            | u128::from(take_u64(input, "incarnation")?),
+        keys: unzigzag(take_u64(input, "number of keys")?),
+        flags: take_u32(input, "range flags")?,
     })
 }
 

@@ -1,11 +1,10 @@
-//! The memtable: records that are in the log but in no table yet.
+//! The memtable: records that are in the WAL but not yet in an SSTable.
 //!
-//! Records lie in the arena, where the hash table finds them by key: a write adds no other index. They are sorted only
-//! when a reader needs them in order. The addresses of new records collect in a tail; a scan sorts the tail into a run
-//! and merges runs of like size, so that a store which is scanned while it is written pays a few comparisons a write.
-//! The flush sorts a run of its own, without the versions that were superseded.
-//! Unlike a skip list, which orders every write, this costs a write-only workload one sort per memtable, in the
-//! background.
+//! Records are stored in the arena and indexed by the hash table, so a write updates no other index. They are sorted only
+//! when a reader needs them in order. The addresses of new records accumulate in an unsorted tail. A scan sorts the tail
+//! into a run and merges runs of similar size, so concurrent scans cost a few comparisons per write. The flush sorts a
+//! separate run that omits superseded versions. Unlike a skip list, which orders every write, this costs a write-only
+//! workload one background sort per memtable.
 //!
 //! A record that is overwritten in place keeps its key and stays the key's newest version, so runs stay sorted.
 
@@ -23,142 +22,144 @@ use parking_lot::{Mutex, RwLock};
 use super::cursor::{Cursor, Direction, Position};
 use super::range_deletes::RangeDeletes;
 use crate::Result;
-use crate::memory::{Addr, Chunks};
-use crate::record::{RangeDelete, Record, SEQ_MAX};
-use sort::{AHEAD, Entry, digit_of, sort};
+use crate::memory::{Addr, SharedChunks};
+use crate::record::{MAX_SEQ, RangeDelete, Record};
+use sort::{Entry, PREFETCH_DISTANCE, digit_of, sort};
 
-/// A run is merged into its elder when the elder is not this many times larger.
+/// A run is merged into the previous one unless that is at least this many times larger.
 const RUN_RATIO: usize = 4;
 
-/// The cost of an entry besides its record: its address in the tail and its place in a run.
-const ENTRY_BYTES: usize = 24;
+/// Memory overhead per record: its address in the tail and its entry in a run.
+const ENTRY_OVERHEAD_BYTES: usize = 24;
 
-/// See the module.
+/// Unflushed records and range deletes, sorted lazily.
 pub(crate) struct Memtable {
-    /// Counts up; part of the references to large values.
+    /// Increases with each memtable; part of the references to large values.
     pub id: u64,
-    chunks: Arc<Chunks>,
-    /// Addresses in the order of writing, not sorted yet. Writers hold this lock for a push only.
+    chunks: Arc<SharedChunks>,
+    /// Unsorted record addresses, in write order. Writers hold this lock only for a push.
     tail: Mutex<Vec<Vec<Addr>>>,
-    /// The sorted runs, the largest first. Held while sorting, so only scans wait for scans.
+    /// The sorted runs, largest first. The lock is held while sorting, which blocks only other scans.
     runs: Mutex<Vec<Arc<[Entry]>>>,
-    /// Values too long for the arena; records refer to them by their place here.
-    large: RwLock<Vec<Bytes>>,
+    /// Values too large for the arena. Records reference them by their index in this vector.
+    large_values: RwLock<Vec<Bytes>>,
     range_deletes: RwLock<Arc<RangeDeletes>>,
     bytes: AtomicUsize,
     entries: AtomicU64,
 }
 
-const TAIL_BLOCK: usize = 4096;
+const TAIL_BLOCK_LEN: usize = 4096;
 
 impl Memtable {
-    pub(crate) fn new(id: u64, chunks: Arc<Chunks>) -> Self {
+    pub(crate) fn new(id: u64, chunks: Arc<SharedChunks>) -> Self {
         Self {
             id,
             chunks,
             tail: Mutex::default(),
             runs: Mutex::default(),
-            large: RwLock::default(),
+            large_values: RwLock::default(),
             range_deletes: RwLock::default(),
             bytes: AtomicUsize::new(0),
             entries: AtomicU64::new(0),
         }
     }
 
-    /// Adds a record that was written to this memtable's chunks. Called in the order of writing.
+    /// Adds a record that was written to this memtable's arena chunks. Must be called in write order.
     pub(crate) fn push(&self, addr: Addr, record_bytes: usize) {
         let mut tail = self.tail.lock();
         match tail.last_mut() {
-            Some(block) if block.len() < TAIL_BLOCK => block.push(addr),
+            Some(block) if block.len() < TAIL_BLOCK_LEN => block.push(addr),
             _ => {
-                let mut block = Vec::with_capacity(TAIL_BLOCK);
+                let mut block = Vec::with_capacity(TAIL_BLOCK_LEN);
                 block.push(addr);
                 tail.push(block);
             }
         }
         drop(tail);
-        self.count(record_bytes + ENTRY_BYTES, 1);
+        self.add_to_counters(record_bytes + ENTRY_OVERHEAD_BYTES, 1);
     }
 
-    /// Only the applier writes, so the counters need no locked instructions.
-    fn count(&self, bytes: usize, entries: u64) {
+    /// Adds to the size and entry counters. Only the applier writes, so no atomic read-modify-write is needed.
+    fn add_to_counters(&self, bytes: usize, entries: u64) {
         self.bytes.store(self.bytes() + bytes, Relaxed);
         self.entries.store(self.entries() + entries, Relaxed);
     }
 
-    /// Keeps a large value and returns its place.
+    /// Stores a large value and returns its index.
     pub(crate) fn push_large(&self, value: Bytes) -> u64 {
-        let mut large = self.large.write();
-        self.count(value.len(), 0);
+        let mut large = self.large_values.write();
+        self.add_to_counters(value.len(), 0);
         large.push(value);
         large.len() as u64 - 1
     }
 
-    /// The large value at `place`.
-    pub(crate) fn large(&self, place: u64) -> Option<Bytes> {
-        self.large.read().get(usize::try_from(place).ok()?).cloned()
+    /// Returns the large value at `index`.
+    pub(crate) fn large_value(&self, index: u64) -> Option<Bytes> {
+        self.large_values
+            .read()
+            .get(usize::try_from(index).ok()?)
+            .cloned()
     }
 
-    /// Adds a range delete.
     pub(crate) fn push_range_delete(&self, range: RangeDelete) {
-        let mut ranges = self.range_deletes.write();
-        Arc::make_mut(&mut *ranges).add(&range.start, range.end.as_deref(), range.seq);
-        self.count(
+        let mut deletes = self.range_deletes.write();
+        Arc::make_mut(&mut *deletes).add(&range.start, range.end.as_deref(), range.seq);
+        self.add_to_counters(
             range.start.len() + range.end.as_ref().map_or(0, |end| end.len()) + 64,
             1,
         );
     }
 
-    /// The range deletes so far.
+    /// Returns the range deletes added so far.
     pub(crate) fn range_deletes(&self) -> Arc<RangeDeletes> {
         Arc::clone(&self.range_deletes.read())
     }
 
-    /// Memory that the memtable takes.
+    /// Returns the memtable's memory usage.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
     }
 
-    /// Records and range deletes.
+    /// Returns the number of records and range deletes.
     pub(crate) fn entries(&self) -> u64 {
         self.entries.load(Relaxed)
     }
 
-    /// The newest version of `key` that a reader at `seq_max` sees, ignoring range deletes. The reader has pinned
-    /// `seq_max`, or is the writer.
-    pub(crate) fn get(&self, key: &[u8], seq_max: u64) -> Option<Record<'_>> {
-        let sought = (digit_of(key), key, Reverse(seq_max));
-        self.sorted()
+    /// Returns the newest version of `key` visible at `max_seq`, ignoring range deletes. The caller must have pinned
+    /// `max_seq`, or be the writer.
+    pub(crate) fn get(&self, key: &[u8], max_seq: u64) -> Option<Record<'_>> {
+        let target = (digit_of(key), key, Reverse(max_seq));
+        self.sorted_runs()
             .iter()
             .filter_map(|run| {
-                let at = run.partition_point(|entry| self.compare(entry, sought) == Ordering::Less);
-                let record = self.chunks.record(run.get(at)?.addr, seq_max);
+                let at = run.partition_point(|entry| self.compare(entry, target) == Ordering::Less);
+                let record = self.chunks.record(run.get(at)?.addr, max_seq);
                 (record.key == key).then_some(record)
             })
             .max_by_key(|record| record.seq)
     }
 
-    /// Cursors over everything written before the call; merged, they give the memtable in order. Records newer than
-    /// `seq_max`, which is 0 or pinned, have no values.
-    pub(crate) fn cursors(self: &Arc<Self>, direction: Direction, seq_max: u64) -> Vec<RunCursor> {
-        self.sorted()
+    /// Returns cursors over all records written before the call; merging them yields the memtable in order. Records newer
+    /// than `max_seq`, which must be 0 or pinned, are returned without values.
+    pub(crate) fn cursors(self: &Arc<Self>, direction: Direction, max_seq: u64) -> Vec<RunCursor> {
+        self.sorted_runs()
             .into_iter()
             .map(|run| RunCursor {
                 memtable: Arc::clone(self),
                 run,
                 direction,
-                seq_max,
-                at: 0,
+                max_seq,
+                index: 0,
             })
             .collect()
     }
 
-    /// Sorts the memtable for the flush, when nothing is written any more. Leaves out the versions newer than
-    /// `held_seq` that another one in this memtable replaces.
-    pub(crate) fn sort(self: &Arc<Self>, held_seq: u64) -> RunCursor {
+    /// Sorts a frozen memtable for the flush. Omits versions newer than `snapshot_seq` that are superseded within this
+    /// memtable.
+    pub(crate) fn sort(self: &Arc<Self>, snapshot_seq: u64) -> RunCursor {
         let mut run = Vec::new();
         for (addr, record) in self.records(&self.addresses()) {
-            if record.seq <= held_seq || !self.chunks.is_superseded(addr) {
+            if record.seq <= snapshot_seq || !self.chunks.is_superseded(addr) {
                 let digit = digit_of(record.key);
                 run.push(Entry { digit, addr });
             }
@@ -168,8 +169,8 @@ impl Memtable {
             memtable: Arc::clone(self),
             run: run.into(),
             direction: Direction::Forward,
-            seq_max: SEQ_MAX,
-            at: 0,
+            max_seq: MAX_SEQ,
+            index: 0,
         }
     }
 
@@ -182,7 +183,7 @@ impl Memtable {
         }
     }
 
-    /// The addresses of all records, in no particular order.
+    /// Returns the addresses of all records, in no particular order.
     fn addresses(&self) -> Vec<Addr> {
         let runs = self.runs.lock();
         let mut all = self.tail.lock().concat();
@@ -192,10 +193,10 @@ impl Memtable {
         all
     }
 
-    /// The records at these addresses without their values, their keys prefetched.
+    /// Iterates over the records at `addresses` without their values, prefetching the keys.
     fn records(&self, addresses: &[Addr]) -> impl Iterator<Item = (Addr, Record<'_>)> {
         addresses.iter().enumerate().map(|(at, &addr)| {
-            if let Some(&ahead) = addresses.get(at + AHEAD) {
+            if let Some(&ahead) = addresses.get(at + PREFETCH_DISTANCE) {
                 self.chunks.prefetch_key(ahead);
             }
             (addr, self.chunks.record(addr, 0))
@@ -204,22 +205,22 @@ impl Memtable {
 
     /// Whether any value is separated.
     pub(crate) fn has_large(&self) -> bool {
-        !self.large.read().is_empty()
+        !self.large_values.read().is_empty()
     }
 
-    fn sorted(&self) -> Vec<Arc<[Entry]>> {
+    fn sorted_runs(&self) -> Vec<Arc<[Entry]>> {
         let mut runs = self.runs.lock();
-        self.take_tail(&mut runs);
-        while let [.., elder, last] = &runs[..]
-            && elder.len() < RUN_RATIO * last.len()
+        self.sort_tail(&mut runs);
+        while let [.., previous, last] = &runs[..]
+            && previous.len() < RUN_RATIO * last.len()
         {
             self.merge_last_two(&mut runs);
         }
         runs.clone()
     }
 
-    /// Moves the tail into a run of its own.
-    fn take_tail(&self, runs: &mut Vec<Arc<[Entry]>>) {
+    /// Sorts the tail into a new run.
+    fn sort_tail(&self, runs: &mut Vec<Arc<[Entry]>>) {
         let tail = std::mem::take(&mut *self.tail.lock());
         if tail.is_empty() {
             return;
@@ -257,26 +258,26 @@ impl Memtable {
         runs.push(merged.into());
     }
 
-    /// Prefetches a key that a merge will reach soon, if digits are unlikely to decide there.
+    /// Prefetches a key that the merge will soon reach, if its digit is unlikely to decide the comparison.
     fn prefetch_ahead(&self, run: &[Entry]) {
-        if let Some([one, next, ..]) = run.get(AHEAD..)
-            && one.digit == next.digit
+        if let Some([entry, next, ..]) = run.get(PREFETCH_DISTANCE..)
+            && entry.digit == next.digit
         {
-            self.chunks.prefetch_key(one.addr);
+            self.chunks.prefetch_key(entry.addr);
         }
     }
 
     fn compare_entries(&self, a: &Entry, b: &Entry) -> Ordering {
         a.digit.cmp(&b.digit).then_with(|| {
             let (a, b) = (self.chunks.record(a.addr, 0), self.chunks.record(b.addr, 0));
-            a.position().cmp(&b.position())
+            a.sort_key().cmp(&b.sort_key())
         })
     }
 
     fn compare(&self, entry: &Entry, (digit, key, seq): (u64, &[u8], Reverse<u64>)) -> Ordering {
         entry.digit.cmp(&digit).then_with(|| {
             let record = self.chunks.record(entry.addr, 0);
-            record.position().cmp(&(key, seq))
+            record.sort_key().cmp(&(key, seq))
         })
     }
 }
@@ -286,14 +287,14 @@ pub(crate) struct RunCursor {
     memtable: Arc<Memtable>,
     run: Arc<[Entry]>,
     direction: Direction,
-    seq_max: u64,
-    /// Index of the current entry; past the last one is the end, whatever the direction.
-    at: usize,
+    max_seq: u64,
+    /// Index of the current entry. An out-of-bounds index means the end, in either direction.
+    index: usize,
 }
 
 impl RunCursor {
     fn position(&self) -> Position {
-        if self.at < self.run.len() {
+        if self.index < self.run.len() {
             Position::Record
         } else {
             Position::End
@@ -303,13 +304,13 @@ impl RunCursor {
 
 impl Cursor for RunCursor {
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position> {
-        // The first entry at or after the key: all its versions, the newest first, come from there.
+        // Find the first entry at or after the key; its versions follow from there, newest first.
         let bound = key.map(|key| {
-            let sought = (digit_of(key), key, Reverse(u64::MAX));
+            let target = (digit_of(key), key, Reverse(u64::MAX));
             self.run
-                .partition_point(|entry| self.memtable.compare(entry, sought) == Ordering::Less)
+                .partition_point(|entry| self.memtable.compare(entry, target) == Ordering::Less)
         });
-        self.at = match self.direction {
+        self.index = match self.direction {
             Direction::Forward => bound.unwrap_or(0),
             Direction::Backward => bound.unwrap_or(self.run.len()).wrapping_sub(1),
         };
@@ -317,11 +318,14 @@ impl Cursor for RunCursor {
     }
 
     fn step(&mut self) -> Result<Position> {
-        let (at, ahead) = match self.direction {
-            Direction::Forward => (self.at + 1, self.at + AHEAD),
-            Direction::Backward => (self.at.wrapping_sub(1), self.at.wrapping_sub(AHEAD)),
+        let (index, ahead) = match self.direction {
+            Direction::Forward => (self.index + 1, self.index + PREFETCH_DISTANCE),
+            Direction::Backward => (
+                self.index.wrapping_sub(1),
+                self.index.wrapping_sub(PREFETCH_DISTANCE),
+            ),
         };
-        self.at = at;
+        self.index = index;
         if let Some(ahead) = self.run.get(ahead) {
             self.memtable.chunks.prefetch_record(ahead.addr);
         }
@@ -333,6 +337,6 @@ impl Cursor for RunCursor {
     }
 
     fn record(&self) -> Record<'_> {
-        (self.memtable.chunks).record(self.run[self.at].addr, self.seq_max)
+        (self.memtable.chunks).record(self.run[self.index].addr, self.max_seq)
     }
 }

@@ -1,8 +1,8 @@
 //! Merges several cursors into one, in order.
 //!
-//! A binary heap of the children, with one shortcut: the first child is compared only with the second best, so a long
-//! run from one child costs one comparison a record, and a single child none. A record that two children hold (the same
-//! key and sequence number) is returned once.
+//! The children form a binary heap, with one optimisation: the top child is compared only with the runner-up, so a long run
+//! from one child costs one comparison per record, and a single child costs none. A record that occurs in two children
+//! (with the same key and sequence number) is returned once.
 
 use std::cmp::Ordering;
 
@@ -10,22 +10,22 @@ use super::cursor::{Cursor, Direction, Position};
 use crate::Result;
 use crate::record::Record;
 
-/// Merges cursors of one direction.
+/// A k-way merge of cursors that have the same direction.
 pub struct MergeCursor<C> {
     children: Vec<C>,
     /// The position of each child.
     positions: Vec<Position>,
     direction: Direction,
-    /// Children that stand on a record, as a heap: the first in order on top.
+    /// A heap of the children that are positioned on a record, with the next in merge order on top.
     heap: Vec<usize>,
-    /// The heap slot of the second best, 1 or 2; 0 when the top is alone.
+    /// The heap slot of the runner-up, 1 or 2; 0 if the heap has no second child.
     second: usize,
-    /// Whether a comparison has found the same record twice since the last seek.
-    twins: bool,
+    /// Whether a comparison has found a duplicate record since the last seek.
+    has_duplicates: bool,
 }
 
 impl<C: Cursor> MergeCursor<C> {
-    /// A merge of `children`, all of which have `direction`. Seek it before use.
+    /// Creates a merge of `children`, which must all have `direction`. Call `seek` before use.
     pub fn new(children: Vec<C>, direction: Direction) -> Self {
         Self {
             positions: vec![Position::End; children.len()],
@@ -33,7 +33,7 @@ impl<C: Cursor> MergeCursor<C> {
             children,
             direction,
             second: 0,
-            twins: false,
+            has_duplicates: false,
         }
     }
 
@@ -48,14 +48,15 @@ impl<C: Cursor> MergeCursor<C> {
 
     /// Whether the child in heap slot `a` comes before the one in `b`.
     #[inline]
-    fn before(&mut self, a: usize, b: usize) -> bool {
+    fn precedes(&mut self, a: usize, b: usize) -> bool {
         let (a, b) = (self.heap[a], self.heap[b]);
         match self.compare(a, b) {
             Ordering::Less => true,
             Ordering::Greater => false,
             Ordering::Equal => {
-                // Equal records meet in some comparison before they reach the top: no need to look for them until then.
-                self.twins = true;
+                // Duplicates are always compared with each other before they reach the top, so no check is needed until
+                // then.
+                self.has_duplicates = true;
                 a < b
             }
         }
@@ -64,17 +65,17 @@ impl<C: Cursor> MergeCursor<C> {
     /// Rebuilds the heap from the children's positions.
     fn rebuild(&mut self) -> Result<Position> {
         self.heap.clear();
-        let standing = self.positions.iter().enumerate();
+        let positions = self.positions.iter().enumerate();
         self.heap.extend(
-            standing
-                .filter(|(_, at)| **at == Position::Record)
+            positions
+                .filter(|(_, position)| **position == Position::Record)
                 .map(|(child, _)| child),
         );
         for slot in (0..self.heap.len() / 2).rev() {
             self.sift_down(slot);
         }
         self.find_second();
-        self.settle()
+        self.skip_duplicates()
     }
 
     fn sift_down(&mut self, mut slot: usize) {
@@ -83,10 +84,10 @@ impl<C: Cursor> MergeCursor<C> {
             if child >= self.heap.len() {
                 return;
             }
-            if child + 1 < self.heap.len() && self.before(child + 1, child) {
+            if child + 1 < self.heap.len() && self.precedes(child + 1, child) {
                 child += 1;
             }
-            if self.before(slot, child) {
+            if self.precedes(slot, child) {
                 return;
             }
             self.heap.swap(slot, child);
@@ -98,14 +99,14 @@ impl<C: Cursor> MergeCursor<C> {
         self.second = match self.heap.len() {
             0 | 1 => 0,
             2 => 1,
-            _ if self.before(2, 1) => 2,
+            _ if self.precedes(2, 1) => 2,
             _ => 1,
         };
     }
 
-    /// Restores the heap after the top has moved to another record.
-    fn top_moved(&mut self) {
-        if self.second == 0 || self.before(0, self.second) {
+    /// Restores the heap order after the top child has advanced.
+    fn fix_top(&mut self) {
+        if self.second == 0 || self.precedes(0, self.second) {
             return;
         }
         self.heap.swap(0, self.second);
@@ -113,7 +114,7 @@ impl<C: Cursor> MergeCursor<C> {
         self.find_second();
     }
 
-    /// Removes the child in `slot`; it is at its end.
+    /// Removes the exhausted child in `slot` from the heap.
     fn drop_slot(&mut self, slot: usize) {
         self.heap.swap_remove(slot);
         if slot < self.heap.len() {
@@ -122,14 +123,14 @@ impl<C: Cursor> MergeCursor<C> {
         self.find_second();
     }
 
-    /// Moves past every other copy of the record on top.
-    fn settle(&mut self) -> Result<Position> {
-        while self.twins && self.second != 0 {
+    /// Advances the other children past duplicates of the top record.
+    fn skip_duplicates(&mut self) -> Result<Position> {
+        while self.has_duplicates && self.second != 0 {
             let (top, other) = (self.heap[0], self.heap[self.second]);
             if self.compare(top, other) != Ordering::Equal {
                 break;
             }
-            match self.move_child(other)? {
+            match self.step_child(other)? {
                 Position::Record => self.sift_down(self.second),
                 Position::End => {
                     self.drop_slot(self.second);
@@ -146,28 +147,28 @@ impl<C: Cursor> MergeCursor<C> {
         })
     }
 
-    fn move_child(&mut self, child: usize) -> Result<Position> {
-        let moved = self.children[child].step();
-        // After an error the child stands nowhere, until the next seek.
-        self.positions[child] = *moved.as_ref().unwrap_or(&Position::End);
-        if moved.is_err() {
+    fn step_child(&mut self, child: usize) -> Result<Position> {
+        let result = self.children[child].step();
+        // After an error, the child has no valid position until the next seek.
+        self.positions[child] = *result.as_ref().unwrap_or(&Position::End);
+        if result.is_err() {
             self.heap.clear();
         }
-        moved
+        result
     }
 }
 
 impl<C: Cursor> Cursor for MergeCursor<C> {
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position> {
         self.heap.clear();
-        self.twins = false;
+        self.has_duplicates = false;
         self.positions.fill(Position::End);
-        let mut lacking = false;
+        let mut needs_refill = false;
         for (child, position) in self.children.iter_mut().zip(&mut self.positions) {
             *position = child.seek(key)?;
-            lacking |= *position == Position::Refill;
+            needs_refill |= *position == Position::Refill;
         }
-        if lacking {
+        if needs_refill {
             return Ok(Position::Refill);
         }
         self.rebuild()
@@ -176,13 +177,13 @@ impl<C: Cursor> Cursor for MergeCursor<C> {
     #[inline]
     fn step(&mut self) -> Result<Position> {
         let top = self.heap[0];
-        match self.move_child(top)? {
-            Position::Record => self.top_moved(),
+        match self.step_child(top)? {
+            Position::Record => self.fix_top(),
             Position::End => self.drop_slot(0),
             Position::Refill => return Ok(Position::Refill),
         }
-        if self.twins {
-            return self.settle();
+        if self.has_duplicates {
+            return self.skip_duplicates();
         }
         Ok(if self.heap.is_empty() {
             Position::End
@@ -192,7 +193,7 @@ impl<C: Cursor> Cursor for MergeCursor<C> {
     }
 
     async fn refill(&mut self) -> Result<Position> {
-        // This can find another copy of a record in front of a block that is not in memory: repeat.
+        // Skipping a duplicate can reach another block that is not in memory, so loop.
         loop {
             for (child, position) in self.children.iter_mut().zip(&mut self.positions) {
                 if *position == Position::Refill {
@@ -216,16 +217,16 @@ impl<C: Cursor> Cursor for MergeCursor<C> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::vec_cursor::{Owned, VecCursor, walk};
+    use super::super::vec_cursor::{OwnedRecord, VecCursor, scan_all};
     use super::*;
     use crate::record::Kind;
 
-    fn put(key: &str, seq: u64) -> Owned {
-        Owned::new(key.as_bytes(), seq, Kind::PUT)
+    fn put(key: &str, seq: u64) -> OwnedRecord {
+        OwnedRecord::new(key.as_bytes(), seq, Kind::PUT)
     }
 
     fn merge(
-        parts: Vec<Vec<Owned>>,
+        parts: Vec<Vec<OwnedRecord>>,
         direction: Direction,
         refill_every: usize,
     ) -> MergeCursor<VecCursor> {
@@ -234,10 +235,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_merges_to_nothing() {
-        assert!(walk(&mut merge(vec![], Direction::Forward, 0), None).is_empty());
+    fn merging_empty_inputs_yields_nothing() {
+        assert!(scan_all(&mut merge(vec![], Direction::Forward, 0), None).is_empty());
         assert!(
-            walk(
+            scan_all(
                 &mut merge(vec![vec![], vec![]], Direction::Backward, 1),
                 None
             )
@@ -246,33 +247,38 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_version_comes_first_and_backward_last() {
+    fn the_newest_version_is_first_forward_and_last_backward() {
         let parts = vec![
             vec![put("a", 1), put("b", 2)],
             vec![put("a", 9), put("b", 1)],
         ];
         let expected = [put("a", 9), put("a", 1), put("b", 2), put("b", 1)];
         assert_eq!(
-            walk(&mut merge(parts.clone(), Direction::Forward, 0), None),
+            scan_all(&mut merge(parts.clone(), Direction::Forward, 0), None),
             expected
         );
-        let mut reversed = walk(&mut merge(parts, Direction::Backward, 0), None);
+        let mut reversed = scan_all(&mut merge(parts, Direction::Backward, 0), None);
         reversed.reverse();
         assert_eq!(reversed, expected);
     }
 
     #[test]
-    fn a_record_that_two_children_hold_is_shown_once() {
-        let same = vec![put("a", 1), put("b", 2), put("c", 3)];
+    fn duplicate_records_are_returned_once() {
+        let duplicates = vec![put("a", 1), put("b", 2), put("c", 3)];
         for refill_every in 0..4 {
-            let parts = vec![same.clone(), vec![put("b", 9)], same.clone(), same.clone()];
-            let seen = walk(&mut merge(parts, Direction::Forward, refill_every), None);
-            assert_eq!(seen, [put("a", 1), put("b", 9), put("b", 2), put("c", 3)]);
+            let parts = vec![
+                duplicates.clone(),
+                vec![put("b", 9)],
+                duplicates.clone(),
+                duplicates.clone(),
+            ];
+            let merged = scan_all(&mut merge(parts, Direction::Forward, refill_every), None);
+            assert_eq!(merged, [put("a", 1), put("b", 9), put("b", 2), put("c", 3)]);
         }
     }
 
     #[test]
-    fn an_error_is_passed_on_and_a_seek_starts_over() {
+    fn an_error_is_propagated_and_a_seek_recovers() {
         let good = VecCursor::new(vec![put("a", 1), put("c", 1)], Direction::Forward, 0);
         let bad =
             VecCursor::new(vec![put("b", 1), put("d", 1)], Direction::Forward, 0).failing_at(2);
@@ -280,7 +286,7 @@ mod tests {
         assert_eq!(merge.seek(None).unwrap(), Position::Record);
         assert_eq!(merge.step().unwrap(), Position::Record);
         assert!(merge.step().is_err());
-        assert_eq!(walk(&mut merge, None).len(), 4);
+        assert_eq!(scan_all(&mut merge, None).len(), 4);
     }
 
     proptest! {
@@ -292,13 +298,13 @@ mod tests {
             backward: bool,
         ) {
             let direction = if backward { Direction::Backward } else { Direction::Forward };
-            let owned = |part: &Vec<(u8, u64)>| {
-                let mut part: Vec<_> = part.iter().map(|(k, seq)| Owned::new(&[*k], *seq, Kind::PUT)).collect();
+            let to_records = |part: &Vec<(u8, u64)>| {
+                let mut part: Vec<_> = part.iter().map(|(k, seq)| OwnedRecord::new(&[*k], *seq, Kind::PUT)).collect();
                 part.sort_by_key(|r| (r.key.clone(), std::cmp::Reverse(r.seq)));
                 part.dedup();
                 part
             };
-            let parts: Vec<_> = parts.iter().map(owned).collect();
+            let parts: Vec<_> = parts.iter().map(to_records).collect();
             let mut expected: Vec<_> = parts.concat();
             expected.sort_by_key(|r| (r.key.clone(), std::cmp::Reverse(r.seq)));
             expected.dedup();
@@ -310,9 +316,9 @@ mod tests {
             }
             let mut merge = merge(parts, direction, refill_every);
             let from = from.map(|from| [from]);
-            // Twice: a seek starts over from wherever the merge stands.
+            // Run twice, to check that a seek restarts the merge from any position.
             for _ in 0..2 {
-                prop_assert_eq!(&walk(&mut merge, from.as_ref().map(|key| &key[..])), &expected);
+                prop_assert_eq!(&scan_all(&mut merge, from.as_ref().map(|key| &key[..])), &expected);
             }
         }
     }

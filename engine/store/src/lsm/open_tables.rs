@@ -2,20 +2,20 @@
 
 use hashbrown::HashMap;
 
-use super::directory::Directory;
+use super::directory::TableDirectory;
 use super::levels::Levels;
 use super::sstable::Table;
 use crate::record::RangeDelete;
 use crate::{Error, ErrorKind, Object, Reader, Result};
 
-/// Deterministic, and fast on the small integers that identify objects.
+/// A map keyed by object id, with a hasher that is deterministic and fast on small integers.
 pub(crate) type IdMap<T> = HashMap<u64, T, foldhash::fast::FixedState>;
 
-/// See the module. Immutable; a change makes a new one.
+/// An immutable set of open tables; each change creates a new set.
 pub(crate) struct OpenTables<R> {
     by_id: IdMap<Table<R>>,
-    pub directory: Directory<R>,
-    /// Every scan needs these, and they are few among many.
+    pub directory: TableDirectory<R>,
+    /// The few tables that contain range deletes, listed separately because every scan needs them.
     with_range_deletes: Vec<Table<R>>,
 }
 
@@ -23,14 +23,14 @@ impl<R> Default for OpenTables<R> {
     fn default() -> Self {
         Self {
             by_id: IdMap::default(),
-            directory: Directory::default(),
+            directory: TableDirectory::default(),
             with_range_deletes: Vec::new(),
         }
     }
 }
 
 impl<R: Reader> OpenTables<R> {
-    /// The tables of `levels`, each of which is open here already or is among `opened`.
+    /// Returns the set for `levels`, each of whose tables must be in `self` or in `opened`.
     pub(crate) fn updated(&self, levels: &Levels, opened: Vec<Table<R>>) -> Self {
         let opened: IdMap<_> = opened
             .into_iter()
@@ -62,7 +62,7 @@ impl<R: Reader> OpenTables<R> {
         })
     }
 
-    /// Every range delete that any of the tables holds.
+    /// Iterates over the range deletes of all tables.
     pub(crate) fn range_deletes(&self) -> impl Iterator<Item = &RangeDelete> {
         self.with_range_deletes
             .iter()

@@ -1,9 +1,9 @@
-//! Range deletes, arranged so that "is this key deleted, as of when?" is a binary search.
+//! Range deletes, fragmented so that finding the newest delete covering a key is a binary search.
 //!
-//! The deletes are cut where any of them starts or ends; between two cuts the same ones apply, and their
-//! sequence numbers are kept newest first. Cloning shares, so a reader holds the set as it was. Adding
-//! costs the cuts behind the new range's start (they shift) and those it covers; a set that a reader
-//! shares is copied first (pointers, not keys). Thousands are fine, nested thousands cost their square.
+//! The key space is split wherever a delete starts or ends. Each fragment lists the sequence numbers of the deletes that
+//! cover it, newest first. The set is copy-on-write (of pointers, not keys), so a reader's clone is a snapshot. Adding a
+//! delete shifts the fragments after its start and updates those that it covers. Thousands of deletes are cheap, but nested
+//! ones have quadratic cost.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::levels::Span;
 use crate::record::RangeDelete;
 use crate::sorted::sort_cold;
 
-/// From `start` to the start of the next fragment, the deletes of `seqs` (newest first) apply.
+/// The keys from `start` to the next fragment's start, covered by the deletes in `seqs` (newest first).
 #[derive(Clone, Debug)]
 struct Fragment {
     start: Arc<[u8]>,
@@ -20,14 +20,14 @@ struct Fragment {
 }
 
 impl Fragment {
-    /// The newest sequence number that is at most `seq_max`; 0 if there is none.
+    /// Returns the newest sequence number up to `max_seq`, or 0 if there is none.
     #[inline]
-    fn newest(&self, seq_max: u64) -> u64 {
+    fn newest_seq(&self, max_seq: u64) -> u64 {
         match self.seqs.first() {
             None => 0,
-            Some(&newest) if newest <= seq_max => newest,
+            Some(&newest_seq) if newest_seq <= max_seq => newest_seq,
             Some(_) => {
-                let at = self.seqs.partition_point(|&seq| seq > seq_max);
+                let at = self.seqs.partition_point(|&seq| seq > max_seq);
                 self.seqs.get(at).copied().unwrap_or(0)
             }
         }
@@ -38,31 +38,30 @@ impl Fragment {
 #[derive(Clone, Debug, Default)]
 pub struct RangeDeletes {
     fragments: Arc<Vec<Fragment>>,
-    /// The newest of all; 0 if the set is empty.
-    newest: u64,
+    /// The newest sequence number in the set; 0 if the set is empty.
+    newest_seq: u64,
 }
 
 impl RangeDeletes {
-    /// Whether there are none.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.newest == 0
+        self.newest_seq == 0
     }
 
-    /// The newest sequence number in the set; 0 if it is empty.
-    pub fn newest(&self) -> u64 {
-        self.newest
+    /// Returns the newest sequence number in the set, or 0 if the set is empty.
+    pub fn newest_seq(&self) -> u64 {
+        self.newest_seq
     }
 
-    /// Adds one. A range that holds no key, or one with sequence number 0, changes nothing.
+    /// Adds a range delete. An empty range, or sequence number 0, is ignored.
     pub fn add(&mut self, start: &[u8], end: Option<&[u8]>, seq: u64) {
         if seq == 0 || end.is_some_and(|end| end <= start) {
             return;
         }
-        self.newest = self.newest.max(seq);
+        self.newest_seq = self.newest_seq.max(seq);
         let fragments = Arc::make_mut(&mut self.fragments);
-        let from = cut(fragments, start);
-        let to = end.map_or(fragments.len(), |end| cut(fragments, end));
+        let from = split_fragment(fragments, start);
+        let to = end.map_or(fragments.len(), |end| split_fragment(fragments, end));
         for fragment in &mut fragments[from..to] {
             let at = fragment.seqs.partition_point(|&other| other > seq);
             if fragment.seqs.get(at) != Some(&seq) {
@@ -72,25 +71,25 @@ impl RangeDeletes {
         }
     }
 
-    /// The newest delete that covers `key` with a sequence number of at most `seq_max`; 0 if none does.
-    /// It hides the versions of `key` with a smaller sequence number.
+    /// Returns the sequence number of the newest delete up to `max_seq` that covers `key`, or 0 if there is none. That
+    /// delete hides the versions of `key` with lower sequence numbers.
     #[inline]
-    pub fn covering_seq(&self, key: &[u8], seq_max: u64) -> u64 {
-        if self.newest == 0 {
+    pub fn covering_seq(&self, key: &[u8], max_seq: u64) -> u64 {
+        if self.newest_seq == 0 {
             return 0;
         }
         self.find(key)
-            .map_or(0, |at| self.fragments[at].newest(seq_max))
+            .map_or(0, |at| self.fragments[at].newest_seq(max_seq))
     }
 
-    /// [`RangeDeletes::covering_seq`] for keys in order: `hint` remembers where the last key was, so that keys close by
-    /// cost two comparisons.
+    /// Like [`RangeDeletes::covering_seq`], for keys queried in order. `hint` caches the previous key's fragment, so that
+    /// nearby keys cost two comparisons.
     #[inline]
-    pub fn covering_seq_near(&self, hint: &mut usize, key: &[u8], seq_max: u64) -> u64 {
-        if self.newest == 0 {
+    pub fn covering_seq_near(&self, hint: &mut usize, key: &[u8], max_seq: u64) -> u64 {
+        if self.newest_seq == 0 {
             return 0;
         }
-        let near = self
+        let hint_matches = self
             .fragments
             .get(*hint)
             .is_some_and(|fragment| *fragment.start <= *key)
@@ -98,51 +97,51 @@ impl RangeDeletes {
                 .fragments
                 .get(*hint + 1)
                 .is_none_or(|next| *next.start > *key);
-        if !near {
+        if !hint_matches {
             match self.find(key) {
                 Some(at) => *hint = at,
                 None => return 0,
             }
         }
-        self.fragments[*hint].newest(seq_max)
+        self.fragments[*hint].newest_seq(max_seq)
     }
 
-    /// Whether every key of `span` is covered by a delete newer than `above` and not newer than `seq_max`:
-    /// then a reader at `seq_max` or later sees nothing there of what is not newer than `above`.
-    pub fn covers_whole(&self, span: Span<'_>, seq_max: u64, above: u64) -> bool {
-        match self.skip_forward(span.start, seq_max, above) {
+    /// Whether every key in `span` is covered by a delete newer than `record_seq` and no newer than `max_seq`. If so,
+    /// readers at `max_seq` or later see no record in `span` up to `record_seq`.
+    pub fn covers_whole(&self, span: Span<'_>, max_seq: u64, record_seq: u64) -> bool {
+        match self.skip_forward(span.start, max_seq, record_seq) {
             Skip::Nothing => false,
             Skip::ToEnd => true,
             Skip::To(end) => span.ends_before(end),
         }
     }
 
-    /// How far a forward scan at `key` can skip, if it only meets records with sequence numbers of at most `above` and
-    /// reads as of `seq_max`. `To(end)`: seek to `end`.
-    pub fn skip_forward(&self, key: &[u8], seq_max: u64, above: u64) -> Skip<'_> {
-        if self.newest <= above {
+    /// Returns how far a forward scan at `key` can skip, given that it reads at `max_seq` and that none of its records is
+    /// newer than `record_seq`. `To(end)` means seek to `end`.
+    pub fn skip_forward(&self, key: &[u8], max_seq: u64, record_seq: u64) -> Skip<'_> {
+        if self.newest_seq <= record_seq {
             return Skip::Nothing;
         }
         let Some(at) = self.find(key) else {
             return Skip::Nothing;
         };
-        let shown = |fragment: &Fragment| fragment.newest(seq_max) <= above;
-        match self.fragments[at..].iter().position(shown) {
+        let is_visible = |fragment: &Fragment| fragment.newest_seq(max_seq) <= record_seq;
+        match self.fragments[at..].iter().position(is_visible) {
             Some(0) => Skip::Nothing,
-            Some(hidden) => Skip::To(&self.fragments[at + hidden].start),
+            Some(hidden_count) => Skip::To(&self.fragments[at + hidden_count].start),
             None => Skip::ToEnd,
         }
     }
 
-    /// The same for a backward scan. `To(start)`: seek to what lies strictly before `start`.
-    pub fn skip_backward(&self, key: &[u8], seq_max: u64, above: u64) -> Skip<'_> {
-        if self.newest <= above {
+    /// Like [`Self::skip_forward`], for a backward scan. `To(start)` means seek to the last key strictly before `start`.
+    pub fn skip_backward(&self, key: &[u8], max_seq: u64, record_seq: u64) -> Skip<'_> {
+        if self.newest_seq <= record_seq {
             return Skip::Nothing;
         }
         let Some(at) = self.find(key) else {
             return Skip::Nothing;
         };
-        let hidden = |fragment: &&Fragment| fragment.newest(seq_max) > above;
+        let hidden = |fragment: &&Fragment| fragment.newest_seq(max_seq) > record_seq;
         let count = self.fragments[..=at]
             .iter()
             .rev()
@@ -154,13 +153,13 @@ impl RangeDeletes {
         }
     }
 
-    /// The parts of the deletes that lie in `start..end`, by start and newest first, joined where the same
-    /// delete goes on. For writing a table that holds only these keys.
+    /// Clips the deletes to `start..end`, for a table that contains only those keys. Adjacent fragments of one delete are
+    /// coalesced, and the result is sorted by start key, then newest first.
     pub fn clip(&self, start: &[u8], end: Option<&[u8]>) -> Vec<RangeDelete> {
         self.clip_with(start, end, |_, seqs| seqs.to_vec())
     }
 
-    /// [`RangeDeletes::clip`], where `choose` selects, of the deletes of each fragment (newest first), which to take.
+    /// Like [`RangeDeletes::clip`], but `choose` selects which of each fragment's deletes (newest first) to keep.
     pub fn clip_with(
         &self,
         start: &[u8],
@@ -168,9 +167,9 @@ impl RangeDeletes {
         mut choose: impl FnMut(Span<'_>, &[u64]) -> Vec<u64>,
     ) -> Vec<RangeDelete> {
         let mut done = Vec::new();
-        // Deletes that continue up to the present fragment.
+        // The deletes that extend up to the current fragment.
         let mut open: Vec<RangeDelete> = Vec::new();
-        for (from, to, seqs) in self.stretches(start, end) {
+        for (from, to, seqs) in self.fragments_in(start, end) {
             let chosen = choose(Span::between(from, to), seqs);
             for piece in std::mem::take(&mut open) {
                 if piece.end.as_deref() == Some(from) && chosen.contains(&piece.seq) {
@@ -191,11 +190,11 @@ impl RangeDeletes {
             }
         }
         done.append(&mut open);
-        in_order(done)
+        sorted_by_start(done)
     }
 
-    /// The fragments within `start..end` that hold any delete: start, end, sequence numbers.
-    fn stretches<'a>(
+    /// Iterates over the non-empty fragments clipped to `start..end`, as (start, end, sequence numbers).
+    fn fragments_in<'a>(
         &'a self,
         start: &'a [u8],
         end: Option<&'a [u8]>,
@@ -213,12 +212,12 @@ impl RangeDeletes {
                 (Some(next), Some(end)) => Some(next.min(end)),
                 (next, end) => next.or(end),
             };
-            let holds = !fragment.seqs.is_empty() && to.is_none_or(|to| from < to);
-            holds.then_some((from, to, &*fragment.seqs))
+            let is_non_empty = !fragment.seqs.is_empty() && to.is_none_or(|to| from < to);
+            is_non_empty.then_some((from, to, &*fragment.seqs))
         })
     }
 
-    /// The fragment that holds `key`.
+    /// Returns the index of the fragment that contains `key`.
     #[inline]
     fn find(&self, key: &[u8]) -> Option<usize> {
         self.fragments
@@ -243,34 +242,34 @@ impl FromIterator<RangeDelete> for RangeDeletes {
     }
 }
 
-/// How far a scan can skip.
+/// The extent of deleted keys that a scan can skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Skip<'a> {
-    /// Not at all.
+    /// No keys can be skipped.
     Nothing,
-    /// To this key.
+    /// Seek to this key.
     To(&'a [u8]),
-    /// There is nothing more to see.
+    /// All remaining keys are deleted.
     ToEnd,
 }
 
-/// Ordered by their starts; of those with the same start the newest first.
-fn in_order(mut deletes: Vec<RangeDelete>) -> Vec<RangeDelete> {
+/// Sorts deletes by start key, then newest first.
+fn sorted_by_start(mut deletes: Vec<RangeDelete>) -> Vec<RangeDelete> {
     sort_cold(&mut deletes, |a, b| {
         (&a.start, Reverse(a.seq)).cmp(&(&b.start, Reverse(b.seq)))
     });
     deletes
 }
 
-/// Makes a fragment start at `key` and returns its index.
-fn cut(fragments: &mut Vec<Fragment>, key: &[u8]) -> usize {
+/// Splits the fragment containing `key` so that a fragment starts there, and returns its index.
+fn split_fragment(fragments: &mut Vec<Fragment>, key: &[u8]) -> usize {
     let at = fragments.partition_point(|fragment| *fragment.start < *key);
     if fragments
         .get(at)
         .is_none_or(|fragment| *fragment.start != *key)
     {
-        let before = at.checked_sub(1).map(|before| &fragments[before].seqs);
-        let seqs = before.map_or_else(|| Arc::from([]), Arc::clone);
+        let previous = at.checked_sub(1).map(|previous| &fragments[previous].seqs);
+        let seqs = previous.map_or_else(|| Arc::from([]), Arc::clone);
         let start = key.into();
         fragments.insert(at, Fragment { start, seqs });
     }
@@ -293,16 +292,16 @@ mod tests {
         }
     }
 
-    fn naive(deletes: &[RangeDelete], key: &[u8], seq_max: u64) -> u64 {
+    fn naive(deletes: &[RangeDelete], key: &[u8], max_seq: u64) -> u64 {
         let covering = deletes
             .iter()
-            .filter(|delete| delete.covers(key) && delete.seq <= seq_max);
+            .filter(|delete| delete.covers(key) && delete.seq <= max_seq);
         covering.map(|delete| delete.seq).max().unwrap_or(0)
     }
 
     fn deletes() -> impl Strategy<Value = Vec<RangeDelete>> {
-        let one = (0u8..30, proptest::option::of(0u8..30));
-        proptest::collection::vec(one, 0..12).prop_map(|ranges| {
+        let range = (0u8..30, proptest::option::of(0u8..30));
+        proptest::collection::vec(range, 0..12).prop_map(|ranges| {
             let numbered = ranges.into_iter().zip(1..);
             let all = numbered.map(|((start, end), seq)| delete(start, end, seq));
             all.filter(|delete| delete.end.as_ref().is_none_or(|end| delete.start < *end))
@@ -320,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clone_does_not_see_what_is_added_later() {
+    fn a_clone_is_unaffected_by_later_additions() {
         let mut set: RangeDeletes = [delete(1, Some(5), 7)].into_iter().collect();
         let before = set.clone();
         set.add(&[3], None, 9);
@@ -331,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_skips_over_ranges_that_touch() {
+    fn a_scan_skips_adjacent_ranges() {
         let set: RangeDeletes = [
             delete(1, Some(5), 7),
             delete(5, Some(9), 8),
@@ -365,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn clipping_joins_what_was_cut() {
+    fn clipping_coalesces_fragments() {
         let set: RangeDeletes = [delete(1, Some(9), 7), delete(3, Some(5), 8)]
             .into_iter()
             .collect();
@@ -381,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn thousands_are_fine() {
+    fn scales_to_thousands_of_deletes() {
         let key = |i: u32| i.wrapping_mul(2_654_435_761).to_be_bytes();
         let mut set = RangeDeletes::default();
         let mut readers = Vec::new();
@@ -399,38 +398,38 @@ mod tests {
 
     proptest! {
         #[test]
-        fn answers_are_those_of_the_plain_list(all in deletes(), seq_max in 0u64..14, above in 0u64..14) {
+        fn queries_match_a_naive_list(all in deletes(), max_seq in 0u64..14, record_seq in 0u64..14) {
             let set: RangeDeletes = all.iter().cloned().collect();
             let mut hint = 0;
             for key in 0u8..32 {
-                let expected = naive(&all, &[key], seq_max);
-                prop_assert_eq!(set.covering_seq(&[key], seq_max), expected);
-                prop_assert_eq!(set.covering_seq_near(&mut hint, &[key], seq_max), expected);
-                let hidden = |k: &u8| naive(&all, &[*k], seq_max) > above;
-                let upto = (key..=255).find(|k| !hidden(k));
-                match set.skip_forward(&[key], seq_max, above) {
+                let expected = naive(&all, &[key], max_seq);
+                prop_assert_eq!(set.covering_seq(&[key], max_seq), expected);
+                prop_assert_eq!(set.covering_seq_near(&mut hint, &[key], max_seq), expected);
+                let hidden = |k: &u8| naive(&all, &[*k], max_seq) > record_seq;
+                let first_visible = (key..=255).find(|k| !hidden(k));
+                match set.skip_forward(&[key], max_seq, record_seq) {
                     Skip::Nothing => prop_assert!(!hidden(&key)),
-                    Skip::To(end) => prop_assert_eq!(upto.map(|k| [k]), end.try_into().ok()),
-                    Skip::ToEnd => prop_assert_eq!(upto, None),
+                    Skip::To(end) => prop_assert_eq!(first_visible.map(|k| [k]), end.try_into().ok()),
+                    Skip::ToEnd => prop_assert_eq!(first_visible, None),
                 }
-                let downto = (0..=key).rev().find(|k| !hidden(k)).map_or(0, |k| k + 1);
-                match set.skip_backward(&[key], seq_max, above) {
+                let hidden_start = (0..=key).rev().find(|k| !hidden(k)).map_or(0, |k| k + 1);
+                match set.skip_backward(&[key], max_seq, record_seq) {
                     Skip::Nothing => prop_assert!(!hidden(&key)),
-                    Skip::To(start) => prop_assert_eq!(&[downto][..], start),
+                    Skip::To(start) => prop_assert_eq!(&[hidden_start][..], start),
                     Skip::ToEnd => prop_assert!(false),
                 }
             }
         }
 
         #[test]
-        fn clips_cover_what_the_whole_covers_within(all in deletes(), start in 0u8..30, len in 1u8..30) {
+        fn clipping_preserves_coverage_within_the_bounds(all in deletes(), start in 0u8..30, len in 1u8..30) {
             let set: RangeDeletes = all.iter().cloned().collect();
             let clipped = set.clip(&[start], Some(&[start + len]));
             for key in 0u8..64 {
                 let within = (start..start + len).contains(&key);
-                for seq_max in 0..14 {
-                    let expected = if within { naive(&all, &[key], seq_max) } else { 0 };
-                    prop_assert_eq!(naive(&clipped, &[key], seq_max), expected);
+                for max_seq in 0..14 {
+                    let expected = if within { naive(&all, &[key], max_seq) } else { 0 };
+                    prop_assert_eq!(naive(&clipped, &[key], max_seq), expected);
                 }
             }
         }

@@ -1,56 +1,61 @@
-//! A cursor that seeks past stretches in which range deletes hide all its records.
+//! A cursor that seeks past key ranges in which range deletes hide all of its records.
 //!
-//! Only a source whose newest record is known can do that: once newer writes are merged in, a deleted
-//! stretch may hold live keys again. So each table (or level) is wrapped on its own, below the merge.
+//! This requires an upper bound on the source's sequence numbers: once newer writes are merged in, a deleted range may
+//! contain live keys again. Each table or level is therefore wrapped separately, below the merge.
 
 use super::cursor::{Cursor, Direction, Position};
 use super::range_deletes::{RangeDeletes, Skip};
 use crate::Result;
 use crate::record::Record;
 
-/// `C` without the stretches of keys of which a reader at `seq_max` sees nothing. What it still shows is
-/// not necessarily visible.
+/// Wraps a cursor to skip key ranges that are entirely deleted for a reader at `max_seq`. The remaining records are not
+/// necessarily visible.
 pub struct SkipDeleted<C> {
     inner: C,
     direction: Direction,
     deletes: RangeDeletes,
-    seq_max: u64,
-    /// No record of `inner` is newer.
-    newest: u64,
-    /// A key that was deleted up to: where to seek. Kept for its memory.
+    max_seq: u64,
+    /// An upper bound on the sequence numbers in `inner`.
+    newest_seq: u64,
+    /// The seek target after a deleted range; a field so that its allocation is reused.
     target: Vec<u8>,
 }
 
 impl<C: Cursor> SkipDeleted<C> {
-    /// Wraps a cursor none of whose records has a sequence number above `newest`.
+    /// Wraps a cursor whose records are no newer than `newest_seq`.
     pub fn new(
         inner: C,
         direction: Direction,
         deletes: RangeDeletes,
-        seq_max: u64,
-        newest: u64,
+        max_seq: u64,
+        newest_seq: u64,
     ) -> Self {
         Self {
             inner,
             direction,
             deletes,
-            seq_max,
-            newest,
+            max_seq,
+            newest_seq,
             target: Vec::new(),
         }
     }
 
-    /// Seeks on as long as the current record lies in a deleted stretch.
+    /// Seeks onward for as long as the current record is in a deleted range.
     #[inline]
-    fn settle(&mut self, mut position: Position) -> Result<Position> {
-        if self.deletes.newest() <= self.newest {
+    fn skip_deleted(&mut self, mut position: Position) -> Result<Position> {
+        if self.deletes.newest_seq() <= self.newest_seq {
             return Ok(position);
         }
         while position == Position::Record {
             let key = self.inner.record().key;
             let skip = match self.direction {
-                Direction::Forward => self.deletes.skip_forward(key, self.seq_max, self.newest),
-                Direction::Backward => self.deletes.skip_backward(key, self.seq_max, self.newest),
+                Direction::Forward => self
+                    .deletes
+                    .skip_forward(key, self.max_seq, self.newest_seq),
+                Direction::Backward => {
+                    self.deletes
+                        .skip_backward(key, self.max_seq, self.newest_seq)
+                }
             };
             match skip {
                 Skip::Nothing => break,
@@ -69,19 +74,19 @@ impl<C: Cursor> SkipDeleted<C> {
 impl<C: Cursor> Cursor for SkipDeleted<C> {
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position> {
         let position = self.inner.seek(key)?;
-        self.settle(position)
+        self.skip_deleted(position)
     }
 
     #[inline]
     fn step(&mut self) -> Result<Position> {
         let position = self.inner.step()?;
-        self.settle(position)
+        self.skip_deleted(position)
     }
 
     async fn refill(&mut self) -> Result<Position> {
         loop {
             let position = self.inner.refill().await?;
-            match self.settle(position)? {
+            match self.skip_deleted(position)? {
                 Position::Refill => continue,
                 position => return Ok(position),
             }
@@ -96,17 +101,21 @@ impl<C: Cursor> Cursor for SkipDeleted<C> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::vec_cursor::{Owned, VecCursor, walk};
+    use super::super::vec_cursor::{OwnedRecord, VecCursor, scan_all};
     use super::*;
     use crate::record::Kind;
 
-    fn records() -> Vec<Owned> {
+    fn records() -> Vec<OwnedRecord> {
         (0..=200u8)
-            .map(|key| Owned::new(&[key], u64::from(key % 10) + 1, Kind::PUT))
+            .map(|key| OwnedRecord::new(&[key], u64::from(key % 10) + 1, Kind::PUT))
             .collect()
     }
 
-    fn skipping(direction: Direction, refill_every: usize, seq_max: u64) -> SkipDeleted<VecCursor> {
+    fn skipping_cursor(
+        direction: Direction,
+        refill_every: usize,
+        max_seq: u64,
+    ) -> SkipDeleted<VecCursor> {
         let mut deletes = RangeDeletes::default();
         deletes.add(&[10], Some(&[60]), 20);
         deletes.add(&[60], Some(&[190]), 30);
@@ -115,32 +124,32 @@ mod tests {
             VecCursor::new(records(), direction, refill_every),
             direction,
             deletes,
-            seq_max,
+            max_seq,
             10,
         )
     }
 
     #[test]
-    fn deleted_stretches_are_not_walked() {
+    fn deleted_ranges_are_skipped_by_seeking() {
         for direction in [Direction::Forward, Direction::Backward] {
             for refill_every in 0..3 {
-                let mut cursor = skipping(direction, refill_every, u64::MAX);
-                let seen = walk(&mut cursor, None);
-                assert_eq!(seen.len(), 10 + 11);
-                assert!(seen.iter().all(|r| !(10..190).contains(&r.key[0])));
+                let mut cursor = skipping_cursor(direction, refill_every, u64::MAX);
+                let returned = scan_all(&mut cursor, None);
+                assert_eq!(returned.len(), 10 + 11);
+                assert!(returned.iter().all(|r| !(10..190).contains(&r.key[0])));
                 assert!(cursor.inner.moves() < 30, "{} moves", cursor.inner.moves());
             }
         }
     }
 
     #[test]
-    fn a_reader_from_before_the_delete_sees_all() {
+    fn deletes_newer_than_the_reader_are_ignored() {
         assert_eq!(
-            walk(&mut skipping(Direction::Forward, 0, 19), None).len(),
+            scan_all(&mut skipping_cursor(Direction::Forward, 0, 19), None).len(),
             201
         );
         assert_eq!(
-            walk(&mut skipping(Direction::Backward, 0, 29), None).len(),
+            scan_all(&mut skipping_cursor(Direction::Backward, 0, 29), None).len(),
             151
         );
     }

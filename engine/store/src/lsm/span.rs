@@ -1,30 +1,30 @@
-//! A contiguous span of keys, as tables and merges cover them.
+//! The key ranges that tables and merges cover.
 
 use std::ops::Bound;
 
-/// A contiguous span of keys: `start` included, up to `end`.
+/// A contiguous key range from `start` (inclusive) to `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span<'a> {
     /// The first key.
     pub start: &'a [u8],
-    /// The last key, or the first one beyond, or none.
+    /// The upper bound: inclusive, exclusive or unbounded.
     pub end: Bound<&'a [u8]>,
 }
 
 impl<'a> Span<'a> {
-    /// Every key there can be.
+    /// The entire key space.
     pub const ALL: Span<'static> = Span {
         start: b"",
         end: Bound::Unbounded,
     };
 
-    /// From `start` up to and without `end` (`None`: no end), as ranges are given everywhere else.
+    /// Creates the half-open span `start..end`, which is unbounded if `end` is `None`.
     pub fn between(start: &'a [u8], end: Option<&'a [u8]>) -> Self {
         let end = end.map_or(Bound::Unbounded, Bound::Excluded);
         Self { start, end }
     }
 
-    /// Whether the span holds no key.
+    /// Whether the span contains no keys.
     pub fn is_empty(&self) -> bool {
         self.ends_before(self.start)
     }
@@ -39,34 +39,33 @@ impl<'a> Span<'a> {
         }
     }
 
-    /// Whether the span holds `key`.
     #[inline]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start <= key && !self.ends_before(key)
     }
 
-    /// Whether the two share a key.
+    /// Whether the two spans have a key in common.
     pub fn overlaps(&self, other: Span<'_>) -> bool {
         !self.ends_before(other.start) && !other.ends_before(self.start)
     }
 
-    /// The smallest span that holds both.
+    /// Returns the smallest span that contains both spans.
     #[must_use]
     pub fn join(self, other: Self) -> Self {
         Self {
             start: self.start.min(other.start),
-            end: later_end(self.end, other.end),
+            end: max_end(self.end, other.end),
         }
     }
 
-    /// Joins many; `None` if there are none.
+    /// Returns the smallest span that contains all `spans`, or `None` if there are none.
     pub fn join_all(spans: impl IntoIterator<Item = Self>) -> Option<Self> {
         spans.into_iter().reduce(Self::join)
     }
 }
 
-/// The one of two ends that lies further on.
-fn later_end<'a>(a: Bound<&'a [u8]>, b: Bound<&'a [u8]>) -> Bound<&'a [u8]> {
+/// Returns the greater of two upper bounds.
+fn max_end<'a>(a: Bound<&'a [u8]>, b: Bound<&'a [u8]>) -> Bound<&'a [u8]> {
     let rank = |end| match end {
         Bound::Included(key) => Some((key, 1)),
         Bound::Excluded(key) => Some((key, 0)),

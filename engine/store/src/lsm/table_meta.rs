@@ -1,25 +1,25 @@
-//! What the tree knows of a table without opening it.
+//! Table metadata that is available without opening the table.
 
 use std::ops::Bound;
 
 use super::span::Span;
-use crate::record::SEQ_MAX;
+use crate::record::MAX_SEQ;
 use crate::storage::Object;
 use crate::{Error, Result};
 
 /// A summary of the deadlines of a table's records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Deadlines {
-    /// Records that have one.
+    /// The number of records with a deadline.
     pub count: u64,
-    /// The earliest; 0 when there is none.
+    /// The earliest deadline; 0 if there is none.
     pub min_ms: u64,
-    /// The latest; 0 when there is none.
+    /// The latest deadline; 0 if there is none.
     pub max_ms: u64,
 }
 
 impl Deadlines {
-    /// An estimate of how many have passed at `now_ms`, as if they were spread evenly.
+    /// Estimates the number of records expired at `now_ms`, assuming uniformly distributed deadlines.
     pub fn expired(&self, now_ms: u64) -> u64 {
         if self.count == 0 || now_ms < self.min_ms {
             return 0;
@@ -27,60 +27,60 @@ impl Deadlines {
         if now_ms >= self.max_ms {
             return self.count;
         }
-        let share = u128::from(now_ms - self.min_ms) * u128::from(self.count)
+        let estimate = u128::from(now_ms - self.min_ms) * u128::from(self.count)
             / u128::from(self.max_ms - self.min_ms);
-        u64::try_from(share).unwrap_or(self.count)
+        u64::try_from(estimate).unwrap_or(self.count)
     }
 }
 
-/// How much of a file of large values a table refers to.
+/// A table's references to one values file, as a byte total.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValuesRef {
     /// The file's object id.
     pub id: u64,
-    /// Bytes of it that the table's records refer to.
+    /// The bytes in the file that the table's records reference.
     pub bytes: u64,
 }
 
-/// A file of large values.
+/// The id and size of a values file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValuesFile {
-    /// Its object id; from the same counter as tables.
+    /// The file's object id, from the same counter as table ids.
     pub id: u64,
-    /// Bytes of values in it, counted as [`ValuesRef::bytes`] counts them.
+    /// The total stored size of the file's values, counted like [`ValuesRef::bytes`].
     pub bytes: u64,
 }
 
-/// What is known of a table without opening it.
+/// A table's size, key range and statistics, as stored in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableMeta {
-    /// Its object id.
+    /// The table's object id.
     pub id: u64,
-    /// Its length in bytes.
+    /// The size of the table's file.
     pub bytes: u64,
-    /// The smallest key of its records and the smallest start of its range deletes.
+    /// The lower key bound: the smallest record key or range delete start.
     pub smallest: Box<[u8]>,
-    /// The largest key of its records (included), or the furthest end of its range deletes (excluded, or
-    /// unbounded), whichever lies further on.
+    /// The upper key bound: the greater of the largest record key (inclusive) and the largest range delete end (exclusive
+    /// or unbounded).
     pub largest: Bound<Box<[u8]>>,
-    /// The smallest sequence number in it, range deletes included.
+    /// The smallest sequence number, including those of range deletes.
     pub smallest_seq: u64,
-    /// The largest sequence number in it, range deletes included.
+    /// The largest sequence number, including those of range deletes.
     pub largest_seq: u64,
-    /// Records in it, tombstones included, range deletes not.
+    /// The number of records, including tombstones but not range deletes.
     pub entries: u64,
-    /// Tombstones among them.
+    /// The number of tombstones.
     pub deletes: u64,
-    /// Range deletes in it.
+    /// The number of range deletes.
     pub range_deletes: u64,
-    /// Its records' deadlines.
+    /// A summary of the records' deadlines.
     pub deadlines: Deadlines,
-    /// The files of large values it refers to, by id.
+    /// The values files that the table references, sorted by id.
     pub values: Vec<ValuesRef>,
 }
 
 impl TableMeta {
-    /// The keys that the table may hold or delete.
+    /// Returns the key range that the table's records and range deletes cover.
     #[inline]
     pub fn span(&self) -> Span<'_> {
         Span {
@@ -93,11 +93,11 @@ impl TableMeta {
         }
     }
 
-    /// Whether its fields are consistent.
+    /// Checks that the fields are consistent with each other.
     pub(crate) fn check(&self) -> Result<()> {
-        let complaint = if self.span().is_empty() {
+        let detail = if self.span().is_empty() {
             "invalid key range"
-        } else if self.smallest_seq > self.largest_seq || self.largest_seq > SEQ_MAX {
+        } else if self.smallest_seq > self.largest_seq || self.largest_seq > MAX_SEQ {
             "invalid sequence number range"
         } else if self.deletes > self.entries || self.deadlines.count > self.entries {
             "more tombstones or TTLs than records"
@@ -110,7 +110,7 @@ impl TableMeta {
         } else {
             return Ok(());
         };
-        Err(Error::corrupt("checking SSTable metadata", complaint).on(Object::Table(self.id)))
+        Err(Error::corrupt("checking SSTable metadata", detail).on(Object::Table(self.id)))
     }
 }
 

@@ -1,25 +1,25 @@
-//! Records the steps of a read, so that it can be explained.
+//! Traces the filter checks and block reads of a lookup, so that it can be explained.
 //!
-//! A read takes a tracer by type: with `()` every event compiles to nothing, so tracing costs nothing unless it is
-//! used. A tracer must not influence the read.
+//! Reads are generic over the tracer: with `()` every event compiles away, so unused tracing is free. A tracer must not
+//! affect the read.
 
 use crate::storage::MaybeSend;
 
-/// What a block holds.
+/// The type of an SSTable block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BlockKind {
-    /// Records.
+    /// A block of records.
     Data,
-    /// Separators between data blocks.
+    /// A block of separators between data blocks.
     Index,
-    /// A piece of the bloom filter.
+    /// A partition of the Bloom filter.
     Filter,
 }
 
-/// Where a block was found.
+/// The location from which a block was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BlockSource {
-    /// Kept in memory by the open table.
+    /// Pinned in memory by the open table.
     Pinned,
     /// In the block cache.
     Cache,
@@ -27,32 +27,32 @@ pub enum BlockSource {
     Storage,
 }
 
-/// One block that a read used.
+/// A trace event for one block access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockRead {
-    /// The table.
+    /// The table's id.
     pub table: u64,
-    /// What the block holds.
+    /// The block's type.
     pub kind: BlockKind,
-    /// Where it lies in the table.
+    /// The block's offset in the file.
     pub offset: u64,
-    /// Bytes it takes there.
+    /// The block's stored size.
     pub bytes: u32,
-    /// Where it was found.
+    /// The location from which the block was read.
     pub source: BlockSource,
 }
 
-/// Gets the events of a read. Every method does nothing unless implemented.
+/// Receives the events of a read. All methods default to no-ops.
 pub trait Trace: MaybeSend {
-    /// A table's filter was asked about the key: it `may_hold` it or surely does not.
+    /// Called after a table's filter was checked. If `may_contain` is false, the key is definitely absent.
     #[inline(always)]
-    fn filter_asked(&mut self, table: u64, may_hold: bool) {
-        let _ = (table, may_hold);
+    fn on_filter_check(&mut self, table: u64, may_contain: bool) {
+        let _ = (table, may_contain);
     }
 
-    /// A block was read.
+    /// Called for each block that the read uses.
     #[inline(always)]
-    fn block_read(&mut self, read: BlockRead) {
+    fn on_block_read(&mut self, read: BlockRead) {
         let _ = read;
     }
 }

@@ -1,4 +1,4 @@
-//! Files of large values, separated so that compaction moves short references instead.
+//! Values files, which store large values separately so that compaction moves only short references.
 //!
 //! ```text
 //! values file = header | value (each) | footer
@@ -10,20 +10,22 @@
 //!        | crc u32 of the bytes before it | magic "TRLVALUE"
 //! ```
 //!
-//! The record in a table holds a reference: file id, offset, stored length (from the crc to the end of the
-//! body) and length of the value, each a varint. So one read fetches a value, and its size is known without
-//! any. A values file is whole and synced before a table that refers to it is.
+//! The record in a table holds a reference of four varints: file id, offset, stored length (from the CRC to the end of the
+//! body) and value length. A value is thus fetched with one read, and its size is known without reading it. A values file
+//! is complete and synced before any table that references it.
 //!
-//! A values file is stored as an `Object::Table`, with an id from the same counter as SSTables, so storage backends
-//! need not distinguish the two. The magic number does.
+//! A values file is stored as an `Object::Table`, with an id from the same counter as SSTables, so storage backends need
+//! not distinguish the two. They differ in their magic numbers.
 
 use bytes::Bytes;
 
-use super::sstable::Damage;
-use super::sstable::frame::{Compression, Packer, STORED_LZ4, STORED_PLAIN, checksum, decompress};
+use super::sstable::FormatError;
+use super::sstable::frame::{
+    Compression, Compressor, STORED_LZ4, STORED_PLAIN, checksum, decompress,
+};
 use crate::codec::{Decoder, put_varint};
 use crate::crc32;
-use crate::record::VALUE_BYTES_MAX;
+use crate::record::MAX_VALUE_BYTES;
 use crate::storage::{Durability, MaybeSend, Object, Reader, Writer};
 use crate::{Error, ErrorKind, Result};
 
@@ -31,53 +33,54 @@ const MAGIC: &[u8; 8] = b"TRLVALUE";
 const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 24;
 const FOOTER_BYTES: usize = 40;
-const VALUE_HEAD_BYTES: usize = 9;
-const READING: &str = "reading a value";
-const WRITING: &str = "writing a value";
-const OPENING: &str = "opening a values file";
-const VERIFYING: &str = "verifying a values file";
+const VALUE_HEADER_BYTES: usize = 9;
+const READ_CONTEXT: &str = "reading a value";
+const WRITE_CONTEXT: &str = "writing a value";
+const OPEN_CONTEXT: &str = "opening a values file";
+const VERIFY_CONTEXT: &str = "verifying a values file";
 
-/// Where a value lies: what a [`Kind::PutSeparated`](crate::record::Kind::PutSeparated) record holds as its value.
+/// The location of a separated value, stored as the value of a [`Kind::PutSeparated`](crate::record::Kind::PutSeparated)
+/// record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ValueRef {
-    /// The values file.
+    /// The values file's id.
     pub file: u64,
-    /// Where the stored value begins in it.
+    /// The offset of the stored value in the file.
     pub offset: u64,
-    /// Bytes it takes in the file.
+    /// The stored size, including the value's header.
     pub stored_len: u64,
-    /// Length of the value.
+    /// The value's uncompressed length.
     pub len: u64,
 }
 
 impl ValueRef {
-    /// Appends the reference as a record holds it.
+    /// Appends the encoded reference to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         for number in [self.file, self.offset, self.stored_len, self.len] {
             put_varint(out, number);
         }
     }
 
-    /// The reference that a record of table `table` holds.
+    /// Decodes a reference from a record of `table`, which an error will name.
     pub fn decode_in(bytes: &[u8], table: u64) -> Result<Self> {
         Self::decode(bytes)
-            .map_err(|damage| Error::corrupt(READING, damage.0).on(Object::Table(table)))
+            .map_err(|error| Error::corrupt(READ_CONTEXT, error.0).on(Object::Table(table)))
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Damage> {
-        Self::try_decode(bytes).ok_or(Damage("malformed value reference"))
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        Self::try_decode(bytes).ok_or(FormatError("malformed value reference"))
     }
 
     fn try_decode(bytes: &[u8]) -> Option<Self> {
         let mut decoder = Decoder::new(bytes);
         let (file, offset) = (decoder.varint()?, decoder.varint()?);
         let (stored_len, len) = (decoder.varint()?, decoder.varint()?);
-        let sane = decoder.is_empty()
-            && len <= VALUE_BYTES_MAX as u64
-            && stored_len <= (VALUE_BYTES_MAX + VALUE_HEAD_BYTES) as u64
-            && stored_len >= VALUE_HEAD_BYTES as u64
+        let is_valid = decoder.is_empty()
+            && len <= MAX_VALUE_BYTES as u64
+            && stored_len <= (MAX_VALUE_BYTES + VALUE_HEADER_BYTES) as u64
+            && stored_len >= VALUE_HEADER_BYTES as u64
             && offset.checked_add(stored_len).is_some();
-        sane.then_some(Self {
+        is_valid.then_some(Self {
             file,
             offset,
             stored_len,
@@ -90,14 +93,14 @@ impl ValueRef {
 pub struct ValuesWriter<W> {
     writer: W,
     id: u64,
-    packer: Packer,
+    compressor: Compressor,
     offset: u64,
     count: u64,
     bytes: u64,
 }
 
 impl<W: Writer> ValuesWriter<W> {
-    /// Begins values file `id` in an empty object.
+    /// Creates a writer for values file `id` and writes the header. The object behind `writer` must be empty.
     pub fn new(mut writer: W, id: u64, compression: Compression) -> Result<Self> {
         let mut header = Vec::with_capacity(HEADER_BYTES);
         header.extend_from_slice(MAGIC);
@@ -109,7 +112,7 @@ impl<W: Writer> ValuesWriter<W> {
         Ok(Self {
             writer,
             id,
-            packer: Packer::new(compression),
+            compressor: Compressor::new(compression),
             offset,
             count: 0,
             bytes: 0,
@@ -118,20 +121,20 @@ impl<W: Writer> ValuesWriter<W> {
 
     /// Appends a value and returns its reference.
     pub fn add(&mut self, value: &[u8]) -> Result<ValueRef> {
-        if value.len() > VALUE_BYTES_MAX {
-            let error = Error::new(ErrorKind::Invalid, WRITING, "value too large");
+        if value.len() > MAX_VALUE_BYTES {
+            let error = Error::new(ErrorKind::Invalid, WRITE_CONTEXT, "value too large");
             return Err(error.on(Object::Table(self.id)));
         }
-        let (body, compression) = match self.packer.pack(value, VALUE_BYTES_MAX) {
-            Some(packed) => (packed.as_slice(), STORED_LZ4),
+        let (body, compression) = match self.compressor.compress(value, MAX_VALUE_BYTES) {
+            Some(compressed) => (compressed.as_slice(), STORED_LZ4),
             None => (value, STORED_PLAIN),
         };
         let crc = checksum(body, compression, self.id, self.offset);
-        let mut head = [0; VALUE_HEAD_BYTES];
-        head[..4].copy_from_slice(&crc.to_le_bytes());
-        head[4] = compression;
-        head[5..].copy_from_slice(&(body.len() as u32).to_le_bytes());
-        self.writer.append(&head)?;
+        let mut header = [0; VALUE_HEADER_BYTES];
+        header[..4].copy_from_slice(&crc.to_le_bytes());
+        header[4] = compression;
+        header[5..].copy_from_slice(&(body.len() as u32).to_le_bytes());
+        self.writer.append(&header)?;
         let end = self.writer.append(body)?;
         let reference = ValueRef {
             file: self.id,
@@ -150,13 +153,13 @@ impl<W: Writer> ValuesWriter<W> {
         self.offset
     }
 
-    /// Bytes that the values added so far take up: what [`ValueRef::stored_len`] adds up to.
+    /// Returns the stored size of the values added so far: the sum of their [`ValueRef::stored_len`].
     pub fn stored_bytes(&self) -> u64 {
         self.offset - HEADER_BYTES as u64
     }
 
-    /// Ready when what was appended so far has been handed to the host.
-    pub fn settle_written(&self) -> impl Future<Output = Result<()>> + MaybeSend + use<W> {
+    /// Waits until the data appended so far has been written to the host.
+    pub fn await_written(&self) -> impl Future<Output = Result<()>> + MaybeSend + use<W> {
         self.writer.settle(self.offset, Durability::Written)
     }
 
@@ -190,12 +193,12 @@ impl<R: Reader> ValuesReader<R> {
     pub async fn open(reader: R, id: u64) -> Result<Self> {
         let file_bytes = reader.len();
         if file_bytes < (HEADER_BYTES + FOOTER_BYTES) as u64 {
-            return Err(corrupt(OPENING, "file too short", id, 0));
+            return Err(corrupt(OPEN_CONTEXT, "file too short", id, 0));
         }
-        let header = read(&reader, id, OPENING, 0, HEADER_BYTES as u32).await?;
+        let header = read(&reader, id, OPEN_CONTEXT, 0, HEADER_BYTES as u32).await?;
         check_header(&header, id)?;
         let at = file_bytes - FOOTER_BYTES as u64;
-        let footer = read(&reader, id, OPENING, at, FOOTER_BYTES as u32).await?;
+        let footer = read(&reader, id, OPEN_CONTEXT, at, FOOTER_BYTES as u32).await?;
         let (count, bytes) = check_footer(&footer, id, at)?;
         Ok(Self {
             reader,
@@ -205,7 +208,7 @@ impl<R: Reader> ValuesReader<R> {
         })
     }
 
-    /// The file's number.
+    /// Returns the file's object id.
     pub fn id(&self) -> u64 {
         self.id
     }
@@ -215,12 +218,12 @@ impl<R: Reader> ValuesReader<R> {
         self.count
     }
 
-    /// Bytes of the file.
+    /// Returns the file's size.
     pub fn file_bytes(&self) -> u64 {
         self.reader.len()
     }
 
-    /// The value that a reference points to, after comparing its checksum.
+    /// Reads the referenced value and verifies its checksum.
     pub async fn get(&self, reference: &ValueRef) -> Result<Bytes> {
         match self.get_now(reference) {
             Some(value) => value,
@@ -234,7 +237,7 @@ impl<R: Reader> ValuesReader<R> {
         }
     }
 
-    /// [`Self::get`] without waiting: `None` if that would take reading from a disk.
+    /// A non-blocking [`Self::get`]. Returns `None` if the value would have to be read from disk.
     pub fn get_now(&self, reference: &ValueRef) -> Option<Result<Bytes>> {
         let len = match self.check(reference) {
             Ok(len) => len,
@@ -249,12 +252,12 @@ impl<R: Reader> ValuesReader<R> {
     fn check(&self, reference: &ValueRef) -> Result<u32> {
         let end = reference.offset.checked_add(reference.stored_len);
         let data_end = self.reader.len() - FOOTER_BYTES as u64;
-        let inside =
+        let in_bounds =
             reference.offset >= HEADER_BYTES as u64 && end.is_some_and(|end| end <= data_end);
         match u32::try_from(reference.stored_len) {
-            Ok(len) if inside && reference.file == self.id => Ok(len),
+            Ok(len) if in_bounds && reference.file == self.id => Ok(len),
             _ => Err(corrupt(
-                READING,
+                READ_CONTEXT,
                 "value reference out of bounds",
                 self.id,
                 reference.offset,
@@ -265,19 +268,20 @@ impl<R: Reader> ValuesReader<R> {
     fn open_value(&self, reference: &ValueRef, stored: &Bytes) -> Result<Bytes> {
         let value = open_stored(stored, self.id, reference.offset);
         let value = value.and_then(|value| {
-            let same = value.len() as u64 == reference.len;
-            same.then_some(value)
-                .ok_or(Damage("value length does not match its reference"))
+            let len_matches = value.len() as u64 == reference.len;
+            len_matches
+                .then_some(value)
+                .ok_or(FormatError("value length does not match its reference"))
         });
-        value.map_err(|damage| corrupt(READING, damage.0, self.id, reference.offset))
+        value.map_err(|error| corrupt(READ_CONTEXT, error.0, self.id, reference.offset))
     }
 
-    /// Reads the whole file and checks every value, the footer's counts and that nothing lies between. Returns all
-    /// problems found.
+    /// Reads the whole file, and checks every value, the footer's counts, and that there are no gaps. Returns all errors
+    /// found.
     pub async fn verify(&self) -> Vec<Error> {
-        let mut problems = Vec::new();
+        let mut errors = Vec::new();
         if let Err(error) = Self::open(self.reader.clone(), self.id).await {
-            problems.push(error);
+            errors.push(error);
         }
         let data_end = self.reader.len() - FOOTER_BYTES as u64;
         let (mut at, mut count, mut bytes) = (HEADER_BYTES as u64, 0, 0);
@@ -286,82 +290,82 @@ impl<R: Reader> ValuesReader<R> {
                 Ok((end, len)) => {
                     at = end;
                     count += 1;
-                    // A value that is wrong has been reported; its length is unknown.
+                    // A corrupt value is reported, and its length is unknown.
                     bytes += len.unwrap_or_else(|error| {
-                        problems.push(error);
+                        errors.push(error);
                         0
                     });
                 }
                 Err(error) => {
-                    problems.push(error);
-                    return problems;
+                    errors.push(error);
+                    return errors;
                 }
             }
         }
-        if problems.is_empty() && (count, bytes) != (self.count, self.bytes) {
+        if errors.is_empty() && (count, bytes) != (self.count, self.bytes) {
             let detail = format!(
                 "footer lists {} values ({} bytes), found {count} ({bytes} bytes)",
                 self.count, self.bytes
             );
-            problems.push(corrupt(VERIFYING, &detail, self.id, data_end));
+            errors.push(corrupt(VERIFY_CONTEXT, &detail, self.id, data_end));
         }
-        problems
+        errors
     }
 
-    /// Where the value at `at` ends and its length, or what is wrong with it; an error if what follows it
-    /// cannot be found.
+    /// Verifies the value at offset `at`. Returns its end offset, with its length or its error. Fails if the next value
+    /// cannot be located.
     async fn verify_value(&self, at: u64, data_end: u64) -> Result<(u64, Result<u64>)> {
-        let room = data_end - at;
-        if room < VALUE_HEAD_BYTES as u64 {
-            return Err(corrupt(VERIFYING, "trailing bytes", self.id, at));
+        let remaining = data_end - at;
+        if remaining < VALUE_HEADER_BYTES as u64 {
+            return Err(corrupt(VERIFY_CONTEXT, "trailing bytes", self.id, at));
         }
-        let head = read(
+        let header = read(
             &self.reader,
             self.id,
-            VERIFYING,
+            VERIFY_CONTEXT,
             at,
-            VALUE_HEAD_BYTES as u32,
+            VALUE_HEADER_BYTES as u32,
         )
         .await?;
-        let body_len = Decoder::new(&head[5..]).u32().map_or(u64::MAX, u64::from);
-        let stored_len = body_len.saturating_add(VALUE_HEAD_BYTES as u64);
+        let body_len = Decoder::new(&header[5..]).u32().map_or(u64::MAX, u64::from);
+        let stored_len = body_len.saturating_add(VALUE_HEADER_BYTES as u64);
         let len = u32::try_from(stored_len)
             .ok()
-            .filter(|_| stored_len <= room);
+            .filter(|_| stored_len <= remaining);
         let Some(len) = len else {
             return Err(corrupt(
-                VERIFYING,
+                VERIFY_CONTEXT,
                 "value extends past the end of the file",
                 self.id,
                 at,
             ));
         };
-        let stored = read(&self.reader, self.id, VERIFYING, at, len).await;
+        let stored = read(&self.reader, self.id, VERIFY_CONTEXT, at, len).await;
         let value = stored.and_then(|stored| {
             open_stored(&stored, self.id, at)
                 .map(|value| value.len() as u64)
-                .map_err(|damage| corrupt(VERIFYING, damage.0, self.id, at))
+                .map_err(|error| corrupt(VERIFY_CONTEXT, error.0, self.id, at))
         });
         Ok((at + stored_len, value))
     }
 }
 
-/// Checks and decompresses a stored value.
-fn open_stored(stored: &Bytes, id: u64, offset: u64) -> Result<Bytes, Damage> {
-    let mut head = Decoder::new(stored);
-    let parts = (|| Some((head.u32()?, head.u8()?, head.u32()?)))();
-    let (crc, compression, len) = parts.ok_or(Damage("truncated value header"))?;
-    let body = head.rest();
+/// Verifies and decompresses a stored value.
+fn open_stored(stored: &Bytes, id: u64, offset: u64) -> Result<Bytes, FormatError> {
+    let mut header = Decoder::new(stored);
+    let parts = (|| Some((header.u32()?, header.u8()?, header.u32()?)))();
+    let (crc, compression, len) = parts.ok_or(FormatError("truncated value header"))?;
+    let body = header.rest();
     if body.len() != len as usize {
-        return Err(Damage("value length does not match its header"));
+        return Err(FormatError("value length does not match its header"));
     }
     if checksum(body, compression, id, offset) != crc {
-        return Err(Damage("checksum mismatch"));
+        return Err(FormatError("checksum mismatch"));
     }
     match compression {
-        STORED_PLAIN => Ok(stored.slice(VALUE_HEAD_BYTES..)),
-        STORED_LZ4 => decompress(body, VALUE_BYTES_MAX),
-        _ => Err(Damage("unknown compression")),
+        STORED_PLAIN => Ok(stored.slice(VALUE_HEADER_BYTES..)),
+        STORED_LZ4 => decompress(body, MAX_VALUE_BYTES),
+        _ => Err(FormatError("unknown compression")),
     }
 }
 
@@ -369,31 +373,31 @@ fn check_header(header: &[u8], id: u64) -> Result<()> {
     let (fields, crc) = header.split_at(HEADER_BYTES - 4);
     if !fields.starts_with(MAGIC) {
         return Err(corrupt(
-            OPENING,
+            OPEN_CONTEXT,
             "not a values file: bad magic number",
             id,
             0,
         ));
     }
     if crc32::hash(fields).to_le_bytes() != crc {
-        return Err(corrupt(OPENING, "header checksum mismatch", id, 0));
+        return Err(corrupt(OPEN_CONTEXT, "header checksum mismatch", id, 0));
     }
     let mut decoder = Decoder::new(&fields[8..]);
     check_version(decoder.u32(), id)?;
     if decoder.u64() != Some(id) {
-        return Err(corrupt(OPENING, "wrong file ID in header", id, 0));
+        return Err(corrupt(OPEN_CONTEXT, "wrong file ID in header", id, 0));
     }
     Ok(())
 }
 
-/// Number and bytes of the values.
+/// Validates the footer, and returns the number and total size of the values.
 fn check_footer(footer: &[u8], id: u64, at: u64) -> Result<(u64, u64)> {
-    let (fields, ending) = footer.split_at(FOOTER_BYTES - 12);
-    if !ending.ends_with(MAGIC) {
-        return Err(corrupt(OPENING, "truncated file: no footer", id, at));
+    let (fields, suffix) = footer.split_at(FOOTER_BYTES - 12);
+    if !suffix.ends_with(MAGIC) {
+        return Err(corrupt(OPEN_CONTEXT, "truncated file: no footer", id, at));
     }
-    if crc32::hash(fields).to_le_bytes() != ending[..4] {
-        return Err(corrupt(OPENING, "footer checksum mismatch", id, at));
+    if crc32::hash(fields).to_le_bytes() != suffix[..4] {
+        return Err(corrupt(OPEN_CONTEXT, "footer checksum mismatch", id, at));
     }
     let mut decoder = Decoder::new(fields);
     let counts = decoder.u64().zip(decoder.u64());
@@ -401,7 +405,7 @@ fn check_footer(footer: &[u8], id: u64, at: u64) -> Result<(u64, u64)> {
     check_version(decoder.u32(), id)?;
     counts
         .filter(|_| file == Some(id))
-        .ok_or_else(|| corrupt(OPENING, "wrong file ID in footer", id, at))
+        .ok_or_else(|| corrupt(OPEN_CONTEXT, "wrong file ID in footer", id, at))
 }
 
 fn check_version(version: Option<u32>, id: u64) -> Result<()> {
@@ -410,14 +414,14 @@ fn check_version(version: Option<u32>, id: u64) -> Result<()> {
         Some(version) if version > VERSION => {
             let detail =
                 format!("unsupported format version {version} (supported: up to {VERSION})");
-            Err(Error::new(ErrorKind::Newer, OPENING, detail).on(Object::Table(id)))
+            Err(Error::new(ErrorKind::Newer, OPEN_CONTEXT, detail).on(Object::Table(id)))
         }
-        _ => Err(corrupt(OPENING, "invalid format version", id, 8)),
+        _ => Err(corrupt(OPEN_CONTEXT, "invalid format version", id, 8)),
     }
 }
 
-fn corrupt(doing: &'static str, detail: &str, id: u64, offset: u64) -> Error {
-    Error::corrupt(doing, detail)
+fn corrupt(operation: &'static str, detail: &str, id: u64, offset: u64) -> Error {
+    Error::corrupt(operation, detail)
         .on(Object::Table(id))
         .at(offset)
 }
@@ -425,14 +429,14 @@ fn corrupt(doing: &'static str, detail: &str, id: u64, offset: u64) -> Error {
 async fn read<R: Reader>(
     reader: &R,
     id: u64,
-    doing: &'static str,
+    operation: &'static str,
     offset: u64,
     len: u32,
 ) -> Result<Bytes> {
     let bytes = reader.read_at(offset, len).await;
     let bytes = bytes.map_err(|error| error.on(Object::Table(id)).at(offset))?;
     if bytes.len() != len as usize {
-        return Err(corrupt(doing, "short read", id, offset));
+        return Err(corrupt(operation, "short read", id, offset));
     }
     Ok(bytes)
 }
@@ -444,7 +448,7 @@ mod tests {
     use futures_lite::future::block_on;
     use proptest::prelude::*;
 
-    fn written(values: &[Vec<u8>], compression: Compression) -> (Vec<u8>, Vec<ValueRef>) {
+    fn write_file(values: &[Vec<u8>], compression: Compression) -> (Vec<u8>, Vec<ValueRef>) {
         let file = MemWriter::default();
         let mut writer = ValuesWriter::new(file.clone(), 7, compression).unwrap();
         let references = values
@@ -462,12 +466,12 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn values_come_back(
+        fn values_round_trip(
             values in prop::collection::vec(prop::collection::vec(0u8..5, 0..3000), 0..8),
-            packed: bool,
+            compressed: bool,
         ) {
-            let compression = if packed { Compression::Lz4 } else { Compression::None };
-            let (bytes, references) = written(&values, compression);
+            let compression = if compressed { Compression::Lz4 } else { Compression::None };
+            let (bytes, references) = write_file(&values, compression);
             let reader = open(&bytes).unwrap();
             prop_assert_eq!(reader.count(), values.len() as u64);
             for (value, reference) in values.iter().zip(&references) {
@@ -483,7 +487,7 @@ mod tests {
         fn a_reference_is_never_followed_out_of_its_file(
             file in 6u64..8, offset in 0u64..200, stored_len in 0u64..200, len in 0u64..100,
         ) {
-            let (bytes, references) = written(&[b"abc".to_vec(), vec![1; 50]], Compression::None);
+            let (bytes, references) = write_file(&[b"abc".to_vec(), vec![1; 50]], Compression::None);
             let reader = open(&bytes).unwrap();
             let reference = ValueRef { file, offset, stored_len, len };
             let found = block_on(reader.get(&reference));
@@ -495,7 +499,7 @@ mod tests {
     fn every_flipped_bit_is_reported_and_never_served() {
         let values = [b"first".to_vec(), vec![9; 300], vec![]];
         for compression in [Compression::None, Compression::Lz4] {
-            let (bytes, references) = written(&values, compression);
+            let (bytes, references) = write_file(&values, compression);
             for bit in 0..bytes.len() * 8 {
                 let mut bytes = bytes.clone();
                 bytes[bit / 8] ^= 1 << (bit % 8);
@@ -511,16 +515,16 @@ mod tests {
     }
 
     #[test]
-    fn a_file_cut_short_does_not_open() {
-        let (bytes, _) = written(&[b"value".to_vec()], Compression::None);
+    fn a_truncated_file_fails_to_open() {
+        let (bytes, _) = write_file(&[b"value".to_vec()], Compression::None);
         for len in 0..bytes.len() {
             assert_eq!(open(&bytes[..len]).unwrap_err().kind(), ErrorKind::Corrupt);
         }
     }
 
     #[test]
-    fn a_newer_file_is_named_as_such() {
-        let (mut bytes, _) = written(&[], Compression::None);
+    fn a_newer_format_version_is_reported() {
+        let (mut bytes, _) = write_file(&[], Compression::None);
         bytes[8] = 2;
         let crc = crc32::hash(&bytes[..20]);
         bytes[20..24].copy_from_slice(&crc.to_le_bytes());

@@ -8,7 +8,7 @@ use crate::{Error, ErrorKind, Result};
 
 /// A record that owns its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Owned {
+pub(crate) struct OwnedRecord {
     pub(crate) key: Vec<u8>,
     pub(crate) seq: u64,
     pub(crate) kind: Kind,
@@ -16,7 +16,7 @@ pub(crate) struct Owned {
     pub(crate) value: Vec<u8>,
 }
 
-impl Owned {
+impl OwnedRecord {
     pub(crate) fn new(key: &[u8], seq: u64, kind: Kind) -> Self {
         let value = if kind == Kind::Delete {
             Vec::new()
@@ -43,7 +43,7 @@ impl Owned {
     }
 }
 
-impl From<Record<'_>> for Owned {
+impl From<Record<'_>> for OwnedRecord {
     fn from(record: Record<'_>) -> Self {
         Self {
             key: record.key.into(),
@@ -56,19 +56,23 @@ impl From<Record<'_>> for Owned {
 }
 
 pub(crate) struct VecCursor {
-    records: Vec<Owned>,
+    records: Vec<OwnedRecord>,
     direction: Direction,
-    at: usize,
+    index: usize,
     moves: usize,
     seeks: usize,
     refill_every: usize,
     fail_at: Option<usize>,
-    waiting: bool,
+    needs_refill: bool,
 }
 
 impl VecCursor {
-    /// Sorts the records; returns `Refill` at each `refill_every`th move (0: never).
-    pub(crate) fn new(mut records: Vec<Owned>, direction: Direction, refill_every: usize) -> Self {
+    /// Creates a cursor over the sorted records, which returns `Refill` once every `refill_every` moves (0: never).
+    pub(crate) fn new(
+        mut records: Vec<OwnedRecord>,
+        direction: Direction,
+        refill_every: usize,
+    ) -> Self {
         records.sort_by(|a, b| (&a.key, Reverse(a.seq)).cmp(&(&b.key, Reverse(b.seq))));
         if direction == Direction::Backward {
             records.reverse();
@@ -76,12 +80,12 @@ impl VecCursor {
         Self {
             records,
             direction,
-            at: usize::MAX,
+            index: usize::MAX,
             moves: 0,
             seeks: 0,
             refill_every,
             fail_at: None,
-            waiting: false,
+            needs_refill: false,
         }
     }
 
@@ -95,20 +99,20 @@ impl VecCursor {
     }
 
     fn position(&self) -> Position {
-        if self.at < self.records.len() {
+        if self.index < self.records.len() {
             Position::Record
         } else {
             Position::End
         }
     }
 
-    fn moved(&mut self) -> Result<Position> {
+    fn finish_move(&mut self) -> Result<Position> {
         self.moves += 1;
         if self.fail_at == Some(self.moves) {
             return Err(Error::new(ErrorKind::Failed, "moving", "as the test asked"));
         }
-        self.waiting = self.refill_every > 0 && self.moves.is_multiple_of(self.refill_every);
-        Ok(if self.waiting {
+        self.needs_refill = self.refill_every > 0 && self.moves.is_multiple_of(self.refill_every);
+        Ok(if self.needs_refill {
             Position::Refill
         } else {
             self.position()
@@ -119,43 +123,43 @@ impl VecCursor {
 impl Cursor for VecCursor {
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position> {
         self.seeks += 1;
-        self.at = match (key, self.direction) {
+        self.index = match (key, self.direction) {
             (None, _) => 0,
             (Some(key), Direction::Forward) => self.records.partition_point(|r| &*r.key < key),
             (Some(key), Direction::Backward) => self.records.partition_point(|r| &*r.key >= key),
         };
-        self.moved()
+        self.finish_move()
     }
 
     fn step(&mut self) -> Result<Position> {
         assert!(
-            !self.waiting && self.position() == Position::Record,
-            "stepped from nowhere"
+            !self.needs_refill && self.position() == Position::Record,
+            "stepped while not on a record"
         );
-        self.at += 1;
-        self.moved()
+        self.index += 1;
+        self.finish_move()
     }
 
     async fn refill(&mut self) -> Result<Position> {
-        assert!(self.waiting, "refilled without need");
-        self.waiting = false;
+        assert!(self.needs_refill, "refill called without a pending move");
+        self.needs_refill = false;
         Ok(self.position())
     }
 
     fn record(&self) -> Record<'_> {
-        assert!(!self.waiting, "read before refilling");
-        self.records[self.at].record()
+        assert!(!self.needs_refill, "read before refilling");
+        self.records[self.index].record()
     }
 }
 
-/// Reads a cursor to its end, from the start or from a key.
-pub(crate) fn walk<C: Cursor>(cursor: &mut C, from: Option<&[u8]>) -> Vec<Owned> {
-    let mut seen = Vec::new();
+/// Collects a cursor's records, from the start or from a key.
+pub(crate) fn scan_all<C: Cursor>(cursor: &mut C, from: Option<&[u8]>) -> Vec<OwnedRecord> {
+    let mut records = Vec::new();
     let mut position = cursor.seek(from).unwrap();
     loop {
         match position {
-            Position::Record => seen.push(cursor.record().into()),
-            Position::End => return seen,
+            Position::Record => records.push(cursor.record().into()),
+            Position::End => return records,
             Position::Refill => {
                 position = futures_lite::future::block_on(cursor.refill()).unwrap();
                 assert_ne!(position, Position::Refill);

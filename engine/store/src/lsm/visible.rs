@@ -1,67 +1,67 @@
-//! What a reader sees: of all versions of each key the newest visible one, if it is alive.
+//! Snapshot visibility: returns the newest visible version of each key, if that version is live.
 //!
-//! A version is visible when it is not newer than the reader. The newest visible version decides: the record is
-//! returned if that is not a tombstone, has not expired and is not hidden by a range delete. Going forward the record
-//! is returned where it lies; going backward the oldest version comes first, so the best one so far is kept in a buffer
-//! until the key changes. Nothing is allocated for a record once the buffers have grown.
+//! A version is visible if it is no newer than the reader's snapshot. The newest visible version is returned unless it is a
+//! tombstone, has expired or is covered by a range delete. A forward scan returns records in place. A backward scan meets
+//! the oldest version first, so it buffers the newest so far until the key changes. Once the buffers have grown, records
+//! cost no allocations.
 
 use super::cursor::{Cursor, Direction, Position};
 use super::range_deletes::RangeDeletes;
 use crate::Result;
 use crate::record::{Kind, Record};
 
-/// The reader's sequence number and clock, and the keys it reads.
+/// A reader's snapshot, time and key bounds.
 #[derive(Clone, Debug)]
-pub struct View {
-    /// Versions with a larger sequence number are not seen.
+pub struct ReadView {
+    /// The snapshot's sequence number; newer versions are invisible.
     pub seq: u64,
-    /// The reader's clock, for deadlines.
+    /// The time at which deadlines are evaluated.
     pub now_ms: u64,
-    /// The first key; `None` from the very first.
+    /// The inclusive lower bound, if any.
     pub start: Option<Box<[u8]>>,
-    /// The first key that is not wanted; `None` for all.
+    /// The exclusive upper bound, if any.
     pub end: Option<Box<[u8]>>,
     /// The range deletes of all sources of the cursor.
     pub deletes: RangeDeletes,
 }
 
-/// After so many skipped versions of one key, seeking to the next key is cheaper than stepping.
+/// The number of skipped versions of one key after which seeking to the next key is cheaper than stepping.
 const STEPS_BEFORE_SEEK: u32 = 16;
 
-/// Iterates over the live records of a [`View`], one for each key.
-pub struct Visible<C> {
+/// Iterates over the live records of a [`ReadView`], one per key.
+pub struct VisibleCursor<C> {
     cursor: C,
     direction: Direction,
-    view: View,
-    /// Where the next move begins.
+    view: ReadView,
+    /// The state of `cursor` before the next advance.
     state: State,
-    /// Forward: the key that is decided, in `kept.key`. Backward: the best version so far.
-    kept: Kept,
-    has_kept: bool,
-    /// Versions of the decided key that were skipped.
-    passed: u32,
-    /// Where the last key was among the range deletes.
+    /// Forward: only the key, of the last version that was resolved. Backward: the newest visible version so far.
+    saved: SavedRecord,
+    has_saved: bool,
+    /// The number of older versions of the saved key that were skipped.
+    skipped: u32,
+    /// The position of the previous key among the range deletes.
     hint: usize,
-    /// Whether the walk also stops at keys that are not alive.
-    pub stops_at_dead: bool,
+    /// Whether the scan also returns deleted and expired keys.
+    pub include_dead: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     /// The cursor has not been moved yet.
-    Fresh,
-    /// The cursor is on a record that is finished.
-    Done,
-    /// The cursor is on a record that was not examined (backward only).
-    Unseen,
-    /// The cursor waits for a refill.
-    Waiting,
+    Unpositioned,
+    /// The cursor is on a record that has been consumed.
+    Consumed,
+    /// The cursor is on a record that has not been examined yet (backward only).
+    Unexamined,
+    /// The cursor needs a refill.
+    NeedsRefill,
     /// There are no more records.
     End,
 }
 
-/// One record's bytes and numbers.
-struct Kept {
+/// A copy of a record, in reusable buffers.
+struct SavedRecord {
     key: Vec<u8>,
     value: Vec<u8>,
     seq: u64,
@@ -69,7 +69,7 @@ struct Kept {
     deadline_ms: u64,
 }
 
-impl Kept {
+impl SavedRecord {
     fn set(&mut self, record: Record<'_>) {
         self.key.clear();
         self.key.extend_from_slice(record.key);
@@ -89,55 +89,54 @@ impl Kept {
     }
 }
 
-impl<C: Cursor> Visible<C> {
-    /// A view through `cursor`, which walks in `direction`. Stands before the first record.
-    pub fn new(cursor: C, direction: Direction, view: View) -> Self {
+impl<C: Cursor> VisibleCursor<C> {
+    /// Wraps `cursor`, which moves in `direction`. Starts before the first record.
+    pub fn new(cursor: C, direction: Direction, view: ReadView) -> Self {
         Self {
             cursor,
             direction,
             view,
-            state: State::Fresh,
-            kept: Kept {
+            state: State::Unpositioned,
+            saved: SavedRecord {
                 key: Vec::new(),
                 value: Vec::new(),
                 seq: 0,
                 kind: Kind::Delete,
                 deadline_ms: 0,
             },
-            has_kept: false,
-            passed: 0,
+            has_saved: false,
+            skipped: 0,
             hint: 0,
-            stops_at_dead: false,
+            include_dead: false,
         }
     }
 
-    /// Moves to the next record, as far as that takes no waiting; await [`Visible::refill`] when it does. After `End`
-    /// it stays there.
+    /// Advances without blocking. If the result is `Refill`, await [`VisibleCursor::refill`]. `End` is final.
     #[inline]
     pub fn advance_now(&mut self) -> Result<Position> {
-        let moved = match self.state {
-            State::Fresh => self.first(),
-            State::Done => self.cursor.step(),
-            State::Unseen => Ok(Position::Record),
-            State::Waiting => return Ok(Position::Refill),
+        let result = match self.state {
+            State::Unpositioned => self.seek_to_start(),
+            State::Consumed => self.cursor.step(),
+            State::Unexamined => Ok(Position::Record),
+            State::NeedsRefill => return Ok(Position::Refill),
             State::End => return Ok(Position::End),
         };
-        self.proceed(moved)
+        self.find_visible(result)
     }
 
-    /// Fetches the bytes that the last advance needed and finishes it; never returns `Refill`. If the future is
-    /// dropped, call it again.
+    /// Loads the data that the last advance needed, and completes the advance; never returns `Refill`. If the future is
+    /// dropped, call `refill` again.
     pub async fn refill(&mut self) -> Result<Position> {
         loop {
-            let moved = self.cursor.refill().await;
-            match self.proceed(moved)? {
+            let result = self.cursor.refill().await;
+            match self.find_visible(result)? {
                 Position::Refill => continue,
                 position => return Ok(position),
             }
         }
     }
 
-    /// The next record, `None` past the last.
+    /// Advances and returns the next record, or `None` at the end.
     pub async fn next(&mut self) -> Result<Option<Record<'_>>> {
         let mut position = self.advance_now()?;
         if position == Position::Refill {
@@ -146,26 +145,26 @@ impl<C: Cursor> Visible<C> {
         Ok((position == Position::Record).then(|| self.record()))
     }
 
-    /// The record of the last advance. Only when that returned `Record` (panics otherwise: a bug).
+    /// Returns the current record. Valid only if the last advance returned `Record`; may panic otherwise.
     #[inline]
     pub fn record(&self) -> Record<'_> {
         match self.direction {
             Direction::Forward => self.cursor.record(),
-            Direction::Backward => self.kept.record(),
+            Direction::Backward => self.saved.record(),
         }
     }
 
-    /// Whether the record at which the walk has stopped is alive.
+    /// Whether the current record is live, rather than deleted or expired.
     pub fn is_alive(&mut self) -> bool {
         let record = match self.direction {
             Direction::Forward => self.cursor.record(),
-            Direction::Backward => self.kept.record(),
+            Direction::Backward => self.saved.record(),
         };
-        is_visible(&self.view, &mut self.hint, record)
+        is_live(&self.view, &mut self.hint, record)
     }
 
-    /// Narrows the view to the keys at or after `key` (backward: strictly before it) and moves before the first record
-    /// of that.
+    /// Narrows the view to the keys at or after `key` (backward: strictly before it), and restarts before the first of
+    /// them.
     pub fn seek(&mut self, key: &[u8]) {
         let view = &mut self.view;
         match self.direction {
@@ -177,29 +176,29 @@ impl<C: Cursor> Visible<C> {
             }
             _ => {}
         }
-        self.state = State::Fresh;
+        self.state = State::Unpositioned;
     }
 
-    fn first(&mut self) -> Result<Position> {
-        self.has_kept = false;
-        self.passed = 0;
+    fn seek_to_start(&mut self) -> Result<Position> {
+        self.has_saved = false;
+        self.skipped = 0;
         match self.direction {
             Direction::Forward => self.cursor.seek(self.view.start.as_deref()),
             Direction::Backward => self.cursor.seek(self.view.end.as_deref()),
         }
     }
 
-    /// Goes on from where the cursor has moved to, up to the next visible record. An error ends the scan: records after
-    /// it would follow a gap.
-    fn proceed(&mut self, moved: Result<Position>) -> Result<Position> {
-        let end = moved.and_then(|position| match self.direction {
+    /// Continues from the inner cursor's last move to the next visible record. An error ends the scan, because later
+    /// records would follow a gap.
+    fn find_visible(&mut self, result: Result<Position>) -> Result<Position> {
+        let outcome = result.and_then(|position| match self.direction {
             Direction::Forward => self.forward(position),
             Direction::Backward => self.backward(position),
         });
-        if end.is_err() {
+        if outcome.is_err() {
             self.state = State::End;
         }
-        end
+        outcome
     }
 
     fn forward(&mut self, mut position: Position) -> Result<Position> {
@@ -207,7 +206,7 @@ impl<C: Cursor> Visible<C> {
             match position {
                 Position::Record => {}
                 Position::Refill => {
-                    self.state = State::Waiting;
+                    self.state = State::NeedsRefill;
                     return Ok(Position::Refill);
                 }
                 Position::End => {
@@ -216,8 +215,8 @@ impl<C: Cursor> Visible<C> {
                 }
             }
             let record = self.cursor.record();
-            if self.has_kept && record.key == self.kept.key {
-                position = self.pass_version()?;
+            if self.has_saved && record.key == self.saved.key {
+                position = self.skip_version()?;
                 continue;
             }
             if self
@@ -230,12 +229,12 @@ impl<C: Cursor> Visible<C> {
                 return Ok(Position::End);
             }
             if record.seq <= self.view.seq {
-                self.kept.key.clear();
-                self.kept.key.extend_from_slice(record.key);
-                self.has_kept = true;
-                self.passed = 0;
-                if self.stops_at_dead || is_visible(&self.view, &mut self.hint, record) {
-                    self.state = State::Done;
+                self.saved.key.clear();
+                self.saved.key.extend_from_slice(record.key);
+                self.has_saved = true;
+                self.skipped = 0;
+                if self.include_dead || is_live(&self.view, &mut self.hint, record) {
+                    self.state = State::Consumed;
                     return Ok(Position::Record);
                 }
             }
@@ -243,16 +242,16 @@ impl<C: Cursor> Visible<C> {
         }
     }
 
-    /// Moves on from an older version of a key that is decided.
-    fn pass_version(&mut self) -> Result<Position> {
-        self.passed += 1;
-        if self.passed < STEPS_BEFORE_SEEK {
+    /// Skips an older version of the saved key.
+    fn skip_version(&mut self) -> Result<Position> {
+        self.skipped += 1;
+        if self.skipped < STEPS_BEFORE_SEEK {
             return self.cursor.step();
         }
-        // The smallest key behind this one. The byte must not stay: the key is compared again.
-        self.kept.key.push(0);
-        let position = self.cursor.seek(Some(&self.kept.key));
-        self.kept.key.pop();
+        // Append a zero byte to get the key's successor. Remove it afterwards, because the key is compared again.
+        self.saved.key.push(0);
+        let position = self.cursor.seek(Some(&self.saved.key));
+        self.saved.key.pop();
         position
     }
 
@@ -270,30 +269,30 @@ impl<C: Cursor> Visible<C> {
                         position = Position::End;
                         continue;
                     }
-                    if self.has_kept && record.key != self.kept.key {
-                        self.has_kept = false;
-                        if self.stops_at_dead
-                            || is_visible(&self.view, &mut self.hint, self.kept.record())
+                    if self.has_saved && record.key != self.saved.key {
+                        self.has_saved = false;
+                        if self.include_dead
+                            || is_live(&self.view, &mut self.hint, self.saved.record())
                         {
-                            self.state = State::Unseen;
+                            self.state = State::Unexamined;
                             return Ok(Position::Record);
                         }
                     }
                     if record.seq <= self.view.seq {
-                        self.kept.set(record);
-                        self.has_kept = true;
+                        self.saved.set(record);
+                        self.has_saved = true;
                     }
                     position = self.cursor.step()?;
                 }
                 Position::Refill => {
-                    self.state = State::Waiting;
+                    self.state = State::NeedsRefill;
                     return Ok(Position::Refill);
                 }
                 Position::End => {
                     self.state = State::End;
-                    let shows = std::mem::take(&mut self.has_kept)
-                        && (self.stops_at_dead || self.is_alive());
-                    return Ok(if shows {
+                    let has_record = std::mem::take(&mut self.has_saved)
+                        && (self.include_dead || self.is_alive());
+                    return Ok(if has_record {
                         Position::Record
                     } else {
                         Position::End
@@ -304,9 +303,9 @@ impl<C: Cursor> Visible<C> {
     }
 }
 
-/// Whether the newest visible version is returned.
+/// Whether `record`, the newest visible version of its key, is not a tombstone, expired or covered by a range delete.
 #[inline]
-fn is_visible(view: &View, hint: &mut usize, record: Record<'_>) -> bool {
+fn is_live(view: &ReadView, hint: &mut usize, record: Record<'_>) -> bool {
     record.is_alive(view.now_ms)
         && view.deletes.covering_seq_near(hint, record.key, view.seq) <= record.seq
 }
@@ -318,11 +317,11 @@ mod tests {
     use futures_lite::future::block_on;
     use proptest::prelude::*;
 
-    use super::super::vec_cursor::{Owned, VecCursor};
+    use super::super::vec_cursor::{OwnedRecord, VecCursor};
     use super::*;
 
-    fn view(seq: u64) -> View {
-        View {
+    fn view(seq: u64) -> ReadView {
+        ReadView {
             seq,
             now_ms: 1000,
             start: None,
@@ -331,53 +330,53 @@ mod tests {
         }
     }
 
-    fn collect(visible: &mut Visible<VecCursor>) -> Vec<Owned> {
-        let mut seen = Vec::new();
+    fn collect(visible: &mut VisibleCursor<VecCursor>) -> Vec<OwnedRecord> {
+        let mut records = Vec::new();
         while let Some(record) = block_on(visible.next()).unwrap() {
-            seen.push(record.into());
+            records.push(record.into());
         }
         assert_eq!(visible.advance_now().unwrap(), Position::End);
-        seen
+        records
     }
 
-    fn see(
-        records: Vec<Owned>,
+    fn scan(
+        records: Vec<OwnedRecord>,
         direction: Direction,
-        view: View,
+        view: ReadView,
         refill_every: usize,
-    ) -> Vec<Owned> {
-        collect(&mut Visible::new(
+    ) -> Vec<OwnedRecord> {
+        collect(&mut VisibleCursor::new(
             VecCursor::new(records, direction, refill_every),
             direction,
             view,
         ))
     }
 
-    fn naive(records: &[Owned], view: &View) -> Vec<Owned> {
-        let mut newest: BTreeMap<&[u8], &Owned> = BTreeMap::new();
+    fn naive(records: &[OwnedRecord], view: &ReadView) -> Vec<OwnedRecord> {
+        let mut newest: BTreeMap<&[u8], &OwnedRecord> = BTreeMap::new();
         for record in records.iter().filter(|r| r.seq <= view.seq) {
             let best = newest.entry(&record.key).or_insert(record);
             if best.seq < record.seq {
                 *best = record;
             }
         }
-        let shows = |r: &&Owned| {
+        let is_returned = |r: &&OwnedRecord| {
             r.record().is_alive(view.now_ms)
                 && view.deletes.covering_seq(&r.key, view.seq) <= r.seq
                 && view.start.as_ref().is_none_or(|start| *r.key >= **start)
                 && view.end.as_ref().is_none_or(|end| *r.key < **end)
         };
-        newest.into_values().filter(shows).cloned().collect()
+        newest.into_values().filter(is_returned).cloned().collect()
     }
 
     #[test]
-    fn a_key_with_many_versions_is_passed_by_seeking() {
+    fn a_key_with_many_versions_is_skipped_by_seeking() {
         let mut records: Vec<_> = (1..=1000)
-            .map(|seq| Owned::new(b"hot", seq, Kind::PUT))
+            .map(|seq| OwnedRecord::new(b"hot", seq, Kind::PUT))
             .collect();
-        records.push(Owned::new(b"next", 5, Kind::PUT));
+        records.push(OwnedRecord::new(b"next", 5, Kind::PUT));
         let cursor = VecCursor::new(records, Direction::Forward, 0);
-        let mut visible = Visible::new(cursor, Direction::Forward, view(2000));
+        let mut visible = VisibleCursor::new(cursor, Direction::Forward, view(2000));
         assert_eq!(collect(&mut visible).len(), 2);
         assert!(visible.cursor.moves() < 30);
     }
@@ -386,23 +385,23 @@ mod tests {
     #[test]
     fn a_scan_can_move_between_threads() {
         use super::super::{merge::MergeCursor, skip::SkipDeleted};
-        fn check<T: crate::MaybeSend>(_: T) {}
+        fn assert_send<T: crate::MaybeSend>(_: T) {}
         let child = VecCursor::new(Vec::new(), Direction::Forward, 1);
         let child = SkipDeleted::new(child, Direction::Forward, RangeDeletes::default(), 9, 9);
         let merge = MergeCursor::new(vec![child], Direction::Forward);
-        let mut visible = Visible::new(merge, Direction::Forward, view(9));
-        check(visible.next());
+        let mut visible = VisibleCursor::new(merge, Direction::Forward, view(9));
+        assert_send(visible.next());
         assert!(block_on(visible.next()).unwrap().is_none());
     }
 
     #[test]
-    fn an_error_ends_the_walk() {
+    fn an_error_ends_the_scan() {
         let records = vec![
-            Owned::new(b"a", 1, Kind::PUT),
-            Owned::new(b"b", 2, Kind::PUT),
+            OwnedRecord::new(b"a", 1, Kind::PUT),
+            OwnedRecord::new(b"b", 2, Kind::PUT),
         ];
         let cursor = VecCursor::new(records, Direction::Forward, 0).failing_at(2);
-        let mut visible = Visible::new(cursor, Direction::Forward, view(9));
+        let mut visible = VisibleCursor::new(cursor, Direction::Forward, view(9));
         assert_eq!(visible.advance_now().unwrap(), Position::Record);
         assert!(visible.advance_now().is_err());
         assert_eq!(visible.advance_now().unwrap(), Position::End);
@@ -412,10 +411,10 @@ mod tests {
     fn seeking_narrows_the_view() {
         for direction in [Direction::Forward, Direction::Backward] {
             let records = (0..10u8)
-                .map(|key| Owned::new(&[key], 1, Kind::PUT))
+                .map(|key| OwnedRecord::new(&[key], 1, Kind::PUT))
                 .collect();
             let mut visible =
-                Visible::new(VecCursor::new(records, direction, 2), direction, view(9));
+                VisibleCursor::new(VecCursor::new(records, direction, 2), direction, view(9));
             assert_eq!(collect(&mut visible).len(), 10);
             visible.seek(&[4]);
             let keys: Vec<u8> = collect(&mut visible).iter().map(|r| r.key[0]).collect();
@@ -428,7 +427,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn both_directions_see_what_the_model_sees(
+        fn both_directions_match_the_model(
             versions in proptest::collection::vec((0u8..8, 0u8..5, 0u64..3), 0..60),
             ranges in proptest::collection::vec((0u8..8, proptest::option::of(0u8..9), 1u64..60), 0..4),
             seq in 0u64..60,
@@ -436,9 +435,9 @@ mod tests {
             end in proptest::option::of(0u8..9),
             refill_every in 0usize..4,
         ) {
-            let records: Vec<Owned> = versions.iter().zip(1..).map(|((key, kind, deadline), seq)| {
+            let records: Vec<OwnedRecord> = versions.iter().zip(1..).map(|((key, kind, deadline), seq)| {
                 let kind = if *kind == 0 { Kind::Delete } else { Kind::PUT };
-                let mut record = Owned::new(&[*key], seq, kind);
+                let mut record = OwnedRecord::new(&[*key], seq, kind);
                 record.deadline_ms = if kind == Kind::Delete { 0 } else { deadline * 900 };
                 record
             }).collect();
@@ -449,9 +448,9 @@ mod tests {
                 view.deletes.add(&[start], end.map(|end| [end]).as_ref().map(|end| &end[..]), seq);
             }
             let mut expected = naive(&records, &view);
-            prop_assert_eq!(&see(records.clone(), Direction::Forward, view.clone(), refill_every), &expected);
+            prop_assert_eq!(&scan(records.clone(), Direction::Forward, view.clone(), refill_every), &expected);
             expected.reverse();
-            prop_assert_eq!(&see(records, Direction::Backward, view, refill_every), &expected);
+            prop_assert_eq!(&scan(records, Direction::Backward, view, refill_every), &expected);
         }
     }
 }

@@ -9,16 +9,16 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 
 use super::region::Region;
 
-/// The table takes one part in so many of the memory budget.
-const BUDGET_SHARE: usize = 64;
+/// The access table uses the memory budget divided by this number.
+const BUDGET_DIVISOR: usize = 64;
 /// The entries of a set fill one cache line.
 const WAYS: usize = 8;
-/// The clock advances this often while all keys are replaced once. It therefore also orders the keys of a cache that
-/// turns over in less than a second.
+/// The number of clock ticks per complete turnover of the keys. This lets the clock order keys even in a cache that turns
+/// over in less than a second.
 const TICKS_PER_TURNOVER: u64 = 256;
 /// The clock also advances with time, so that it orders reads while no keys are added.
 const TICK_MS: u64 = 250;
-/// A use count drops by one for so many ticks without a use: about a minute, or one turnover.
+/// The number of ticks without an access after which a use count drops by one: about a minute, or one turnover.
 const DECAY_TICKS: u64 = 256;
 
 const TICK_BITS: u32 = 44;
@@ -64,7 +64,7 @@ impl Entry {
     }
 }
 
-/// A logical clock that follows both time and the arrival of new keys.
+/// A logical clock that advances with both time and key insertions.
 #[derive(Default)]
 struct Clock {
     ticks: AtomicU64,
@@ -104,7 +104,7 @@ impl AccessTable {
     /// Enables the table for a store of `keys` keys, and advances its clock. Call it several times a second.
     pub(crate) fn maintain(&self, order: AccessOrder, budget_bytes: usize, keys: u64, now_ms: u64) {
         let entries = self.entries.get_or_init(|| {
-            let sets = budget_bytes / BUDGET_SHARE / size_of::<[u64; WAYS]>();
+            let sets = budget_bytes / BUDGET_DIVISOR / size_of::<[u64; WAYS]>();
             Region::new(sets.max(1) * WAYS).ok()
         });
         let capacity = entries.as_ref().map_or(0, |entries| entries.len() as u64);
@@ -130,7 +130,7 @@ impl AccessTable {
         }
     }
 
-    /// The set of a key, which is empty without a table, and the key's fingerprint.
+    /// Returns the key's set, which is empty if the table is not allocated, and its fingerprint.
     fn locate(&self, hash: u64) -> (&[AtomicU64], u64) {
         let entries = self.entries.get().and_then(|entries| entries.as_deref());
         let entries = entries.unwrap_or_default();
@@ -151,7 +151,7 @@ impl AccessTable {
         let ((set, fingerprint), now) = (self.locate(hash), self.clock.ticks.load(Relaxed));
         if let Some((way, old)) = Self::find(set, fingerprint) {
             let new = Entry::new(fingerprint, (old.count_at(now) + 1).min(MAX_COUNT), now);
-            // The line of a hot key then stays shared between processors.
+            // Skip redundant stores, so that a hot key's cache line stays shared between processors.
             if new.0 != old.0 {
                 way.store(new.0, Relaxed);
             }
@@ -173,7 +173,7 @@ impl AccessTable {
         }
     }
 
-    /// The rank of a key, if the table has it. Lower ranks are evicted first; all are below 2^48.
+    /// Returns the key's rank, if the key is in the table. Lower ranks are evicted first; all are below 2^48.
     pub(crate) fn rank(&self, hash: u64) -> Option<u64> {
         let (set, fingerprint) = self.locate(hash);
         let (_, entry) = Self::find(set, fingerprint)?;
@@ -209,15 +209,15 @@ mod tests {
     }
 
     #[test]
-    fn only_a_frequency_outlasts_a_scan_and_it_decays() {
-        for (order, outlasts) in [
+    fn only_lfu_is_scan_resistant_and_its_counts_decay() {
+        for (order, survives_scan) in [
             (AccessOrder::Recency, false),
             (AccessOrder::Frequency, true),
         ] {
             let table = table(order);
             (0..10).for_each(|_| table.record(hash(0)));
             (1..10_000).for_each(|key| table.record(hash(key)));
-            assert_eq!(table.rank(hash(0)).is_some(), outlasts);
+            assert_eq!(table.rank(hash(0)).is_some(), survives_scan);
             (10_000..50_000).for_each(|key| table.record(hash(key)));
             assert_eq!(table.rank(hash(0)), None);
         }

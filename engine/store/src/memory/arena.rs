@@ -1,47 +1,45 @@
-//! The arena: records written one behind the other into fixed chunks of atomic words.
+//! The arena: records appended to fixed-size chunks of atomic words.
 //!
-//! Every access is atomic, so a reader that races with the reuse of a chunk reads nonsense, never undefined behaviour.
-//! Code that reads without holding the record in place must check afterwards (see the parent module) and must not trust
-//! a length before.
+//! Every access is atomic, so a reader that races with the reuse of a chunk reads garbage but causes no undefined
+//! behaviour. Lock-free readers must validate afterwards (see the parent module), and must not trust a length until then.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering, fence};
 
-use super::layout::{Addr, Header, SUPERSEDED, load_bytes, padded_rest, store_bytes};
-use super::probe::ValueOut;
+use super::layout::{Addr, Header, SUPERSEDED, load_bytes, padded_tail, store_bytes};
+use super::probe::ValueSink;
 use super::region::Region;
 use crate::prefetch::prefetch;
-use crate::record::{KEY_BYTES_MAX, Kind, Record, SEQ_MAX};
+use crate::record::{Kind, MAX_KEY_BYTES, MAX_SEQ, Record};
 use crate::{Error, ErrorKind, Result};
 
-/// In [`Chunk::live`]: the chunk belongs to a memtable.
+/// Flag in [`Chunk::live`]: the chunk belongs to a memtable.
 const OWNED: u64 = 1 << 63;
-/// In [`Chunk::live`]: one record that is not a tombstone. The bits below it count all records.
-const VALUE: u64 = 1 << 32;
+/// Increment of [`Chunk::live`] for a record that is not a tombstone. The lower bits count all records.
+const VALUE_WEIGHT: u64 = 1 << 32;
 
-/// How far ahead of its writer a chunk is prefetched.
-const AHEAD_BYTES: usize = 2048;
+const WRITE_PREFETCH_BYTES: usize = 2048;
 
-/// The state of one chunk besides its contents.
+/// The metadata of an arena chunk.
 pub(super) struct Chunk {
-    /// The set that owns it; 0 for none. Only compared.
+    /// The id of the owning chunk set; 0 for none. Used only for comparison.
     owner: AtomicU64,
     /// Words written so far.
     used: AtomicUsize,
-    /// The sum of [`weight`] over the records that a slot of the table may point at, and [`OWNED`].
+    /// The sum of [`weight`] over the records that a hash table slot may point to, plus the [`OWNED`] flag.
     live: AtomicU64,
 }
 
-/// What a record adds to [`Chunk::live`]. Both counts share a word, so that a write changes them in one operation.
+/// A record's contribution to [`Chunk::live`]. Both counts share a word, so that one atomic operation updates them.
 #[inline]
 fn weight(header: Header) -> u64 {
-    1 + VALUE * u64::from(header.kind() != Some(Kind::Delete))
+    1 + VALUE_WEIGHT * u64::from(header.kind() != Some(Kind::Delete))
 }
 
 pub(super) struct Arena {
     words: Region<AtomicU64>,
     chunks: Box<[Chunk]>,
     chunk_shift: u32,
-    /// Records in owned chunks that a slot points at, or will.
+    /// The number of records in owned chunks that have, or will have, a hash table slot.
     dirty: AtomicUsize,
 }
 
@@ -70,7 +68,7 @@ impl Arena {
         (self.words.as_ptr().cast(), self.words.bytes())
     }
 
-    /// Where a chunk lies.
+    /// Returns the start address of a chunk.
     pub(super) fn start_of(&self, chunk: u32) -> *const u8 {
         self.pointer(Addr::new((chunk as usize) << self.chunk_shift, 0))
     }
@@ -87,10 +85,10 @@ impl Arena {
         self.dirty.load(Ordering::Relaxed)
     }
 
-    /// The words this record takes, or `None` if no chunk can hold it.
+    /// Returns the record's size in words, or `None` if no chunk can hold it.
     #[inline]
     pub(super) fn words_of(&self, record: &Record<'_>) -> Option<usize> {
-        if record.key.len() > KEY_BYTES_MAX || record.seq > SEQ_MAX {
+        if record.key.len() > MAX_KEY_BYTES || record.seq > MAX_SEQ {
             return None;
         }
         if u32::try_from(record.value.len()).is_err() {
@@ -105,8 +103,8 @@ impl Arena {
         &self.chunks[addr.index() >> self.chunk_shift]
     }
 
-    /// Empties a chunk and makes `owner` its owner. No slot may point into it.
-    pub(super) fn start(&self, chunk: u32, owner: Option<u64>) {
+    /// Empties a chunk and assigns it to `owner`. No slot may point into the chunk.
+    pub(super) fn reset(&self, chunk: u32, owner: Option<u64>) {
         let chunk = &self.chunks[chunk as usize];
         chunk.used.store(0, Ordering::Relaxed);
         chunk.owner.store(owner.unwrap_or(0), Ordering::Relaxed);
@@ -114,11 +112,11 @@ impl Arena {
         chunk.live.store(live, Ordering::Relaxed);
     }
 
-    /// Ends a chunk's ownership. Returns whether it holds any record.
+    /// Clears a chunk's owner. Returns whether the chunk contains any record.
     pub(super) fn disown(&self, chunk: u32) -> bool {
         let chunk = &self.chunks[chunk as usize];
         chunk.owner.store(0, Ordering::Relaxed);
-        let live = chunk.live.fetch_and(!OWNED, Ordering::AcqRel) % VALUE;
+        let live = chunk.live.fetch_and(!OWNED, Ordering::AcqRel) % VALUE_WEIGHT;
         self.dirty.fetch_sub(live as usize, Ordering::Relaxed);
         chunk.used.load(Ordering::Relaxed) != 0
     }
@@ -128,36 +126,35 @@ impl Arena {
         self.chunks[chunk as usize].live.load(Ordering::Acquire) & !OWNED != 0
     }
 
-    /// Whether the chunk belongs to no memtable, and no slot points at a value in it. Tombstones may be left.
+    /// Whether the chunk belongs to no memtable and has no live values. Tombstones may remain.
     pub(super) fn is_garbage(&self, chunk: u32) -> bool {
-        self.chunks[chunk as usize].live.load(Ordering::Relaxed) < VALUE
+        self.chunks[chunk as usize].live.load(Ordering::Relaxed) < VALUE_WEIGHT
     }
 
-    /// Words left in a chunk.
     #[inline]
-    pub(super) fn room(&self, chunk: u32) -> usize {
-        self.chunk_words() - self.used(chunk)
+    pub(super) fn free_words(&self, chunk: u32) -> usize {
+        self.chunk_words() - self.used_words(chunk)
     }
 
-    /// Words written to a chunk.
     #[inline]
-    pub(super) fn used(&self, chunk: u32) -> usize {
+    pub(super) fn used_words(&self, chunk: u32) -> usize {
         self.chunks[chunk as usize].used.load(Ordering::Acquire)
     }
 
-    /// Writes a record after the chunk's last and counts the slot that will point at it. Only the one writer of the
-    /// chunk calls this, and only if `words` are left: those of the record, and any slack.
+    /// Appends a record to a chunk, and counts it as live. Only the chunk's single writer may call this. The chunk must
+    /// have `words` free: the record's size plus any slack.
     pub(super) fn append(&self, chunk: u32, record: &Record<'_>, words: usize) -> Addr {
-        let (addr, slots) = self.begin(chunk, words);
+        let (addr, target) = self.begin_append(chunk, words);
         let header = Header::of(record).padded_to(words);
         let header = header.expect("the record fits, and its slack is limited");
-        store_bytes(&slots[header.key_at()..], record.key);
-        store_all_but_key(slots, header, record);
-        self.finish(chunk, header, words);
+        store_bytes(&target[header.key_offset()..], record.key);
+        store_all_but_key(target, header, record);
+        self.finish_append(chunk, header, words);
         addr
     }
 
-    /// Replaces the record at `addr` by one of the same key. The caller holds the lock of the key's home bucket.
+    /// Replaces the record at `addr` with another version of the same key. The caller holds the lock of the key's home
+    /// bucket.
     #[inline]
     pub(super) fn overwrite(&self, addr: Addr, header: Header, record: &Record<'_>) {
         let change = weight(header).wrapping_sub(weight(self.header(addr)));
@@ -168,39 +165,39 @@ impl Arena {
         store_all_but_key(&self.words[addr.index()..], header, record);
     }
 
-    /// Whether the record lies in a chunk of this owner.
+    /// Whether the record's chunk belongs to `owner`.
     #[inline]
     pub(super) fn is_owned_by(&self, addr: Addr, owner: u64) -> bool {
         self.chunk_of(addr).owner.load(Ordering::Relaxed) == owner
     }
 
-    /// Copies a record that stays in place meanwhile, as [`Self::append`] would write it.
+    /// Appends a copy of the record at `from`, which must not change meanwhile. Otherwise like [`Self::append`].
     pub(super) fn append_copy(&self, chunk: u32, from: Addr, words: usize) -> Addr {
-        let (addr, slots) = self.begin(chunk, words);
-        for (to, from) in slots.iter().zip(&self.words[from.index()..]) {
+        let (addr, target) = self.begin_append(chunk, words);
+        for (to, from) in target.iter().zip(&self.words[from.index()..]) {
             to.store(from.load(Ordering::Relaxed), Ordering::Relaxed);
         }
-        self.finish(chunk, self.header(addr), words);
+        self.finish_append(chunk, self.header(addr), words);
         addr
     }
 
     #[inline]
-    fn begin(&self, chunk: u32, words: usize) -> (Addr, &[AtomicU64]) {
+    fn begin_append(&self, chunk: u32, words: usize) -> (Addr, &[AtomicU64]) {
         let used = self.chunks[chunk as usize].used.load(Ordering::Relaxed);
         let index = ((chunk as usize) << self.chunk_shift) + used;
-        // The next locked instruction waits for the stores into the record, so their lines must be cached by then.
+        // The next locked instruction waits for the stores to the record, so their cache lines must be loaded by then.
         let addr = Addr::new(index, words);
-        let ahead = self.pointer(addr).wrapping_add(AHEAD_BYTES);
-        for offset in (0..AHEAD_BYTES.min(words * 8)).step_by(64) {
+        let ahead = self.pointer(addr).wrapping_add(WRITE_PREFETCH_BYTES);
+        for offset in (0..WRITE_PREFETCH_BYTES.min(words * 8)).step_by(64) {
             prefetch(ahead.wrapping_add(offset));
         }
-        // A reader of the record that lay here before, if it sees a new word, sees the new versions too.
+        // Ensures that a reader of the previous record here who sees a new word also sees the new bucket versions.
         fence(Ordering::Release);
         (addr, &self.words[index..index + words])
     }
 
     #[inline]
-    fn finish(&self, chunk: u32, header: Header, words: usize) {
+    fn finish_append(&self, chunk: u32, header: Header, words: usize) {
         let chunk = &self.chunks[chunk as usize];
         let used = chunk.used.load(Ordering::Relaxed);
         if chunk.live.fetch_add(weight(header), Ordering::Relaxed) & OWNED != 0 {
@@ -209,14 +206,14 @@ impl Arena {
         chunk.used.store(used + words, Ordering::Release);
     }
 
-    /// Removes a chunk's last record, which no slot ever pointed at.
-    pub(super) fn take_back(&self, addr: Addr, words: usize) {
+    /// Removes a chunk's last record, to which no slot has ever pointed.
+    pub(super) fn undo_append(&self, addr: Addr, words: usize) {
         self.chunk_of(addr).used.fetch_sub(words, Ordering::Relaxed);
         self.unlink(addr);
     }
 
-    /// Records that the slot that pointed at `addr` does so no more. Call it with the bucket still locked: eviction
-    /// locks the same bucket before the chunk is reused.
+    /// Records that no slot points to `addr` any longer. The bucket must still be locked: eviction locks the same bucket
+    /// before the chunk is reused.
     #[inline]
     pub(super) fn unlink(&self, addr: Addr) {
         let weight = weight(self.header(addr));
@@ -225,8 +222,8 @@ impl Arena {
         }
     }
 
-    /// Marks the record at `old` if it is of the same memtable as its successor at `new`. Call it before
-    /// [`Self::unlink`], which allows the reuse of other chunks.
+    /// Marks the record at `old` as superseded if its successor at `new` is in the same memtable. Call this before
+    /// [`Self::unlink`], after which a clean chunk may be reused.
     #[inline]
     pub(super) fn supersede(&self, old: Addr, header: Header, new: Addr) {
         let owner = |addr| self.chunk_of(addr).owner.load(Ordering::Relaxed);
@@ -235,10 +232,10 @@ impl Arena {
         }
     }
 
-    /// The records of a chunk that is not reused meanwhile, in the order of writing.
+    /// Iterates over a chunk's records in write order. The chunk must not be reused meanwhile.
     pub(super) fn walk(&self, chunk: u32) -> impl Iterator<Item = (Addr, Header)> + '_ {
         let start = (chunk as usize) << self.chunk_shift;
-        let end = start + self.used(chunk);
+        let end = start + self.used_words(chunk);
         let mut at = start;
         std::iter::from_fn(move || {
             let header = (at < end).then(|| self.header(Addr::new(at, 0)))?;
@@ -248,7 +245,7 @@ impl Arena {
         })
     }
 
-    /// Where the record's words are, for a prefetch.
+    /// Returns a raw pointer to the record, for prefetching.
     #[inline]
     pub(super) fn pointer(&self, addr: Addr) -> *const u8 {
         self.words.as_ptr().wrapping_add(addr.index()).cast()
@@ -262,7 +259,7 @@ impl Arena {
         }
     }
 
-    /// The words of the record, unless they cannot be: it would leave its chunk.
+    /// Returns the record's words, or `None` if the header's length extends past the end of the chunk.
     #[inline]
     fn record_words(&self, addr: Addr, header: Header) -> Option<&[AtomicU64]> {
         let offset = addr.index() & (self.chunk_words() - 1);
@@ -282,35 +279,34 @@ impl Arena {
         let Some(words) = self.record_words(addr, header) else {
             return false;
         };
-        let (whole, rest) = key.as_chunks::<8>();
-        let words = &words[header.key_at()..];
-        let (head, tail) = words.split_at(whole.len());
+        let (full_words, rest) = key.as_chunks::<8>();
+        let words = &words[header.key_offset()..];
+        let (head, tail) = words.split_at(full_words.len());
         let equal = head
             .iter()
-            .zip(whole)
+            .zip(full_words)
             .all(|(word, bytes)| word.load(Ordering::Relaxed) == u64::from_ne_bytes(*bytes));
-        equal && (rest.is_empty() || tail[0].load(Ordering::Relaxed) == padded_rest(key))
+        equal && (rest.is_empty() || tail[0].load(Ordering::Relaxed) == padded_tail(key))
     }
 
-    /// Whether the record at `other`, which may change meanwhile, has the same key as the one at
-    /// `addr`, which does not.
+    /// Whether the records at `addr` and `other` have the same key. Only the record at `other` may change concurrently.
     #[inline]
     pub(super) fn same_key(&self, addr: Addr, header: Header, other: Addr) -> bool {
-        let theirs = self.header(other);
-        if theirs.key_len() != header.key_len() {
+        let other_header = self.header(other);
+        if other_header.key_len() != header.key_len() {
             return false;
         }
-        let (Some(ours), Some(words)) = (
+        let (Some(words), Some(other_words)) = (
             self.record_words(addr, header),
-            self.record_words(other, theirs),
+            self.record_words(other, other_header),
         ) else {
             return false;
         };
-        // Padding is zero, so whole words compare.
-        let ours = &ours[header.key_at()..header.value_at()];
-        let words = &words[theirs.key_at()..theirs.value_at()];
+        // Padding is zero, so whole words can be compared.
+        let words = &words[header.key_offset()..header.value_offset()];
+        let other_words = &other_words[other_header.key_offset()..other_header.value_offset()];
         let load = |word: &AtomicU64| word.load(Ordering::Relaxed);
-        ours.iter().map(load).eq(words.iter().map(load))
+        words.iter().map(load).eq(other_words.iter().map(load))
     }
 
     #[inline]
@@ -321,57 +317,56 @@ impl Arena {
         }
     }
 
-    /// Appends the record's value to `out`; `None` if the record cannot be one.
+    /// Appends the record's value to `out`. Returns `None` if the header is invalid.
     #[inline]
     pub(super) fn copy_value(
         &self,
         addr: Addr,
         header: Header,
-        out: &mut impl ValueOut,
+        out: &mut impl ValueSink,
     ) -> Option<()> {
         let words = self.record_words(addr, header)?;
-        out.load(&words[header.value_at()..], header.value_len());
+        out.load(&words[header.value_offset()..], header.value_len());
         Some(())
     }
 
-    /// Replaces what is in `out` by the record's key.
+    /// Replaces the contents of `out` with the record's key.
     pub(super) fn copy_key(&self, addr: Addr, header: Header, out: &mut Vec<u8>) {
         out.clear();
         if let Some(words) = self.record_words(addr, header) {
-            load_bytes(&words[header.key_at()..], header.key_len(), out);
+            load_bytes(&words[header.key_offset()..], header.key_len(), out);
         }
     }
 
-    /// The record at `addr`, in place. Its value is left out if it is newer than `seq_max`, as it may be overwritten.
-    /// Panics unless `owner`, which is not 0, owns the chunk and the record was written.
+    /// Borrows the record at `addr`. Omits the value if the record is newer than `max_seq`, because it may be overwritten.
+    /// Panics unless `owner` (non-zero) owns the chunk and the record has been written.
     ///
     /// # Safety
-    /// The owner must keep the chunk for as long as the record is borrowed, and no record up to `seq_max` may be
-    /// overwritten meanwhile.
+    /// The owner must keep the chunk while the record is borrowed, and no record up to `max_seq` may be overwritten
+    /// meanwhile.
     #[inline]
-    pub(super) unsafe fn record(&self, addr: Addr, owner: u64, seq_max: u64) -> Record<'_> {
+    pub(super) unsafe fn record(&self, addr: Addr, owner: u64, max_seq: u64) -> Record<'_> {
         let chunk = self.chunk_of(addr);
         let used = chunk.used.load(Ordering::Acquire);
         let header = self.header(addr);
         let offset = addr.index() & (self.chunk_words() - 1);
         assert!(
             chunk.owner.load(Ordering::Relaxed) == owner && offset + header.words() <= used,
-            "a record is asked of a set that does not own it"
+            "the chunk set does not own this record"
         );
         let start = self.pointer(addr);
-        // SAFETY: the words up to `used` of an owned chunk were written before `used` was stored. A key never changes
-        // while its chunk is owned, nor does a value up to `seq_max`, which the caller sees to. Atomic words are plain
-        // bytes.
+        // SAFETY: the words up to `used` of an owned chunk were written before `used` was stored. A key never changes while
+        // its chunk is owned, and the caller guarantees the same for values up to `max_seq`. Atomic words are plain bytes.
         let bytes =
             |at: usize, len: usize| unsafe { std::slice::from_raw_parts(start.add(at * 8), len) };
-        let is_stable = header.seq() <= seq_max;
+        let is_stable = header.seq() <= max_seq;
         Record {
-            key: bytes(header.key_at(), header.key_len()),
+            key: bytes(header.key_offset(), header.key_len()),
             seq: header.seq(),
             kind: header.kind().unwrap_or(Kind::Delete),
             deadline_ms: self.deadline_ms(addr, header),
             value: bytes(
-                header.value_at(),
+                header.value_offset(),
                 usize::from(is_stable) * header.value_len(),
             ),
         }
@@ -385,5 +380,5 @@ fn store_all_but_key(words: &[AtomicU64], header: Header, record: &Record<'_>) {
     if header.has_deadline() {
         words[2].store(record.deadline_ms, Ordering::Relaxed);
     }
-    store_bytes(&words[header.value_at()..], record.value);
+    store_bytes(&words[header.value_offset()..], record.value);
 }

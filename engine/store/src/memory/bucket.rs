@@ -1,9 +1,9 @@
-//! One cache line of the table: seven slots, with their lock, version and marks.
+//! A hash table bucket: one cache line with seven slots, a lock, a version and reference bits.
 //!
-//! A slot holds the record's tag (16 bits of the key's hash) and the record's address plus one; zero is an empty slot.
-//! Version and spill belong to the keys *homed* here: the version changes with every change to where they are, in
-//! whichever bucket that is. The marks of recently read slots are hints: they are loaded and stored without protection
-//! against concurrent changes, as a locked instruction in a probe would cost more than a lost mark.
+//! A slot holds the record's tag (16 bits of the key's hash) and its address plus one; zero means empty. The version and
+//! the overflow state cover the keys whose *home* is this bucket: the version changes whenever one of their slots does, in
+//! any bucket. The reference bits are hints, and are updated without synchronisation, because a locked instruction in a
+//! probe would cost more than a lost bit.
 
 use std::sync::atomic::{AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering, fence};
 
@@ -13,9 +13,9 @@ use super::region::Zeroable;
 pub(super) const SLOTS: usize = 7;
 
 const ADDR_BITS: u32 = 48;
-const ADDR: u64 = (1 << ADDR_BITS) - 1;
+const ADDR_MASK: u64 = (1 << ADDR_BITS) - 1;
 
-/// What a slot holds.
+/// The contents of a slot: a tag and a record address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Slot(u64);
 
@@ -26,7 +26,7 @@ impl Slot {
 
     #[inline]
     pub(super) fn addr(self) -> Option<Addr> {
-        Some(Addr::from_raw((self.0 & ADDR).checked_sub(1)?))
+        Some(Addr::from_raw((self.0 & ADDR_MASK).checked_sub(1)?))
     }
 }
 
@@ -41,23 +41,23 @@ impl Version {
     }
 }
 
-/// How many keys homed in a bucket lie in later ones (low byte), and how many buckets on the furthest
-/// of them lies, at most (high byte).
+/// Tracks the keys displaced from their home bucket to later ones: their count (low byte), and an upper bound on their
+/// distance in buckets (high byte).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Spill(u16);
+pub(super) struct Overflow(u16);
 
-impl Spill {
-    const COUNT_MAX: u8 = u8::MAX;
-    /// Stands for "anywhere".
-    const REACH_MAX: u8 = u8::MAX;
+impl Overflow {
+    const MAX_COUNT: u8 = u8::MAX;
+    /// Means that the distance is unbounded.
+    const MAX_DISTANCE: u8 = u8::MAX;
 
     fn parts(self) -> (u8, u8) {
-        let [count, reach] = self.0.to_le_bytes();
-        (count, reach)
+        let [count, max_distance] = self.0.to_le_bytes();
+        (count, max_distance)
     }
 
-    fn new(count: u8, reach: u8) -> Self {
-        Self(u16::from_le_bytes([count, reach]))
+    fn new(count: u8, max_distance: u8) -> Self {
+        Self(u16::from_le_bytes([count, max_distance]))
     }
 
     #[inline]
@@ -65,37 +65,37 @@ impl Spill {
         self.0 == 0
     }
 
-    /// How many buckets after the home one have to be searched; `None` for all.
+    /// Returns the number of buckets to search after the home bucket; `None` for all.
     #[inline]
-    pub(super) fn reach(self) -> Option<usize> {
-        let (_, reach) = self.parts();
-        (reach != Self::REACH_MAX).then_some(usize::from(reach))
+    pub(super) fn max_distance(self) -> Option<usize> {
+        let (_, max_distance) = self.parts();
+        (max_distance != Self::MAX_DISTANCE).then_some(usize::from(max_distance))
     }
 
-    /// A key homed here was put `distance` buckets on.
-    pub(super) fn displaced(self, distance: usize) -> Self {
-        let (count, reach) = self.parts();
-        let distance = u8::try_from(distance).unwrap_or(Self::REACH_MAX);
-        Self::new(count.saturating_add(1), reach.max(distance))
+    /// Accounts for a key that was stored `distance` buckets after its home bucket.
+    pub(super) fn incremented(self, distance: usize) -> Self {
+        let (count, max_distance) = self.parts();
+        let distance = u8::try_from(distance).unwrap_or(Self::MAX_DISTANCE);
+        Self::new(count.saturating_add(1), max_distance.max(distance))
     }
 
-    /// A key homed here that lay in a later bucket is gone.
-    pub(super) fn returned(self) -> Self {
+    /// Accounts for the removal of a displaced key.
+    pub(super) fn decremented(self) -> Self {
         match self.parts() {
-            // Once full, the count is not known any more.
-            (Self::COUNT_MAX, _) => self,
+            // A saturated count is inexact, so it is never decremented.
+            (Self::MAX_COUNT, _) => self,
             (0 | 1, _) => Self::new(0, 0),
-            (count, reach) => Self::new(count - 1, reach),
+            (count, max_distance) => Self::new(count - 1, max_distance),
         }
     }
 }
 
-/// One cache line.
+/// A bucket of slots, which occupies exactly one cache line.
 #[repr(C, align(64))]
 pub(super) struct Bucket {
     version: AtomicU32,
-    spill: AtomicU16,
-    /// One bit a slot.
+    overflow: AtomicU16,
+    /// One reference bit per slot.
     referenced: AtomicU8,
     slots: [AtomicU64; SLOTS],
 }
@@ -110,8 +110,8 @@ impl Bucket {
     }
 
     #[inline]
-    pub(super) fn spill(&self) -> Spill {
-        Spill(self.spill.load(Ordering::Relaxed))
+    pub(super) fn overflow(&self) -> Overflow {
+        Overflow(self.overflow.load(Ordering::Relaxed))
     }
 
     #[inline]
@@ -119,7 +119,7 @@ impl Bucket {
         Slot(self.slots[i].load(Ordering::Relaxed))
     }
 
-    /// The slots that bear the tag, as bits.
+    /// Returns a bit mask of the slots with this tag.
     #[inline]
     pub(super) fn matches(&self, tag: u16) -> u32 {
         let mut bits = 0;
@@ -135,41 +135,41 @@ impl Bucket {
         self.referenced.load(Ordering::Relaxed) >> i & 1 != 0
     }
 
-    /// Marks the slot as read recently, or not.
+    /// Sets or clears the slot's reference bit.
     #[inline]
-    pub(super) fn reference(&self, i: usize, yes: bool) {
+    pub(super) fn set_referenced(&self, i: usize, is_referenced: bool) {
         let old = self.referenced.load(Ordering::Relaxed);
-        let new = old & !(1 << i) | u8::from(yes) << i;
+        let new = old & !(1 << i) | u8::from(is_referenced) << i;
         if new != old {
             self.referenced.store(new, Ordering::Relaxed);
         }
     }
 
-    /// Fills any empty slot; false if there is none.
+    /// Stores `slot` in any empty slot. Returns `false` if the bucket is full.
     pub(super) fn claim(&self, slot: Slot) -> bool {
-        for (i, empty) in self.slots.iter().enumerate() {
-            if empty.load(Ordering::Relaxed) == 0
-                && empty
+        for (i, candidate) in self.slots.iter().enumerate() {
+            if candidate.load(Ordering::Relaxed) == 0
+                && candidate
                     .compare_exchange(0, slot.0, Ordering::Release, Ordering::Relaxed)
                     .is_ok()
             {
-                self.reference(i, false);
+                self.set_referenced(i, false);
                 return true;
             }
         }
         false
     }
 
-    /// Sets a slot of a key whose home bucket is locked. `None` empties it.
+    /// Sets a slot, or empties it with `None`. The key's home bucket must be locked.
     pub(super) fn set(&self, i: usize, slot: Option<Slot>) {
         let word = slot.map_or(0, |slot| slot.0);
         self.slots[i].store(word, Ordering::Release);
     }
 
-    /// Locks the keys homed here against other writers; readers wait or try again.
+    /// Locks all keys whose home is this bucket against other writers. Readers wait or retry.
     #[inline]
-    pub(super) fn lock(&self) -> Locked<'_> {
-        let mut patience = Patience::default();
+    pub(super) fn lock(&self) -> BucketGuard<'_> {
+        let mut backoff = Backoff::default();
         loop {
             let old = self.version(Ordering::Relaxed);
             let locked = Version(old.0 | 1);
@@ -179,39 +179,41 @@ impl Bucket {
                     .compare_exchange_weak(old.0, locked.0, Ordering::Acquire, Ordering::Relaxed)
                     .is_ok()
             {
-                // A thread that sees one of the stores that follow, sees the lock.
+                // Ensures that a thread which sees any later store also sees the lock.
                 fence(Ordering::Release);
-                return Locked {
+                return BucketGuard {
                     bucket: self,
                     version: locked,
-                    spill: self.spill(),
+                    overflow: self.overflow(),
                 };
             }
-            patience.wait();
+            backoff.wait();
         }
     }
 }
 
-/// A home bucket that this writer has locked; unlocks, with a new version, when dropped.
-pub(super) struct Locked<'a> {
+/// The lock guard of a home bucket. Dropping it unlocks the bucket and increments its version.
+pub(super) struct BucketGuard<'a> {
     bucket: &'a Bucket,
     version: Version,
-    pub(super) spill: Spill,
+    pub(super) overflow: Overflow,
 }
 
-impl Drop for Locked<'_> {
+impl Drop for BucketGuard<'_> {
     fn drop(&mut self) {
-        self.bucket.spill.store(self.spill.0, Ordering::Relaxed);
+        self.bucket
+            .overflow
+            .store(self.overflow.0, Ordering::Relaxed);
         let version = self.version.0.wrapping_add(1);
         self.bucket.version.store(version, Ordering::Release);
     }
 }
 
-/// Waits for another thread to release a lock. It holds it for some tens of nanoseconds, unless it was suspended.
+/// Spins, then yields, while another thread holds a bucket lock: tens of nanoseconds, unless that thread is preempted.
 #[derive(Default)]
-pub(super) struct Patience(u32);
+pub(super) struct Backoff(u32);
 
-impl Patience {
+impl Backoff {
     #[cold]
     pub(super) fn wait(&mut self) {
         self.0 += 1;
@@ -233,32 +235,32 @@ mod tests {
     }
 
     #[test]
-    fn spill_counts_displaced_keys_and_forgets_the_reach_with_the_last() {
-        let spill = Spill(0).displaced(3).displaced(1);
-        assert_eq!((spill.parts().0, spill.reach()), (2, Some(3)));
-        let spill = spill.returned();
-        assert_eq!((spill.parts().0, spill.reach()), (1, Some(3)));
-        assert!(spill.returned().is_none());
-        assert_eq!(spill.displaced(1 << 20).reach(), None);
+    fn overflow_counts_displaced_keys_and_resets_after_the_last_is_removed() {
+        let overflow = Overflow(0).incremented(3).incremented(1);
+        assert_eq!((overflow.parts().0, overflow.max_distance()), (2, Some(3)));
+        let overflow = overflow.decremented();
+        assert_eq!((overflow.parts().0, overflow.max_distance()), (1, Some(3)));
+        assert!(overflow.decremented().is_none());
+        assert_eq!(overflow.incremented(1 << 20).max_distance(), None);
     }
 
     #[test]
-    fn a_spill_that_was_once_too_many_to_count_is_never_forgotten() {
-        let mut spill = Spill(0);
+    fn a_saturated_overflow_count_is_never_reset() {
+        let mut overflow = Overflow(0);
         for _ in 0..300 {
-            spill = spill.displaced(2);
+            overflow = overflow.incremented(2);
         }
         for _ in 0..300 {
-            spill = spill.returned();
+            overflow = overflow.decremented();
         }
-        assert_eq!(spill.reach(), Some(2));
+        assert_eq!(overflow.max_distance(), Some(2));
     }
 
     #[test]
     fn the_version_wraps() {
         let bucket = Bucket {
             version: AtomicU32::new(u32::MAX - 1),
-            spill: AtomicU16::new(0),
+            overflow: AtomicU16::new(0),
             referenced: AtomicU8::new(0),
             slots: Default::default(),
         };

@@ -1,32 +1,31 @@
-//! How a number of bytes is divided into table, arena and chunks. Pure arithmetic.
+//! Divides a memory budget between the hash table and the arena, and chooses the chunk size.
 
-/// Arena bytes per bucket (seven slots) of the table: records average some seventy bytes and more.
+/// Arena bytes per hash table bucket (seven slots), for records that average about 70 bytes or more.
 const ARENA_BYTES_PER_BUCKET: usize = 512;
 
-/// What the table's share is divided by to get the doorkeeper's.
-const DOORKEEPER_SHARE: usize = 8;
+/// The doorkeeper gets the hash table's bytes divided by this.
+const DOORKEEPER_DIVISOR: usize = 8;
 
-const CHUNK_BYTES_MAX: usize = 1 << 20;
-const CHUNK_BYTES_MIN: usize = 4 << 10;
-/// Chunks of this size hold any key with a fair value; smaller ones only where memory is very tight.
-const CHUNK_BYTES_FAIR: usize = 128 << 10;
+const MAX_CHUNK_BYTES: usize = 1 << 20;
+const MIN_CHUNK_BYTES: usize = 4 << 10;
+/// Large enough for any key with a moderate value. Chunks are smaller only if memory is very tight.
+const PREFERRED_CHUNK_BYTES: usize = 128 << 10;
 
-/// The smallest arena that can be worked with.
-pub(super) const ARENA_BYTES_MIN: usize = 16 * CHUNK_BYTES_MIN;
+pub(super) const MIN_ARENA_BYTES: usize = 16 * MIN_CHUNK_BYTES;
 
-/// The division of one number of bytes between the hash table and its arena.
+/// A memory budget, split between the hash table and its arena.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// For [`Memory::new`](super::Memory::new).
+    /// The size of the hash table, including the doorkeeper.
     pub table_bytes: usize,
-    /// For [`Memory::new`](super::Memory::new).
+    /// The size of the arena.
     pub arena_bytes: usize,
 }
 
 impl Budget {
-    /// Divides `bytes` so that the table is large enough for an arena full of common records.
+    /// Splits `bytes` so that the hash table can index an arena full of typical records.
     pub fn of(bytes: usize) -> Self {
-        let bucket_bytes = 64 + 64 / (DOORKEEPER_SHARE - 1);
+        let bucket_bytes = 64 + 64 / (DOORKEEPER_DIVISOR - 1);
         let table_bytes = bytes / (ARENA_BYTES_PER_BUCKET + bucket_bytes) * bucket_bytes;
         Self {
             table_bytes,
@@ -35,25 +34,24 @@ impl Budget {
     }
 }
 
-/// How the table's bytes are used: (buckets, doorkeeper entries of two bytes).
-pub(super) fn table_parts(table_bytes: usize) -> (usize, usize) {
-    let doorkeeper_bytes = table_bytes / DOORKEEPER_SHARE;
+/// Splits the hash table's bytes. Returns the number of buckets and of two-byte doorkeeper entries.
+pub(super) fn split_table_bytes(table_bytes: usize) -> (usize, usize) {
+    let doorkeeper_bytes = table_bytes / DOORKEEPER_DIVISOR;
     let buckets = (table_bytes - doorkeeper_bytes) / 64;
     // Buckets are addressed by 32 bits of the hash.
-    let buckets_max = usize::try_from(u32::MAX).unwrap_or(usize::MAX);
+    let max_buckets = usize::try_from(u32::MAX).unwrap_or(usize::MAX);
     (
-        buckets.clamp(8, buckets_max),
+        buckets.clamp(8, max_buckets),
         (doorkeeper_bytes / 2).max(16),
     )
 }
 
-/// The size of a chunk: a power of two, such that the arena has at least eight, and more where
-/// that leaves them large enough.
+/// Returns the chunk size: a power of two that gives the arena at least eight chunks, and more if they stay large enough.
 pub(super) fn chunk_bytes(arena_bytes: usize) -> usize {
-    let wanted = (arena_bytes / 32)
-        .max((arena_bytes / 8).min(CHUNK_BYTES_FAIR))
-        .clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
-    1 << wanted.ilog2()
+    let target = (arena_bytes / 32)
+        .max((arena_bytes / 8).min(PREFERRED_CHUNK_BYTES))
+        .clamp(MIN_CHUNK_BYTES, MAX_CHUNK_BYTES);
+    1 << target.ilog2()
 }
 
 #[cfg(test)]
@@ -62,21 +60,21 @@ mod tests {
 
     #[test]
     fn an_arena_has_at_least_eight_chunks() {
-        let mut bytes = ARENA_BYTES_MIN;
+        let mut bytes = MIN_ARENA_BYTES;
         while bytes < 8 << 30 {
             assert!(bytes / chunk_bytes(bytes) >= 8, "{bytes}");
             bytes += bytes / 7;
         }
-        assert_eq!(chunk_bytes(1 << 20), CHUNK_BYTES_FAIR);
-        assert_eq!(chunk_bytes(1 << 30), CHUNK_BYTES_MAX);
+        assert_eq!(chunk_bytes(1 << 20), PREFERRED_CHUNK_BYTES);
+        assert_eq!(chunk_bytes(1 << 30), MAX_CHUNK_BYTES);
     }
 
     #[test]
-    fn a_budget_is_spent_and_not_overspent() {
+    fn a_budget_is_fully_used_but_not_exceeded() {
         for bytes in [1 << 20, 64 << 20, 3_000_000_001] {
             let budget = Budget::of(bytes);
             assert_eq!(budget.table_bytes + budget.arena_bytes, bytes);
-            let (buckets, doorkeeper) = table_parts(budget.table_bytes);
+            let (buckets, doorkeeper) = split_table_bytes(budget.table_bytes);
             assert!(buckets * 64 + doorkeeper * 2 <= budget.table_bytes);
             let per_bucket = budget.arena_bytes / buckets;
             assert!((500..540).contains(&per_bucket), "{per_bucket}");

@@ -1,7 +1,7 @@
-//! The chunks that one memtable writes into, and the lists of those that none does.
+//! Chunk sets, which hold the arena chunks of one memtable, and the lists of unowned chunks.
 //!
-//! A set is held in two halves: [`ChunkSet`] writes and is not shared; [`Chunks`] reads what was written
-//! and is. The chunks stay dirty until both are gone.
+//! A set has two halves: [`ChunkSet`] is the exclusive writer, and [`SharedChunks`] is for readers. The chunks stay dirty
+//! until both are dropped.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,42 +12,42 @@ use parking_lot::Mutex;
 use super::spill::Spill;
 use super::{Addr, Memory};
 use crate::prefetch::prefetch;
-use crate::record::Record;
 #[cfg(test)]
-use crate::record::SEQ_MAX;
+use crate::record::MAX_SEQ;
+use crate::record::Record;
 
-/// Chunks that no memtable and no filler holds.
-pub(super) struct Lists {
+/// The chunks that neither a memtable nor the cache filler is using.
+pub(super) struct ChunkLists {
     pub(super) free: Vec<u32>,
-    /// In the order of eviction: [garbage](super::Arena::is_garbage), then the oldest.
+    /// Clean chunks in eviction order: [garbage](super::Arena::is_garbage) first, then oldest first.
     pub(super) clean: VecDeque<u32>,
-    /// Out of use: see `limit`.
-    pub(super) given_up: Vec<u32>,
-    /// Chunks from this one on were never taken.
-    pub(super) untouched: u32,
+    /// Chunks taken out of use to meet the arena's limit; see `limit`.
+    pub(super) released: Vec<u32>,
+    /// The first chunk that has never been allocated. Neither has any later one.
+    pub(super) first_untouched: u32,
 }
 
-impl Lists {
+impl ChunkLists {
     pub(super) fn all_free(chunks: u32) -> Self {
         Self {
-            // Taken from the back: low addresses first.
+            // Popped from the back, so that low addresses are used first.
             free: (0..chunks).rev().collect(),
             clean: VecDeque::with_capacity(chunks as usize),
-            given_up: Vec::new(),
-            untouched: 0,
+            released: Vec::new(),
+            first_untouched: 0,
         }
     }
 }
 
 impl Memory {
-    /// An empty set of chunks, for a memtable.
+    /// Creates an empty chunk set for a memtable.
     pub fn chunk_set(self: &Arc<Self>) -> ChunkSet {
         let owner = self.next_owner.fetch_add(1, Ordering::Relaxed);
         ChunkSet {
-            chunks: Arc::new(Chunks {
+            chunks: Arc::new(SharedChunks {
                 memory: Arc::clone(self),
                 owner,
-                taken: Mutex::new(Vec::new()),
+                allocated: Mutex::new(Vec::new()),
                 spill: Spill::default(),
             }),
             current: None,
@@ -55,14 +55,16 @@ impl Memory {
         }
     }
 
-    /// A free chunk, if there are more than `reserve`.
+    /// Takes a free chunk, if more than `reserve` are free.
     pub(super) fn pop_free(&self, reserve: usize) -> Option<u32> {
         let mut lists = self.lists.lock();
         if lists.free.len() <= reserve {
             return None;
         }
         let chunk = lists.free.pop();
-        lists.untouched = lists.untouched.max(chunk.map_or(0, |chunk| chunk + 1));
+        lists.first_untouched = lists
+            .first_untouched
+            .max(chunk.map_or(0, |chunk| chunk + 1));
         self.free.store(lists.free.len(), Ordering::Relaxed);
         chunk
     }
@@ -79,42 +81,42 @@ impl Memory {
 pub enum Overwrite {
     /// The record was written.
     Done,
-    /// It was not.
+    /// The record was not written.
     Declined,
-    /// It was not, and the value's length has changed, so it is likely to change again.
+    /// The record was not written, and the value's length has changed, so it is likely to change again.
     Resized,
 }
 
 /// Writes records for one memtable.
 pub struct ChunkSet {
-    chunks: Arc<Chunks>,
+    chunks: Arc<SharedChunks>,
     current: Option<u32>,
     /// The number of records that have spilled.
     spilled: usize,
 }
 
 impl ChunkSet {
-    /// Writes a record, without yet pointing the table at it. `None` if no chunk can be had, not even by eviction, or
-    /// the table has no slot to spare: flush something first. (Or if the record [can never fit](Memory::fits).)
+    /// Writes a record without publishing it in the hash table. Returns `None` if the record [can never fit](Memory::fits),
+    /// or if a flush is needed first: no chunk is available even by eviction, or the hash table has no spare slot.
     pub fn write(&mut self, record: &Record<'_>) -> Option<Addr> {
         self.write_with_slack(record, 0)
     }
 
-    /// As [`Self::write`], with room for a value that is about `slack_bytes` longer.
+    /// Like [`Self::write`], but reserves space for the value to grow by about `slack_bytes`.
     #[inline]
     pub fn write_with_slack(&mut self, record: &Record<'_>, slack_bytes: u16) -> Option<Addr> {
         let memory = &*self.chunks.memory;
         let words = memory.arena.words_of(record)? + usize::from(slack_bytes / 8);
         let words = words.min(memory.arena.chunk_words());
-        if memory.arena.dirty() >= memory.slots_limit {
+        if memory.arena.dirty() >= memory.max_used_slots {
             return None;
         }
         let chunk = match self.current {
-            Some(chunk) if memory.arena.room(chunk) >= words => chunk,
+            Some(chunk) if memory.arena.free_words(chunk) >= words => chunk,
             _ => {
-                let chunk = memory.take_chunk()?;
-                memory.arena.start(chunk, Some(self.chunks.owner));
-                self.chunks.taken.lock().push(chunk);
+                let chunk = memory.allocate_chunk()?;
+                memory.arena.reset(chunk, Some(self.chunks.owner));
+                self.chunks.allocated.lock().push(chunk);
                 self.current = Some(chunk);
                 chunk
             }
@@ -122,23 +124,23 @@ impl ChunkSet {
         Some(memory.arena.append(chunk, record, words))
     }
 
-    /// Writes a record in the place of its key's newest version, if that is in this set, is newer than `floor`, and
-    /// has room for it. Readers that must not see the record yet find [`Probe::Newer`](super::Probe::Newer), and no
-    /// older version in this set.
+    /// Overwrites the key's newest version in place, if that version is in this set, is newer than `floor`, and is large
+    /// enough. Readers of an earlier snapshot get [`Probe::Newer`](super::Probe::Newer), and find no older version in this
+    /// set.
     ///
     /// # Safety
-    /// No value newer than `floor` may be borrowed from [`Chunks::record`] at present, and every later borrower must
+    /// No value newer than `floor` may currently be borrowed from [`SharedChunks::record`], and every later borrower must
     /// have synchronised with this write.
     #[inline]
     pub unsafe fn overwrite(&mut self, hash: u64, record: &Record<'_>, floor: u64) -> Overwrite {
         let (table, arena) = (&self.chunks.memory.table, &self.chunks.memory.arena);
         let home = table.lock(hash);
         let found = home.find(|addr| arena.has_key(addr, arena.header(addr), record.key));
-        let Some(addr) = found.and_then(|found| found.held.addr()) else {
+        let Some(addr) = found.and_then(|found| found.contents.addr()) else {
             return Overwrite::Declined;
         };
         let old = arena.header(addr);
-        // The flush finds separated values by their records.
+        // A flush finds separated values through their records, so those records must be preserved.
         let is_mutable = arena.is_owned_by(addr, self.chunks.owner)
             && old.seq() > floor
             && old.kind().is_some_and(|kind| !kind.is_separated());
@@ -152,8 +154,8 @@ impl ChunkSet {
         }
     }
 
-    /// Keeps a record that [`Self::write`] had no room for on the heap, beyond the budget. It is not to be published:
-    /// until this set is released, probes that miss answer [`Probe::Newer`](super::Probe::Newer).
+    /// Stores a record that [`Self::write`] had no space for on the heap, outside the budget. The record must not be
+    /// published: until this set is released, probes that miss return [`Probe::Newer`](super::Probe::Newer).
     #[cold]
     pub fn spill(&mut self, hash: u64, record: &Record<'_>) -> Addr {
         let (memory, index) = (&*self.chunks.memory, self.spilled);
@@ -162,40 +164,40 @@ impl ChunkSet {
         }
         self.chunks.spill.insert(index, record);
         self.spilled += 1;
-        memory.forget_older(hash, record);
+        memory.remove_older(hash, record);
         Addr::of_spilled(index)
     }
 
-    /// The half that reads, to share.
-    pub fn chunks(&self) -> &Arc<Chunks> {
+    /// Returns the shared, read-only half of the set.
+    pub fn chunks(&self) -> &Arc<SharedChunks> {
         &self.chunks
     }
 }
 
-/// Reads what one memtable has written; keeps it in place.
+/// Gives read access to one memtable's records, and prevents their eviction.
 ///
-/// When the last holder drops it, the records become clean: still found by probes, but evictable. So drop it only once
-/// the records are in tables.
-pub struct Chunks {
+/// When the last reference is dropped, the records become clean: probes still find them, but they can be evicted. It must
+/// therefore be dropped only after the records are in SSTables.
+pub struct SharedChunks {
     memory: Arc<Memory>,
     owner: u64,
-    taken: Mutex<Vec<u32>>,
+    allocated: Mutex<Vec<u32>>,
     spill: Spill,
 }
 
-impl Chunks {
-    /// The record at `addr`, which a write into this set returned. Panics if it was another set's.
+impl SharedChunks {
+    /// Borrows the record at `addr`. Panics unless the address came from a write to this set.
     ///
-    /// A record newer than `seq_max` may come without its value. While records of this set can be
-    /// [overwritten](ChunkSet::overwrite), `seq_max` has to be 0 or pinned.
+    /// The value of a record newer than `max_seq` may be omitted. While records of this set can be
+    /// [overwritten](ChunkSet::overwrite), `max_seq` must be 0 or pinned.
     #[inline]
-    pub fn record(&self, addr: Addr, seq_max: u64) -> Record<'_> {
+    pub fn record(&self, addr: Addr, max_seq: u64) -> Record<'_> {
         if let Some(index) = addr.spilled() {
             return self.spill.get(index);
         }
         // SAFETY: this set keeps its chunks until it is dropped, and the record borrows it. Callers of `overwrite`
-        // guarantee that they leave borrowed values alone.
-        unsafe { self.memory.arena.record(addr, self.owner, seq_max) }
+        // guarantee that they do not modify borrowed values.
+        unsafe { self.memory.arena.record(addr, self.owner, max_seq) }
     }
 
     /// Whether a newer version of the key at `addr` was written into this set, and published.
@@ -204,7 +206,7 @@ impl Chunks {
         addr.spilled().is_none() && self.memory.arena.header(addr).is_superseded()
     }
 
-    /// Prefetches the header of the record at `addr`, and a key of common length.
+    /// Prefetches the header of the record at `addr`, and a key of typical length.
     #[inline]
     pub fn prefetch_key(&self, addr: Addr) {
         let first = self.memory.arena.pointer(addr);
@@ -220,36 +222,36 @@ impl Chunks {
         }
     }
 
-    /// Every record written to the arena so far, in the order of writing.
+    /// Iterates over the set's records in the arena, in write order.
     #[cfg(test)]
     pub(super) fn records(&self) -> impl Iterator<Item = (Addr, Record<'_>)> {
-        let taken = self.taken.lock().clone();
-        taken
+        let allocated = self.allocated.lock().clone();
+        allocated
             .into_iter()
             .flat_map(|chunk| self.memory.arena.walk(chunk))
-            .map(|(addr, _)| (addr, self.record(addr, SEQ_MAX)))
+            .map(|(addr, _)| (addr, self.record(addr, MAX_SEQ)))
     }
 
-    /// The arena's bytes held, whole chunks.
+    /// The total size of the set's chunks.
     pub fn bytes(&self) -> usize {
-        self.taken.lock().len() * self.memory.arena.chunk_words() * 8
+        self.allocated.lock().len() * self.memory.arena.chunk_words() * 8
     }
 
-    /// The memory the set is of.
+    /// The hash table and arena to which the set belongs.
     pub fn memory(&self) -> &Arc<Memory> {
         &self.memory
     }
 }
 
-impl Drop for Chunks {
+impl Drop for SharedChunks {
     fn drop(&mut self) {
         let memory = &*self.memory;
         if !self.spill.is_empty() {
             memory.spilling.fetch_sub(1, Ordering::Release);
         }
         let mut lists = memory.lists.lock();
-        for &chunk in self.taken.get_mut().iter() {
-            // Even a chunk without live records has to pass through eviction, as a sweep may be reading it.
+        for &chunk in self.allocated.get_mut().iter() {
+            // Even a chunk without live records must go through eviction, because a sweep may be reading it.
             let has_records = memory.arena.disown(chunk);
             if has_records {
                 lists.clean.push_back(chunk);
@@ -257,10 +259,10 @@ impl Drop for Chunks {
                 lists.free.push(chunk);
             }
         }
-        // Older chunks may have become garbage through this set's writes.
+        // This set's writes may have turned older chunks into garbage.
         let is_garbage = |chunk: &u32| memory.arena.is_garbage(*chunk);
-        let (garbage, useful): (Vec<u32>, _) = lists.clean.drain(..).partition(is_garbage);
-        lists.clean.extend(garbage.into_iter().chain(useful));
+        let (garbage, live): (Vec<u32>, _) = lists.clean.drain(..).partition(is_garbage);
+        lists.clean.extend(garbage.into_iter().chain(live));
         memory.free.store(lists.free.len(), Ordering::Relaxed);
     }
 }

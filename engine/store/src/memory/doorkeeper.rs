@@ -1,8 +1,8 @@
-//! Decides which cold keys are worth an eviction: those that were read before, not long ago.
+//! Cache admission filter: a key read from disk may cause an eviction only if it was also read recently.
 //!
-//! A direct-mapped array of fingerprints: a key is admitted when its own is found in its place, and put there
-//! otherwise. Later keys overwrite it, so the array ages by itself. It may be wrong either way; only the hit rate
-//! depends on it.
+//! The filter is a direct-mapped array of fingerprints. A key is admitted if its entry holds its fingerprint; otherwise the
+//! fingerprint is stored. Later keys overwrite entries, which ages them out. False positives and negatives affect only the
+//! hit rate.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -11,25 +11,25 @@ use crate::Result;
 use crate::prefetch::prefetch;
 
 pub(super) struct Doorkeeper {
-    seen: Region<AtomicU16>,
+    fingerprints: Region<AtomicU16>,
 }
 
 impl Doorkeeper {
     pub(super) fn new(entries: usize) -> Result<Self> {
         Ok(Self {
-            seen: Region::new(entries)?,
+            fingerprints: Region::new(entries)?,
         })
     }
 
-    /// The slot and the fingerprint of a key.
+    /// Returns a key's entry and fingerprint.
     #[inline]
     fn locate(&self, hash: u64) -> Option<(&AtomicU16, u16)> {
-        // Other bits than those the table takes its bucket and tag from.
+        // Remix the hash, to be independent of the bits that select the hash table's bucket and tag.
         let mixed = (hash ^ (hash >> 29)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let place = (u128::from(mixed) * self.seen.len() as u128) >> 64;
-        // Never zero, which marks an empty place.
-        let print = (mixed as u16) | 1;
-        Some((self.seen.get(place as usize)?, print))
+        let index = (u128::from(mixed) * self.fingerprints.len() as u128) >> 64;
+        // Never zero, which marks an empty entry.
+        let fingerprint = (mixed as u16) | 1;
+        Some((self.fingerprints.get(index as usize)?, fingerprint))
     }
 
     #[inline]
@@ -39,13 +39,13 @@ impl Doorkeeper {
         }
     }
 
-    /// Whether the key with this hash was seen recently. Records that it is seen now.
+    /// Records an access to the key with this hash. Returns whether the key was also accessed recently.
     pub(super) fn admits(&self, hash: u64) -> bool {
-        let Some((entry, print)) = self.locate(hash) else {
+        let Some((entry, fingerprint)) = self.locate(hash) else {
             return false;
         };
-        let admits = entry.load(Ordering::Relaxed) == print;
-        entry.store(print, Ordering::Relaxed);
+        let admits = entry.load(Ordering::Relaxed) == fingerprint;
+        entry.store(fingerprint, Ordering::Relaxed);
         admits
     }
 }
@@ -56,7 +56,7 @@ mod tests {
     use crate::record::hash_key;
 
     #[test]
-    fn a_key_is_admitted_the_second_time_and_forgotten_after_many_others() {
+    fn a_key_is_admitted_on_its_second_access_and_ages_out() {
         let doorkeeper = Doorkeeper::new(1024).unwrap();
         let hash = |i: u32| hash_key(&i.to_le_bytes());
         assert!(!doorkeeper.admits(hash(0)));

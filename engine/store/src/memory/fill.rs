@@ -1,32 +1,32 @@
-//! Caches what a read found below.
+//! Cache fills: inserts records that reads have found in the LSM tree into the hash table.
 //!
-//! The reader may be late: newer versions may have been published, and even evicted again, since it began. An old
-//! version must never be brought back.
+//! A fill may be stale: newer versions may have been published, and even evicted, since the read began. An old version must
+//! never be resurrected.
 
 use std::sync::atomic::Ordering;
 
 use super::Memory;
-use super::evict::Filler;
+use super::evict::CacheFiller;
 use crate::record::{Kind, Record};
 
 impl Memory {
-    /// Caches the newest version of a key as of `read_seq`, found below. Refused, without waiting, if there is an entry
-    /// for the key already, if a newer one may have come and gone since, if the key is not read often enough to evict
-    /// another for it, or if another thread is filling.
+    /// Caches a key's newest version as of `read_seq`, read from the LSM tree. Never waits. Returns `false` if the key
+    /// already has an entry, a newer version may have been evicted since, the key is not read often enough to justify an
+    /// eviction, or another thread is filling.
     ///
-    /// Only [`Kind::Put`] and [`Kind::PutSeparated`] are taken.
+    /// Only [`Kind::Put`] and [`Kind::PutSeparated`] are accepted.
     pub fn fill(&self, hash: u64, record: &Record<'_>, read_seq: u64) -> bool {
         let filled = self.try_fill(hash, record, read_seq).is_some();
         let counter = if filled {
             &self.counters.filled
         } else {
-            &self.counters.refused
+            &self.counters.rejected_fills
         };
         counter.fetch_add(1, Ordering::Relaxed);
         filled
     }
 
-    /// Prefetches what [`Self::fill`] reads to decide about a key.
+    /// Prefetches the doorkeeper entry that [`Self::fill`] checks for a key.
     #[inline]
     pub(crate) fn prefetch_admission(&self, hash: u64) {
         self.doorkeeper.prefetch(hash);
@@ -38,46 +38,46 @@ impl Memory {
             return None;
         }
         let mut filler = self.filler.try_lock()?;
-        if !self.has_room() && !self.doorkeeper.admits(hash) {
+        if !self.has_free_space() && !self.doorkeeper.admits(hash) {
             return None;
         }
-        self.make_room(&mut filler, words)?;
-        let chunk = self.room_in_filler(&mut filler, words)?;
-        // Written first: a copy while holding the bucket would keep its readers waiting.
+        self.evict_for_fill(&mut filler, words)?;
+        let chunk = self.chunk_for_fill(&mut filler, words)?;
+        // Copy the record before locking the bucket, to avoid blocking its readers.
         let addr = self.arena.append(chunk, record, words);
         let mut home = self.table.lock(hash);
         let header = self.arena.header(addr);
-        let is_known = home
+        let is_present = home
             .find(|other| self.arena.same_key(addr, header, other))
             .is_some();
-        // Checked under the lock: an entry that was removed from this bucket has raised the number.
-        if is_known || self.is_stale(read_seq) || !home.insert(addr) {
-            self.arena.take_back(addr, words);
+        // Checked under the lock: any removal from this bucket has already raised `newest_removed_seq`.
+        if is_present || self.is_stale(read_seq) || !home.insert(addr) {
+            self.arena.undo_append(addr, words);
             return None;
         }
         Some(())
     }
 
-    /// Whether a version newer than `read_seq` may have been here and gone, or a newer one may have spilled.
+    /// Whether a version newer than `read_seq` may have been removed from the hash table, or may have spilled.
     fn is_stale(&self, read_seq: u64) -> bool {
         self.newest_removed_seq.load(Ordering::Relaxed) > read_seq || self.is_spilling()
     }
 
-    /// Whether one more record can be cached with no eviction, or nearly none.
-    fn has_room(&self) -> bool {
-        self.free.load(Ordering::Relaxed) > 1 && self.table.used() < self.slots_limit
+    /// Whether one more record can be cached with little or no eviction.
+    fn has_free_space(&self) -> bool {
+        self.free.load(Ordering::Relaxed) > 1 && self.table.used() < self.max_used_slots
     }
 
-    /// Evicts until there is a slot to spare and room for the record. `None` if that cannot be.
-    fn make_room(&self, filler: &mut Filler, words: usize) -> Option<()> {
-        if self.table.used() >= self.slots_limit && !self.free_slots(filler) {
+    /// Evicts until there is a spare slot and space for the record. Returns `None` if no slot can be freed.
+    fn evict_for_fill(&self, filler: &mut CacheFiller, words: usize) -> Option<()> {
+        if self.table.used() >= self.max_used_slots && !self.evict_for_slots(filler) {
             return None;
         }
         loop {
             let fits = filler
                 .chunk
-                .is_some_and(|chunk| self.arena.room(chunk) >= words);
-            // The second is for the copies of the next eviction.
+                .is_some_and(|chunk| self.arena.free_words(chunk) >= words);
+            // The second free chunk is for the next eviction's copies.
             if fits || self.free.load(Ordering::Relaxed) > 1 {
                 return Some(());
             }

@@ -1,6 +1,6 @@
-//! Lists the keys in use, and limits what is cached ahead of need: for a store that is opened again.
+//! Cache warming after a restart: lists the hot keys, and limits how many records are preloaded.
 //!
-//! A key is in use if it has the mark that spares its record when the chunk is evicted, so this costs readers nothing.
+//! A key is hot if its reference bit is set. Eviction needs that bit anyway, so tracking costs readers nothing.
 
 use std::sync::atomic::{Ordering, fence};
 
@@ -9,41 +9,40 @@ use super::bucket::SLOTS;
 use crate::prefetch::prefetch;
 use crate::record::Kind;
 
-/// How many buckets are gone through before fills and evictions may run.
-const BUCKETS_AT_ONCE: usize = 256;
+/// The number of buckets scanned before fills and evictions may run.
+const SCAN_BATCH_BUCKETS: usize = 256;
 
-/// How far ahead of the present bucket records are prefetched.
-const FETCHED_AHEAD: usize = 8;
+const PREFETCH_DISTANCE_BUCKETS: usize = 8;
 
-/// A key in use.
+/// A recently read key.
 #[derive(Clone, Copy, Debug)]
-pub struct Hot<'a> {
+pub struct HotKey<'a> {
     /// The key.
     pub key: &'a [u8],
-    /// When it expires, in milliseconds since the Unix epoch; 0 for never.
+    /// The expiry time in milliseconds since the Unix epoch; 0 for none.
     pub deadline_ms: u64,
-    /// Bytes of its record in the arena.
+    /// The size of the key's record in the arena.
     pub record_bytes: usize,
 }
 
 impl Memory {
-    /// Whether a key has the mark, or `None` if it is not in memory. Unlike a read, this does not set the mark.
+    /// Returns a key's reference bit, or `None` if the key is not in memory. Unlike a read, this does not set the bit.
     pub(crate) fn is_referenced(&self, hash: u64, key: &[u8]) -> Option<bool> {
         let home = self.table.lock(hash);
         let found = home.find(|addr| self.arena.has_key(addr, self.arena.header(addr), key))?;
         Some(home.is_referenced(found))
     }
 
-    /// Calls `each` for the keys of some buckets, from `from` (0 at first) on, whose values are not separated and that
-    /// were read since they came, or since they were last spared. Returns where to go on; `None` at the end. The table
-    /// has no order: any part of it is a fair sample.
-    pub fn hot_keys(&self, from: usize, mut each: impl FnMut(Hot<'_>)) -> Option<usize> {
-        let all = self.table.bucket_count();
-        let end = from.saturating_add(BUCKETS_AT_ONCE).min(all);
-        // While this is held no clean chunk is reused: any record seen in a slot stays readable.
+    /// Scans some buckets, starting at `from` (initially 0), and calls `visit` for each key that has an inline value and
+    /// its reference bit set. Returns the next bucket, or `None` at the end. The hash table is unordered, so any part of it
+    /// is an unbiased sample.
+    pub fn hot_keys(&self, from: usize, mut visit: impl FnMut(HotKey<'_>)) -> Option<usize> {
+        let bucket_count = self.table.bucket_count();
+        let end = from.saturating_add(SCAN_BATCH_BUCKETS).min(bucket_count);
+        // This lock prevents the reuse of clean chunks, so any record found in a slot stays readable.
         let mut filler = self.filler.lock();
         for index in from..end {
-            self.prefetch_hot(index + FETCHED_AHEAD);
+            self.prefetch_hot(index + PREFETCH_DISTANCE_BUCKETS);
             let bucket = self.table.bucket(index);
             for slot in 0..SLOTS {
                 let Some(addr) = bucket
@@ -59,14 +58,14 @@ impl Memory {
                     continue;
                 }
                 self.arena.copy_key(addr, header, &mut filler.key);
-                each(Hot {
+                visit(HotKey {
                     key: &filler.key,
                     deadline_ms: self.arena.deadline_ms(addr, header),
                     record_bytes: header.words() * 8,
                 });
             }
         }
-        (end < all).then_some(end)
+        (end < bucket_count).then_some(end)
     }
 
     fn prefetch_hot(&self, index: usize) {
@@ -83,21 +82,21 @@ impl Memory {
         }
     }
 
-    /// The most records, and the most bytes of them, that are cached ahead of need: a quarter of arena and table is
-    /// left to reads and writes.
-    pub fn most_ahead(&self) -> (usize, usize) {
-        let bytes = self.chunks_most().saturating_sub(self.chunks_left()) * self.chunk_bytes();
-        (self.slots_limit / 4 * 3, bytes)
+    /// Returns the maximum number of records and of bytes to preload. A quarter of the arena and of the hash table is left
+    /// for reads and writes.
+    pub fn preload_limits(&self) -> (usize, usize) {
+        let bytes = self.max_chunks().saturating_sub(self.reserved_chunks()) * self.chunk_bytes();
+        (self.max_used_slots / 4 * 3, bytes)
     }
 
-    /// Whether there is room for one more record ahead of need, for which nothing is evicted.
-    pub fn has_room_ahead(&self) -> bool {
-        self.free.load(Ordering::Relaxed) > self.chunks_left()
-            && self.table.used() < self.slots_limit / 4 * 3
+    /// Whether one more record can be preloaded, without any eviction.
+    pub fn can_preload(&self) -> bool {
+        self.free.load(Ordering::Relaxed) > self.reserved_chunks()
+            && self.table.used() < self.max_used_slots / 4 * 3
     }
 
-    /// Chunks that stay free. A fill evicts nothing as long as there are more than one.
-    fn chunks_left(&self) -> usize {
-        (self.chunks_most() / 4).max(2)
+    /// The number of chunks that preloading leaves free. A fill does not evict while more than one is free.
+    fn reserved_chunks(&self) -> usize {
+        (self.max_chunks() / 4).max(2)
     }
 }

@@ -1,19 +1,19 @@
-//! The layout of a record in words of eight bytes: `seq << 8 | kind`; lengths and flags; the deadline if there is one;
-//! the key, padded with zeroes; the value, padded; slack, for a longer value to be written in place. Bytes keep their
-//! order in memory, so a record that does not change any more can be borrowed as a slice.
+//! The layout of a record in 8-byte words: `seq << 8 | kind`; lengths and flags; an optional deadline; the key, padded with
+//! zeroes; the value, padded; and slack, which lets a longer value be written in place. Words preserve byte order, so an
+//! immutable record can be borrowed as a slice.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::prefetch::prefetch;
 use crate::record::{Kind, Record};
 
-/// Where a record lies, counted in words from the arena's start, and how many cache lines it has, so that they can be
-/// prefetched together. Below 2^48 - 1, unless the record has spilled.
+/// A record's address: its offset in words from the start of the arena, and its number of cache lines, so that they can be
+/// prefetched together. Less than 2^48 - 1, unless the record has spilled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Addr(u64);
 
 impl Addr {
-    /// Marks the index of a spilled record.
+    /// Flag: the other bits are the index of a spilled record.
     const SPILLED: u64 = 1 << 63;
     /// Enough for 128 TiB.
     pub(super) const INDEX_BITS: u32 = 44;
@@ -22,13 +22,13 @@ impl Addr {
         Self(Self::SPILLED | index as u64)
     }
 
-    /// Its index among the spilled records of its set, unless it lies in the arena.
+    /// Returns the index among the set's spilled records, or `None` for a record in the arena.
     #[inline]
     pub(super) fn spilled(self) -> Option<usize> {
         (self.0 & Self::SPILLED != 0).then_some((self.0 & !Self::SPILLED) as usize)
     }
 
-    /// The address of a record of so many words.
+    /// Creates the address of a record that is `words` long, at word offset `index`.
     #[inline]
     pub(super) fn new(index: usize, words: usize) -> Self {
         let lines = (index % LINE_WORDS + words).div_ceil(LINE_WORDS);
@@ -45,31 +45,31 @@ impl Addr {
         Self(raw)
     }
 
-    /// The number behind it, for packing addresses.
+    /// Returns the address as an integer, for packing.
     pub fn raw(self) -> u64 {
         self.0
     }
 
     #[inline]
     pub(super) fn index(self) -> usize {
-        // Made from an index, so it fits one.
+        // The offset came from a `usize`, so the cast is lossless.
         (self.0 & ((1 << Self::INDEX_BITS) - 1)) as usize
     }
 }
 
 /// Words in a cache line.
 const LINE_WORDS: usize = 8;
-/// What four bits of an address can count.
+/// An address stores the line count in four bits.
 const MAX_PREFETCHED_LINES: usize = 15;
 
 const HAS_DEADLINE: u64 = 1 << 48;
-/// A newer version of the key lies in the same memtable.
+/// Flag: the same memtable has a newer version of the key.
 pub(super) const SUPERSEDED: u64 = 1 << 49;
 /// The remaining bits count the unused words after the value.
 const SLACK_SHIFT: u32 = 50;
 const MAX_SLACK_WORDS: usize = (1 << (64 - SLACK_SHIFT)) - 1;
 
-/// The first two words of a record, which say how long it is.
+/// The first two words of a record, which determine its length.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Header {
     pub(super) seq_and_kind: u64,
@@ -89,7 +89,7 @@ impl Header {
         }
     }
 
-    /// The same header for a record of `words` words. `None` if it needs more, or would leave too many unused.
+    /// Returns the header with slack added up to `words` words. `None` if the record is longer, or the slack is too large.
     #[inline]
     pub(super) fn padded_to(self, words: usize) -> Option<Self> {
         let slack = words.checked_sub(self.words())?;
@@ -99,7 +99,7 @@ impl Header {
         })
     }
 
-    /// The header of `record` in the place of this record, if it fits. The key and the record's end do not move.
+    /// Returns the header for overwriting this record with `record`, if it fits. The key and the record's end do not move.
     #[inline]
     pub(super) fn overwritten_by(self, record: &Record<'_>) -> Option<Self> {
         let mut new = Self::of(record);
@@ -142,26 +142,26 @@ impl Header {
     }
 
     #[inline]
-    pub(super) fn key_at(self) -> usize {
+    pub(super) fn key_offset(self) -> usize {
         2 + usize::from(self.has_deadline())
     }
 
     #[inline]
-    pub(super) fn value_at(self) -> usize {
-        self.key_at() + self.key_len().div_ceil(8)
+    pub(super) fn value_offset(self) -> usize {
+        self.key_offset() + self.key_len().div_ceil(8)
     }
 
     /// The whole record's length in words, with its slack.
     #[inline]
     pub(super) fn words(self) -> usize {
-        self.value_at() + self.value_len().div_ceil(8) + (self.lengths >> SLACK_SHIFT) as usize
+        self.value_offset() + self.value_len().div_ceil(8) + (self.lengths >> SLACK_SHIFT) as usize
     }
 }
 
-/// The bytes behind the last whole word, one to seven, padded with zeroes. Words keep bytes in memory's order.
+/// Returns the one to seven bytes after the last full word, padded with zeroes, in memory order.
 #[inline]
-pub(super) fn padded_rest(bytes: &[u8]) -> u64 {
-    // No copy of a variable length: it would be a call, and reading its result back as a word stalls the processor.
+pub(super) fn padded_tail(bytes: &[u8]) -> u64 {
+    // Avoid a variable-length copy: it would be a function call, and reading its result as a word stalls the CPU.
     let word = match bytes.last_chunk::<8>() {
         Some(last) => u64::from_le_bytes(*last) >> (64 - 8 * (bytes.len() % 8)),
         None => bytes
@@ -173,19 +173,19 @@ pub(super) fn padded_rest(bytes: &[u8]) -> u64 {
 
 #[inline]
 pub(super) fn store_bytes(words: &[AtomicU64], bytes: &[u8]) {
-    let (whole, rest) = bytes.as_chunks::<8>();
-    for (word, bytes) in words.iter().zip(whole) {
+    let (full_words, rest) = bytes.as_chunks::<8>();
+    for (word, bytes) in words.iter().zip(full_words) {
         word.store(u64::from_ne_bytes(*bytes), Ordering::Relaxed);
     }
     if !rest.is_empty() {
-        words[whole.len()].store(padded_rest(bytes), Ordering::Relaxed);
+        words[full_words.len()].store(padded_tail(bytes), Ordering::Relaxed);
     }
 }
 
 #[inline]
 pub(super) fn load_bytes(words: &[AtomicU64], len: usize, out: &mut Vec<u8>) {
     let words = &words[..len.div_ceil(8)];
-    // A probe has prefetched the first lines. The others of a long value miss the cache together, not in turn.
+    // The probe has prefetched the first cache lines. Prefetch the rest of a long value, so that the misses overlap.
     let mut ahead = (MAX_PREFETCHED_LINES - 1) * LINE_WORDS;
     while let Some(word) = words.get(ahead) {
         prefetch(word.as_ptr().cast_const().cast());
@@ -193,19 +193,22 @@ pub(super) fn load_bytes(words: &[AtomicU64], len: usize, out: &mut Vec<u8>) {
     }
     out.reserve_exact(len);
     let start = out.len();
-    let (whole, rest) = (len / 8, len % 8);
+    let (full_words, rest) = (len / 8, len % 8);
     let load = |i: usize| words[i].load(Ordering::Relaxed);
-    // SAFETY: `len` bytes behind `start` are reserved, and all of them are written before the length
-    // is set: eight by each whole word, `rest` by the last.
+    // SAFETY: `len` bytes after `start` are reserved, and all of them are written before the length is set: eight for each
+    // full word, and `rest` for the last word.
     unsafe {
         let to = out.as_mut_ptr().add(start);
-        for (i, word) in words[..whole].iter().enumerate() {
+        for (i, word) in words[..full_words].iter().enumerate() {
             let word = word.load(Ordering::Relaxed);
             to.add(i * 8).cast::<u64>().write_unaligned(word);
         }
-        if rest != 0 && whole != 0 {
-            // The last eight bytes lie across two words: one store, where a copy would be a call.
-            let (low, high) = (u64::from_le(load(whole - 1)), u64::from_le(load(whole)));
+        if rest != 0 && full_words != 0 {
+            // The last eight bytes span two words. One store writes them, whereas a copy would be a function call.
+            let (low, high) = (
+                u64::from_le(load(full_words - 1)),
+                u64::from_le(load(full_words)),
+            );
             let word = low >> (8 * rest) | high << (64 - 8 * rest);
             to.add(len - 8).cast::<u64>().write_unaligned(word.to_le());
         } else if rest != 0 {

@@ -1,55 +1,55 @@
-//! Limits how much of the arena is in use. It is allocated once; a store whose budget is cut releases chunks, and takes
-//! them back when its budget grows.
+//! Limits how much of the arena is in use. The arena is allocated once; a store releases chunks when its budget shrinks,
+//! and reacquires them when it grows.
 
 use std::sync::atomic::Ordering;
 
 use super::Memory;
 
-/// An arena of fewer chunks could not take writes while others are flushed.
-const CHUNKS_LEAST: usize = 16;
+/// With fewer chunks, the arena could not accept writes during a flush.
+const MIN_CHUNKS: usize = 16;
 
 impl Memory {
-    /// Limits the bytes of the arena that are in use. Returns the resulting limit. Chunks beyond it are released by
-    /// [`Self::give_up_chunks`].
+    /// Limits the arena's size in use to about `bytes`. Returns the effective limit. [`Self::release_chunks`] releases the
+    /// excess.
     pub fn limit_arena(&self, bytes: usize) -> usize {
-        let all = self.arena.chunk_count() as usize;
-        let most = (bytes / self.chunk_bytes()).clamp(CHUNKS_LEAST.min(all), all);
+        let total = self.arena.chunk_count() as usize;
+        let max_chunks = (bytes / self.chunk_bytes()).clamp(MIN_CHUNKS.min(total), total);
         let mut lists = self.lists.lock();
-        self.chunks_most.store(most, Ordering::Relaxed);
-        let kept = lists.given_up.len().min(all - most);
-        let back = lists.given_up.split_off(kept);
-        lists.free.extend(back);
+        self.max_chunks.store(max_chunks, Ordering::Relaxed);
+        let still_released = lists.released.len().min(total - max_chunks);
+        let reacquired = lists.released.split_off(still_released);
+        lists.free.extend(reacquired);
         self.free.store(lists.free.len(), Ordering::Relaxed);
-        most * self.chunk_bytes()
+        max_chunks * self.chunk_bytes()
     }
 
-    /// Releases free chunks beyond the limit, and evicts a chunk if that is not enough. `released` is called with the
-    /// place of each, before it can be written to again. True if there is more to do that can be done now.
-    pub fn give_up_chunks(&self, released: impl Fn(*const u8, usize)) -> bool {
-        let beyond = self.arena.chunk_count() as usize - self.chunks_most();
+    /// Releases free chunks in excess of the limit, and evicts a chunk if that is not enough. Calls `on_release` with each
+    /// chunk's address and size before it can be reused. Returns whether calling again can make more progress.
+    pub fn release_chunks(&self, on_release: impl Fn(*const u8, usize)) -> bool {
+        let excess = self.arena.chunk_count() as usize - self.max_chunks();
         let (chunks, is_done) = {
             let mut lists = self.lists.lock();
-            let wanted = beyond.saturating_sub(lists.given_up.len());
-            // One is left for the copies of an eviction. The first ones were free for longest, or never taken.
-            let count = wanted.min(lists.free.len().saturating_sub(1));
+            let needed = excess.saturating_sub(lists.released.len());
+            // Leave one chunk for an eviction's copies. The first chunks have been free the longest, or were never used.
+            let count = needed.min(lists.free.len().saturating_sub(1));
             let chunks: Vec<u32> = lists.free.drain(..count).collect();
             self.free.store(lists.free.len(), Ordering::Relaxed);
-            (chunks, count == wanted)
+            (chunks, count == needed)
         };
         for &chunk in &chunks {
-            released(self.arena.start_of(chunk), self.chunk_bytes());
+            on_release(self.arena.start_of(chunk), self.chunk_bytes());
         }
-        self.lists.lock().given_up.extend(chunks);
+        self.lists.lock().released.extend(chunks);
         !is_done && self.evict_oldest(&mut self.filler.lock(), true)
     }
 
-    /// Takes back a released chunk: entries that are in the log already must find room.
-    pub(super) fn take_back_chunk(&self) -> Option<u32> {
-        self.lists.lock().given_up.pop()
+    /// Reacquires a released chunk despite the limit, because entries that are already in the WAL must be applied.
+    pub(super) fn reacquire_chunk(&self) -> Option<u32> {
+        self.lists.lock().released.pop()
     }
 
-    /// Chunks that may be in use.
-    pub(super) fn chunks_most(&self) -> usize {
-        self.chunks_most.load(Ordering::Relaxed)
+    /// The limit on the number of chunks in use.
+    pub(super) fn max_chunks(&self) -> usize {
+        self.max_chunks.load(Ordering::Relaxed)
     }
 }

@@ -1,56 +1,57 @@
-//! The hot path: finding a key's newest version without taking a lock or waiting for anything.
+//! The hot path: a lock-free lookup of a key's newest version.
 //!
-//! The order of loads and fences here is the one that the parent module explains. A hit touches two cache lines it
-//! cannot foresee, the bucket and the record's first.
+//! The parent module explains the order of the loads and fences. A hit accesses two unpredictable cache lines: the bucket,
+//! and the first line of the record.
 
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
-use super::bucket::{Bucket, Patience};
+use super::bucket::{Backoff, Bucket};
 use super::layout::{Header, load_bytes};
 use super::table::tag;
 use super::{Addr, Memory};
 use crate::prefetch::prefetch;
 use crate::record::Kind;
 
-/// What the table knows of a key.
+/// The result of a hash table lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// A tag of one byte would have the fields copied in unaligned pieces.
+// With a one-byte discriminant, the fields would be copied in unaligned pieces.
 #[repr(usize)]
 pub enum Probe {
-    /// This is the newest version; a tombstone is one too.
+    /// The key's newest version, which may be a tombstone.
     Hit {
-        /// When it was written.
+        /// The version's sequence number.
         seq: u64,
-        /// Its kind.
+        /// The record's kind.
         kind: Kind,
-        /// When it expires, in milliseconds since the Unix epoch; 0 for never.
+        /// The expiry time in milliseconds since the Unix epoch; 0 for none.
         deadline_ms: u64,
-        /// Where it lay, for [`Memory::forget_if`] and, if a memtable holds it, [`super::Chunks`].
+        /// The record's address at the time, for [`Memory::remove_if`] and, if a memtable holds it,
+        /// [`super::SharedChunks`].
         addr: Addr,
     },
-    /// The newest version is newer than the reader's snapshot, or may have spilled; what the reader sees lies in a
-    /// memtable or below.
+    /// The newest version is newer than the reader's snapshot, or may have spilled. The visible version is in a memtable or
+    /// an SSTable.
     Newer,
-    /// The key has no entry. So no memtable has a version of it, unless [`Memory::sweep`] removed it. Take the state to
-    /// search below *after* this answer: records that were in a memtable before may have been flushed meanwhile.
+    /// The key has no entry, so no memtable has a version of it, unless [`Memory::sweep`] removed it. Get the view of the
+    /// LSM tree *after* this result: records that were in a memtable may have been flushed meanwhile.
     Missing,
 }
 
-/// Where a probe puts the value that it finds: a buffer, or `()` if only the rest is of interest.
-pub trait ValueOut {
-    /// The bytes that it holds.
+/// The destination of a probed value: a buffer, or `()` if only the metadata is needed.
+pub trait ValueSink {
+    /// Returns the length in bytes.
     fn len(&self) -> usize;
-    /// Whether it holds none.
+    /// Whether the length is zero.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
-    /// Drops all but the first bytes.
+    /// Shortens the contents to `len` bytes.
     fn truncate(&mut self, len: usize);
-    /// Appends `len` bytes, which lie in these words.
+    /// Appends the first `len` bytes of `words`.
     fn load(&mut self, words: &[AtomicU64], len: usize);
 }
 
-impl ValueOut for Vec<u8> {
+impl ValueSink for Vec<u8> {
     #[inline]
     fn len(&self) -> usize {
         self.len()
@@ -67,7 +68,7 @@ impl ValueOut for Vec<u8> {
     }
 }
 
-impl ValueOut for () {
+impl ValueSink for () {
     fn len(&self) -> usize {
         0
     }
@@ -77,97 +78,112 @@ impl ValueOut for () {
     fn load(&mut self, _words: &[AtomicU64], _len: usize) {}
 }
 
-/// How many probes of a batch are under way at once.
-const WINDOW: usize = 16;
+/// The number of probes in a batch that are prefetched together.
+const PROBE_WINDOW_LEN: usize = 16;
 
 impl Memory {
-    /// Looks a key up for a reader whose snapshot is `seq_max`, and appends the value to `value`.
+    /// Looks up a key for a reader whose snapshot is `max_seq`, and appends the value to `value`.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub fn probe(&self, hash: u64, key: &[u8], seq_max: u64, value: &mut impl ValueOut) -> Probe {
+    pub fn probe(&self, hash: u64, key: &[u8], max_seq: u64, value: &mut impl ValueSink) -> Probe {
         let start = value.len();
-        match self.attempt(hash, key, seq_max, value) {
+        match self.try_probe(hash, key, max_seq, value) {
             Some(probe) => probe,
-            None => self.attempt_again(hash, key, seq_max, value, start),
+            None => self.retry_probe(hash, key, max_seq, value, start),
         }
     }
 
     #[cold]
-    fn attempt_again(
+    fn retry_probe(
         &self,
         hash: u64,
         key: &[u8],
-        seq_max: u64,
-        value: &mut impl ValueOut,
+        max_seq: u64,
+        value: &mut impl ValueSink,
         start: usize,
     ) -> Probe {
-        let mut patience = Patience::default();
+        let mut backoff = Backoff::default();
         loop {
-            patience.wait();
+            backoff.wait();
             value.truncate(start);
-            if let Some(probe) = self.attempt(hash, key, seq_max, value) {
+            if let Some(probe) = self.try_probe(hash, key, max_seq, value) {
                 return probe;
             }
         }
     }
 
-    /// `None` if a writer interfered.
+    /// Probes once. Returns `None` if a concurrent write interfered.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    fn attempt(
+    fn try_probe(
         &self,
         hash: u64,
         key: &[u8],
-        seq_max: u64,
-        value: &mut impl ValueOut,
+        max_seq: u64,
+        value: &mut impl ValueSink,
     ) -> Option<Probe> {
-        let index = self.table.home(hash);
+        let index = self.table.home_index(hash);
         let home = self.table.bucket(index);
         let version = home.version(Ordering::Acquire);
         if version.is_locked() {
             return None;
         }
-        let sought = Sought {
+        let target = ProbeTarget {
             tag: tag(hash),
             key,
-            seq_max,
+            max_seq,
         };
-        let found = match self.look_in(home, &sought, value) {
-            Look::Absent if !home.spill().is_none() => self.look_beyond(index, &sought, value),
-            look => look,
+        let found = match self.search_bucket(home, &target, value) {
+            BucketSearch::Absent if !home.overflow().is_none() => {
+                self.search_overflow(index, &target, value)
+            }
+            result => result,
         };
         let probe = match found {
-            Look::Found(probe) => probe,
-            Look::Absent => {
+            BucketSearch::Found(probe) => probe,
+            BucketSearch::Absent => {
                 fence(Ordering::Acquire);
                 match self.is_spilling() {
                     true => Probe::Newer,
                     false => Probe::Missing,
                 }
             }
-            Look::Torn => return None,
+            BucketSearch::Torn => return None,
         };
         (home.version(Ordering::Relaxed) == version).then_some(probe)
     }
 
-    /// Most keys lie in their home bucket.
+    /// Searches the buckets after the home bucket. Rarely needed: most keys are in their home bucket.
     #[inline(never)]
-    fn look_beyond(&self, index: usize, sought: &Sought<'_>, value: &mut impl ValueOut) -> Look {
-        let all = self.table.bucket_count() - 1;
-        let spill = self.table.bucket(index).spill();
-        let reach = spill.reach().unwrap_or(all).min(all);
-        for distance in 1..=reach {
-            let bucket = self.table.bucket(self.table.after(index, distance));
-            match self.look_in(bucket, sought, value) {
-                Look::Absent => (),
-                look => return look,
+    fn search_overflow(
+        &self,
+        index: usize,
+        target: &ProbeTarget<'_>,
+        value: &mut impl ValueSink,
+    ) -> BucketSearch {
+        let other_buckets = self.table.bucket_count() - 1;
+        let overflow = self.table.bucket(index).overflow();
+        let max_distance = overflow
+            .max_distance()
+            .unwrap_or(other_buckets)
+            .min(other_buckets);
+        for distance in 1..=max_distance {
+            let bucket = self.table.bucket(self.table.index_after(index, distance));
+            match self.search_bucket(bucket, target, value) {
+                BucketSearch::Absent => (),
+                result => return result,
             }
         }
-        Look::Absent
+        BucketSearch::Absent
     }
 
-    /// After anything but `Absent` an acquire fence has been passed.
+    /// Searches one bucket. Any result other than `Absent` is preceded by an acquire fence.
     #[inline(always)]
-    fn look_in(&self, bucket: &Bucket, sought: &Sought<'_>, value: &mut impl ValueOut) -> Look {
-        let mut bits = bucket.matches(sought.tag);
+    fn search_bucket(
+        &self,
+        bucket: &Bucket,
+        target: &ProbeTarget<'_>,
+        value: &mut impl ValueSink,
+    ) -> BucketSearch {
+        let mut bits = bucket.matches(target.tag);
         while bits != 0 {
             let i = bits.trailing_zeros() as usize;
             bits &= bits - 1;
@@ -176,29 +192,29 @@ impl Memory {
             self.prefetch_record(addr);
             fence(Ordering::Acquire);
             let header = self.arena.header(addr);
-            if !self.arena.has_key(addr, header, sought.key) {
+            if !self.arena.has_key(addr, header, target.key) {
                 continue;
             }
-            let probe = self.hit(addr, header, sought.seq_max, value);
+            let probe = self.read_hit(addr, header, target.max_seq, value);
             fence(Ordering::Acquire);
             let (Some(probe), true) = (probe, bucket.slot(i) == slot) else {
-                return Look::Torn;
+                return BucketSearch::Torn;
             };
-            bucket.reference(i, true);
-            return Look::Found(probe);
+            bucket.set_referenced(i, true);
+            return BucketSearch::Found(probe);
         }
-        Look::Absent
+        BucketSearch::Absent
     }
 
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    fn hit(
+    fn read_hit(
         &self,
         addr: Addr,
         header: Header,
-        seq_max: u64,
-        value: &mut impl ValueOut,
+        max_seq: u64,
+        value: &mut impl ValueSink,
     ) -> Option<Probe> {
-        if header.seq() > seq_max {
+        if header.seq() > max_seq {
             return Some(Probe::Newer);
         }
         self.arena.copy_value(addr, header, value)?;
@@ -210,16 +226,16 @@ impl Memory {
         })
     }
 
-    /// Probes for several keys, given with their hashes, so that their cache misses overlap. Calls `each` with each
-    /// answer, the key's number and the value in a buffer, which may be taken.
+    /// Looks up several `(hash, key)` pairs, so that their cache misses overlap. Calls `visit` with each key's index, its
+    /// result, and a buffer with its value, which may be taken.
     pub fn probe_batch(
         &self,
         keys: &[(u64, &[u8])],
-        seq_max: u64,
-        mut each: impl FnMut(usize, Probe, &mut Vec<u8>),
+        max_seq: u64,
+        mut visit: impl FnMut(usize, Probe, &mut Vec<u8>),
     ) {
         let mut value = Vec::new();
-        for (window, keys) in keys.chunks(WINDOW).enumerate() {
+        for (window, keys) in keys.chunks(PROBE_WINDOW_LEN).enumerate() {
             for &(hash, _) in keys {
                 self.prefetch_bucket(hash);
             }
@@ -228,14 +244,14 @@ impl Memory {
             }
             for (i, &(hash, key)) in keys.iter().enumerate() {
                 value.clear();
-                let probe = self.probe(hash, key, seq_max, &mut value);
-                each(window * WINDOW + i, probe, &mut value);
+                let probe = self.probe(hash, key, max_seq, &mut value);
+                visit(window * PROBE_WINDOW_LEN + i, probe, &mut value);
             }
         }
     }
 
-    /// Prefetches the buckets of keys that will be read or written soon, and then their records, so that the cache
-    /// misses overlap. Pays for up to some hundred keys: more would push the first ones out of the cache again.
+    /// Prefetches the buckets of keys that will be read or written soon, and then their records, so that the cache misses
+    /// overlap. Effective for up to a few hundred keys: more would evict the first ones from the CPU cache.
     pub fn prefetch(&self, hashes: &[u64]) {
         hashes.iter().for_each(|&hash| self.prefetch_bucket(hash));
         hashes.iter().for_each(|&hash| self.prefetch_match(hash));
@@ -244,13 +260,13 @@ impl Memory {
     /// Prefetches the home bucket of a key.
     #[inline]
     pub(crate) fn prefetch_bucket(&self, hash: u64) {
-        prefetch(std::ptr::from_ref(self.table.bucket(self.table.home(hash))).cast());
+        prefetch(std::ptr::from_ref(self.table.bucket(self.table.home_index(hash))).cast());
     }
 
-    /// Prefetches the record that the key's home bucket seems to point at.
+    /// Prefetches the first record in the key's home bucket whose tag matches.
     #[inline]
     pub(super) fn prefetch_match(&self, hash: u64) {
-        let bucket = self.table.bucket(self.table.home(hash));
+        let bucket = self.table.bucket(self.table.home_index(hash));
         let bits = bucket.matches(tag(hash));
         if bits != 0
             && let Some(addr) = bucket.slot(bits.trailing_zeros() as usize).addr()
@@ -259,7 +275,7 @@ impl Memory {
         }
     }
 
-    /// Prefetches a record, so that its later lines need not wait for its length.
+    /// Prefetches a record's cache lines together, without first loading its length.
     #[inline]
     pub(super) fn prefetch_record(&self, addr: Addr) {
         let first = self.arena.pointer(addr);
@@ -269,14 +285,14 @@ impl Memory {
     }
 }
 
-struct Sought<'a> {
+struct ProbeTarget<'a> {
     tag: u16,
     key: &'a [u8],
-    seq_max: u64,
+    max_seq: u64,
 }
 
-/// What one bucket holds for the key, if the home bucket's version confirms it.
-enum Look {
+/// The result of searching one bucket. Valid only if the home bucket's version is unchanged afterwards.
+enum BucketSearch {
     Found(Probe),
     /// A match that changed while it was read.
     Torn,

@@ -1,7 +1,7 @@
-//! One zeroed allocation of a fixed size, never grown, moved or returned before its owner goes.
+//! A zeroed, fixed-size allocation that is never resized or moved, and is freed only when dropped.
 //!
-//! It is asked for zeroed so that an operating system can commit it page by page on first touch, and
-//! aligned to huge pages where it is large enough for one. Writing zeroes by hand would commit it all.
+//! The allocator provides the zeroes, so that the operating system can commit each page on first touch; zeroing by hand
+//! would commit them all. A region that is large enough is aligned to huge pages.
 
 use std::alloc::{self, Layout};
 use std::ops::Deref;
@@ -12,7 +12,7 @@ use crate::{Error, ErrorKind, Result};
 
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 
-/// Types for which all zero bits are a value, and which may be shared between threads.
+/// Types for which all zero bits are a valid value, and which may be shared between threads.
 ///
 /// # Safety
 /// The implementor must be valid when every byte of it is zero, and need no drop.
@@ -23,7 +23,7 @@ unsafe impl Zeroable for AtomicU64 {}
 // SAFETY: as above.
 unsafe impl Zeroable for AtomicU16 {}
 
-/// A slice of `T` that begins as zeroes.
+/// A zero-initialised slice of `T`.
 pub(super) struct Region<T> {
     start: NonNull<T>,
     len: usize,
@@ -38,25 +38,29 @@ unsafe impl<T: Zeroable> Sync for Region<T> {}
 
 impl<T: Zeroable> Region<T> {
     pub(super) fn new(len: usize) -> Result<Self> {
-        let refused = || {
+        let alloc_error = || {
             let detail = format!(
                 "cannot allocate {len} x {} bytes; lower the memory budget",
                 size_of::<T>()
             );
             Error::new(ErrorKind::Invalid, "allocating memory", detail)
         };
-        let bytes = len.max(1).checked_mul(size_of::<T>()).ok_or_else(refused)?;
+        let bytes = len
+            .max(1)
+            .checked_mul(size_of::<T>())
+            .ok_or_else(alloc_error)?;
         let align = if bytes >= HUGE_PAGE_BYTES {
             HUGE_PAGE_BYTES
         } else {
             align_of::<T>()
         };
-        // Aligned by hand: allocators answer large alignments by zeroing all pages themselves.
-        let padded = bytes.checked_add(align).ok_or_else(refused)?;
-        let layout = Layout::from_size_align(padded, align_of::<u64>()).map_err(|_| refused())?;
+        // Align by hand: for large alignments, allocators zero every page themselves.
+        let padded = bytes.checked_add(align).ok_or_else(alloc_error)?;
+        let layout =
+            Layout::from_size_align(padded, align_of::<u64>()).map_err(|_| alloc_error())?;
         // SAFETY: the layout is not empty: it holds at least one T and the alignment.
         let allocation =
-            NonNull::new(unsafe { alloc::alloc_zeroed(layout) }).ok_or_else(refused)?;
+            NonNull::new(unsafe { alloc::alloc_zeroed(layout) }).ok_or_else(alloc_error)?;
         let skip = allocation.as_ptr().align_offset(align);
         // SAFETY: `skip` is less than `align`, which was added to what the slice needs.
         let start = unsafe { allocation.add(skip) }.cast();

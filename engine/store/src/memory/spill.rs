@@ -1,23 +1,23 @@
-//! Records of a memtable for which neither the arena nor the hash table has room.
+//! Heap storage for memtable records that do not fit in the arena or the hash table.
 //!
-//! A committed entry must be applied whole, even if it was accepted under a larger memory budget. What does not fit is
-//! kept on the heap until the memtable is flushed. Spilled records have no slot in the hash table, so while any exist
-//! a probe that misses sends its reader to the memtables, and nothing is cached from below.
+//! A committed entry must be applied in full, even if it was accepted under a larger memory budget. Records that do not fit
+//! stay on the heap until the memtable is flushed. They have no hash table slot, so while any exist, a reader whose probe
+//! misses must search the memtables, and cache fills are disabled.
 
 use std::sync::OnceLock;
 
 use crate::record::{Kind, Record};
 
-/// The first segment has this many records, and each further one twice as many as the one before.
+/// The number of records in the first segment. Each later segment is twice as long as the previous one.
 const FIRST_SEGMENT_LEN: usize = 256;
 
 /// An append-only array whose elements never move, so that readers can borrow them without a lock.
 #[derive(Default)]
 pub(super) struct Spill {
-    segments: [OnceLock<Box<[OnceLock<Spilled>]>>; 32],
+    segments: [OnceLock<Box<[OnceLock<SpilledRecord>]>>; 32],
 }
 
-struct Spilled {
+struct SpilledRecord {
     key_and_value: Box<[u8]>,
     key_len: usize,
     seq: u64,
@@ -25,7 +25,7 @@ struct Spilled {
     deadline_ms: u64,
 }
 
-/// The segment of an index, and the offset in it.
+/// Returns the segment that contains `index`, and the offset within it.
 fn locate(index: usize) -> (usize, usize) {
     let segment = (index / FIRST_SEGMENT_LEN + 1).ilog2() as usize;
     (segment, index - FIRST_SEGMENT_LEN * ((1 << segment) - 1))
@@ -43,7 +43,7 @@ impl Spill {
             let cells = std::iter::repeat_with(OnceLock::new);
             cells.take(FIRST_SEGMENT_LEN << segment).collect()
         };
-        self.segments[segment].get_or_init(allocate)[offset].get_or_init(|| Spilled {
+        self.segments[segment].get_or_init(allocate)[offset].get_or_init(|| SpilledRecord {
             key_and_value: [record.key, record.value].concat().into(),
             key_len: record.key.len(),
             seq: record.seq,

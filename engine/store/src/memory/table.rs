@@ -1,12 +1,12 @@
-//! The table: buckets, found by the upper half of a key's hash and searched onwards from there.
+//! The hash table: an array of buckets, indexed by the upper half of a key's hash, with linear probing.
 //!
-//! A key lies in its home bucket or in a later one, and stays in its slot until it is removed. A writer that changes
-//! where a key is holds its home bucket's lock; empty slots of other buckets are claimed by compare-and-swap. So
-//! readers have one version to check, the home bucket's.
+//! A key is in its home bucket or a later one, and keeps its slot until it is removed. A writer that changes a key's slot
+//! holds the lock of its home bucket, and claims empty slots of other buckets by compare-and-swap. Readers therefore need
+//! to validate only the home bucket's version.
 
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 
-use super::bucket::{Bucket, Locked, SLOTS, Slot};
+use super::bucket::{Bucket, BucketGuard, SLOTS, Slot};
 use super::layout::Addr;
 use super::region::Region;
 use crate::Result;
@@ -16,20 +16,20 @@ pub(super) struct Table {
     used: AtomicUsize,
 }
 
-/// A slot found, and what it held.
+/// The location of a matching slot, and its contents at the time.
 #[derive(Clone, Copy)]
-pub(super) struct Found {
+pub(super) struct SlotMatch {
     pub(super) bucket: usize,
     pub(super) slot: usize,
-    pub(super) held: Slot,
+    pub(super) contents: Slot,
 }
 
-/// The home bucket of a key, locked.
-pub(super) struct Home<'a> {
+/// A key's locked home bucket.
+pub(super) struct HomeBucket<'a> {
     table: &'a Table,
     index: usize,
     tag: u16,
-    locked: Locked<'a>,
+    guard: BucketGuard<'a>,
 }
 
 #[inline]
@@ -62,8 +62,8 @@ impl Table {
     }
 
     #[inline]
-    pub(super) fn home(&self, hash: u64) -> usize {
-        // The number of buckets fits 32 bits, so the product's upper half is below it.
+    pub(super) fn home_index(&self, hash: u64) -> usize {
+        // The bucket count fits in 32 bits, so the upper half of the product is a valid index.
         (((hash >> 32) * self.buckets.len() as u64) >> 32) as usize
     }
 
@@ -72,9 +72,9 @@ impl Table {
         &self.buckets[index]
     }
 
-    /// The bucket `distance` after `index`, around the end.
+    /// Returns the index `distance` buckets after `index`, wrapping around.
     #[inline]
-    pub(super) fn after(&self, index: usize, distance: usize) -> usize {
+    pub(super) fn index_after(&self, index: usize, distance: usize) -> usize {
         let sum = index + distance;
         if sum < self.buckets.len() {
             sum
@@ -84,44 +84,49 @@ impl Table {
     }
 
     #[inline]
-    pub(super) fn lock(&self, hash: u64) -> Home<'_> {
-        let index = self.home(hash);
-        Home {
+    pub(super) fn lock(&self, hash: u64) -> HomeBucket<'_> {
+        let index = self.home_index(hash);
+        HomeBucket {
             table: self,
             index,
             tag: tag(hash),
-            locked: self.bucket(index).lock(),
+            guard: self.bucket(index).lock(),
         }
     }
 }
 
-impl Home<'_> {
-    /// The slot of this tag for which `is_it` holds.
+impl HomeBucket<'_> {
+    /// Finds the slot with this key's tag whose address satisfies `is_match`.
     ///
-    /// A slot of the same tag that belongs to another home may change meanwhile, and the bytes it leads to may come to
-    /// look like this key's; a slot that has not changed after the check is no such.
+    /// A slot with the same tag but another home bucket may change concurrently, and the bytes it points to may come to
+    /// resemble this key. Checking afterwards that the slot is unchanged rules out such false matches.
     #[inline]
-    pub(super) fn find(&self, is_it: impl Fn(Addr) -> bool) -> Option<Found> {
-        let all = self.table.buckets.len() - 1;
-        let reach = self.locked.spill.reach().unwrap_or(all).min(all);
-        for distance in 0..=reach {
-            let index = self.table.after(self.index, distance);
+    pub(super) fn find(&self, is_match: impl Fn(Addr) -> bool) -> Option<SlotMatch> {
+        let other_buckets = self.table.buckets.len() - 1;
+        let max_distance = self
+            .guard
+            .overflow
+            .max_distance()
+            .unwrap_or(other_buckets)
+            .min(other_buckets);
+        for distance in 0..=max_distance {
+            let index = self.table.index_after(self.index, distance);
             let bucket = self.table.bucket(index);
             let mut bits = bucket.matches(self.tag);
             while bits != 0 {
                 let slot = bits.trailing_zeros() as usize;
                 bits &= bits - 1;
-                let held = bucket.slot(slot);
+                let contents = bucket.slot(slot);
                 fence(Ordering::Acquire);
-                if !held.addr().is_some_and(&is_it) {
+                if !contents.addr().is_some_and(&is_match) {
                     continue;
                 }
                 fence(Ordering::Acquire);
-                if bucket.slot(slot) == held {
-                    return Some(Found {
+                if bucket.slot(slot) == contents {
+                    return Some(SlotMatch {
                         bucket: index,
                         slot,
-                        held,
+                        contents,
                     });
                 }
             }
@@ -129,40 +134,41 @@ impl Home<'_> {
         None
     }
 
-    /// Points a slot elsewhere.
+    /// Points a slot to the record at `addr`.
     #[inline]
-    pub(super) fn redirect(&self, found: Found, addr: Addr) {
+    pub(super) fn redirect(&self, found: SlotMatch, addr: Addr) {
         let slot = Slot::new(self.tag, addr);
         self.table.bucket(found.bucket).set(found.slot, Some(slot));
     }
 
     /// Whether the slot was read recently.
-    pub(super) fn is_referenced(&self, found: Found) -> bool {
+    pub(super) fn is_referenced(&self, found: SlotMatch) -> bool {
         self.table.bucket(found.bucket).is_referenced(found.slot)
     }
 
-    /// Clears the slot's mark.
-    pub(super) fn unreference(&self, found: Found) {
-        self.table.bucket(found.bucket).reference(found.slot, false);
+    pub(super) fn clear_referenced(&self, found: SlotMatch) {
+        self.table
+            .bucket(found.bucket)
+            .set_referenced(found.slot, false);
     }
 
     /// Empties a slot.
-    pub(super) fn remove(&mut self, found: Found) {
+    pub(super) fn remove(&mut self, found: SlotMatch) {
         self.table.bucket(found.bucket).set(found.slot, None);
         if found.bucket != self.index {
-            self.locked.spill = self.locked.spill.returned();
+            self.guard.overflow = self.guard.overflow.decremented();
         }
         self.table.used.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Adds a slot for a key that has none. False only if every slot of the table is taken.
+    /// Inserts a slot for a key that has none. Returns `false` only if the hash table is completely full.
     pub(super) fn insert(&mut self, addr: Addr) -> bool {
         let slot = Slot::new(self.tag, addr);
         for distance in 0..self.table.buckets.len() {
-            let index = self.table.after(self.index, distance);
+            let index = self.table.index_after(self.index, distance);
             if self.table.bucket(index).claim(slot) {
                 if distance != 0 {
-                    self.locked.spill = self.locked.spill.displaced(distance);
+                    self.guard.overflow = self.guard.overflow.incremented(distance);
                 }
                 self.table.used.fetch_add(1, Ordering::Relaxed);
                 return true;

@@ -1,10 +1,10 @@
-//! The hash table compared with a model.
+//! Tests of the hash table and arena, including a comparison with a model.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::*;
-use crate::record::{SEQ_MAX, hash_key};
+use crate::record::{MAX_SEQ, hash_key};
 
 mod garbage;
 mod hot;
@@ -15,7 +15,7 @@ mod threads;
 const TABLE_BYTES: usize = 160 << 10;
 const ARENA_BYTES: usize = 1 << 20;
 
-fn small() -> Arc<Memory> {
+fn small_memory() -> Arc<Memory> {
     Memory::new(TABLE_BYTES, ARENA_BYTES, |_, _| ()).unwrap()
 }
 
@@ -29,26 +29,26 @@ fn put<'a>(key: &'a [u8], seq: u64, value: &'a [u8]) -> Record<'a> {
     }
 }
 
-/// Writes and publishes, as a memtable does.
-fn apply(memory: &Memory, set: &mut ChunkSet, record: &Record<'_>) -> Before {
+/// Writes and publishes a record, as a memtable does.
+fn apply(memory: &Memory, set: &mut ChunkSet, record: &Record<'_>) -> PreviousVersion {
     let addr = set.write(record).unwrap();
-    assert_eq!(set.chunks().record(addr, SEQ_MAX), *record);
+    assert_eq!(set.chunks().record(addr, MAX_SEQ), *record);
     memory.publish(hash_key(record.key), addr).unwrap()
 }
 
 fn get(memory: &Memory, key: &[u8]) -> Option<(u64, Kind, Vec<u8>)> {
     let mut value = Vec::new();
-    match memory.probe(hash_key(key), key, SEQ_MAX, &mut value) {
+    match memory.probe(hash_key(key), key, MAX_SEQ, &mut value) {
         Probe::Hit { seq, kind, .. } => Some((seq, kind, value)),
-        Probe::Newer => panic!("nothing is newer than everything"),
+        Probe::Newer => panic!("no record is newer than the maximum sequence number"),
         Probe::Missing => None,
     }
 }
 
 /// A small random number generator.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, n: u64) -> u64 {
         self.0 = self
             .0
@@ -59,8 +59,8 @@ impl Dice {
 }
 
 #[test]
-fn what_is_published_is_found_at_every_length() {
-    let memory = small();
+fn published_records_of_any_key_and_value_length_are_found() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     let bytes: Vec<u8> = (0..60_000u32).map(|i| i as u8).collect();
     let lengths = [0, 1, 7, 8, 9, 15, 16, 17, 100, 255, 4_000, 60_000];
@@ -75,7 +75,7 @@ fn what_is_published_is_found_at_every_length() {
             };
             apply(&memory, &mut set, &record);
             let mut value = b"before".to_vec();
-            let probe = memory.probe(hash_key(record.key), record.key, SEQ_MAX, &mut value);
+            let probe = memory.probe(hash_key(record.key), record.key, MAX_SEQ, &mut value);
             let Probe::Hit {
                 seq,
                 kind: Kind::PUT,
@@ -87,47 +87,47 @@ fn what_is_published_is_found_at_every_length() {
             };
             assert_eq!((seq, deadline_ms), (record.seq, record.deadline_ms));
             assert_eq!(&value[6..], record.value);
-            assert_eq!(set.chunks().record(addr, SEQ_MAX), record);
+            assert_eq!(set.chunks().record(addr, MAX_SEQ), record);
         }
     }
 }
 
 #[test]
-fn a_publication_answers_what_was_known_before() {
-    let memory = small();
+fn publish_returns_the_previous_version() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     assert_eq!(
         apply(&memory, &mut set, &put(b"k", 1, b"one")),
-        Before::Unknown
+        PreviousVersion::Unknown
     );
     let expiring = Record {
         deadline_ms: 77,
         ..put(b"k", 2, b"two")
     };
-    let before = Before::Known {
+    let before = PreviousVersion::Known {
         seq: 1,
         kind: Kind::PUT,
         deadline_ms: 0,
     };
     assert_eq!(apply(&memory, &mut set, &expiring), before);
-    let gone = Record {
+    let tombstone = Record {
         kind: Kind::Delete,
         ..put(b"k", 3, b"")
     };
-    let before = Before::Known {
+    let before = PreviousVersion::Known {
         seq: 2,
         kind: Kind::PUT,
         deadline_ms: 77,
     };
-    assert_eq!(apply(&memory, &mut set, &gone), before);
+    assert_eq!(apply(&memory, &mut set, &tombstone), before);
     assert_eq!(get(&memory, b"k"), Some((3, Kind::Delete, Vec::new())));
     assert_eq!(memory.stats().slots_used, 1);
     assert_eq!(memory.dirty_slots(), 1);
 }
 
 #[test]
-fn a_reader_of_the_past_is_told_that_the_entry_is_newer() {
-    let memory = small();
+fn a_probe_at_an_older_snapshot_returns_newer() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     apply(&memory, &mut set, &put(b"k", 5, b"v"));
     let mut value = Vec::new();
@@ -143,8 +143,8 @@ fn a_reader_of_the_past_is_told_that_the_entry_is_newer() {
 }
 
 #[test]
-fn released_records_stay_until_room_is_needed_and_read_ones_longer() {
-    let memory = small();
+fn clean_records_are_evicted_on_demand_unless_recently_read() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     let key = |i: u64| i.to_be_bytes();
     for i in 0..1000 {
@@ -181,11 +181,11 @@ fn released_records_stay_until_room_is_needed_and_read_ones_longer() {
 }
 
 #[test]
-fn a_record_kept_once_goes_the_next_time_unless_it_is_read_again() {
-    let memory = small();
+fn a_record_gets_only_one_second_chance_per_read() {
+    let memory = small_memory();
     let mut seq = 0;
-    // Two rounds through the whole arena, in sets of a chunk or so.
-    let mut flood = |keys: std::ops::Range<u64>| {
+    // Cycles through the whole arena repeatedly, in sets of about one chunk.
+    let mut write_keys = |keys: std::ops::Range<u64>| {
         let mut set = memory.chunk_set();
         for (i, key) in keys.enumerate() {
             if i % 1000 == 999 {
@@ -195,22 +195,22 @@ fn a_record_kept_once_goes_the_next_time_unless_it_is_read_again() {
             apply(&memory, &mut set, &put(&key.to_be_bytes(), seq, &[7; 100]));
         }
     };
-    flood(0..3_000);
+    write_keys(0..3_000);
     assert_eq!(
         (0..3_000u64)
             .filter(|i| get(&memory, &i.to_be_bytes()).is_some())
             .count(),
         3_000
     );
-    flood(10_000..60_000);
+    write_keys(10_000..60_000);
     // Half of each chunk is spared once, but not twice.
     let kept = memory.stats().kept;
     assert!((1_000..=1_600).contains(&kept), "{kept}");
 }
 
 #[test]
-fn a_fill_that_evicts_a_newer_version_of_its_own_key_is_refused() {
-    let memory = small();
+fn a_fill_that_evicts_a_newer_version_of_its_own_key_is_rejected() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     apply(&memory, &mut set, &put(b"k", 10, b"new"));
     let mut i = 0u64;
@@ -223,12 +223,12 @@ fn a_fill_that_evicts_a_newer_version_of_its_own_key_is_refused() {
     for _ in 0..2 {
         assert!(!memory.fill(hash, &put(b"k", 5, b"old"), 9));
     }
-    assert_eq!(get(&memory, b"k"), None, "it was in the oldest chunk");
+    assert_eq!(get(&memory, b"k"), None, "the key was in the oldest chunk");
 }
 
 #[test]
-fn dirty_records_are_never_evicted_and_writes_end_where_memory_does() {
-    let memory = small();
+fn dirty_records_are_never_evicted_and_writes_fail_when_memory_is_full() {
+    let memory = small_memory();
     for value_len in [0usize, 30, 1000] {
         let mut set = memory.chunk_set();
         let value = vec![1; value_len];
@@ -252,32 +252,32 @@ fn dirty_records_are_never_evicted_and_writes_end_where_memory_does() {
         assert_eq!(
             memory.dirty_slots() as u64,
             written,
-            "a reader still holds them"
+            "a reader still holds the chunks"
         );
         drop(shared);
         assert_eq!(memory.dirty_slots(), 0);
     }
-    memory.clear_clean();
+    memory.evict_all_clean();
     let stats = memory.stats();
     assert_eq!((stats.slots_used, stats.free_chunks), (0, stats.chunks));
 }
 
 #[test]
-fn a_record_too_large_for_a_chunk_is_refused() {
-    let memory = small();
+fn a_record_too_large_for_a_chunk_is_rejected() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     let value = vec![0; memory.stats().chunk_bytes];
     assert!(!memory.fits(&put(b"k", 1, &value)));
     assert_eq!(set.write(&put(b"k", 1, &value)), None);
-    let longest = vec![0; 65_535];
-    assert!(set.write(&put(&longest, 1, b"v")).is_some());
-    let longer = vec![0; 65_536];
-    assert_eq!(set.write(&put(&longer, 1, b"v")), None);
+    let longest_key = vec![0; 65_535];
+    assert!(set.write(&put(&longest_key, 1, b"v")).is_some());
+    let oversized_key = vec![0; 65_536];
+    assert_eq!(set.write(&put(&oversized_key, 1, b"v")), None);
 }
 
 #[test]
-fn an_old_version_is_not_filled_over_or_after_a_newer_one() {
-    let memory = small();
+fn a_stale_fill_is_rejected_even_after_the_newer_version_is_evicted() {
+    let memory = small_memory();
     let hash = hash_key(b"k");
     let mut set = memory.chunk_set();
     apply(&memory, &mut set, &put(b"k", 10, b"new"));
@@ -286,48 +286,48 @@ fn an_old_version_is_not_filled_over_or_after_a_newer_one() {
         "the entry is newer"
     );
     drop(set);
-    memory.clear_clean();
+    memory.evict_all_clean();
     assert_eq!(get(&memory, b"k"), None);
     assert!(
         !memory.fill(hash, &put(b"k", 5, b"old"), 9),
-        "a newer entry came and went"
+        "a newer entry was evicted"
     );
     assert!(memory.fill(hash, &put(b"k", 10, b"new"), 10));
     assert!(
         !memory.fill(hash, &put(b"k", 10, b"new"), 10),
-        "it is there already"
+        "the key is already cached"
     );
     assert_eq!(get(&memory, b"k"), Some((10, Kind::PUT, b"new".to_vec())));
-    let gone = Record {
+    let tombstone = Record {
         kind: Kind::Delete,
         ..put(b"j", 11, b"")
     };
-    assert!(!memory.fill(hash_key(b"j"), &gone, 11));
+    assert!(!memory.fill(hash_key(b"j"), &tombstone, 11));
 }
 
 #[test]
-fn fills_take_free_memory_at_once_and_evict_only_for_keys_seen_before() {
-    let memory = small();
-    let offer = |i: u64| {
+fn fills_use_free_memory_immediately_but_evict_only_for_repeated_keys() {
+    let memory = small_memory();
+    let fill = |i: u64| {
         let key = i.to_be_bytes();
         memory.fill(hash_key(&key), &put(&key, 1, &[3; 200]), 1)
     };
-    let taken = (0..4_000).take_while(|&i| offer(i)).count();
-    assert!(taken > 3_000, "{taken}");
+    let admitted = (0..4_000).take_while(|&i| fill(i)).count();
+    assert!(admitted > 3_000, "{admitted}");
     let chunk_records = memory.stats().chunk_bytes as u64 / 224;
-    let more = (10_000..20_000).filter(|&i| offer(i)).count() as u64;
+    let admitted_when_full = (10_000..20_000).filter(|&i| fill(i)).count() as u64;
     assert!(
-        more < 2 * chunk_records,
-        "{more} keys seen once were admitted to a full memory"
+        admitted_when_full < 2 * chunk_records,
+        "{admitted_when_full} keys seen once were admitted to a full memory"
     );
-    let again = (30_000..31_000).filter(|&i| !offer(i) && offer(i)).count();
-    assert!(again > 990, "{again}");
+    let admitted_on_retry = (30_000..31_000).filter(|&i| !fill(i) && fill(i)).count();
+    assert!(admitted_on_retry > 990, "{admitted_on_retry}");
     assert!(memory.stats().evicted > 0);
 }
 
 #[test]
-fn a_sweep_removes_what_is_covered_and_keeps_it_out() {
-    let memory = small();
+fn a_sweep_removes_covered_keys_and_rejects_stale_fills() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     for i in 0..2000u64 {
         apply(&memory, &mut set, &put(&i.to_be_bytes(), i + 1, b"v"));
@@ -345,24 +345,24 @@ fn a_sweep_removes_what_is_covered_and_keeps_it_out() {
 }
 
 #[test]
-fn an_entry_is_forgotten_only_where_it_was_seen() {
-    let memory = small();
+fn conditional_removal_requires_the_current_address() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     let hash = hash_key(b"k");
     let first = set.write(&put(b"k", 1, b"v")).unwrap();
     memory.publish(hash, first);
     let second = set.write(&put(b"k", 2, b"v")).unwrap();
     memory.publish(hash, second);
-    memory.forget_if(hash, first);
+    memory.remove_if(hash, first);
     assert!(get(&memory, b"k").is_some());
-    memory.forget_if(hash, second);
+    memory.remove_if(hash, second);
     assert_eq!(get(&memory, b"k"), None);
     assert!(!memory.fill(hash, &put(b"k", 1, b"v"), 1));
 }
 
 #[test]
-fn a_batch_answers_as_single_probes_do() {
-    let memory = small();
+fn batched_probes_match_single_probes() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     for i in (0..100u64).step_by(2) {
         apply(
@@ -387,16 +387,16 @@ fn a_batch_answers_as_single_probes_do() {
 }
 
 #[test]
-fn an_arena_gives_chunks_up_and_has_them_again() {
+fn an_arena_releases_and_reacquires_chunks() {
     let memory = Memory::new(TABLE_BYTES * 8, ARENA_BYTES * 8, |_, _| ()).unwrap();
-    let all = memory.stats().chunks;
-    assert_eq!(all, 32);
+    let total = memory.stats().chunks;
+    assert_eq!(total, 32);
     let write = |set: &mut ChunkSet, keys: std::ops::Range<u64>| {
         for key in keys {
             apply(&memory, set, &put(&key.to_be_bytes(), key + 1, &[7; 1000]));
         }
     };
-    let held = |keys: std::ops::Range<u64>| {
+    let count_cached = |keys: std::ops::Range<u64>| {
         let found = keys.filter(|key| get(&memory, &key.to_be_bytes()).is_some());
         found.count()
     };
@@ -405,30 +405,38 @@ fn an_arena_gives_chunks_up_and_has_them_again() {
     drop(flushed);
     let mut active = memory.chunk_set();
     write(&mut active, 10_000..11_000);
-    assert_eq!(held(5_900..6_000), 100);
+    assert_eq!(count_cached(5_900..6_000), 100);
 
     let released = std::cell::Cell::new(0);
-    let give_up =
-        || while memory.give_up_chunks(|_, bytes| released.set(released.get() + bytes)) {};
+    let release_excess =
+        || while memory.release_chunks(|_, bytes| released.set(released.get() + bytes)) {};
     assert_eq!(memory.limit_arena(0), 16 * memory.chunk_bytes());
-    give_up();
+    release_excess();
     assert_eq!(memory.stats().chunks, 16);
     assert_eq!(released.get(), 16 * memory.chunk_bytes());
-    assert_eq!(held(10_000..11_000), 1_000, "what is dirty stays");
-    assert_eq!(held(5_900..6_000), 100, "and what was read");
-    assert!(held(0..5_900) < 3_000);
+    assert_eq!(
+        count_cached(10_000..11_000),
+        1_000,
+        "dirty records are kept"
+    );
+    assert_eq!(
+        count_cached(5_900..6_000),
+        100,
+        "recently read records are kept"
+    );
+    assert!(count_cached(0..5_900) < 3_000);
 
-    // Writes that cannot wait take the chunks back.
+    // Writes that cannot wait reacquire the released chunks.
     write(&mut active, 20_000..25_000);
     assert!(memory.stats().chunks > 16);
     drop(active);
-    give_up();
+    release_excess();
     assert_eq!(memory.stats().chunks, 16);
     assert_eq!(memory.limit_arena(usize::MAX), ARENA_BYTES * 8);
-    assert_eq!(memory.stats().chunks, all);
+    assert_eq!(memory.stats().chunks, total);
 }
 
-/// Uses the memory as a store does; the levels below are a map of all flushed versions.
+/// Drives a `Memory` as a store does, with a map in place of the LSM tree.
 struct Model {
     memory: Arc<Memory>,
     active: ChunkSet,
@@ -440,7 +448,7 @@ struct Model {
 
 impl Model {
     fn new() -> Self {
-        let memory = small();
+        let memory = small_memory();
         Self {
             active: memory.chunk_set(),
             memory,
@@ -466,14 +474,16 @@ impl Model {
         match (self.newest.get(&key), before) {
             (
                 Some(&(seq, kind, ..)),
-                Before::Known {
-                    seq: s, kind: k, ..
+                PreviousVersion::Known {
+                    seq: before_seq,
+                    kind: before_kind,
+                    ..
                 },
             ) => {
-                assert_eq!((seq, kind), (s, k));
+                assert_eq!((seq, kind), (before_seq, before_kind));
             }
-            (Some(&(.., flushed)), Before::Unknown) => assert!(flushed),
-            (None, before) => assert_eq!(before, Before::Unknown),
+            (Some(&(.., flushed)), PreviousVersion::Unknown) => assert!(flushed),
+            (None, before) => assert_eq!(before, PreviousVersion::Unknown),
         }
         self.newest.insert(key, (self.seq, kind, value, false));
     }
@@ -514,23 +524,25 @@ impl Model {
 }
 
 #[test]
-fn it_agrees_with_a_model_through_eviction_and_overflow() {
+fn the_hash_table_matches_a_model_under_eviction_and_overflow() {
     // Few long values fill the arena; many short ones fill the table and its buckets.
-    for (seed, keys, value_max) in [(1, 3_000, 900), (2, 40_000, 9), (3, 400, 9_000)] {
-        let mut dice = Dice(seed);
+    for (seed, keys, max_value_len) in [(1, 3_000, 900), (2, 40_000, 9), (3, 400, 9_000)] {
+        let mut rng = Rng(seed);
         let mut model = Model::new();
-        for step in 0..150_000u64 {
-            let skewed = dice.below(keys).min(dice.below(keys));
+        for iteration in 0..150_000u64 {
+            let skewed = rng.below(keys).min(rng.below(keys));
             let key = format!("key{skewed}").into_bytes();
-            match dice.below(100) {
+            match rng.below(100) {
                 0..40 => {
-                    let value = vec![step as u8; dice.below(value_max) as usize];
+                    let value = vec![iteration as u8; rng.below(max_value_len) as usize];
                     model.write(key, Kind::PUT, value);
                 }
                 40..45 => model.write(key, Kind::Delete, Vec::new()),
-                99 if step % 50 == 0 => model.delete_range(&key, &[key.as_slice(), b"9"].concat()),
-                98 if step % 200 == 0 => model.flush(),
-                97 if step % 2000 == 0 => model.memory.clear_clean(),
+                99 if iteration % 50 == 0 => {
+                    model.delete_range(&key, &[key.as_slice(), b"9"].concat())
+                }
+                98 if iteration % 200 == 0 => model.flush(),
+                97 if iteration % 2000 == 0 => model.memory.evict_all_clean(),
                 _ => model.read(&key),
             }
         }
@@ -545,7 +557,7 @@ fn it_agrees_with_a_model_through_eviction_and_overflow() {
         );
         assert!(model.hits > 20_000, "{}", model.hits);
         model.flush();
-        model.memory.clear_clean();
+        model.memory.evict_all_clean();
         assert_eq!(model.memory.stats().slots_used, 0);
     }
 }

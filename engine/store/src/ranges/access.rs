@@ -1,4 +1,4 @@
-//! Tracks the use of a node's keys for LRU and LFU eviction. Every look-up that finds a key counts, and so does every write.
+//! Tracks key accesses for LRU and LFU eviction. Every successful lookup and every write counts as an access.
 
 use super::buffer::WriteBuffer;
 use super::layer::Ranges;
@@ -7,11 +7,12 @@ use crate::db::AccessOrder;
 use crate::record::hash_key;
 use crate::{Runtime, Storage};
 
-/// The ranks of keys that the access table does not have, as after a restart: on disk only, in memory, and read from memory.
+/// The number of ranks reserved for keys that are not in the access table, as after a restart: on disk only, in memory, and
+/// read from memory.
 const UNTRACKED_RANKS: u64 = 3;
 
 impl<M: Machine> Ranges<M> {
-    /// Records that a look-up has found this record.
+    /// Records a successful lookup of `key`.
     #[inline]
     pub(super) fn record_read(&self, hash: u64, key: &[u8]) {
         if self.accesses.is_enabled() && M::is_key(key) {
@@ -19,7 +20,7 @@ impl<M: Machine> Ranges<M> {
         }
     }
 
-    /// Records the writes of a step.
+    /// Records the writes of an apply batch.
     #[inline]
     pub(super) fn record_writes(&self, writes: &WriteBuffer) {
         if !self.accesses.is_enabled() {
@@ -35,7 +36,8 @@ impl<M: Machine> Ranges<M> {
 }
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// Tracks the use of the store's `keys` keys, or with `None` stops. Call it several times a second.
+    /// Maintains access tracking for a store with `keys` keys, or disables it if `order` is `None`. Call this several times
+    /// a second.
     pub fn track_access(&self, order: Option<AccessOrder>, keys: u64, now_ms: u64) {
         let (accesses, options) = (&self.core.layer.accesses, self.core.context.options());
         match order {
@@ -44,7 +46,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         }
     }
 
-    /// How much a key is worth keeping, below 2^49. 0 means that nothing is known of its use. This is not itself a use.
+    /// Returns a key's eviction rank, below 2^49; lower ranks are evicted first. 0 means no known access. Does not count as
+    /// an access.
     pub fn eviction_rank(&self, key: &[u8]) -> u64 {
         let hash = hash_key(key);
         match self.core.layer.accesses.rank(hash) {

@@ -1,71 +1,77 @@
-//! Applies the entries of ranges, in [steps](super::step): from the log's queue where no other node votes, otherwise
-//! when the ring says so.
+//! Applies the entries of ranges in [batches](super::apply_batch): from the WAL's apply queue if this node is the only
+//! voter, and otherwise when the ring reports them committed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::step::{Step, Stepping};
-use super::submission::Locked;
-use super::{Applicable, Lookups, Machine, RangeCore, Ranges, Records, Submission, blind};
+use super::apply_batch::{ActiveBatch, ApplyBatch};
+use super::submission::SubmissionGuard;
+use super::{ApplyInput, Lookups, Machine, RangeCore, Ranges, Records, Submission, blind_writes};
+use crate::abort::Abort;
 use crate::db::wal::Pending;
-use crate::db::{Applier, Applying, Content, Entry, Layer, Pin};
-use crate::halt::Halt;
+use crate::db::{Applier, ApplyGuard, Content, Entry, Layer, Pin};
 use crate::prefetch::{MAX_PREFETCH_DISTANCE, prefetch_all};
 use crate::{MaybeSend, Result, Runtime, Storage};
 
-/// The most entries in a step, unless they are atomic. Their records should stay in the processor's cache.
-pub const MAX_STEP_ENTRIES: usize = 256;
-/// How many entries ahead a payload is prefetched: some before its key is needed to prefetch the record.
+/// The maximum length of an apply batch, unless it is atomic. The batch's records should stay in the CPU cache.
+pub const MAX_APPLY_BATCH_ENTRIES: usize = 256;
+/// How many entries ahead a payload is prefetched: slightly before its key is needed to prefetch the record.
 const PAYLOAD_PREFETCH_DISTANCE: usize = MAX_PREFETCH_DISTANCE + 4;
 const MAX_PREFETCHED_PAYLOAD_BYTES: usize = 256;
 
 /// An entry to be applied.
-struct Next<'a, S: Storage, R: Runtime, M: Machine> {
+struct NextEntry<'a, S: Storage, R: Runtime, M: Machine> {
     range: u32,
     entry: &'a Entry,
-    /// Whether it takes effect atomically with the one after it.
+    /// Whether the entry is applied atomically with the next one.
     continues: bool,
     submission: Option<&'a Submission<S, R, M>>,
 }
 
-/// Why an entry cannot run now.
-enum Blocked {
-    /// The hook is not ready for it.
+/// The reason that an entry cannot be applied yet.
+enum BlockReason {
+    /// The apply hook is not ready for the entry.
     Hook,
-    Halt(Halt),
+    Abort(Abort),
 }
 
-impl<E: Into<Halt>> From<E> for Blocked {
-    fn from(halt: E) -> Self {
-        Self::Halt(halt.into())
+impl<E: Into<Abort>> From<E> for BlockReason {
+    fn from(abort: E) -> Self {
+        Self::Abort(abort.into())
     }
 }
 
-/// Whether applying has to wait for a flush. Not on a full storage with a reserve: the flush may need the very deletes that
-/// would wait.
+/// Whether applying must wait for a flush. Never on a full storage with a reserve, where the flush may depend on the very
+/// deletes that would wait.
 #[inline]
 pub(super) fn must_stall<S: Storage, R: Runtime, M: Machine>(core: &RangeCore<S, R, M>) -> bool {
-    core.tree.lacks_memory() && !core.is_short()
+    core.tree.lacks_memory() && !core.is_reclaiming()
 }
 
-/// Applies some entries from the log's queue, and returns how many.
+/// Applies some entries from the WAL's apply queue, and returns their number.
 pub(super) async fn apply_queued<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    applier: &mut Applier<Box<Step<M>>>,
+    applier: &mut Applier<Box<ApplyBatch<M>>>,
     entries: &[Pending<Submission<S, R, M>>],
 ) -> Result<usize> {
     if core.wal.is_replaying() {
         return Box::pin(apply_replayed(core, applier, entries)).await;
     }
-    apply_some(core, applier, |at| queued(entries, at), |_, _, _| false).await
+    apply_some(
+        core,
+        applier,
+        |index| queued_entry(entries, index),
+        |_, _, _| false,
+    )
+    .await
 }
 
 #[inline]
-fn queued<S: Storage, R: Runtime, M: Machine>(
+fn queued_entry<S: Storage, R: Runtime, M: Machine>(
     entries: &[Pending<Submission<S, R, M>>],
-    at: usize,
-) -> Option<Next<'_, S, R, M>> {
-    entries.get(at).map(|pending| Next {
+    index: usize,
+) -> Option<NextEntry<'_, S, R, M>> {
+    entries.get(index).map(|pending| NextEntry {
         range: pending.range,
         entry: &pending.entry,
         continues: pending.continues,
@@ -73,65 +79,72 @@ fn queued<S: Storage, R: Runtime, M: Machine>(
     })
 }
 
-/// An entry that cannot be applied must not keep the store from being opened: from there on its range is left to the
-/// ring, which stops it.
+/// Applies entries during replay. An entry that fails must not prevent the store from opening: it and the range's later
+/// entries are left to the ring, which stops the range.
 async fn apply_replayed<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    applier: &mut Applier<Box<Step<M>>>,
+    applier: &mut Applier<Box<ApplyBatch<M>>>,
     entries: &[Pending<Submission<S, R, M>>],
 ) -> Result<usize> {
-    // Records that were flushed meanwhile may be evicted, but are in the tables.
+    // Records flushed since then may have been evicted, but are in the SSTables.
     core.layer.blind_writes.allow_after(applier.writer.seq());
     let first = &entries[0];
-    if !core.layer.table.lock().holds_entries(first.range)? {
-        match apply_some(core, applier, |at| queued(entries, at), |_, _, _| false).await {
-            Err(error) if core.context.health.check_alive().is_ok() => {
+    if !core.layer.table.lock().has_cached_entries(first.range)? {
+        match apply_some(
+            core,
+            applier,
+            |index| queued_entry(entries, index),
+            |_, _, _| false,
+        )
+        .await
+        {
+            Err(error) if core.context.health.check_not_failed().is_ok() => {
                 tracing::error!(range = first.range, %error, "cannot apply a log entry");
             }
             applied => return applied,
         }
     }
     let entry = Arc::new(first.entry.clone());
-    (core.layer.table.lock()).hold(first.range, entry, first.position)?;
+    (core.layer.table.lock()).cache_entry(first.range, entry, first.position)?;
     applier.is_in_batch = first.continues;
-    end_step(core, Stepping::begin(core, applier));
+    end_apply_batch(core, ActiveBatch::begin(core, applier));
     Ok(1)
 }
 
-/// Applies one step of the entries that `entry` returns by their number, and returns how many that were: at least one.
-/// It waits only for the first. `reply` is as for [`Applying::apply`], for those that have no submission.
+/// Applies one batch of the entries that `entry` returns by index, and returns their number: at least one. Waits only for
+/// the first entry. Entries without a submission pass their replies to `reply`, as in [`ApplyGuard::apply`].
 async fn apply_some<'a, S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    applier: &mut Applier<Box<Step<M>>>,
-    entry: impl Fn(usize) -> Option<Next<'a, S, R, M>> + MaybeSend,
+    applier: &mut Applier<Box<ApplyBatch<M>>>,
+    entry: impl Fn(usize) -> Option<NextEntry<'a, S, R, M>> + MaybeSend,
     mut reply: impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool + MaybeSend,
 ) -> Result<usize> {
-    let mut below = Lookups::new(core, applier.writer.seq());
+    let mut lookups = Lookups::new(core, applier.writer.seq());
     loop {
-        match run_step(core, applier, &entry, &mut reply, &below) {
+        match run_apply_batch(core, applier, &entry, &mut reply, &lookups) {
             Ok(count) => return Ok(count),
-            Err(Blocked::Hook) => {
+            Err(BlockReason::Hook) => {
                 let first = entry(0).expect("an entry was blocked");
                 Box::pin(await_hook(core, first)).await?;
             }
-            Err(Blocked::Halt(halt)) => Box::pin(resolve(core, &mut below, halt)).await?,
+            Err(BlockReason::Abort(abort)) => Box::pin(resolve(core, &mut lookups, abort)).await?,
         }
     }
 }
 
-/// Runs entries until the step is full or one is blocked, and ends the step. Fails if the first one is blocked; any
-/// other is the first of the next step.
-fn run_step<'a, S: Storage, R: Runtime, M: Machine>(
+/// Runs entries until the apply batch is full or an entry is blocked, and ends the batch. Fails if the first entry is
+/// blocked; a later blocked entry starts the next batch.
+fn run_apply_batch<'a, S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    applier: &mut Applier<Box<Step<M>>>,
-    entry: &impl Fn(usize) -> Option<Next<'a, S, R, M>>,
+    applier: &mut Applier<Box<ApplyBatch<M>>>,
+    entry: &impl Fn(usize) -> Option<NextEntry<'a, S, R, M>>,
     reply: &mut impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool,
-    below: &Lookups<'_, S, R, M>,
-) -> Result<usize, Blocked> {
-    let max_entries = core.layer.max_step_entries.load(Relaxed);
-    let mut stepping = Stepping::begin(core, applier);
-    let (mut count, mut wants_pin, mut locked) = (0, None, Locked::none());
-    let hash_of = |at| entry(at).and_then(|next| M::likely_hash(next.range, next.entry));
+    lookups: &Lookups<'_, S, R, M>,
+) -> Result<usize, BlockReason> {
+    let max_entries = core.layer.max_apply_batch_entries.load(Relaxed);
+    let mut batch = ActiveBatch::begin(core, applier);
+    let (mut count, mut wants_pin, mut guard) = (0, None, SubmissionGuard::none());
+    let hash_of = |index| entry(index).and_then(|next| M::likely_hash(next.range, next.entry));
     let mut prefetcher = core.tree.memory().prefetcher(hash_of);
     while let Some(next) = entry(count) {
         if let Some(ahead) = entry(count + PAYLOAD_PREFETCH_DISTANCE) {
@@ -139,92 +152,94 @@ fn run_step<'a, S: Storage, R: Runtime, M: Machine>(
             prefetch_all(&payload[..payload.len().min(MAX_PREFETCHED_PAYLOAD_BYTES)]);
         }
         prefetcher.advance(count);
-        let was_in_batch = stepping.applier.is_in_batch;
-        // An atomic batch shares no step with other entries, as the hook has to know where it begins and ends.
-        if count > 0 && !was_in_batch && (next.continues || count >= max_entries) {
+        let was_atomic = batch.applier.is_in_batch;
+        // An atomic batch never shares an apply batch with other entries, because the hook needs its boundaries.
+        if count > 0 && !was_atomic && (next.continues || count >= max_entries) {
             break;
         }
-        stepping.applier.is_in_batch |= next.continues;
-        let requests = next.submission.map(|next| locked.requests_of(next));
-        let ran = match run_entry(core, &mut stepping, &next, requests, reply, below) {
-            Ok(ran) => ran,
-            Err(blocked) if count == 0 => return Err(blocked),
+        batch.applier.is_in_batch |= next.continues;
+        let requests = next.submission.map(|next| guard.requests_of(next));
+        let outcome = match run_entry(core, &mut batch, &next, requests, reply, lookups) {
+            Ok(outcome) => outcome,
+            Err(reason) if count == 0 => return Err(reason),
             Err(_) => break,
         };
         count += 1;
-        stepping.applier.is_in_batch = next.continues;
-        wants_pin = next.submission.filter(|_| ran.wants_pin);
-        if !ran.has_room || ran.wants_pin || (was_in_batch && !next.continues) {
+        batch.applier.is_in_batch = next.continues;
+        wants_pin = next.submission.filter(|_| outcome.wants_pin);
+        if !outcome.has_capacity || outcome.wants_pin || (was_atomic && !next.continues) {
             break;
         }
     }
-    drop(locked);
-    end_step(core, stepping);
+    drop(guard);
+    end_apply_batch(core, batch);
     if let Some(submission) = wants_pin {
-        let pin = Pin::unexpired(&core.tree);
+        let pin = Pin::including_expired(&core.tree);
         submission.lock().pins.push(pin);
     }
     Ok(count)
 }
 
-fn end_step<S: Storage, R: Runtime, M: Machine>(
+fn end_apply_batch<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    mut stepping: Stepping<'_, S, R, M>,
+    mut batch: ActiveBatch<'_, S, R, M>,
 ) {
-    stepping.end();
+    batch.end();
     if let Some(hook) = core.layer.hook.get()
-        && !stepping.applier.is_in_batch
+        && !batch.applier.is_in_batch
     {
         hook.end_batch();
     }
 }
 
-/// What follows from an entry for its step.
-struct Ran {
-    has_room: bool,
+/// The result of running an entry, which decides whether its apply batch continues.
+struct EntryOutcome {
+    has_capacity: bool,
     wants_pin: bool,
 }
 
 #[cfg_attr(not(target_family = "wasm"), inline(always))]
 fn run_entry<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    stepping: &mut Stepping<'_, S, R, M>,
-    next: &Next<'_, S, R, M>,
+    batch: &mut ActiveBatch<'_, S, R, M>,
+    next: &NextEntry<'_, S, R, M>,
     requests: Option<&mut M::Requests>,
     reply: &mut impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool,
-    below: &Lookups<'_, S, R, M>,
-) -> Result<Ran, Blocked> {
+    lookups: &Lookups<'_, S, R, M>,
+) -> Result<EntryOutcome, BlockReason> {
     if !is_hook_ready(core, next) {
-        return Err(Blocked::Hook);
+        return Err(BlockReason::Hook);
     }
     let (machine, range, entry) = (&core.layer.machine, next.range, next.entry);
-    let is_held = stepping.check_next(range, entry)?;
-    if is_held && core.wal.is_replaying() {
-        // `apply_replayed` holds this entry too.
+    let has_cached = batch.check_next(range, entry)?;
+    if has_cached && core.wal.is_replaying() {
+        // `apply_replayed` caches this entry as well.
         return Err(super::out_of_order(range).into());
     }
-    let applicable = Applicable {
+    let input = ApplyInput {
         entry,
         range,
         is_archived: (core.layer.hook.get()).is_some_and(|hook| hook.wants_journal(range)),
     };
-    let (answer, summary) = match entry.content {
+    let (entry_reply, summary) = match entry.content {
         Content::Command(_) => {
-            let step = &mut stepping.applier.scratch;
-            Some(step.run(machine, applicable, requests.as_deref(), below)?).unzip()
+            let buffers = &mut batch.applier.scratch;
+            Some(buffers.run(machine, input, requests.as_deref(), lookups)?).unzip()
         }
         Content::Empty | Content::Configuration(_) => (None, None),
     };
-    let added = stepping.add(applicable, is_held, summary);
-    let state = stepping.applier.scratch.state(below);
+    let added = batch.add(input, has_cached, summary);
+    let state = batch.applier.scratch.state(lookups);
     let state = added.is_buffered.then_some(&state);
-    let wants_pin = match (requests, answer) {
-        (Some(requests), answer) => M::answer(requests, answer, state),
-        (None, Some(answer)) => reply(entry, answer, state.map(|state| state as &dyn Records)),
+    let wants_pin = match (requests, entry_reply) {
+        (Some(requests), entry_reply) => M::deliver_reply(requests, entry_reply, state),
+        (None, Some(entry_reply)) => {
+            reply(entry, entry_reply, state.map(|state| state as &dyn Records))
+        }
         (None, None) => false,
     };
-    Ok(Ran {
-        has_room: added.has_room,
+    Ok(EntryOutcome {
+        has_capacity: added.has_capacity,
         wants_pin,
     })
 }
@@ -232,7 +247,7 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
 #[inline]
 fn is_hook_ready<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    next: &Next<'_, S, R, M>,
+    next: &NextEntry<'_, S, R, M>,
 ) -> bool {
     core.layer.hook.get().is_none_or(|hook| {
         (!next.continues || hook.try_begin_batch(next.entry.time_ms))
@@ -243,31 +258,31 @@ fn is_hook_ready<S: Storage, R: Runtime, M: Machine>(
 #[cold]
 async fn await_hook<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    next: Next<'_, S, R, M>,
+    next: NextEntry<'_, S, R, M>,
 ) -> Result<()> {
     if let Some(hook) = core.layer.hook.get() {
-        hook.hurry();
+        hook.expedite();
     }
-    let check = || match core.context.health.check_alive() {
+    let check = || match core.context.health.check_not_failed() {
         Ok(()) => is_hook_ready(core, &next).then_some(Ok(())),
         failed => Some(failed),
     };
     core.context.wait_until(check).await
 }
 
-/// Removes the reason of a halt.
+/// Resolves the cause of an abort, so that the entry can run again.
 async fn resolve<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    below: &mut Lookups<'_, S, R, M>,
-    halt: Halt,
+    lookups: &mut Lookups<'_, S, R, M>,
+    abort: Abort,
 ) -> Result<()> {
-    let resolved = match halt {
-        Halt::Cold(cold) => {
+    let resolved = match abort {
+        Abort::CacheMiss(miss) => {
             core.context.counters.apply_reads.fetch_add(1, Relaxed);
-            below.load(*cold).await
+            lookups.load(*miss).await
         }
-        Halt::Uncounted => blind::count_while_applying(core).await,
-        halt @ (Halt::OverQuota | Halt::Failed(_)) => Err(halt.into_error()),
+        Abort::Uncounted => blind_writes::recount_locked(core).await,
+        abort @ (Abort::OverQuota | Abort::Failed(_)) => Err(abort.into_error()),
     };
     match resolved {
         Ok(()) => Ok(()),
@@ -275,9 +290,9 @@ async fn resolve<S: Storage, R: Runtime, M: Machine>(
     }
 }
 
-impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
-    /// Waits until there is memory for the next step. Other tasks may take the right to apply meanwhile.
-    pub async fn with_memory(mut self) -> Result<Self> {
+impl<S: Storage, R: Runtime, M: Machine> ApplyGuard<'_, S, R, Ranges<M>> {
+    /// Waits until there is memory for the next apply batch. Other tasks may take the apply lock meanwhile.
+    pub async fn await_memory(mut self) -> Result<Self> {
         let core = self.core();
         while must_stall(core) {
             Ranges::before_stall(core).await?;
@@ -290,22 +305,22 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
         Ok(self)
     }
 
-    /// Applies some of a range's next entries, which the ring reports committed, and returns how many: at least one.
-    /// Call [`Self::with_memory`] first.
+    /// Applies some of a range's next committed entries, and returns their number: at least one. Call
+    /// [`Self::await_memory`] first.
     ///
-    /// `reply` gets the machine's reply to each command, and the state after it unless that is only readable once the step
-    /// has ended. If it returns true, the step ends with that entry.
+    /// `reply` receives the state machine's reply to each command, and the state after the command, unless that is readable
+    /// only once the apply batch has ended. If `reply` returns true, the batch ends with that entry.
     ///
     /// # Errors
-    /// The range must stop.
+    /// After any error, the range must stop.
     pub async fn apply(
         &mut self,
         range: u32,
         entries: &[Arc<Entry>],
         reply: impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool + MaybeSend,
     ) -> Result<usize> {
-        let committed = |at: usize| {
-            entries.get(at).map(|entry| Next {
+        let committed = |index: usize| {
+            entries.get(index).map(|entry| NextEntry {
                 range,
                 entry,
                 continues: false,
@@ -317,23 +332,23 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
         Ok(count)
     }
 
-    /// Applies a range's next entry as one write, whose value was computed before.
+    /// Applies a range's next entry as a single put of a precomputed value.
     pub fn apply_put(&mut self, range: u32, entry: &Entry, key: &[u8], value: &[u8]) -> Result<()> {
-        let mut stepping = Stepping::begin(self.core(), self.applier());
-        let is_held = stepping.check_next(range, entry)?;
-        stepping.applier.scratch.put(key, value);
-        let applicable = Applicable {
+        let mut batch = ActiveBatch::begin(self.core(), self.applier());
+        let has_cached = batch.check_next(range, entry)?;
+        batch.applier.scratch.put(key, value);
+        let input = ApplyInput {
             entry,
             range,
             is_archived: false,
         };
-        stepping.add(applicable, is_held, None);
-        stepping.end();
+        batch.add(input, has_cached, None);
+        batch.end();
         self.freeze_if_full();
         Ok(())
     }
 
-    /// Changes the state without a log entry, as failing memory or a failing disk might. For the simulator.
+    /// Changes the state without a log entry, to simulate memory or disk corruption.
     pub fn tamper(&mut self, key: &[u8], value: &[u8]) {
         let (tree, writer) = (&self.core().tree, &mut self.applier().writer);
         let shared = || bytes::Bytes::copy_from_slice(value);

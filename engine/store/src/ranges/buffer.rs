@@ -1,36 +1,36 @@
-//! The write buffer of a [step](super::step): the last write to each key, until the step writes them to the memtable.
+//! The write buffer of an [apply batch](super::apply_batch): the last write to each key, until it goes to the memtable.
 //!
-//! Entries read through it, and cannot tell it from the store. So where steps end has no effect on what entries do, and
-//! a record that many of them change, such as the header of a queue, is copied to the arena once.
+//! Entries read through the buffer transparently, so batch boundaries do not affect their results. A record that many
+//! entries change, such as the header of a queue, is copied to the arena only once.
 //!
-//! The buffer holds records, not open collections. A collection is decoded lazily, so keeping its handle would save
-//! little. Records make a failed command easy to roll back, and its quota charges are the same wherever a step ends.
+//! The buffer holds records, not open collections. A collection is decoded lazily, so keeping its handle would save little.
+//! Records make a failed command easy to roll back, and keep its quota charges independent of batch boundaries.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use hashbrown::HashTable;
 
-use super::Action;
+use super::WriteOp;
 use crate::db::Meta;
 use crate::prefetch::prefetch_all;
 
-/// What a write takes in a memtable besides its key and value, at most.
-const RECORD_BYTES: usize = 64;
-/// The processor prefetches the rest of a longer value by itself.
+/// The maximum overhead of a write in a memtable, besides its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 64;
+/// The hardware prefetcher loads the rest of a longer value.
 const MAX_PREFETCHED_BYTES: usize = 1024;
 
-/// See the module. It holds no range deletes.
+/// The last put or delete of each key in an apply batch. Range deletes are not buffered.
 #[derive(Default)]
 pub(super) struct WriteBuffer {
     keys: Vec<u8>,
-    writes: Vec<Buffered>,
+    writes: Vec<BufferedWrite>,
     /// Indexes into `writes`.
     index: HashTable<u32>,
     bytes: usize,
 }
 
-struct Buffered {
+struct BufferedWrite {
     hash: u64,
     key: Range<usize>,
     /// `None` deletes the key.
@@ -43,7 +43,7 @@ pub(super) struct Write<'a> {
     pub hash: u64,
     pub key: &'a [u8],
     pub value: Option<(&'a Bytes, Meta)>,
-    /// Whether any write to the key has assumed it to be absent.
+    /// Whether any write to the key was blind, and so assumed that the key was absent.
     pub is_blind: bool,
 }
 
@@ -52,7 +52,7 @@ fn len_of(value: Option<&(Bytes, Meta)>) -> usize {
 }
 
 impl WriteBuffer {
-    /// What the writes will take in a memtable, at most.
+    /// An upper bound on the size of the writes in a memtable.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -63,39 +63,41 @@ impl WriteBuffer {
 
     #[inline]
     fn position(&self, hash: u64, key: &[u8]) -> Option<usize> {
-        let is_it = |&at: &u32| {
-            let write = &self.writes[at as usize];
+        let is_match = |&index: &u32| {
+            let write = &self.writes[index as usize];
             write.hash == hash && self.keys[write.key.clone()] == *key
         };
-        self.index.find(hash, is_it).map(|&at| at as usize)
+        self.index.find(hash, is_match).map(|&index| index as usize)
     }
 
-    /// What the writes leave of a key with this hash; `None` if they do not concern it.
+    /// Returns the buffered value of `key`: `Some(None)` if it was deleted, and `None` if it was not written.
     #[inline]
     pub(super) fn get(&self, hash: u64, key: &[u8]) -> Option<Option<&(Bytes, Meta)>> {
         Some(self.writes[self.position(hash, key)?].value.as_ref())
     }
 
-    /// Adds a put or a delete of a key with this hash.
+    /// Buffers a put or a delete of `key`.
     #[inline]
-    pub(super) fn insert(&mut self, hash: u64, key: &[u8], action: Action, is_blind: bool) {
-        debug_assert!(!matches!(action, Action::DeleteUpto(_)));
-        let value = match action {
-            Action::Put(value, meta) => Some((value, meta)),
-            Action::Delete | Action::DeleteUpto(_) => None,
+    pub(super) fn insert(&mut self, hash: u64, key: &[u8], op: WriteOp, is_blind: bool) {
+        debug_assert!(!matches!(op, WriteOp::DeleteRange(_)));
+        let value = match op {
+            WriteOp::Put(value, meta) => Some((value, meta)),
+            WriteOp::Delete | WriteOp::DeleteRange(_) => None,
         };
         self.bytes += len_of(value.as_ref());
-        if let Some(at) = self.position(hash, key) {
-            let write = &mut self.writes[at];
+        if let Some(index) = self.position(hash, key) {
+            let write = &mut self.writes[index];
             self.bytes -= len_of(write.value.as_ref());
             (write.value, write.is_blind) = (value, write.is_blind || is_blind);
             return;
         }
-        self.bytes += key.len() + RECORD_BYTES;
+        self.bytes += key.len() + RECORD_OVERHEAD_BYTES;
         let (writes, start) = (&mut self.writes, self.keys.len());
         self.keys.extend_from_slice(key);
-        (self.index).insert_unique(hash, writes.len() as u32, |&at| writes[at as usize].hash);
-        writes.push(Buffered {
+        (self.index).insert_unique(hash, writes.len() as u32, |&index| {
+            writes[index as usize].hash
+        });
+        writes.push(BufferedWrite {
             hash,
             key: start..self.keys.len(),
             value,
@@ -105,14 +107,18 @@ impl WriteBuffer {
 
     /// The hash of a key, by its position in [`Self::writes`].
     #[inline]
-    pub(super) fn hash_at(&self, at: usize) -> Option<u64> {
-        self.writes.get(at).map(|write| write.hash)
+    pub(super) fn hash_at(&self, index: usize) -> Option<u64> {
+        self.writes.get(index).map(|write| write.hash)
     }
 
     /// Prefetches a value, by its position in [`Self::writes`].
     #[inline]
-    pub(super) fn prefetch_value(&self, at: usize) {
-        if let Some((value, _)) = self.writes.get(at).and_then(|write| write.value.as_ref()) {
+    pub(super) fn prefetch_value(&self, index: usize) {
+        if let Some((value, _)) = self
+            .writes
+            .get(index)
+            .and_then(|write| write.value.as_ref())
+        {
             prefetch_all(&value[..value.len().min(MAX_PREFETCHED_BYTES)]);
         }
     }
@@ -127,10 +133,10 @@ impl WriteBuffer {
     }
 
     pub(super) fn clear(&mut self) {
-        // Clearing a table takes as long as it has ever been, and most steps are short.
+        // Clearing a hash table takes time proportional to its peak size, and most apply batches are short.
         if self.writes.len() < 16 {
-            for (at, write) in (0..).zip(&self.writes) {
-                if let Ok(entry) = self.index.find_entry(write.hash, |&other| other == at) {
+            for (index, write) in (0..).zip(&self.writes) {
+                if let Ok(entry) = self.index.find_entry(write.hash, |&other| other == index) {
                     entry.remove();
                 }
             }

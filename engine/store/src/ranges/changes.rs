@@ -1,7 +1,7 @@
-//! What an entry does, gathered before any of it takes effect: its writes, its commands for the archive, its events.
+//! The changes that an entry makes, collected before any takes effect: its writes, archive commands and events.
 //!
-//! The applier keeps one of these and clears it for each entry, so that an entry allocates nothing here. A key that is
-//! written again keeps one write, so a transaction holds each record once.
+//! The applier reuses one `Changes` for all entries, to avoid allocations. Repeated writes to a key are merged, so a
+//! transaction holds each record once.
 
 use std::ops::Range;
 
@@ -12,27 +12,27 @@ use super::machine::Counts;
 use crate::db::Meta;
 use crate::record::hash_key;
 
-/// From so many writes on they are looked up in a hash table.
-const MANY: usize = 32;
+/// With at least this many writes, lookups use a hash index.
+const MIN_INDEXED_WRITES: usize = 32;
 /// Buffers that have grown beyond this are freed.
-const KEPT_BYTES: usize = 256 << 10;
+const MAX_RETAINED_BYTES: usize = 256 << 10;
 
-/// What a write takes in memory besides its key and value, here and later in the memtable.
-const WRITE_BYTES: u64 = 128;
+/// The memory overhead of a write besides its key and value, here and later in the memtable.
+const WRITE_OVERHEAD_BYTES: u64 = 128;
 
-/// What a write does at its key.
+/// The operation that a write performs on its key.
 #[derive(Clone, Debug)]
-pub enum Action {
+pub enum WriteOp {
     Put(Bytes, Meta),
     Delete,
-    /// Removes the keys from there on and before this one.
-    DeleteUpto(Bytes),
+    /// Deletes the keys from the write's key up to, but excluding, this one.
+    DeleteRange(Bytes),
 }
 
-impl Action {
+impl WriteOp {
     fn value_len(&self) -> u64 {
         match self {
-            Self::Put(value, _) | Self::DeleteUpto(value) => value.len() as u64,
+            Self::Put(value, _) | Self::DeleteRange(value) => value.len() as u64,
             Self::Delete => 0,
         }
     }
@@ -41,21 +41,21 @@ impl Action {
 #[derive(Debug)]
 struct Write {
     key: Range<usize>,
-    action: Action,
+    op: WriteOp,
 }
 
-/// A run of changes to one database of one range.
+/// Consecutive changes to one database of one range.
 #[derive(Clone, Copy, Debug)]
 pub struct Part {
     pub range: u16,
     pub database: u8,
-    /// What it does to the counts of the range.
+    /// The change in the range's key counts.
     pub counts: Counts,
-    /// Where its commands begin in the journal.
-    journal_from: usize,
+    /// The offset of the part's commands in the journal.
+    journal_start: usize,
 }
 
-/// A point to which changes can be undone.
+/// A point to which changes can be rolled back.
 #[derive(Clone, Copy)]
 pub struct Savepoint {
     writes: usize,
@@ -66,34 +66,34 @@ pub struct Savepoint {
     last_counts: Counts,
 }
 
-/// See the module.
+/// An entry's pending writes, journal and events, with savepoints for rollback.
 #[derive(Debug, Default)]
 pub struct Changes {
     /// The keys of all writes.
     keys: Vec<u8>,
     writes: Vec<Write>,
-    /// What the writes take in memory.
+    /// The memory charged for the writes.
     write_bytes: u64,
-    /// The first so many writes are never replaced.
-    sealed: usize,
+    /// The number of leading writes that are never replaced.
+    sealed_len: usize,
     /// The number of writes at the last savepoint.
-    saved: usize,
-    /// The writes from before that savepoint that were replaced since, with their numbers.
-    replaced: Vec<(usize, Action)>,
-    /// The hash of each key and the number of the last write to it, once the writes are many.
+    savepoint_len: usize,
+    /// The index and old operation of each write that predates the last savepoint and has been replaced since.
+    replaced: Vec<(usize, WriteOp)>,
+    /// Each key's hash and the index of its last write. Built only once there are many writes.
     index: HashTable<(u64, usize)>,
-    /// The [`filter_bit`]s of the keys that may have been written. Most look-ups are for other keys.
+    /// A filter of the written keys, made of their [`filter_bit`]s. Most lookups are for other keys.
     filter: u64,
-    /// The numbers of the writes that delete ranges of keys.
+    /// The indexes of the range deletes in `writes`.
     range_deletes: Vec<usize>,
-    /// The numbers of the writes that did not look up what they replace.
+    /// The indexes of the blind writes, which did not look up the previous value.
     blind: Vec<usize>,
     parts: Vec<Part>,
     /// Commands for the AOF. They follow the range deletes, and belong to the last [`Self::part`].
     pub journal: Vec<u8>,
-    /// Whether the journal refers to records, which the hook has to read from the state before these changes.
+    /// Whether the journal refers to records, which the hook must read from the state before these changes.
     pub has_placeholders: bool,
-    /// What the machine's watchers are told, in an encoding of the machine's.
+    /// Events for the keyspace listeners, in the state machine's own encoding.
     pub events: Vec<u8>,
 }
 
@@ -104,15 +104,15 @@ fn filter_bit(key: &[u8]) -> u64 {
 }
 
 impl Changes {
-    /// Drops everything.
+    /// Discards all changes.
     pub fn clear(&mut self) {
-        if self.keys.len() + self.journal.len() + self.events.len() > KEPT_BYTES {
+        if self.keys.len() + self.journal.len() + self.events.len() > MAX_RETAINED_BYTES {
             *self = Self::default();
             return;
         }
         self.keys.clear();
         self.writes.clear();
-        (self.write_bytes, self.sealed, self.saved) = (0, 0, 0);
+        (self.write_bytes, self.sealed_len, self.savepoint_len) = (0, 0, 0);
         self.replaced.clear();
         self.index.clear();
         self.filter = 0;
@@ -125,32 +125,32 @@ impl Changes {
     }
 
     /// The writes with their keys, in order.
-    pub fn writes(&self) -> impl ExactSizeIterator<Item = (&[u8], &Action)> {
+    pub fn writes(&self) -> impl ExactSizeIterator<Item = (&[u8], &WriteOp)> {
         let writes = self.writes.iter();
-        writes.map(|write| (&self.keys[write.key.clone()], &write.action))
+        writes.map(|write| (&self.keys[write.key.clone()], &write.op))
     }
 
-    /// Takes the writes out, in order, each with whether it is blind. [`Self::clear`] has to follow.
+    /// Passes each write to `visit` in order, with whether it is blind. [`Self::clear`] must be called next.
     #[inline]
-    pub(super) fn drain(&mut self, mut take: impl FnMut(&[u8], Action, bool)) {
-        for (number, write) in self.writes.drain(..).enumerate() {
-            let is_blind = self.blind.binary_search(&number).is_ok();
-            take(&self.keys[write.key], write.action, is_blind);
+    pub(super) fn drain(&mut self, mut visit: impl FnMut(&[u8], WriteOp, bool)) {
+        for (index, write) in self.writes.drain(..).enumerate() {
+            let is_blind = self.blind.binary_search(&index).is_ok();
+            visit(&self.keys[write.key], write.op, is_blind);
         }
     }
 
-    /// The writes without those that a later one has replaced.
-    pub fn last_writes(&self) -> impl Iterator<Item = (&[u8], &Action)> {
-        let counts = |(number, (key, action)): &(usize, (&[u8], &Action))| {
-            matches!(action, Action::DeleteUpto(_)) || self.last_write(key) == Some(*number)
+    /// Iterates over the writes that no later write has superseded.
+    pub fn last_writes(&self) -> impl Iterator<Item = (&[u8], &WriteOp)> {
+        let is_last = |(index, (key, op)): &(usize, (&[u8], &WriteOp))| {
+            matches!(op, WriteOp::DeleteRange(_)) || self.last_write(key) == Some(*index)
         };
         self.writes()
             .enumerate()
-            .filter(counts)
+            .filter(is_last)
             .map(|(_, write)| write)
     }
 
-    /// What the writes and events take in memory, counted alike on every replica.
+    /// The memory charged for the writes and events, which is the same on every replica.
     #[inline]
     pub fn logical_bytes(&self) -> u64 {
         self.write_bytes + self.events.len() as u64
@@ -160,37 +160,36 @@ impl Changes {
         self.writes.is_empty()
     }
 
-    /// The start and the end of each range of keys that is deleted.
-    pub fn cleared(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let numbers = self.range_deletes.iter();
-        numbers.filter_map(|&number| match &self.writes[number].action {
-            Action::DeleteUpto(end) => Some((self.key(number), &end[..])),
+    /// Iterates over the start and end keys of the range deletes.
+    pub fn deleted_ranges(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let indexes = self.range_deletes.iter();
+        indexes.filter_map(|&index| match &self.writes[index].op {
+            WriteOp::DeleteRange(end) => Some((self.key(index), &end[..])),
             _ => None,
         })
     }
 
-    /// Whether any range of keys is deleted.
-    pub fn clears(&self) -> bool {
+    pub fn has_range_deletes(&self) -> bool {
         !self.range_deletes.is_empty()
     }
 
-    fn key(&self, number: usize) -> &[u8] {
-        &self.keys[self.writes[number].key.clone()]
+    fn key(&self, index: usize) -> &[u8] {
+        &self.keys[self.writes[index].key.clone()]
     }
 
-    /// What the writes leave of `key`; `None` if they do not concern it.
+    /// Returns the pending value of `key`: `Some(None)` if it was deleted, and `None` if it was not written.
     #[inline]
     pub fn written(&self, key: &[u8]) -> Option<Option<(&Bytes, Meta)>> {
         if self.writes.is_empty() {
             return None;
         }
-        Some(match &self.writes[self.last_write(key)?].action {
-            Action::Put(value, meta) => Some((value, *meta)),
-            Action::Delete | Action::DeleteUpto(_) => None,
+        Some(match &self.writes[self.last_write(key)?].op {
+            WriteOp::Put(value, meta) => Some((value, *meta)),
+            WriteOp::Delete | WriteOp::DeleteRange(_) => None,
         })
     }
 
-    /// The number of the last write that concerns `key`.
+    /// Returns the index of the last write that affects `key`.
     #[inline]
     fn last_write(&self, key: &[u8]) -> Option<usize> {
         if self.filter & filter_bit(key) == 0 {
@@ -200,67 +199,67 @@ impl Changes {
     }
 
     fn search(&self, key: &[u8]) -> Option<usize> {
-        let concerns = |&number: &usize| match &self.writes[number].action {
-            Action::DeleteUpto(end) => self.key(number) <= key && key < &end[..],
-            _ => self.key(number).last() == key.last() && self.key(number) == key,
+        let affects_key = |&index: &usize| match &self.writes[index].op {
+            WriteOp::DeleteRange(end) => self.key(index) <= key && key < &end[..],
+            _ => self.key(index).last() == key.last() && self.key(index) == key,
         };
         if self.index.is_empty() {
-            (0..self.writes.len()).rfind(concerns)
+            (0..self.writes.len()).rfind(affects_key)
         } else {
             let hash = hash_key(key);
-            let is_it = |(other, number): &(u64, usize)| *other == hash && concerns(number);
-            let named = self.index.find(hash, is_it).map(|&(_, number)| number);
-            named.max(self.range_deletes.iter().copied().rfind(concerns))
+            let is_match = |(other, index): &(u64, usize)| *other == hash && affects_key(index);
+            let point_write = self.index.find(hash, is_match).map(|&(_, index)| index);
+            point_write.max(self.range_deletes.iter().copied().rfind(affects_key))
         }
     }
 
-    /// Adds a write that no later look-up has to see.
+    /// Appends a write without merging or indexing it, so later lookups may miss it.
     #[inline]
-    pub fn push(&mut self, key: &[u8], action: Action) {
-        if let Action::DeleteUpto(_) = action {
+    pub fn push(&mut self, key: &[u8], op: WriteOp) {
+        if let WriteOp::DeleteRange(_) = op {
             self.range_deletes.push(self.writes.len());
             self.filter = u64::MAX;
         }
         self.filter |= filter_bit(key);
-        self.write_bytes += WRITE_BYTES + key.len() as u64 + action.value_len();
+        self.write_bytes += WRITE_OVERHEAD_BYTES + key.len() as u64 + op.value_len();
         let start = self.keys.len();
         self.keys.extend_from_slice(key);
         let key = start..self.keys.len();
-        self.writes.push(Write { key, action });
+        self.writes.push(Write { key, op });
     }
 
-    /// The number of the write to `key` that a new one may replace.
+    /// Returns the index of an earlier write to `key` that `op` may replace.
     #[inline]
-    fn replaceable(&self, key: &[u8], action: &Action) -> Option<usize> {
-        let is_point = |action: &Action| !matches!(action, Action::DeleteUpto(_));
-        // A blind write is counted later by what it was, and its mark is for the number that comes next.
-        if self.writes.len() == self.sealed
-            || !is_point(action)
+    fn replaceable(&self, key: &[u8], op: &WriteOp) -> Option<usize> {
+        let is_point = |op: &WriteOp| !matches!(op, WriteOp::DeleteRange(_));
+        // Never merge a blind write: the recount needs it unchanged, and a pending mark refers to the next index.
+        if self.writes.len() == self.sealed_len
+            || !is_point(op)
             || self.blind.last() == Some(&self.writes.len())
         {
             return None;
         }
-        self.last_write(key).filter(|&number| {
-            number >= self.sealed
-                && is_point(&self.writes[number].action)
-                && self.blind.binary_search(&number).is_err()
+        self.last_write(key).filter(|&index| {
+            index >= self.sealed_len
+                && is_point(&self.writes[index].op)
+                && self.blind.binary_search(&index).is_err()
         })
     }
 
     /// Adds a write, or replaces an earlier one to the same key.
     #[inline]
-    pub fn write(&mut self, key: &[u8], action: Action) {
-        if let Some(number) = self.replaceable(key, &action) {
-            self.write_bytes += action.value_len();
-            let old = std::mem::replace(&mut self.writes[number].action, action);
+    pub fn write(&mut self, key: &[u8], op: WriteOp) {
+        if let Some(index) = self.replaceable(key, &op) {
+            self.write_bytes += op.value_len();
+            let old = std::mem::replace(&mut self.writes[index].op, op);
             self.write_bytes -= old.value_len();
-            if number < self.saved {
-                self.replaced.push((number, old));
+            if index < self.savepoint_len {
+                self.replaced.push((index, old));
             }
             return;
         }
-        self.push(key, action);
-        if self.writes.len() >= MANY {
+        self.push(key, op);
+        if self.writes.len() >= MIN_INDEXED_WRITES {
             self.index_last();
         }
     }
@@ -268,41 +267,41 @@ impl Changes {
     /// Indexes the last write, and the others if they are not indexed yet.
     fn index_last(&mut self) {
         let (keys, writes) = (&self.keys, &self.writes);
-        let key = |number: usize| &keys[writes[number].key.clone()];
+        let key = |index: usize| &keys[writes[index].key.clone()];
         let first = match self.index.is_empty() {
             true => 0,
             false => writes.len() - 1,
         };
-        for (number, write) in (first..).zip(&writes[first..]) {
-            if !matches!(write.action, Action::DeleteUpto(_)) {
-                let hash = hash_key(key(number));
-                let is_same = |&(_, other): &(u64, usize)| key(other) == key(number);
+        for (index, write) in (first..).zip(&writes[first..]) {
+            if !matches!(write.op, WriteOp::DeleteRange(_)) {
+                let hash = hash_key(key(index));
+                let is_same = |&(_, other): &(u64, usize)| key(other) == key(index);
                 let entry = self.index.entry(hash, is_same, |&(hash, _)| hash);
-                entry.insert((hash, number));
+                entry.insert((hash, index));
             }
         }
     }
 
-    /// Marks the next write as one that has assumed its key to be absent.
+    /// Marks the next write as blind: it assumes that its key is absent.
     pub fn mark_blind(&mut self) {
         self.blind.push(self.writes.len());
     }
 
-    /// The numbers of the marked writes.
+    /// The indexes of the blind writes.
     pub(super) fn blind(&self) -> &[usize] {
         &self.blind
     }
 
-    /// The part for what follows, which changes this database of this range.
+    /// Returns the part for the following changes to `database` of `range`, starting a new part if necessary.
     #[inline]
     pub fn part(&mut self, range: u16, database: u8) -> &mut Part {
-        let is_it = |part: &Part| (part.range, part.database) == (range, database);
-        if !self.parts.last().is_some_and(is_it) {
+        let is_match = |part: &Part| (part.range, part.database) == (range, database);
+        if !self.parts.last().is_some_and(is_match) {
             self.parts.push(Part {
                 range,
                 database,
                 counts: Counts::default(),
-                journal_from: self.journal.len(),
+                journal_start: self.journal.len(),
             });
         }
         let last = self.parts.len() - 1;
@@ -311,43 +310,43 @@ impl Changes {
 
     /// The parts, each with its commands.
     pub fn parts(&self) -> impl Iterator<Item = (&Part, &[u8])> {
-        let ends = self.parts.iter().skip(1).map(|part| part.journal_from);
+        let ends = self.parts.iter().skip(1).map(|part| part.journal_start);
         let parts = self.parts.iter().zip(ends.chain([self.journal.len()]));
-        parts.map(|(part, end)| (part, &self.journal[part.journal_from..end]))
+        parts.map(|(part, end)| (part, &self.journal[part.journal_start..end]))
     }
 
-    /// What the changes do to the counts of a range.
+    /// Returns the net change in a range's key counts.
     pub fn counts(&self, range: u32) -> Counts {
         let parts = self.parts.iter();
         let parts = parts.filter(|part| u32::from(part.range) == range);
         parts.fold(Counts::default(), |sum, part| sum.plus(part.counts))
     }
 
-    /// Drops the commands of the parts that a range delete has made void. Not to be undone.
-    pub fn void_journal(&mut self, is_void: impl Fn(&Part) -> bool) {
+    /// Discards the commands of the parts that a range delete has made obsolete. Cannot be rolled back.
+    pub fn discard_journal(&mut self, is_obsolete: impl Fn(&Part) -> bool) {
         let (mut journal, mut parts) = (Vec::new(), Vec::new());
         for (part, commands) in self.parts() {
             parts.push(Part {
-                journal_from: journal.len(),
+                journal_start: journal.len(),
                 ..*part
             });
-            if !is_void(part) {
+            if !is_obsolete(part) {
                 journal.extend_from_slice(commands);
             }
         }
         (self.journal, self.parts) = (journal, parts);
     }
 
-    /// Keeps the writes so far as they are, so that the next savepoint stays valid after later ones are taken.
+    /// Makes the existing writes immutable, so that the next savepoint stays valid after later ones are taken.
     #[inline]
     pub fn seal(&mut self) {
-        self.sealed = self.writes.len();
+        self.sealed_len = self.writes.len();
     }
 
     /// Takes a savepoint. Earlier ones become invalid, except the one that directly followed [`Self::seal`].
     #[inline]
     pub fn savepoint(&mut self) -> Savepoint {
-        self.saved = self.writes.len();
+        self.savepoint_len = self.writes.len();
         self.replaced.clear();
         let last = self.parts.last();
         Savepoint {
@@ -360,21 +359,21 @@ impl Changes {
         }
     }
 
-    /// Undoes everything since a savepoint.
+    /// Rolls back to a savepoint.
     pub fn undo(&mut self, to: Savepoint) {
-        while let Some((number, action)) = self.replaced.pop() {
-            self.writes[number].action = action;
+        while let Some((index, op)) = self.replaced.pop() {
+            self.writes[index].op = op;
         }
-        (self.saved, self.write_bytes) = (to.writes, to.write_bytes);
+        (self.savepoint_len, self.write_bytes) = (to.writes, to.write_bytes);
         if let Some(first) = self.writes.get(to.writes) {
             self.keys.truncate(first.key.start);
             self.writes.truncate(to.writes);
             self.index.clear();
-            if self.writes.len() >= MANY {
+            if self.writes.len() >= MIN_INDEXED_WRITES {
                 self.index_last();
             }
-            self.range_deletes.retain(|&number| number < to.writes);
-            self.blind.retain(|&number| number < to.writes);
+            self.range_deletes.retain(|&index| index < to.writes);
+            self.blind.retain(|&index| index < to.writes);
         }
         self.journal.truncate(to.journal);
         self.events.truncate(to.events);
@@ -393,20 +392,20 @@ mod tests {
     use crate::random::Random;
 
     #[test]
-    fn the_last_write_decides_however_many_there_are_and_whatever_was_undone() {
+    fn lookups_return_the_last_write_across_indexing_and_rollbacks() {
         let mut random = Random::new(1);
         let (mut changes, mut model) = (Changes::default(), BTreeMap::new());
         let mut saved = (changes.savepoint(), model.clone());
         let mut sealed = saved.clone();
-        for step in 0..2_000_u32 {
+        for iteration in 0..2_000_u32 {
             let key = random.below(200) as u8;
             match random.below(20) {
-                _ if step % 100 == 0 => {
+                _ if iteration % 100 == 0 => {
                     changes.seal();
                     saved = (changes.savepoint(), model.clone());
                     sealed = saved.clone();
                 }
-                _ if step % 300 == 99 => {
+                _ if iteration % 300 == 99 => {
                     changes.undo(sealed.0);
                     model = sealed.1.clone();
                 }
@@ -416,23 +415,23 @@ mod tests {
                     model = saved.1.clone();
                 }
                 2 => {
-                    changes.write(&[key], Action::DeleteUpto(vec![key + 9].into()));
+                    changes.write(&[key], WriteOp::DeleteRange(vec![key + 9].into()));
                     model.extend((key..key + 9).map(|key| (key, None)));
                 }
                 3..6 => {
-                    changes.write(&[key], Action::Delete);
+                    changes.write(&[key], WriteOp::Delete);
                     model.insert(key, None);
                 }
                 _ => {
-                    let value = Bytes::from(step.to_string());
-                    changes.write(&[key], Action::Put(value.clone(), Meta::default()));
+                    let value = Bytes::from(iteration.to_string());
+                    changes.write(&[key], WriteOp::Put(value.clone(), Meta::default()));
                     model.insert(key, Some(value));
                 }
             }
             let key = random.below(200) as u8;
             let found = changes.written(&[key]);
             let found = found.map(|found| found.map(|(value, _)| value.clone()));
-            assert_eq!(found.as_ref(), model.get(&key), "step {step}");
+            assert_eq!(found.as_ref(), model.get(&key), "step {iteration}");
         }
     }
 }

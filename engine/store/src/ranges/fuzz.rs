@@ -1,18 +1,18 @@
-//! What the fuzz targets need of ranges.
+//! Fuzzing entry points for the range layer's decoders.
 
-use super::ingest::Progress;
+use super::ingest::IngestProgress;
 use super::table::Settings;
 
-/// Whether these bytes are the progress of a staged snapshot.
+/// Decodes a staged snapshot's progress, and checks that it round-trips. Returns whether `bytes` was valid.
 pub fn progress(bytes: &[u8]) -> bool {
-    let Some(progress) = Progress::decode(bytes) else {
+    let Some(progress) = IngestProgress::decode(bytes) else {
         return false;
     };
-    assert_eq!(Progress::decode(&progress.encode()), Some(progress));
+    assert_eq!(IngestProgress::decode(&progress.encode()), Some(progress));
     true
 }
 
-/// Whether these bytes are the settings in a node's manifest.
+/// Decodes the settings in a node's manifest, and checks that they round-trip. Returns whether `bytes` was valid.
 pub fn settings(bytes: &[u8]) -> bool {
     let Ok(settings) = Settings::decode(bytes) else {
         return false;

@@ -1,4 +1,4 @@
-//! The interface of a store of ranges, besides what every [`Db`] has.
+//! The API that a store of ranges adds to [`Db`].
 
 use std::sync::atomic::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,20 +9,20 @@ use parking_lot::Mutex;
 
 use super::layer::update_settings;
 use super::{
-    Applied, ApplyHook, Counts, LocalEntry, LogOperation, Lookups, Machine, Progress, RangeCore,
-    RangeStatus, Ranges, StoredRange, Submission, blind, full,
+    ApplyHook, Counts, EntryMeta, LocalEntry, LogOperation, Lookups, Machine, Progress, RangeCore,
+    RangeStatus, Ranges, StoredRange, Submission, blind_writes, storage_full,
 };
-use crate::db::context::{APPLY, Effect};
+use crate::db::context::{APPLY, SpaceEffect};
 use crate::db::wal::Pending;
 use crate::db::{
-    Applying, Context, Meta, Needs, Opening, Pin, ScopedPin, Sync, Ticket, as_rejection,
-    unless_full,
+    ApplyGuard, Context, EntryFootprint, Meta, Opening, Pin, ScopedPin, Sync, Ticket, as_rejection,
+    ignore_full,
 };
 use crate::record::hash_key;
 use crate::sorted::SortedMap;
 use crate::{Contents, Db, Durability, Error, MaybeSend, Options, Result, Runtime, Storage, Work};
 
-/// A handle on a store of ranges. Unlike a [`Db`] it does not keep background work running, so tasks can hold it.
+/// A handle to a store of ranges. Unlike a [`Db`], it does not keep background work running, so tasks can hold it.
 pub struct RangeDb<S: Storage, R: Runtime, M: Machine> {
     pub(super) core: Arc<RangeCore<S, R, M>>,
 }
@@ -39,14 +39,14 @@ pub struct WeakRangeDb<S: Storage, R: Runtime, M: Machine>(Weak<RangeCore<S, R, 
 
 impl<S: Storage, R: Runtime, M: Machine> WeakRangeDb<S, R, M> {
     /// # Errors
-    /// `Closed` if the store is gone.
+    /// `Closed` if the store has been dropped.
     pub fn upgrade(&self) -> Result<RangeDb<S, R, M>> {
         let core = self.0.upgrade().ok_or_else(crate::db::closing)?;
         Ok(RangeDb { core })
     }
 }
 
-/// A store of ranges whose log has been read, and of which nothing is applied yet.
+/// A store of ranges that is being opened: its WAL has been read, but no entry has been applied yet.
 pub struct OpeningRanges<S: Storage, R: Runtime, M: Machine>(Opening<S, R, Ranges<M>>);
 
 impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
@@ -60,13 +60,13 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
             .map(Self)
     }
 
-    /// The store.
+    /// Returns a handle to the store.
     pub fn ranges(&self) -> RangeDb<S, R, M> {
         let core = Arc::clone(self.0.db().core());
         RangeDb { core }
     }
 
-    /// What the storage contained before it was opened.
+    /// The storage's contents before it was opened.
     pub fn contents(&self) -> &Contents {
         self.0.contents()
     }
@@ -76,31 +76,31 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
         self.0.db().core().layer.hook.get_or_init(|| hook);
     }
 
-    /// Applies the entries of ranges in which no other node votes, and makes the store ready for appends.
+    /// Applies the entries of ranges whose only voter is this node, and makes the store ready for appends.
     pub async fn finish(self) -> Result<Db<S, R, Ranges<M>>> {
         let core = self.ranges().core;
         self.0.apply_log().await?;
-        // As this kind of work it delays only compactions.
+        // In this work class, the recount delays only compactions.
         core.spawn(Work::Compaction, |core| async move {
             // DBSIZE and flushes wait for the counts.
             let _urgent = core.context.runtime.expedite(Work::Compaction);
-            blind::count_forever(&core).await
+            blind_writes::recount_with_retry(&core).await
         });
         let db = self.0.finish().await?;
         if core.keeps_reserve() {
-            core.stop_on_error(full::await_writable(&core).await)
+            core.stop_on_error(storage_full::await_writable(&core).await)
                 .await?;
         }
-        let always = core.context.options.sync == Sync::Always;
+        let always_synced = core.context.options.sync == Sync::Always;
         let synced = update_settings(&core, |settings| {
-            // A flush during replay may have found that the log fails.
+            // A flush during replay may have detected a WAL failure.
             if !core.wal.lock().is_repairing() {
-                (settings.always, settings.failed) = (always, false);
+                (settings.always_synced, settings.wal_failed) = (always_synced, false);
             }
         });
         let synced = match synced.await {
-            // The old settings only assume less of the log.
-            synced if core.keeps_reserve() => unless_full(synced),
+            // Keeping the old settings is safe: they assume less about the WAL's durability.
+            synced if core.keeps_reserve() => ignore_full(synced),
             synced => synced,
         };
         core.stop_on_error(synced).await?;
@@ -108,7 +108,7 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
     }
 }
 
-/// What the manifest records for the store's owner.
+/// Settings that the manifest stores for the store's owner.
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Whether the owner keeps all keys in one range.
     #[inline]
@@ -116,7 +116,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         self.core.layer.single_range.load(Ordering::Relaxed)
     }
 
-    /// Records that durably. Existing keys are not moved, so the store must have no replicas.
+    /// Persists whether all keys are in one range. Existing keys are not moved, so the store must have no replicas.
     pub async fn set_single_range(&self, single_range: bool) -> Result<()> {
         update_settings(&self.core, |settings| settings.single_range = single_range).await?;
         (self.core.layer.single_range).store(single_range, Ordering::Relaxed);
@@ -124,10 +124,10 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 }
 
-/// The log.
+/// WAL operations.
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// Logs a range's operations. Their order is fixed when this returns. During a repair they are kept in memory, and
-    /// become durable with the new log.
+    /// Appends a range's operations to the WAL. Their order is fixed when this returns. During a repair they are kept in
+    /// memory, and become durable with the new WAL.
     pub fn append(
         &self,
         range: u32,
@@ -148,7 +148,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Logs entries that are applied as soon as they are durable, also while the store [is delete-only](Self::is_delete_only).
     ///
     /// # Errors
-    /// `Full` or `ReadOnly` during a repair; final if the store [has stopped](Self::has_stopped). `entries` is not read.
+    /// `Full` or `ReadOnly` during a repair; permanent if the store [has stopped](Self::has_stopped). `entries` is not
+    /// consumed.
     pub fn append_local(
         &self,
         entries: impl Iterator<Item = LocalEntry>,
@@ -158,7 +159,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             continues: local.continues,
             ..Pending::new(local.range, local.entry, Some(submission.clone()))
         });
-        let appended = self.core.append(Effect::Frees, |_| entries);
+        let appended = self.core.append(SpaceEffect::Frees, |_| entries);
         appended.map_err(|error| {
             self.core
                 .wal
@@ -169,29 +170,29 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         })
     }
 
-    /// Waits until such entries are durable and applied, up to the ticket.
+    /// Waits until the local entries up to `ticket` are durable and applied.
     pub async fn finish(&self, ticket: Ticket) -> Result<()> {
-        self.core.finish(ticket).await
+        self.core.await_applied(ticket).await
     }
 
-    /// Waits until everything up to the ticket is as durable as the options require, and at least `at_least`.
-    pub async fn await_durable(&self, ticket: Ticket, at_least: Durability) -> Result<()> {
-        let to = self.core.wal.durability().max(at_least);
-        self.core.await_durable(ticket, to).await
+    /// Waits until the WAL up to `ticket` has the configured durability, and at least `min_durability`.
+    pub async fn await_durable(&self, ticket: Ticket, min_durability: Durability) -> Result<()> {
+        let durability = self.core.wal.durability().max(min_durability);
+        self.core.await_durable(ticket, durability).await
     }
 
-    /// Syncs everything that has been logged.
+    /// Syncs the whole WAL.
     pub async fn sync_log(&self) -> Result<()> {
         self.core.sync_all().await
     }
 
-    /// The positions up to which the log is durable as the options require, and up to which it is synced.
+    /// Returns the WAL's durable position, according to the configured durability, and its synced position.
     pub fn log_positions(&self) -> (u64, u64) {
         let wal = self.core.wal.lock();
         (wal.durable().position, wal.synced_upto())
     }
 
-    /// Returns as soon as the ticket has to wait for a repair of the log, or for an error that stalls applying.
+    /// Completes as soon as `ticket` is blocked by a WAL repair, or by an error that stalls applying.
     pub async fn await_interruption(&self, ticket: Ticket) {
         let (core, counters) = (&*self.core, &self.core.context.counters);
         let has_failed = || {
@@ -207,16 +208,18 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             .await;
     }
 
-    /// Why entries cannot be logged or applied at present, or will not be once memory is full.
+    /// Returns the error that prevents logging or applying entries, either now or once memory is full.
     pub fn write_error(&self) -> Option<Error> {
         let Context {
             health, counters, ..
         } = &*self.core.context;
         let stall = || self.flush_error().or_else(|| counters.error_of(APPLY));
-        health.stopped().or_else(|| stall().map(as_rejection))
+        health
+            .read_only_error()
+            .or_else(|| stall().map(as_rejection))
     }
 
-    /// Whether the store has stopped for good, so that no error will pass.
+    /// Whether the store has stopped permanently, so that no error is transient.
     pub fn has_stopped(&self) -> bool {
         let context = &self.core.context;
         context.is_stopping()
@@ -224,19 +227,19 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             || self.core.wal.lock().check_not_broken().is_err()
     }
 
-    /// Fails if an entry that writes this could never be applied within the memory budget.
-    pub fn check_size(&self, payload_bytes: usize, needs: &Needs) -> Result<()> {
+    /// Fails if an entry of this size could never be applied within the memory budget.
+    pub fn check_size(&self, payload_bytes: usize, needs: &EntryFootprint) -> Result<()> {
         self.core.tree.check_size(payload_bytes, needs)
     }
 
-    /// The most memory that the records of one entry may take.
+    /// The memory limit for the records of one entry.
     pub fn max_entry_bytes(&self) -> usize {
-        self.core.tree.entry_bytes_max()
+        self.core.tree.max_entry_bytes()
     }
 
-    /// The most memory that one command, transaction or script may take.
+    /// The memory limit for one command, transaction or script.
     pub fn max_command_bytes(&self) -> usize {
-        self.core.tree.command_bytes_max()
+        self.core.tree.max_command_bytes()
     }
 }
 
@@ -248,91 +251,98 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         &self.core.context
     }
 
-    /// The interpreter of entries.
+    /// The state machine that interprets entries.
     #[inline]
     pub fn machine(&self) -> &M {
         &self.core.layer.machine
     }
 
-    /// See [`WeakRangeDb`].
+    /// Returns a handle that does not keep the store alive.
     pub fn downgrade(&self) -> WeakRangeDb<S, R, M> {
         WeakRangeDb(Arc::downgrade(&self.core))
     }
 
-    /// Limits the number of entries in a step. It has no effect on what entries do, which tests check by varying it.
-    pub fn set_max_step_entries(&self, entries: usize) {
-        self.core.layer.max_step_entries.store(entries, Relaxed);
+    /// Limits the number of entries in an apply batch. This must not affect their results, which tests check by varying it.
+    pub fn set_max_apply_batch_entries(&self, entries: usize) {
+        self.core
+            .layer
+            .max_apply_batch_entries
+            .store(entries, Relaxed);
     }
 
-    /// Waits for the right to apply.
-    pub async fn begin_apply(&self) -> Result<Applying<'_, S, R, Ranges<M>>> {
+    /// Acquires the apply lock.
+    pub async fn begin_apply(&self) -> Result<ApplyGuard<'_, S, R, Ranges<M>>> {
         self.core.begin_apply().await
     }
 
-    /// Lets other tasks apply. For a task that has much to apply, and does not hold the right now.
+    /// Lets other tasks apply. For a task that has a large backlog, and does not currently hold the apply lock.
     pub async fn yield_apply(&self) {
         self.core.yield_apply().await;
     }
 
-    /// Runs `work` between two entries. Every task that applies waits for it, so it runs at normal priority even if
-    /// the caller does not.
-    pub async fn between_entries<T: MaybeSend + 'static>(
+    /// Runs `work` under the apply lock. Every task that applies waits for it, so it runs at normal priority even if the
+    /// caller does not.
+    pub async fn with_apply_lock<T: MaybeSend + 'static>(
         &self,
-        work: impl FnOnce(&mut Applying<'_, S, R, Ranges<M>>) -> Result<T> + MaybeSend + 'static,
+        work: impl FnOnce(&mut ApplyGuard<'_, S, R, Ranges<M>>) -> Result<T> + MaybeSend + 'static,
     ) -> Result<T> {
-        let done = Arc::new(Mutex::new(None));
-        let result = Arc::clone(&done);
+        let result_slot = Arc::new(Mutex::new(None));
+        let result = Arc::clone(&result_slot);
         self.core.spawn(Work::Ring, move |core| async move {
-            let worked = core
+            let outcome = core
                 .begin_apply()
                 .await
                 .and_then(|mut applying| work(&mut applying));
-            *result.lock() = Some(worked);
+            *result.lock() = Some(outcome);
         });
-        self.core.context.wait_until(|| done.lock().take()).await
+        self.core
+            .context
+            .wait_until(|| result_slot.lock().take())
+            .await
     }
 
-    /// Bytes appended to the log since the store was opened.
+    /// Bytes appended to the WAL since the store was opened.
     pub fn logged_bytes(&self) -> u64 {
         self.core.context.counters.log_bytes.load(Relaxed)
     }
 
-    /// A number that grows whenever entries from the log's queue are applied.
+    /// The WAL position up to which entries from the apply queue have been applied.
     pub fn applied_position(&self) -> u64 {
         self.core.wal.applied()
     }
 
-    /// How often an entry had to wait for the disk while it was applied.
+    /// The number of times that applying an entry had to wait for a disk read.
     pub fn apply_reads(&self) -> u64 {
         self.core.context.counters.apply_reads.load(Relaxed)
     }
 
-    /// Pins what is visible now, expired records included.
+    /// Pins the currently visible state, including expired records.
     pub fn pin(&self) -> Pin<S, R> {
-        Pin::unexpired(&self.core.tree)
+        Pin::including_expired(&self.core.tree)
     }
 
-    /// The same for the time of a call.
+    /// Like [`Self::pin`], but the pin borrows this handle.
     pub fn scoped_pin(&self) -> ScopedPin<'_, S, R> {
-        ScopedPin::hold(&self.core.tree)
+        ScopedPin::new(&self.core.tree)
     }
 
-    /// Pins the state of one of this store's pins for the time of a call.
+    /// Returns a scoped pin of the same state as `pin`, which must belong to this store.
     pub fn share_pin(&self, pin: &Pin<S, R>) -> ScopedPin<'_, S, R> {
         ScopedPin::share(&self.core.tree, pin)
     }
 
-    /// Pins the same state for longer.
+    /// Returns an owned pin of the same state as a scoped pin.
     pub fn extend_pin(&self, pin: &ScopedPin<'_, S, R>) -> Pin<S, R> {
-        pin.keep(&self.core.tree)
+        pin.to_pin(&self.core.tree)
     }
 
-    /// Look-ups in the state at a sequence number that the caller has pinned.
+    /// Returns a reader of the state at `seq`, which the caller must have pinned.
     pub fn lookups(&self, seq: u64) -> Lookups<'_, S, R, M> {
         Lookups::new(&self.core, seq)
     }
 
-    /// As [`Db::get_now`]. `is_alive` judges a record, or returns `None` to leave it to a caller that can wait.
+    /// Like [`Db::get_now`]. `is_alive` checks whether a record is live, or returns `None` to defer to a caller that can
+    /// wait.
     #[inline]
     pub fn get_now(
         &self,
@@ -347,12 +357,12 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         found
     }
 
-    /// Brings the records with these hashes of their keys into the processor's cache.
+    /// Prefetches the records with these key hashes into the CPU cache.
     pub fn prefetch(&self, hashes: &[u64]) {
         self.core.tree.memory().prefetch(hashes);
     }
 
-    /// The size of all tables and files of large values.
+    /// The total size of the SSTables and value files.
     pub fn stored_bytes(&self) -> u64 {
         let levels = Arc::clone(&self.core.tree.view().levels);
         levels.total_bytes() + levels.values().values().map(|file| file.bytes).sum::<u64>()
@@ -361,13 +371,13 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
 /// The range table.
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// Everything that is stored of every range, destroyed ones included.
+    /// Returns the persisted state of every range, including destroyed ones.
     pub fn stored(&self) -> Vec<StoredRange> {
         self.core.layer.table.lock().stored()
     }
 
-    /// The last entry of a range that is in the state, and its configuration then, with that entry's index.
-    pub fn applied(&self, range: u32) -> Result<(Applied, (u64, Bytes))> {
+    /// Returns a range's last applied entry, and the index and encoding of its configuration at that entry.
+    pub fn applied(&self, range: u32) -> Result<(EntryMeta, (u64, Bytes))> {
         self.core.layer.table.lock().applied(range)
     }
 
@@ -381,27 +391,27 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         self.core.layer.table.lock().oldest_replacement().is_some()
     }
 
-    /// How far each live range has come.
+    /// Returns the flushed, applied and logged indexes of each live range.
     pub fn progress(&self) -> SortedMap<u32, Progress> {
         self.core.layer.table.lock().progress()
     }
 
-    /// The keys of a range; none if it is not here.
+    /// Returns a range's key counts, or zeroes if this node has no replica of it.
     pub fn counts(&self, range: u32) -> Counts {
         self.core.layer.table.lock().counts(range)
     }
 
-    /// The keys of all ranges.
+    /// Returns the key counts summed over all ranges.
     pub fn total_counts(&self) -> Counts {
         self.core.layer.table.lock().total_counts()
     }
 
-    /// Waits until the counts are exact. After opening they rest on keys that replay has assumed to be absent.
+    /// Waits until the key counts are exact. After opening, they assume that blindly written keys were absent.
     pub async fn await_counts(&self) -> Result<()> {
-        blind::await_counts(&self.core).await
+        blind_writes::await_counts(&self.core).await
     }
 
-    /// How often what is in tables has advanced, and the last index of each range that is in them.
+    /// Returns the number of flushes and replacements so far, and each range's last flushed index.
     pub fn flushed(&self) -> (u64, Vec<(u32, u64)>) {
         let table = self.core.layer.table.lock();
         let indexes = table.progress().into_iter();

@@ -1,20 +1,21 @@
-//! Finds out when deletes have nearly used up the released reserve.
+//! Detects when deletes have nearly exhausted the released reserve.
 //!
-//! A delete takes space until it is compacted, and removing an element rewrites its neighbours. If the log lost its last
-//! byte that way, the store could neither be emptied nor opened. Browsers do not report free space, so this writes a probe.
+//! A delete takes space until it is compacted, and removing an element rewrites its neighbours. If that left no space for
+//! the WAL, the store could be neither emptied nor opened. Browsers do not report free space, so a probe write tests for
+//! it.
 
 use std::time::Duration;
 
 use super::{Machine, RangeDb};
 use crate::{Runtime, Storage};
 
-/// The result of a probe is used for so long, and for so much of the log.
+/// A probe's result expires after this time, or after [`PROBE_INTERVAL_BYTES`] more bytes are logged.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const PROBE_INTERVAL_BYTES: u64 = 64 << 10;
 
-/// The last probe. Positions are [logged bytes](RangeDb::logged_bytes).
+/// The state of the last free-space probe. Positions are [logged bytes](RangeDb::logged_bytes).
 #[derive(Clone, Copy, Default)]
-pub(super) struct Probe {
+pub(super) struct HeadroomProbe {
     valid_until: Duration,
     valid_upto: u64,
     /// The position since which all probes have failed.
@@ -22,7 +23,8 @@ pub(super) struct Probe {
 }
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// Updates the [overdraft](Self::overdraft) of a delete-only store, if that is due.
+    /// Probes for free space, unless the last result is still valid, and updates a delete-only store's
+    /// [overdraft](Self::overdraft).
     pub async fn probe_headroom(&self) {
         let (core, position) = (&*self.core, self.logged_bytes());
         {
@@ -33,12 +35,12 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             (probe.valid_until, probe.valid_upto) =
                 (now + PROBE_INTERVAL, position + PROBE_INTERVAL_BYTES);
         }
-        let has_room = core.has_headroom().await;
+        let has_headroom = core.has_headroom().await;
         let mut probe = core.layer.probe.lock();
-        probe.failing_since = (!has_room).then(|| probe.failing_since.unwrap_or(position));
+        probe.failing_since = (!has_headroom).then(|| probe.failing_since.unwrap_or(position));
     }
 
-    /// How many bytes were logged since probes began to fail; `None` while they succeed.
+    /// Returns the bytes logged since free-space probes began to fail; `None` while they succeed.
     pub fn overdraft(&self) -> Option<u64> {
         let since = self.core.layer.probe.lock().failing_since?;
         Some(self.logged_bytes().saturating_sub(since))

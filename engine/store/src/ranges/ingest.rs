@@ -1,8 +1,8 @@
-//! Writes the next state of a range to tables, part by part as a snapshot arrives.
+//! Writes an incoming snapshot of a range to SSTables, part by part.
 //!
-//! That can take hours, during which other ranges are written to. The tables therefore get their sequence numbers only
-//! when they are [installed](RangeDb::replace_range). The manifest names each full table as *staged*, so that the
-//! transfer continues from there after a crash.
+//! A transfer can take hours, during which other ranges receive writes. The SSTables therefore get their sequence numbers
+//! only when they are [installed](RangeDb::replace_range). The manifest lists each completed SSTable as *staged*, so that
+//! the transfer resumes from there after a crash.
 //!
 //! The sequence numbers are applied as an offset. Reserving them at the start would block compaction for as long as the
 //! transfer takes.
@@ -13,49 +13,49 @@ use bytes::Bytes;
 
 use super::{Counts, Machine, RangeDb, Span};
 use crate::codec::{Decoder, put_varint};
-use crate::db::tree::Outputs;
+use crate::db::tree::OutputWriter;
 use crate::lsm::levels::{Edit, TableMeta};
-use crate::lsm::manifest::Staged;
+use crate::lsm::manifest::StagedSnapshot;
 use crate::record::{Kind, Record, ValueType};
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage};
 
-/// The sequence number of the range delete in the tables' files. The records have the next one.
+/// The sequence number of the range delete within the SSTable files. The records have the next one.
 const DELETE_SEQ: u64 = 1;
 
-const DOING: &str = "receiving a snapshot";
+const ERROR_CONTEXT: &str = "receiving a snapshot";
 
-/// A record of a new state.
+/// A record of an incoming snapshot.
 #[derive(Clone, Debug)]
-pub struct Ingested {
+pub struct IngestRecord {
     pub key: Vec<u8>,
     pub value: Bytes,
-    pub of: ValueType,
+    pub value_type: ValueType,
     pub deadline_ms: u64,
 }
 
-/// Consecutive records of a new state.
+/// Consecutive records of an incoming snapshot.
 #[derive(Clone, Debug, Default)]
-pub struct IngestedPart {
-    /// In ascending order of their keys.
-    pub records: Vec<Ingested>,
+pub struct IngestPart {
+    /// The records, in ascending key order.
+    pub records: Vec<IngestRecord>,
     pub counts: Counts,
     pub is_last: bool,
 }
 
-/// See the module.
+/// An incoming snapshot that is being written to SSTables.
 pub struct Ingest<S: Storage, R: Runtime> {
     span: Span,
-    /// The finished tables, and how far they reach.
-    staged: Staged,
-    finished: Progress,
-    /// The table that is being written, and how far that reaches.
-    open: Option<(Outputs<S, R>, Progress)>,
+    /// The completed SSTables, and the progress at their end.
+    staged: StagedSnapshot,
+    finished: IngestProgress,
+    /// The SSTable being written, and the progress at its end.
+    open: Option<(OutputWriter<S, R>, IngestProgress)>,
     is_complete: bool,
 }
 
-/// How much of a snapshot is written.
+/// The position up to which a snapshot has been written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(super) struct IngestProgress {
     snapshot: u64,
     next_part: u64,
     counts: Counts,
@@ -63,7 +63,7 @@ pub(super) struct Progress {
     next_key: Vec<u8>,
 }
 
-impl Progress {
+impl IngestProgress {
     pub(super) fn encode(&self) -> Bytes {
         let (keys, with_deadline) = (self.counts.keys as u64, self.counts.with_deadline as u64);
         let mut out = Vec::new();
@@ -89,22 +89,22 @@ impl Progress {
 }
 
 impl<S: Storage, R: Runtime> Ingest<S, R> {
-    /// The start of a range's snapshot with this id.
+    /// Starts ingesting the snapshot of `range` whose id is `snapshot`.
     pub fn new(range: u32, span: Span, snapshot: u64) -> Self {
-        let progress = Progress {
+        let progress = IngestProgress {
             snapshot,
             next_part: 0,
             counts: Counts::default(),
             next_key: span.start.to_vec(),
         };
-        let staged = Staged {
+        let staged = StagedSnapshot {
             range,
-            ..Staged::default()
+            ..StagedSnapshot::default()
         };
-        Self::after(span, staged, progress)
+        Self::resume(span, staged, progress)
     }
 
-    fn after(span: Span, staged: Staged, finished: Progress) -> Self {
+    fn resume(span: Span, staged: StagedSnapshot, finished: IngestProgress) -> Self {
         Self {
             span,
             staged,
@@ -114,12 +114,12 @@ impl<S: Storage, R: Runtime> Ingest<S, R> {
         }
     }
 
-    /// The id of its snapshot.
+    /// The snapshot's id.
     pub fn snapshot(&self) -> u64 {
         self.finished.snapshot
     }
 
-    /// The number of the part that it needs next; `None` after the last.
+    /// The number of the next expected part; `None` after the last.
     pub fn next_part(&self) -> Option<u64> {
         let progress = (self.open.as_ref()).map_or(&self.finished, |(_, progress)| progress);
         (!self.is_complete).then_some(progress.next_part)
@@ -129,15 +129,19 @@ impl<S: Storage, R: Runtime> Ingest<S, R> {
         &self.span
     }
 
-    /// The counts of its records. Fails if parts are missing.
+    /// Returns the snapshot's key counts. Fails if parts are missing.
     pub(super) fn check_complete(&self) -> Result<Counts> {
         match self.is_complete {
             true => Ok(self.finished.counts),
-            false => Err(Error::new(ErrorKind::Invalid, DOING, "parts are missing")),
+            false => Err(Error::new(
+                ErrorKind::Invalid,
+                ERROR_CONTEXT,
+                "parts are missing",
+            )),
         }
     }
 
-    /// The edit that adds its tables, with the range delete at `seq` and the records after that.
+    /// Returns the manifest edit that adds the SSTables, with the range delete at `seq` and the records at `seq + 1`.
     pub(super) fn edit_at(&self, seq: u64) -> Edit {
         let shifted = |table: &Arc<TableMeta>| TableMeta {
             smallest_seq: table.smallest_seq + seq - DELETE_SEQ,
@@ -152,7 +156,7 @@ impl<S: Storage, R: Runtime> Ingest<S, R> {
         }
     }
 
-    fn add_finished(&mut self, edit: Edit, progress: Progress) {
+    fn add_finished(&mut self, edit: Edit, progress: IngestProgress) {
         let tables = edit.add.into_iter().map(|(_, table)| table);
         self.staged.tables.extend(tables);
         self.staged.values.extend(edit.values);
@@ -162,23 +166,23 @@ impl<S: Storage, R: Runtime> Ingest<S, R> {
 }
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// The ingests that were under way when the store was last open. `span_of` returns a range's keys.
+    /// Returns the ingests that were in progress when the store was last open. `span_of` returns a range's key span.
     pub async fn staged_ingests(
         &self,
         span_of: impl Fn(u32) -> Result<Span>,
     ) -> Result<Vec<(u32, Ingest<S, R>)>> {
-        let all = self.core.edit_manifest().await.staged.clone();
-        let resume = |staged: Staged| {
-            let progress = Progress::decode(&staged.progress)
+        let all_staged = self.core.edit_manifest().await.staged.clone();
+        let resume = |staged: StagedSnapshot| {
+            let progress = IngestProgress::decode(&staged.progress)
                 .ok_or_else(|| Error::corrupt("loading ranges", "malformed snapshot progress"))?;
             let range = staged.range;
-            Ok((range, Ingest::after(span_of(range)?, staged, progress)))
+            Ok((range, Ingest::resume(span_of(range)?, staged, progress)))
         };
-        all.into_iter().map(resume).collect()
+        all_staged.into_iter().map(resume).collect()
     }
 
     /// Adds the [next part](Ingest::next_part). After an error the ingest may need earlier parts again.
-    pub async fn ingest_part(&self, ingest: &mut Ingest<S, R>, part: &IngestedPart) -> Result<()> {
+    pub async fn ingest_part(&self, ingest: &mut Ingest<S, R>, part: &IngestPart) -> Result<()> {
         if let Some(first) = part.records.first() {
             self.stage_if_full(ingest, &first.key).await?;
         }
@@ -187,7 +191,10 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
                 start: Bytes::copy_from_slice(&ingest.finished.next_key),
                 end: ingest.span.end.clone(),
             };
-            (self.covering(&[rest], DELETE_SEQ), ingest.finished.clone())
+            (
+                self.ingest_outputs(&[rest], DELETE_SEQ),
+                ingest.finished.clone(),
+            )
         });
         let written = self.write_part(&mut outputs, &mut progress, &ingest.span, part);
         match written.await {
@@ -200,14 +207,14 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         Ok(())
     }
 
-    /// Ends the open table before `next_key` if it is full, and records it in the manifest.
+    /// If the open SSTable is full, finishes it before `next_key` and stages it in the manifest.
     async fn stage_if_full(&self, ingest: &mut Ingest<S, R>, next_key: &[u8]) -> Result<()> {
         let max_bytes = self.core.context.compaction_options().table_bytes;
-        let is_due = |(outputs, progress): &mut (Outputs<S, R>, Progress)| {
+        let is_full = |(outputs, progress): &mut (OutputWriter<S, R>, IngestProgress)| {
             outputs.table_bytes() + outputs.values_bytes() >= max_bytes
                 && progress.next_key[..] <= *next_key
         };
-        let Some((outputs, mut progress)) = ingest.open.take_if(is_due) else {
+        let Some((outputs, mut progress)) = ingest.open.take_if(is_full) else {
             return Ok(());
         };
         let edit = outputs.finish_before(Some(next_key), Ok(())).await?;
@@ -222,29 +229,29 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     async fn write_part(
         &self,
-        outputs: &mut Outputs<S, R>,
-        progress: &mut Progress,
+        outputs: &mut OutputWriter<S, R>,
+        progress: &mut IngestProgress,
         span: &Span,
-        part: &IngestedPart,
+        part: &IngestPart,
     ) -> Result<()> {
-        for ingested in &part.records {
-            if ingested.key < progress.next_key || !span.covers(&ingested.key) {
+        for source in &part.records {
+            if source.key < progress.next_key || !span.covers(&source.key) {
                 let detail = "keys are out of order or belong to another range";
-                return Err(Error::corrupt(DOING, detail));
+                return Err(Error::corrupt(ERROR_CONTEXT, detail));
             }
             let record = Record {
-                key: &ingested.key,
+                key: &source.key,
                 seq: DELETE_SEQ + 1,
-                kind: Kind::Put(ingested.of),
-                deadline_ms: ingested.deadline_ms,
-                value: &ingested.value,
+                kind: Kind::Put(source.value_type),
+                deadline_ms: source.deadline_ms,
+                value: &source.value,
             };
             if record.value.len() >= self.core.context.options.large_value_bytes {
-                (outputs.add_large(record, ingested.value.clone(), false)).await?;
+                (outputs.add_large(record, source.value.clone(), false)).await?;
             } else {
                 outputs.add(record, false).await?;
             }
-            progress.next_key.clone_from(&ingested.key);
+            progress.next_key.clone_from(&source.key);
             progress.next_key.push(0);
         }
         progress.next_part += 1;
@@ -252,7 +259,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         Ok(())
     }
 
-    /// Removes the tables of an ingest that will not be installed. After an error, call it again before any other use.
+    /// Removes the SSTables of an ingest that will not be installed. After an error, call this again before any other use.
     pub async fn discard_ingest(&self, ingest: &mut Ingest<S, R>) -> Result<()> {
         if let Some((outputs, _)) = ingest.open.take() {
             outputs.abandon().await;

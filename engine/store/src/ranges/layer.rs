@@ -1,4 +1,4 @@
-//! Ranges as a [`Layer`] of the store: what they add to opening, flushing and repairing.
+//! The [`Layer`] implementation for ranges: their part in opening, flushing and repairing the store.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,27 +8,27 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::apply::{self, MAX_STEP_ENTRIES};
-use super::blind::{self, BlindWrites};
-use super::gather::PendingRequests;
-use super::headroom::Probe;
-use super::relog::{copy_log, forward};
-use super::step::Step;
-use super::table::{Forwarded, RangeTable, Replay, Settings};
-use super::{ApplyHook, Machine, RangeCore, Submission, full};
+use super::apply::{self, MAX_APPLY_BATCH_ENTRIES};
+use super::apply_batch::ApplyBatch;
+use super::blind_writes::{self, BlindWrites};
+use super::headroom::HeadroomProbe;
+use super::relog::{copy_log, relog_entries};
+use super::replace_queue::PendingRequests;
+use super::table::{RangeTable, RelogOutcome, Replay, Settings};
+use super::{ApplyHook, Machine, RangeCore, Submission, storage_full};
 use crate::db::AccessTable;
 use crate::db::context::{OnFull, Policy};
-use crate::db::tree::Frozen;
-use crate::db::wal::{Appended, Pending};
+use crate::db::tree::FrozenMemtable;
+use crate::db::wal::{AppendResult, Pending};
 use crate::db::{Applier, Layer, ReplayEnd, Sync};
-use crate::log::Replayed;
+use crate::log::ReplayedRecord;
 use crate::lsm::manifest::Manifest;
 use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 
-/// With more segments than this, the memtable is flushed even if little has changed.
+/// With more WAL segments than this, the memtable is flushed even if little has changed.
 const MAX_SEGMENTS: usize = 4;
 
-/// The kind of store that holds the replicas of ranges, whose entries `M` interprets.
+/// The store layer that holds replicas of ranges, whose entries the state machine `M` interprets.
 pub struct Ranges<M> {
     pub(super) machine: M,
     pub(super) table: Mutex<RangeTable>,
@@ -36,18 +36,18 @@ pub struct Ranges<M> {
     pub(super) blind_writes: BlindWrites,
     pub(super) accesses: AccessTable,
     pub(super) requests: PendingRequests,
-    pub(super) max_step_entries: AtomicUsize,
-    /// Whether a task is looking for dead records.
-    pub(super) is_surveying: AtomicBool,
+    pub(super) max_apply_batch_entries: AtomicUsize,
+    /// Whether a task is scanning for dead records.
+    pub(super) is_reclaiming: AtomicBool,
     /// A copy of [`Settings::single_range`].
     pub(super) single_range: AtomicBool,
     /// See [`RangeDb::set_log_retention`](super::RangeDb::set_log_retention).
     pub(super) log_retention: AtomicU64,
-    /// The segment at whose beginning the log was last trimmed.
-    trimmed_at: AtomicU64,
-    /// The monotonic time from which the reserve may be refilled.
-    pub(super) refills_from: Mutex<Duration>,
-    pub(super) probe: Mutex<Probe>,
+    /// The WAL segment whose creation last triggered trimming.
+    last_trim_segment: AtomicU64,
+    /// The earliest monotonic time at which the reserve may be refilled.
+    pub(super) next_refill_time: Mutex<Duration>,
+    pub(super) probe: Mutex<HeadroomProbe>,
 }
 
 impl<M> Ranges<M> {
@@ -59,37 +59,37 @@ impl<M> Ranges<M> {
             blind_writes: BlindWrites::default(),
             accesses: AccessTable::default(),
             requests: PendingRequests::default(),
-            max_step_entries: AtomicUsize::new(MAX_STEP_ENTRIES),
-            is_surveying: AtomicBool::new(false),
+            max_apply_batch_entries: AtomicUsize::new(MAX_APPLY_BATCH_ENTRIES),
+            is_reclaiming: AtomicBool::new(false),
             single_range: AtomicBool::new(false),
             log_retention: AtomicU64::new(0),
-            trimmed_at: AtomicU64::new(0),
-            refills_from: Mutex::default(),
+            last_trim_segment: AtomicU64::new(0),
+            next_refill_time: Mutex::default(),
             probe: Mutex::default(),
         }
     }
 }
 
-/// What is known while the log of ranges is read.
+/// The range layer's state during WAL replay.
 pub struct RangesReplay {
     entries: Replay,
     settings: Settings,
-    /// The machine has restarted while the log may have had acknowledged entries that were not synced.
+    /// Whether the host has rebooted while the WAL may have had acknowledged but unsynced entries.
     has_lost_power: bool,
 }
 
 impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     type Waiter = Submission<S, R, M>;
-    type Scratch = Box<Step<M>>;
+    type Scratch = Box<ApplyBatch<M>>;
     type Replay = RangesReplay;
-    type Prepared = Forwarded;
+    type Prepared = RelogOutcome;
 
     const POLICY: Policy = Policy {
         on_full: OnFull::Wait,
         has_jitter: true,
         ingests_tables: true,
         defers_apply: true,
-        // Keys are removed by entries only, or their counts would be wrong.
+        // Only entries may remove keys, or the key counts would be wrong.
         drops_expired: false,
         saves_space: false,
     };
@@ -99,35 +99,35 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             Some(_) => Settings::decode(&manifest.settings)?,
             // No entry has been acknowledged yet.
             None => Settings {
-                always: true,
+                always_synced: true,
                 ..Settings::default()
             },
         };
         self.single_range.store(settings.single_range, Relaxed);
-        let rewritten = Object::Segment(settings.leap);
-        if settings.leap != 0
+        let rewritten = Object::Segment(settings.rewritten_segment);
+        if settings.rewritten_segment != 0
             && contents
                 .objects
                 .iter()
                 .any(|(object, _)| *object == rewritten)
         {
-            // It was complete before it got its name.
-            manifest.log_start = settings.leap;
+            // A rewritten segment is complete before it is renamed.
+            manifest.log_start = settings.rewritten_segment;
         }
         let is_same_boot =
             contents.host_epoch.is_some() && contents.host_epoch == manifest.host_epoch;
         Ok(RangesReplay {
             entries: Replay::new(&self.machine, RangeTable::load(&manifest.ranges)?),
             settings,
-            has_lost_power: !manifest.clean && !is_same_boot && !settings.always,
+            has_lost_power: !manifest.clean && !is_same_boot && !settings.always_synced,
         })
     }
 
-    /// Any entry may be truncated by a later record, so none is committed before the end.
+    /// A later record may truncate any entry, so none is committed until the whole WAL is read.
     fn replay(
         &self,
         replay: &mut RangesReplay,
-        record: Replayed,
+        record: ReplayedRecord,
         start: u64,
         _: &mut VecDeque<Pending<Self::Waiter>>,
     ) -> Result<()> {
@@ -141,8 +141,8 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         committed: &mut VecDeque<Pending<Self::Waiter>>,
     ) -> Result<ReplayEnd> {
         let (mut table, settings) = (replay.entries.finish(committed)?, replay.settings);
-        if replay.has_lost_power || settings.failed || !core.wal.cuts().is_empty() {
-            let cause = if settings.failed && !replay.has_lost_power {
+        if replay.has_lost_power || settings.wal_failed || !core.wal.truncations().is_empty() {
+            let cause = if settings.wal_failed && !replay.has_lost_power {
                 "the WAL was not writable when the node stopped; acknowledged writes are intact unless the disk \
                  failed to store data that it had accepted"
             } else {
@@ -154,9 +154,9 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             table.mark_amnesiac();
         }
         let next = Settings {
-            // Until the log is synced it may still hold entries that were only written.
-            always: settings.always && core.context.options.sync == Sync::Always,
-            leap: 0,
+            // Until the WAL is synced, it may still have unsynced entries from the previous run.
+            always_synced: settings.always_synced && core.context.options.sync == Sync::Always,
+            rewritten_segment: 0,
             ..settings
         };
         (manifest.settings, manifest.ranges, manifest.typed) =
@@ -165,21 +165,25 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             next_index: 0,
             time_ms: table.last_time_ms(),
             start: table.void_upto(),
-            has_failed: settings.failed,
+            has_failed: settings.wal_failed,
         };
-        core.layer.machine.recount(table.total_counts());
+        core.layer.machine.adjust_counts(table.total_counts());
         *core.layer.table.lock() = table;
         Ok(end)
     }
 
-    /// Frees the segments that only idle ranges need, once for each new segment.
+    /// Frees the WAL segments that only idle ranges need, once per new segment.
     #[inline]
-    fn appended(core: &RangeCore<S, R, M>, appended: &Appended) {
+    fn on_append(core: &RangeCore<S, R, M>, appended: &AppendResult) {
         if core.keeps_reserve() {
             core.grow_reserve_for(appended.ticket.position);
         }
         if appended.segments <= MAX_SEGMENTS
-            || core.layer.trimmed_at.fetch_max(appended.segment, Relaxed) >= appended.segment
+            || core
+                .layer
+                .last_trim_segment
+                .fetch_max(appended.segment, Relaxed)
+                >= appended.segment
         {
             return;
         }
@@ -194,7 +198,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         });
     }
 
-    /// A node's writers may have logged more at once than memory has room for.
+    /// A node's writers may have logged more entries at once than fit in memory.
     #[inline]
     fn check_memory(core: &RangeCore<S, R, M>) -> Option<Result<()>> {
         if !apply::must_stall(core) {
@@ -208,23 +212,22 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             return Some(Err(Error::new(ErrorKind::Closed, "applying", detail)));
         }
         let wal = core.wal.lock();
-        // Opening waits for space, but not for a disk that fails, nor for a repair of the log, which only begins
-        // after replay.
+        // Opening waits for free space, but not for a failing disk, nor for a WAL repair, which begins only after replay.
         if core.wal.is_replaying()
             && let Some(error) = core.context.counters.flush_error()
             && (error.kind() != ErrorKind::Full || wal.is_repairing())
         {
             return Some(Err(error));
         }
-        // Without its log nothing is flushed.
+        // No flush can complete while the WAL is broken.
         wal.check_not_broken().err().map(Err)
     }
 
-    /// The flush waits for exact counts, and only the holder of the right to apply can correct them.
+    /// The flush waits for exact key counts, and only the holder of the apply lock can correct them.
     fn before_stall(
         core: &RangeCore<S, R, M>,
     ) -> impl Future<Output = Result<()>> + crate::MaybeSend {
-        Box::pin(blind::count_while_applying(core))
+        Box::pin(blind_writes::recount_locked(core))
     }
 
     fn apply(
@@ -235,11 +238,11 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         apply::apply_queued(core, applier, entries)
     }
 
-    /// Entries in the queue are found in the log again. Other entries that are not applied are held, and logged again.
-    fn freeze(core: &RangeCore<S, R, M>, memtable: u64, _: u64) -> u64 {
+    /// Replay starts early enough to include the apply queue. Other unapplied entries are cached, and logged again.
+    fn before_freeze(core: &RangeCore<S, R, M>, memtable: u64, _: u64) -> u64 {
         let position = {
             let wal = core.wal.lock();
-            // A cut makes the positions after the durable part meaningless.
+            // Truncation would invalidate any position after the durable prefix.
             let end = match core.keeps_reserve() {
                 true => wal.durable().position,
                 false => wal.end().position,
@@ -253,39 +256,42 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         position
     }
 
-    /// The manifest records the counts of keys.
+    /// Waits for exact key counts, because the manifest records them.
     fn before_flush(
         core: &RangeCore<S, R, M>,
     ) -> impl Future<Output = Result<()>> + crate::MaybeSend {
-        blind::await_counts(core)
+        blind_writes::await_counts(core)
     }
 
-    /// Neither the log nor the hook may end before what the tables hold.
-    async fn prepare_flush(core: &RangeCore<S, R, M>, frozen: &Frozen) -> Result<Forwarded> {
-        let forwarded = forward(core, frozen).await?;
+    /// Syncs the WAL and the hook, so that neither lags behind the SSTables after a crash.
+    async fn prepare_flush(
+        core: &RangeCore<S, R, M>,
+        frozen: &FrozenMemtable,
+    ) -> Result<RelogOutcome> {
+        let relogged = relog_entries(core, frozen).await?;
         let position = core.layer.table.lock().hook_position(frozen.memtable.id);
         sync_hook(core, position).await;
-        Ok(forwarded)
+        Ok(relogged)
     }
 
     fn record_flush(
         core: &RangeCore<S, R, M>,
-        frozen: &Frozen,
-        forwarded: Forwarded,
+        frozen: &FrozenMemtable,
+        relogged: RelogOutcome,
         manifest: &mut Manifest,
     ) {
         core.layer
             .table
             .lock()
-            .record_flush(frozen.memtable.id, &forwarded, manifest);
+            .record_flush(frozen.memtable.id, &relogged, manifest);
     }
 
-    fn flushed(&self, frozen: &Frozen) {
-        self.table.lock().flushed(frozen.memtable.id);
+    fn on_flushed(&self, frozen: &FrozenMemtable) {
+        self.table.lock().on_flushed(frozen.memtable.id);
     }
 
     fn log_retention(core: &RangeCore<S, R, M>) -> impl Future<Output = u64> + crate::MaybeSend {
-        super::retained::retention(core)
+        super::retained::retention_bytes(core)
     }
 
     fn is_flushed(core: &RangeCore<S, R, M>) -> bool {
@@ -296,42 +302,42 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         self.table.lock().oldest_replacement()
     }
 
-    /// If this cannot be recorded, no more is known than after a crash.
-    async fn log_failed(core: &RangeCore<S, R, M>, error: &Error) {
-        // Nothing acknowledged was lost, and the next opening would have no space to rewrite the log.
+    /// Records the WAL failure in the manifest. If that fails too, the next opening treats it like a crash.
+    async fn on_log_failure(core: &RangeCore<S, R, M>, error: &Error) {
+        // No acknowledged entry was lost, and the next opening would have no space to rewrite the WAL.
         if error.kind() == ErrorKind::Full && core.keeps_reserve() {
             return;
         }
-        if let Err(error) = update_settings(core, |settings| settings.failed = true).await {
+        if let Err(error) = update_settings(core, |settings| settings.wal_failed = true).await {
             tracing::error!(%error, "cannot record the WAL failure");
         }
     }
 
     async fn drop_flushed_segments(core: &RangeCore<S, R, M>) -> Result<()> {
-        full::drop_flushed_segments(core).await
+        storage_full::drop_flushed_segments(core).await
     }
 
     fn may_refill_reserve(core: &RangeCore<S, R, M>) -> bool {
-        let from = *core.layer.refills_from.lock();
-        core.context.runtime.monotonic() >= from && !core.wal.lock().is_repairing()
+        let refill_time = *core.layer.next_refill_time.lock();
+        core.context.runtime.monotonic() >= refill_time && !core.wal.lock().is_repairing()
     }
 
-    async fn cut_log(core: &RangeCore<S, R, M>, cause: &Error) -> Result<bool> {
-        full::cut_log(core, cause).await
+    async fn truncate_log(core: &RangeCore<S, R, M>, cause: &Error) -> Result<bool> {
+        storage_full::truncate_wal(core, cause).await
     }
 
-    /// Hard state and acknowledged entries may be in the log alone. So the new segment gets its name only when it is
-    /// complete and synced, and the manifest has recorded before that the log starts with it if it exists. A crash at
-    /// any moment leaves the old log or the new one.
+    /// Hard state and acknowledged entries may exist only in the WAL. The new segment is therefore renamed only when it is
+    /// complete and synced, after the manifest has recorded that the WAL starts there if the segment exists. A crash at any
+    /// moment leaves either the old WAL or the new one.
     async fn rewrite_log(core: &RangeCore<S, R, M>, segment: u64) -> Result<Vec<Object>> {
-        let draft = Object::Table(core.context.new_id());
-        let mut log = match copy_log(core, segment, &draft).await {
+        let temporary = Object::Table(core.context.new_id());
+        let mut log = match copy_log(core, segment, &temporary).await {
             Ok(log) => log,
             Err(error) => {
-                // A segment that has its name is sound and may have become the log, unless there was no space.
-                let named = (error.kind() == ErrorKind::Full).then_some(Object::Segment(segment));
+                // A renamed segment is intact and may already be the WAL, so remove it only if the disk was full.
+                let renamed = (error.kind() == ErrorKind::Full).then_some(Object::Segment(segment));
                 core.context
-                    .discard([draft].into_iter().chain(named).collect())
+                    .discard([temporary].into_iter().chain(renamed).collect())
                     .await;
                 return Err(error);
             }

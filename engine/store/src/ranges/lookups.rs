@@ -1,70 +1,70 @@
-//! The look-ups of an entry or a command that runs: answered at once, from memory.
+//! Synchronous, in-memory lookups for a running entry or command.
 //!
-//! What runs never waits. A key that only the disk has halts it: its host [loads](Lookups::resolve) the key and runs it
-//! again from the start, and what it had written is dropped. So a command is a plain function, and the task that
-//! applies entries waits for the disk only where a key was not read ahead.
+//! A command never waits. It aborts on a cache miss: its writes are discarded, and its host [loads](Lookups::resolve) the
+//! key and runs it again from the start. A command is therefore a plain function, and the task that applies entries waits
+//! for the disk only for keys that were not read ahead.
 
 use bytes::Bytes;
 use hashbrown::HashMap;
 
-use super::{Counts, Machine, RangeCore, blind};
+use super::{Counts, Machine, RangeCore, blind_writes};
+use crate::abort::{Abort, CacheMiss};
 use crate::db::Meta;
-use crate::db::tree::Found;
-use crate::halt::{Cold, Halt};
+use crate::db::tree::KeyVersion;
 use crate::record::hash_key;
 use crate::{Result, Runtime, Storage};
 
-/// The records of a store at one moment, expired ones included. Every error is to be handed on.
+/// A point-in-time view of a store's records, including expired ones. Callers must propagate every error.
 pub trait Records {
-    /// The value of `key`.
-    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt>;
+    /// Returns the value and metadata of `key`.
+    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort>;
 
-    /// What is stored of `key` besides its value.
-    fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+    /// Returns only the metadata of `key`.
+    fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Abort> {
         Ok(self.get(key)?.map(|(_, meta)| meta))
     }
 
-    /// The length of the value of `key`.
-    fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Halt> {
+    /// Returns the value length and metadata of `key`.
+    fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Abort> {
         Ok(self
             .get(key)?
             .map(|(value, meta)| (value.len() as u64, meta)))
     }
 
-    /// The exact counts of a range.
-    fn counts(&self, range: u32) -> Result<Counts, Halt>;
+    /// Returns a range's exact key counts.
+    fn counts(&self, range: u32) -> Result<Counts, Abort>;
 
-    /// Whether the log is being replayed, so that writes may be [blind](Self::is_unseen).
+    /// Whether the WAL is being replayed, so that writes may be [blind](Self::is_uncached).
     fn allows_blind_writes(&self) -> bool {
         false
     }
 
-    /// Whether memory does not know `key`. A blind write assumes that it is absent, and is counted later.
-    fn is_unseen(&self, key: &[u8]) -> bool {
+    /// Whether `key` has no entry in memory. A blind write assumes that such a key is absent, and is counted later.
+    fn is_uncached(&self, key: &[u8]) -> bool {
         let _ = key;
         false
     }
 
-    /// Halts for all of these keys at once, if the disk has to be asked for them. Does nothing once more than
-    /// `max_bytes` are loaded, so that a command that is too large is refused before all that it names is in memory.
-    fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Halt> {
+    /// Aborts with a single cache miss for all of `keys` that need a disk read. Does nothing once more than `max_bytes` are
+    /// loaded, so that an oversized command is rejected before all its keys are in memory.
+    fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Abort> {
         let _ = (keys, max_bytes);
         Ok(())
     }
 
-    /// Hints that the keys with these [hashes](hash_key) are about to be read. Only the processor's cache is affected.
+    /// Hints that the keys with these [hashes](hash_key) are about to be read. Affects only the CPU cache.
     fn prefetch_hashes(&self, hashes: &[u64]) {
         let _ = hashes;
     }
 
-    /// Halts at once for all of these keys whose [`meta`](Self::meta) would.
-    fn prefetch_metas(&self, keys: &mut dyn Iterator<Item = Bytes>) -> Result<(), Halt> {
+    /// Aborts with a single cache miss for all of `keys` for which [`meta`](Self::meta) would miss.
+    fn prefetch_metas(&self, keys: &mut dyn Iterator<Item = Bytes>) -> Result<(), Abort> {
         let keys: Vec<Bytes> = keys
-            .filter(|key| matches!(self.meta(key), Err(Halt::Cold(_))))
+            .filter(|key| matches!(self.meta(key), Err(Abort::CacheMiss(_))))
             .collect();
         match keys.is_empty() {
             true => Ok(()),
-            false => Err(Halt::Cold(Box::new(Cold {
+            false => Err(Abort::CacheMiss(Box::new(CacheMiss {
                 keys,
                 with_value: false,
             }))),
@@ -72,17 +72,17 @@ pub trait Records {
     }
 }
 
-/// The state at one sequence number, and what was loaded of it.
+/// A reader of the state at one sequence number, with the records that it has loaded from disk.
 pub struct Lookups<'a, S: Storage, R: Runtime, M: Machine> {
     core: &'a RangeCore<S, R, M>,
     seq: u64,
-    loaded: HashMap<Bytes, Option<Found>, foldhash::fast::FixedState>,
-    /// The length of the loaded values.
+    loaded: HashMap<Bytes, Option<KeyVersion>, foldhash::fast::FixedState>,
+    /// The total size of the loaded values.
     loaded_bytes: usize,
 }
 
 impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
-    /// The caller holds the sequence number, or nothing newer is there.
+    /// The caller must have pinned `seq`, unless no newer version exists.
     pub(super) fn new(core: &'a RangeCore<S, R, M>, seq: u64) -> Self {
         Self {
             core,
@@ -92,9 +92,9 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
         }
     }
 
-    /// The version of `key`. If it has to be loaded, `with_value` says whether a separated value is loaded too.
+    /// Finds the visible version of `key`. On a cache miss, `with_value` selects whether a separated value is loaded too.
     #[inline]
-    fn find(&self, hash: u64, key: &[u8], with_value: bool) -> Result<Option<Found>, Halt> {
+    fn find(&self, hash: u64, key: &[u8], with_value: bool) -> Result<Option<KeyVersion>, Abort> {
         let found = match self.loaded.get(key) {
             Some(loaded) => Some(loaded.clone()),
             None => self.core.tree.find_now(hash, key, self.seq)?,
@@ -102,7 +102,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
         if let Some(Some(_)) = found {
             self.core.layer.record_read(hash, key);
         }
-        found.ok_or_else(|| cold(key, with_value))
+        found.ok_or_else(|| cache_miss(key, with_value))
     }
 
     #[inline]
@@ -112,94 +112,94 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
 
     /// [`Records::get`] for a key with this hash.
     #[inline]
-    pub(super) fn get_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
+    pub(super) fn get_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort> {
         if self.loaded.is_empty()
             && let Some(record) = self.core.tree.get_resident(hash, key, self.seq)
         {
             self.core.layer.record_read(hash, key);
             return Ok(Some(record));
         }
-        self.get_anywhere(hash, key)
+        self.get_slow(hash, key)
     }
 
     #[inline(never)]
-    fn get_anywhere(&self, hash: u64, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
+    fn get_slow(&self, hash: u64, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort> {
         let Some(found) = self.find(hash, key, true)? else {
             return Ok(None);
         };
         let meta = found.meta();
         let value = self.core.tree.value_now(found);
-        Ok(Some((value.ok_or_else(|| cold(key, true))?, meta)))
+        Ok(Some((value.ok_or_else(|| cache_miss(key, true))?, meta)))
     }
 
     /// [`Records::meta`] for a key with this hash.
     #[inline]
-    pub(super) fn meta_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<Meta>, Halt> {
+    pub(super) fn meta_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<Meta>, Abort> {
         let found = match self.loaded.get(key) {
-            Some(loaded) => Some(loaded.as_ref().map(Found::meta)),
+            Some(loaded) => Some(loaded.as_ref().map(KeyVersion::meta)),
             None => self.core.tree.meta_now(hash, key, self.seq)?,
         };
         if let Some(Some(_)) = found {
             self.core.layer.record_read(hash, key);
         }
-        found.ok_or_else(|| cold(key, false))
+        found.ok_or_else(|| cache_miss(key, false))
     }
 
-    /// Runs `work` again and again until it no longer halts.
+    /// Runs `work`, resolving each abort and retrying, until it completes.
     ///
     /// # Errors
-    /// Those of storage.
-    pub async fn run<T>(&mut self, mut work: impl FnMut(&Self) -> Result<T, Halt>) -> Result<T> {
+    /// Storage errors.
+    pub async fn run<T>(&mut self, mut work: impl FnMut(&Self) -> Result<T, Abort>) -> Result<T> {
         loop {
-            let halt = match work(self) {
-                Ok(done) => return Ok(done),
-                Err(halt) => halt,
+            let abort = match work(self) {
+                Ok(value) => return Ok(value),
+                Err(abort) => abort,
             };
-            Box::pin(self.resolve(halt)).await?;
+            Box::pin(self.resolve(abort)).await?;
         }
     }
 
-    /// Removes the reason of a halt, so that what was halted can run again. Not for the holder of the right to apply,
-    /// which would wait for itself.
+    /// Resolves the cause of an abort, so that the command can run again. The caller must not hold the apply lock, or it
+    /// would deadlock.
     ///
     /// # Errors
-    /// Those of storage.
-    pub async fn resolve(&mut self, halt: Halt) -> Result<()> {
-        match halt {
-            Halt::Cold(cold) => self.load(*cold).await,
-            Halt::Uncounted => blind::await_counts(self.core).await,
-            Halt::OverQuota | Halt::Failed(_) => Err(halt.into_error()),
+    /// Storage errors.
+    pub async fn resolve(&mut self, abort: Abort) -> Result<()> {
+        match abort {
+            Abort::CacheMiss(miss) => self.load(*miss).await,
+            Abort::Uncounted => blind_writes::await_counts(self.core).await,
+            Abort::OverQuota | Abort::Failed(_) => Err(abort.into_error()),
         }
     }
 
-    /// Reads keys from the disk: the first one that is missing, and the others as far as memory allows.
+    /// Reads the keys of a cache miss from disk: always the first, and the others as far as memory allows.
     ///
     /// # Errors
-    /// Those of storage.
-    pub(super) async fn load(&mut self, cold: Cold) -> Result<()> {
-        // Beyond the limit each halt still loads an eighth more, so that their number stays logarithmic.
-        let max_bytes = (self.core.tree.command_bytes_max()).max(self.loaded_bytes / 8 * 9);
-        let value_len = |found: &Option<Found>| {
-            let value = found.as_ref().and_then(Found::inline);
+    /// Storage errors.
+    pub(super) async fn load(&mut self, miss: CacheMiss) -> Result<()> {
+        // Above the limit, each cache miss still loads an eighth more, so that the number of retries stays logarithmic.
+        let max_bytes = (self.core.tree.max_command_bytes()).max(self.loaded_bytes / 8 * 9);
+        let value_len = |found: &Option<KeyVersion>| {
+            let value = found.as_ref().and_then(KeyVersion::inline);
             value.map_or(0, Bytes::len)
         };
         let before = self.loaded_bytes;
-        for key in cold.keys {
+        for key in miss.keys {
             if self.loaded_bytes > max_bytes.max(before) {
                 break;
             }
             self.loaded_bytes -= self.loaded.get(&key).map_or(0, value_len);
             let found = loop {
-                let known = self.loaded.remove(&key);
-                let found = match known {
+                let previous = self.loaded.remove(&key);
+                let found = match previous {
                     Some(found) => found,
                     None => self.core.tree.find(&key, self.seq, &mut ()).await?,
                 };
                 match found {
-                    Some(found) if cold.with_value => {
+                    Some(found) if miss.with_value => {
                         // A large value may have moved since its reference was read.
-                        if let Some(whole) = self.core.tree.whole(found).await? {
-                            break Some(whole);
+                        if let Some(with_value) = self.core.tree.with_inline_value(found).await? {
+                            break Some(with_value);
                         }
                     }
                     found => break found,
@@ -213,22 +213,22 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
 }
 
 impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
-    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
+    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort> {
         self.get_hashed(hash_key(key), key)
     }
 
-    fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+    fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Abort> {
         self.meta_hashed(hash_key(key), key)
     }
 
-    fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Halt> {
+    fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Abort> {
         let found = self.find(hash_key(key), key, false)?;
         Ok(found.map(|found| (found.value_len(), found.meta())))
     }
 
-    fn counts(&self, range: u32) -> Result<Counts, Halt> {
-        match self.core.layer.blind_writes.are_open() {
-            true => Err(Halt::Uncounted),
+    fn counts(&self, range: u32) -> Result<Counts, Abort> {
+        match self.core.layer.blind_writes.is_active() {
+            true => Err(Abort::Uncounted),
             false => Ok(self.core.layer.table.lock().counts(range)),
         }
     }
@@ -236,11 +236,11 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
     fn allows_blind_writes(&self) -> bool {
         let core = self.core;
         core.wal.is_replaying()
-            && core.layer.blind_writes.are_open()
+            && core.layer.blind_writes.is_active()
             && !core.tree.has_unflushed_range_deletes()
     }
 
-    fn is_unseen(&self, key: &[u8]) -> bool {
+    fn is_uncached(&self, key: &[u8]) -> bool {
         self.core.tree.is_cold(hash_key(key), key, self.seq)
     }
 
@@ -248,16 +248,16 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
         self.core.tree.memory().prefetch(hashes);
     }
 
-    fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Halt> {
-        // Before the first halt everything may be in memory, and would be looked up twice.
+    fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Abort> {
+        // Until the first cache miss, all keys may be in memory, and would be looked up twice.
         if self.loaded.is_empty() || self.loaded_bytes as u64 > max_bytes {
             return Ok(());
         }
-        let is_cold = |key: &Bytes| matches!(self.get(key), Err(Halt::Cold(_)));
-        let keys: Vec<Bytes> = keys.filter(is_cold).collect();
+        let is_miss = |key: &Bytes| matches!(self.get(key), Err(Abort::CacheMiss(_)));
+        let keys: Vec<Bytes> = keys.filter(is_miss).collect();
         match keys.is_empty() {
             true => Ok(()),
-            false => Err(Halt::Cold(Box::new(Cold {
+            false => Err(Abort::CacheMiss(Box::new(CacheMiss {
                 keys,
                 with_value: true,
             }))),
@@ -265,8 +265,8 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
     }
 }
 
-fn cold(key: &[u8], with_value: bool) -> Halt {
-    Halt::Cold(Box::new(Cold {
+fn cache_miss(key: &[u8], with_value: bool) -> Abort {
+    Abort::CacheMiss(Box::new(CacheMiss {
         keys: vec![Bytes::copy_from_slice(key)],
         with_value,
     }))

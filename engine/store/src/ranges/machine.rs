@@ -1,25 +1,25 @@
-//! What the log entries of ranges do.
+//! The state machine that interprets the log entries of ranges.
 //!
-//! The store logs and orders entries and waits until they are durable; a machine says what one does to the state. It
-//! runs at apply, in log order, on every replica and again on replay, so it must be a function of the state, the
-//! entry's time and the entry's seed, and of nothing else.
+//! The store logs and orders entries, and waits until they are durable; a [`Machine`] defines their effect on the state. It
+//! runs at apply, in log order, on every replica and again on replay, so it must be a deterministic function of the state,
+//! the entry's timestamp and the entry's seed.
 
 use super::{Changes, Records};
+use crate::abort::Abort;
 use crate::db::Entry;
-use crate::halt::Halt;
 use crate::storage::{MaybeSend, MaybeSync};
 
-/// How many keys there are, or by how many a change moves that.
+/// Key counts, or a change in them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Keys, those that have expired and are yet to be removed included.
+    /// The number of keys, including expired keys that have not been removed yet.
     pub keys: i64,
-    /// Those of them that expire.
+    /// The number of keys that have a deadline.
     pub with_deadline: i64,
 }
 
 impl Counts {
-    /// The sum of both.
+    /// Returns the field-wise sum.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self {
@@ -28,9 +28,9 @@ impl Counts {
         }
     }
 
-    /// By how much this is more than `other`.
+    /// Returns the field-wise difference.
     #[must_use]
-    pub fn less(self, other: Self) -> Self {
+    pub fn minus(self, other: Self) -> Self {
         Self {
             keys: self.keys - other.keys,
             with_deadline: self.with_deadline - other.with_deadline,
@@ -40,74 +40,74 @@ impl Counts {
 
 /// An entry that is about to be applied.
 #[derive(Clone, Copy)]
-pub struct Applicable<'a> {
+pub struct ApplyInput<'a> {
     /// The entry.
     pub entry: &'a Entry,
-    /// Its range.
+    /// The entry's range.
     pub range: u32,
-    /// Whether the archive wants its commands.
+    /// Whether the archive needs the entry's commands.
     pub is_archived: bool,
 }
 
-/// Interprets entries. See the module.
+/// A deterministic state machine that executes log entries.
 pub trait Machine: MaybeSend + MaybeSync + 'static {
-    /// What the submitter gets.
+    /// The reply that an entry's submitter receives.
     type Reply: MaybeSend + 'static;
 
-    /// What the entries of a [`Submission`](super::Submission) were made from, with room for the replies.
+    /// The requests from which a [`Submission`](super::Submission)'s entries were encoded, with space for the replies.
     type Requests: Default + MaybeSend + 'static;
 
-    /// What an entry changes in the machine itself.
+    /// An entry's effect on the state machine's own in-memory state.
     type Summary: Clone + Default + MaybeSend + MaybeSync;
 
-    /// Carries an entry out: reads the state `below`, and writes into `changes`. Called again from the start if it is
-    /// halted, so it must have no other effect. `requests` may save it decoding the entry, and must not change the result.
+    /// Executes an entry: reads from `state`, and writes to `changes`. It is called again after an abort, so it must have
+    /// no other side effect. `requests` may be used to skip decoding the entry, but must not change the result.
     ///
     /// # Errors
-    /// Those that `below` gives, and `Failed` for an entry that makes no sense: that stops the store.
+    /// Any error from `state`, or `Failed` for an invalid entry, which stops the store.
     fn apply(
         &self,
-        next: Applicable<'_>,
+        input: ApplyInput<'_>,
         requests: Option<&Self::Requests>,
-        below: &impl Records,
+        state: &impl Records,
         changes: &mut Changes,
-    ) -> Result<(Self::Reply, Self::Summary), Halt>;
+    ) -> Result<(Self::Reply, Self::Summary), Abort>;
 
     /// The [hash](crate::record::hash_key) of a record that an entry is likely to read, which is then prefetched.
     fn likely_hash(_range: u32, _entry: &Entry) -> Option<u64> {
         None
     }
 
-    /// Takes the reply to the next entry of a submission, and runs the reads that follow it on `state`, if that is
-    /// given. Returns whether the state has to be pinned for reads that are left.
-    fn answer(
+    /// Delivers the reply to a submission's next entry, and runs the reads that follow it on `state`, if given. Returns
+    /// whether the state must be pinned for the remaining reads.
+    fn deliver_reply(
         requests: &mut Self::Requests,
         reply: Option<Self::Reply>,
         state: Option<&impl Records>,
     ) -> bool;
 
     /// Called once the changes of an entry have taken effect.
-    fn applied(&self, summary: Self::Summary, change: Counts);
+    fn on_applied(&self, summary: Self::Summary, change: Counts);
 
-    /// Whether [`Machine::watched`] is to be called. Checked for each step.
-    fn is_watched(&self) -> bool;
+    /// Whether any listener needs [`Machine::notify_listeners`]. Checked for each apply batch.
+    fn has_listeners(&self) -> bool;
 
-    /// Hands back the events of entries that have become visible. Called only while the machine is watched.
-    fn watched(&self, events: &[u8]);
+    /// Delivers the events of entries that have become visible. Called only while there are listeners.
+    fn notify_listeners(&self, events: &[u8]);
 
-    /// Keys of a range have changed by no entry: its state was replaced or has left this node.
-    fn replaced(&self, range: u32);
+    /// Called when a range's keys have changed without an entry: its state was replaced, or removed from this node.
+    fn on_replaced(&self, range: u32);
 
-    /// Whether everything in the log of a range's replica is committed, as no other node votes in its configuration.
-    fn commits_alone(&self, range: u32, node: u64, incarnation: u128, configuration: &[u8])
+    /// Whether this replica is the only voter in `configuration`, so that every entry in its log is committed.
+    fn is_sole_voter(&self, range: u32, node: u64, incarnation: u128, configuration: &[u8])
     -> bool;
 
-    /// The range whose key lies at `key`.
+    /// Returns the range to which a record's key belongs.
     fn range_of(key: &[u8]) -> u32;
 
-    /// Whether a record is that of a user's key.
+    /// Whether a record represents a user-visible key.
     fn is_key(key: &[u8]) -> bool;
 
-    /// Reports keys that came or went with a whole range, by no entry.
-    fn recount(&self, change: Counts);
+    /// Adjusts the key counts for a change that no entry made, such as adding or removing a whole range.
+    fn adjust_counts(&self, change: Counts);
 }

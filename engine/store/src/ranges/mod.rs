@@ -1,39 +1,39 @@
 //! Many replicated ranges in one store.
 //!
-//! Their records share the store's log. Entries are applied only when the owner of their range says so, which may be
-//! never: a range's log is cut and rewritten by its leader. The store keeps, for each range, what the owner has to find
-//! again: the entries in the log behind the state, and the newest term, vote and flags. It never applies anything by
-//! itself, and never promises what is not durable.
+//! The ranges share the store's WAL. An entry is applied only when its range's owner requests it, which may never happen,
+//! because a leader can truncate and rewrite a range's log. For each range, the store persists the state that the owner
+//! needs for recovery: the unapplied entries, and the latest term, vote and flags. The store never applies an entry on its
+//! own initiative, and acknowledges only durable data.
 //!
-//! The manifest's records hold what the tables hold, and everything that was synced besides; so a segment may go as
-//! soon as no entry in it is still to be applied. An idle range must not pin the log: a flush writes its few entries
-//! again at the log's end.
+//! The manifest's range records describe the state in the SSTables, plus any synced hard state, so a WAL segment can be
+//! removed once none of its entries remains to be applied. An idle range must not pin the WAL: a flush logs its few entries
+//! again at the tail.
 //!
 //! This is a [layer](crate::db::Layer) above the store, which does not depend on it.
 
 mod access;
 mod apply;
-mod blind;
+mod apply_batch;
+mod blind_writes;
 mod buffer;
 mod changes;
-mod forget;
-mod full;
 #[doc(hidden)]
 pub mod fuzz;
-mod gather;
 mod handle;
 mod headroom;
 mod hook;
 mod ingest;
+mod initial_load;
+mod invalidate;
 mod layer;
-mod load;
 mod lookups;
 mod machine;
 mod reclaim;
 mod relog;
 mod replace;
+mod replace_queue;
 mod retained;
-mod step;
+mod storage_full;
 mod submission;
 mod table;
 
@@ -45,55 +45,54 @@ use crate::db::{Core, Entry};
 use crate::lsm::manifest::Manifest;
 use crate::{Error, ErrorKind, Result};
 
-pub use apply::MAX_STEP_ENTRIES;
-pub use changes::{Action, Changes, Savepoint};
+pub use apply::MAX_APPLY_BATCH_ENTRIES;
+pub use changes::{Changes, Savepoint, WriteOp};
 pub use handle::{OpeningRanges, RangeDb, WeakRangeDb};
-pub use hook::{ApplyHook, Journaled};
-pub use ingest::{Ingest, Ingested, IngestedPart};
+pub use hook::{AppliedEntry, ApplyHook};
+pub use ingest::{Ingest, IngestPart, IngestRecord};
+pub use initial_load::InitialLoad;
 pub use layer::Ranges;
-pub use load::Load;
 pub use lookups::{Lookups, Records};
-pub use machine::{Applicable, Counts, Machine};
+pub use machine::{ApplyInput, Counts, Machine};
 pub use replace::Replacement;
 pub use retained::{LogRead, LoggedEntries};
-pub use submission::{Submission, Submitted};
+pub use submission::{Submission, SubmissionState};
 
 type RangeCore<S, R, M> = Core<S, R, Ranges<M>>;
 
-/// The range may have forgotten entries; the store sets this flag when it is opened.
+/// Hard state flag: the replica may have lost log entries. The store sets it on opening.
 pub const AMNESIAC: u32 = 1;
 
 /// Term, vote and flags of a range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoredHardState {
-    /// Counts up over the store: the greater one is the newer.
+    /// A store-wide counter: the hard state with the higher version is newer.
     pub version: u64,
     pub term: u64,
     pub vote: Option<u64>,
     pub flags: u32,
 }
 
-/// A log operation: what a range asks to append.
+/// A change to a range's log or hard state, to be appended to the WAL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogOperation {
-    /// An entry; it replaces whatever was at its index.
+    /// Appends an entry, replacing any existing entry at its index.
     Append(Arc<Entry>),
-    /// The store assigns its version.
+    /// Sets the hard state. The store assigns its version.
     HardState(StoredHardState),
-    /// Entries from this index on are void.
+    /// Discards the entries from this index on.
     Truncate(u64),
 }
 
-/// The last entry that is in the state.
+/// The term, index and timestamp of an entry, usually the last one applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Applied {
+pub struct EntryMeta {
     pub term: u64,
     pub index: u64,
     pub time_ms: u64,
 }
 
-impl Applied {
-    /// The position after this entry.
+impl EntryMeta {
     fn of(entry: &Entry) -> Self {
         Self {
             term: entry.term,
@@ -106,22 +105,23 @@ impl Applied {
 /// The state of a range between two of its entries.
 #[derive(Clone, Copy, Debug)]
 pub struct RangeStatus {
-    pub applied: Applied,
-    /// The last entry that changed its keys, or a later one, where that is not known.
-    pub changed: Applied,
+    pub applied: EntryMeta,
+    /// The last entry that changed the range's keys, or a later entry if that is unknown.
+    pub last_change: EntryMeta,
     pub counts: Counts,
-    /// Counts how often all of it was replaced.
+    /// The number of times that the range's whole state was replaced.
     pub generation: u64,
-    /// Whether it is being replaced. A pin that is taken meanwhile may see parts of both states, so check this after pinning.
+    /// Whether the state is being replaced. A pin taken meanwhile may see parts of both states, so check this after
+    /// pinning.
     pub is_replacing: bool,
 }
 
-/// The keys of a range: one contiguous run.
+/// The contiguous interval of keys that belongs to a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The first key that may be in it.
+    /// The inclusive lower bound.
     pub start: Bytes,
-    /// The first key behind it.
+    /// The exclusive upper bound; `None` if unbounded.
     pub end: Option<Bytes>,
 }
 
@@ -131,7 +131,7 @@ impl Span {
     }
 }
 
-/// What is stored of a range.
+/// The persisted state of a range.
 #[derive(Clone, Debug)]
 pub struct StoredRange {
     pub range: u32,
@@ -139,33 +139,33 @@ pub struct StoredRange {
     pub incarnation: u128,
     pub destroyed: bool,
     pub hard_state: StoredHardState,
-    /// The newest configuration at or before `applied`, and its entry's index.
-    pub configured: (u64, Bytes),
-    pub applied: Applied,
-    /// What the log holds behind `applied`.
+    /// The index and encoding of the newest configuration at or before `applied`.
+    pub config: (u64, Bytes),
+    pub applied: EntryMeta,
+    /// The log entries after `applied`.
     pub entries: Vec<Arc<Entry>>,
 }
 
-/// How far a range has come.
+/// A range's flushed, applied and logged indexes.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
-    /// The last index that is in tables.
+    /// The last index flushed to SSTables.
     pub flushed: u64,
-    pub applied: Applied,
-    /// The last index that the log had when the store was opened, or that is held.
+    pub applied: EntryMeta,
+    /// The last index that was in the WAL when the store was opened, or that is cached in memory.
     pub logged: u64,
 }
 
-/// An entry of a range in which no other node votes.
+/// An entry of a range whose only voter is this node.
 pub struct LocalEntry {
     pub range: u32,
     pub entry: Entry,
-    /// Whether it takes effect atomically with the next one.
+    /// Whether the entry is applied atomically with the next one.
     pub continues: bool,
 }
 
 impl LocalEntry {
-    /// An entry that takes effect by itself.
+    /// Creates an entry that is not part of an atomic batch.
     pub fn new(range: u32, entry: Entry) -> Self {
         Self {
             range,
@@ -175,7 +175,7 @@ impl LocalEntry {
     }
 }
 
-/// The id of a store and its ranges, read from its manifest without opening it.
+/// Reads a store's id and ranges from its manifest, without opening the store.
 pub fn read_manifest(meta: &[u8]) -> Result<(u128, Vec<StoredRange>)> {
     let manifest = Manifest::decode(meta)?;
     let table = table::RangeTable::load(&manifest.ranges)?;

@@ -7,32 +7,32 @@ use crate::Result;
 use crate::{Runtime, Storage, Work};
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// About how many of the [stored bytes](Self::stored_bytes) are deleted or overwritten.
+    /// Estimates how many of the [stored bytes](Self::stored_bytes) belong to deleted or overwritten records.
     pub fn dead_bytes(&self) -> u64 {
         self.core.tree.dead_bytes()
     }
 
-    /// Keeps each flush and compaction small beside this size of the live data, at the cost of more of them.
+    /// Keeps each flush and compaction small relative to `live_bytes`, at the cost of running more of them.
     pub fn conserve_space(&self, live_bytes: Option<u64>) {
-        self.core.context.budget.set_space_bytes(live_bytes);
+        self.core.context.budget.set_live_bytes(live_bytes);
     }
 
-    /// Looks for dead records in the background, and has their tables compacted. Call it every few seconds.
+    /// Scans for dead records in the background, and schedules compaction of their SSTables. Call this every few seconds.
     pub fn reclaim(&self) {
-        if self.core.wal.is_replaying() || self.core.layer.is_surveying.swap(true, SeqCst) {
+        if self.core.wal.is_replaying() || self.core.layer.is_reclaiming.swap(true, SeqCst) {
             return;
         }
         let this = self.clone();
         self.core.context.spawn(Work::Compaction, async move {
-            if let Err(error) = this.survey().await {
+            if let Err(error) = this.schedule_reclaim().await {
                 tracing::debug!(%error, "cannot reclaim disk space");
             }
-            this.core.layer.is_surveying.store(false, SeqCst);
+            this.core.layer.is_reclaiming.store(false, SeqCst);
         });
     }
 
-    async fn survey(&self) -> Result<()> {
-        let tables = self.core.tree.survey().await?;
+    async fn schedule_reclaim(&self) -> Result<()> {
+        let tables = self.core.tree.refresh_estimates().await?;
         let seq = if tables.is_empty() {
             0
         } else {
@@ -42,23 +42,23 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         Ok(())
     }
 
-    /// Compacts all that was written so far, while writes continue.
+    /// Compacts all data written so far, while writes continue.
     ///
     /// # Errors
-    /// Those of a flush or compaction that fails meanwhile.
+    /// The error of any flush or compaction that fails meanwhile.
     pub async fn compact(&self) -> Result<()> {
         let seq = self.flush_applied().await?;
         self.core.tree.compact_gradually(seq).await
     }
 
-    /// Returns the sequence number up to which it has flushed.
+    /// Flushes all applied entries, and returns the sequence number up to which they are flushed.
     async fn flush_applied(&self) -> Result<u64> {
         let (tree, context) = (&self.core.tree, &self.core.context);
         let seq = tree.visible_seq();
         // Otherwise one more frozen memtable would stall writes.
         tree.await_flush_before(seq + 1).await?;
         context.check_running()?;
-        let freeze = self.between_entries(|applying| {
+        let freeze = self.with_apply_lock(|applying| {
             applying.freeze_unless_empty();
             Ok(applying.applier().writer.seq())
         });

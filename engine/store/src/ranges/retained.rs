@@ -1,8 +1,8 @@
-//! Reads a range's applied entries back from the log, for replicas that lag.
+//! Reads a range's applied entries back from the WAL, for lagging replicas.
 //!
-//! Segments that a flush has made unnecessary are retained up to a budget. The manifest does not name them, so they are
-//! removed when the store is opened next.
-//! They only save sending a snapshot, which does not justify indexing them after a restart.
+//! Segments that a flush has made obsolete are retained up to a budget. The manifest does not list them, so they are
+//! removed when the store is next opened. They only avoid sending a snapshot, which does not justify indexing them after a
+//! restart.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,17 +11,17 @@ use super::table::Terms;
 use super::{Machine, RangeCore, RangeDb};
 use crate::db::Entry;
 use crate::db::wal::Segment;
-use crate::log::{Expected, LogKind, SegmentReader};
+use crate::log::{ExpectedSegment, LogKind, SegmentReader};
 use crate::{Error, Object, Result, Runtime, Storage};
 
-/// Retained segments take at most one part in this many of the space that would be free without them.
-const FREE_SPACE_SHARE: u64 = 4;
-/// About how much memory an entry takes besides its payload.
-pub(super) const ENTRY_BYTES: usize = 64;
-/// How much of a segment is read at a time.
+/// Retained segments may use at most the space that would be free without them, divided by this.
+const FREE_SPACE_DIVISOR: u64 = 4;
+/// The approximate memory that an entry takes besides its payload.
+pub(super) const ENTRY_OVERHEAD_BYTES: usize = 64;
+/// The size of each read from a segment.
 const READ_BYTES: u64 = 128 << 10;
 
-/// Which entries to read.
+/// A request to read a range's entries from the WAL.
 #[derive(Clone, Copy, Debug)]
 pub struct LogRead {
     pub range: u32,
@@ -30,11 +30,11 @@ pub struct LogRead {
     pub upto: u64,
     /// The read ends once it has about this many bytes.
     pub max_bytes: usize,
-    /// Nothing is read if the log has grown by more than this since the first entry.
+    /// The read returns nothing if the WAL has grown by more than this many bytes since the first entry.
     pub max_distance: u64,
 }
 
-/// Consecutive entries, at least one.
+/// A non-empty sequence of consecutive entries read from the WAL.
 #[derive(Clone, Debug)]
 pub struct LoggedEntries {
     /// The term of the entry before the first.
@@ -42,15 +42,15 @@ pub struct LoggedEntries {
     pub entries: Vec<Arc<Entry>>,
 }
 
-/// A read in progress.
-struct Collected {
+/// The state of a [`LogRead`] in progress.
+struct EntryCollector {
     read: LogRead,
     terms: Terms,
     entries: Vec<Arc<Entry>>,
     bytes: usize,
 }
 
-impl Collected {
+impl EntryCollector {
     fn next_index(&self) -> u64 {
         self.read.from + self.entries.len() as u64
     }
@@ -60,37 +60,37 @@ impl Collected {
     }
 }
 
-/// How many bytes of segments to retain now.
-pub(super) async fn retention<S: Storage, R: Runtime, M: Machine>(
+/// Returns the current budget for retained WAL segments, in bytes.
+pub(super) async fn retention_bytes<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
 ) -> u64 {
-    let wanted = core.layer.log_retention.load(Relaxed);
-    if wanted == 0 {
+    let configured = core.layer.log_retention.load(Relaxed);
+    if configured == 0 {
         return 0;
     }
     let Ok(Some(free)) = core.context.storage.room().await else {
-        return wanted;
+        return configured;
     };
-    wanted.min(free.saturating_add(core.wal.lock().retained_bytes()) / FREE_SPACE_SHARE)
+    configured.min(free.saturating_add(core.wal.lock().retained_bytes()) / FREE_SPACE_DIVISOR)
 }
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// Sets how many bytes of the log are retained for [`Self::read_log`], from the next flush on.
+    /// Sets how many bytes of the WAL are retained for [`Self::read_log`], from the next flush on.
     pub fn set_log_retention(&self, bytes: u64) {
         self.core.layer.log_retention.store(bytes, Relaxed);
     }
 
-    /// How many bytes of the log are retained only for that.
+    /// The size of the WAL segments that are retained only for [`Self::read_log`].
     pub fn retained_log_bytes(&self) -> u64 {
         self.core.wal.lock().retained_bytes()
     }
 
-    /// Frees them if `error` reports a full disk.
+    /// Removes the retained WAL segments if `error` reports a full disk.
     pub async fn drop_retained_if_full(&self, error: &Error) {
         self.core.drop_retained_if_full(error).await;
     }
 
-    /// Reads applied entries from the log. `None` if it no longer has the first one.
+    /// Reads applied entries from the WAL. Returns `None` if the first one is no longer available.
     pub async fn read_log(&self, read: LogRead) -> Result<Option<LoggedEntries>> {
         let located = self.core.layer.table.lock().locate(read.range, read.from);
         let Some((mut position, terms)) = located else {
@@ -101,42 +101,42 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         let Some(term_before) = term_before.filter(|_| distance <= read.max_distance) else {
             return Ok(None);
         };
-        let mut collected = Collected {
+        let mut collector = EntryCollector {
             read,
             terms,
             entries: Vec::new(),
             bytes: 0,
         };
-        while !collected.is_done() {
+        while !collector.is_done() {
             let Some((segment, end)) = self.core.wal.lock().segment_at(position) else {
                 break;
             };
-            self.collect(segment, position..end, &mut collected).await?;
+            self.collect(segment, position..end, &mut collector).await?;
             position = end;
         }
-        let entries = collected.entries;
+        let entries = collector.entries;
         Ok((!entries.is_empty()).then_some(LoggedEntries {
             term_before,
             entries,
         }))
     }
 
-    /// Adds the next entries that lie between these positions of a segment. Term and index identify an entry, which
-    /// rules out those that were truncated later.
+    /// Collects the next entries within `positions` of a segment. Matching both term and index excludes entries that were
+    /// later truncated.
     async fn collect(
         &self,
         segment: Segment,
         positions: std::ops::Range<u64>,
-        collected: &mut Collected,
+        collector: &mut EntryCollector,
     ) -> Result<()> {
         let context = &self.core.context;
-        let expected = Expected {
+        let expected = ExpectedSegment {
             segment: segment.id,
-            store: context.store_id,
+            store_id: context.store_id,
             start: Some(segment.start),
             synced_upto: 0,
             synced_offset: 0,
-            last: true,
+            is_last: true,
         };
         let reader = context.storage.open(Object::Segment(segment.id)).await?;
         let mut reader = SegmentReader::open(reader, expected).await?;
@@ -144,13 +144,15 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         let mut yielded_at = positions.start;
         while let Some(record) = reader.next().await? {
             let is_next = matches!(record.kind, LogKind::Entry | LogKind::Config)
-                && (record.range, record.index) == (collected.read.range, collected.next_index())
-                && collected.terms.at(record.index) == Some(record.term);
+                && (record.range, record.index) == (collector.read.range, collector.next_index())
+                && collector.terms.at(record.index) == Some(record.term);
             if is_next {
-                collected.bytes += record.payload.len() + ENTRY_BYTES;
-                collected.entries.push(Arc::new(Entry::of_record(&record)));
+                collector.bytes += record.payload.len() + ENTRY_OVERHEAD_BYTES;
+                collector
+                    .entries
+                    .push(Arc::new(Entry::from_record(&record)));
             }
-            if collected.is_done() || record.position >= positions.end {
+            if collector.is_done() || record.position >= positions.end {
                 break;
             }
             if record.position >= yielded_at + READ_BYTES {

@@ -1,4 +1,4 @@
-//! Entries that one task has appended together, as that task and the applier share them.
+//! The state that a task which appends entries shares with the applier.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use super::Machine;
 use crate::db::Pin;
 use crate::{Runtime, Storage};
 
-/// See the module. Clones share it.
-pub struct Submission<S: Storage, R: Runtime, M: Machine>(Arc<Mutex<Submitted<S, R, M>>>);
+/// A shared handle to the requests and replies of entries that were appended together.
+pub struct Submission<S: Storage, R: Runtime, M: Machine>(Arc<Mutex<SubmissionState<S, R, M>>>);
 
 /// The content of a [`Submission`].
-pub struct Submitted<S: Storage, R: Runtime, M: Machine> {
-    /// What the entries were made from, and the replies so far.
+pub struct SubmissionState<S: Storage, R: Runtime, M: Machine> {
+    /// The requests from which the entries were encoded, and the replies so far.
     pub requests: M::Requests,
-    /// The states that [`Machine::answer`] has asked for, in order.
+    /// The pins that [`Machine::deliver_reply`] has requested, in order.
     pub pins: Vec<Pin<S, R>>,
     is_void: bool,
 }
@@ -23,25 +23,25 @@ pub struct Submitted<S: Storage, R: Runtime, M: Machine> {
 impl<S: Storage, R: Runtime, M: Machine> Submission<S, R, M> {
     pub fn new(requests: M::Requests) -> Self {
         let pins = Vec::new();
-        Self(Arc::new(Mutex::new(Submitted {
+        Self(Arc::new(Mutex::new(SubmissionState {
             requests,
             pins,
             is_void: false,
         })))
     }
 
-    /// Takes the content back. Entries that are applied later are decoded from the log.
-    pub fn take(&self) -> Submitted<S, R, M> {
-        let mut submitted = self.lock();
-        Submitted {
-            requests: std::mem::take(&mut submitted.requests),
-            pins: std::mem::take(&mut submitted.pins),
-            is_void: submitted.is_void,
+    /// Takes the requests and pins back. Entries that are applied later are decoded from their payloads.
+    pub fn take(&self) -> SubmissionState<S, R, M> {
+        let mut state = self.lock();
+        SubmissionState {
+            requests: std::mem::take(&mut state.requests),
+            pins: std::mem::take(&mut state.pins),
+            is_void: state.is_void,
         }
     }
 
-    /// Whether the log had no space for the entries, so that none of them has an effect, now or after a restart. That
-    /// happens only on a storage that [keeps a reserve](Storage::keeps_reserve).
+    /// Whether the WAL had no space for the entries, so that none of them takes effect, even after a restart. This happens
+    /// only on a storage that [keeps a reserve](Storage::keeps_reserve).
     pub fn is_void(&self) -> bool {
         self.lock().is_void
     }
@@ -51,25 +51,25 @@ impl<S: Storage, R: Runtime, M: Machine> Submission<S, R, M> {
     }
 
     #[inline]
-    pub(super) fn lock(&self) -> MutexGuard<'_, Submitted<S, R, M>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, SubmissionState<S, R, M>> {
         self.0.lock()
     }
 }
 
 /// Keeps a submission locked across its consecutive entries.
-pub(super) struct Locked<'a, S: Storage, R: Runtime, M: Machine>(
-    Option<MutexGuard<'a, Submitted<S, R, M>>>,
+pub(super) struct SubmissionGuard<'a, S: Storage, R: Runtime, M: Machine>(
+    Option<MutexGuard<'a, SubmissionState<S, R, M>>>,
 );
 
-impl<'a, S: Storage, R: Runtime, M: Machine> Locked<'a, S, R, M> {
+impl<'a, S: Storage, R: Runtime, M: Machine> SubmissionGuard<'a, S, R, M> {
     pub(super) fn none() -> Self {
         Self(None)
     }
 
-    /// The requests of `submission`. Any other submission is unlocked first.
+    /// Locks `submission`, and returns its requests. Unlocks any other submission first.
     #[inline]
     pub(super) fn requests_of(&mut self, submission: &'a Submission<S, R, M>) -> &mut M::Requests {
-        (self.0).take_if(|held| !std::ptr::eq(MutexGuard::mutex(held), &*submission.0));
+        (self.0).take_if(|guard| !std::ptr::eq(MutexGuard::mutex(guard), &*submission.0));
         &mut self.0.get_or_insert_with(|| submission.lock()).requests
     }
 }

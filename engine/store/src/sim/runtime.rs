@@ -1,11 +1,10 @@
 //! A deterministic, single-threaded runtime for tests: virtual time, seeded random numbers, a seeded
 //! scheduler.
 //!
-//! Time stands still while any task is ready and jumps to the next timer when none is. The seed decides
-//! which ready task runs next, so the same seed gives the same schedule, and another seed another one.
-//! As a host for tests, it panics when a test hangs: when nothing is ready and no timer is set, when
-//! virtual time runs past its limit, or when tasks spin without time passing. It must never be used
-//! from two threads at once.
+//! Virtual time does not advance while any task is ready, and jumps to the next timer when none is. The seed selects the
+//! next ready task, so the same seed reproduces the same schedule. The runtime panics when a test hangs: when no task is
+//! ready and no timer is set, when virtual time exceeds its limit, or when tasks spin without time advancing. It must never
+//! be used from two threads at once.
 //!
 //! ```
 //! # use trilith_store as trilith;
@@ -36,18 +35,17 @@ use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::MaybeSend;
 use crate::task::Task;
 
-/// Polls without time passing after which tasks count as spinning.
+/// Number of polls without time advancing after which tasks are considered to be spinning.
 const SPIN_LIMIT: u64 = 10_000_000;
-/// Virtual time one `block_on` may take, unless told otherwise.
-const TIME_LIMIT: Duration = Duration::from_secs(24 * 3600);
-/// Where the wall clock starts: a fixed day, so that nothing depends on today.
+/// Default limit on the virtual time of one `block_on` call.
+const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(24 * 3600);
+/// Initial wall-clock time. It is fixed so that tests do not depend on the current date.
 const WALL_START_MS: u64 = 1_700_000_000_000;
 
-/// The runtime of one or more simulated processes that share time and scheduler. Clones share
-/// everything.
+/// A deterministic runtime for one or more simulated processes that share a clock and a scheduler. Clones share all state.
 ///
-/// Tasks that never end keep their clone of the runtime, and through it themselves, alive: end them
-/// with [`kill`](Self::kill) or [`kill_all`](Self::kill_all).
+/// A task that never finishes and holds a clone of the runtime forms a reference cycle. Drop such tasks with
+/// [`kill`](Self::kill) or [`kill_all`](Self::kill_all).
 #[derive(Clone)]
 pub struct TestRuntime {
     inner: Arc<Inner>,
@@ -56,48 +54,48 @@ pub struct TestRuntime {
 
 struct Inner {
     state: Mutex<State>,
-    ready: Arc<Ready>,
+    ready: Arc<ReadySet>,
     urgencies: Mutex<SortedMap<(u32, Work), Urgency>>,
 }
 
 struct State {
     now: Duration,
-    limit: Duration,
+    time_limit: Duration,
     timers: SortedMap<(Duration, u64), Waker>,
     last_id: u64,
-    tasks: SortedMap<u64, Spawned>,
-    /// The task that is being polled, to be dropped afterwards if it was killed meanwhile.
+    tasks: SortedMap<u64, SpawnedTask>,
+    /// The task being polled and its process. If it is killed during the poll, it is dropped afterwards.
     polled: Option<(u64, u32)>,
-    polled_is_dead: bool,
-    blocking: bool,
-    schedule: Random,
-    dice: Random,
+    polled_was_killed: bool,
+    in_block_on: bool,
+    schedule_rng: Random,
+    seed_rng: Random,
     fingerprint: u64,
     polls: u64,
     polls_at_last_tick: u64,
-    processes: u32,
+    process_count: u32,
     wall_skew_ms: SortedMap<u32, i64>,
-    /// Processes whose tasks do not run at present.
+    /// Processes whose tasks are not scheduled.
     paused: SortedSet<u32>,
-    /// Kinds of work that do not run at present, each in one process.
+    /// Kinds of work that are not scheduled, by process.
     starved: SortedSet<(u32, Work)>,
 }
 
-struct Spawned {
+struct SpawnedTask {
     process: u32,
     work: Work,
     task: Pin<Box<dyn Task>>,
 }
 
-/// The tasks that were woken. Separate from the tasks themselves, which no waker may own.
+/// The IDs of woken tasks. Kept separately because a waker must not own the tasks.
 #[derive(Default)]
-struct Ready {
+struct ReadySet {
     woken: Mutex<SortedSet<u64>>,
 }
 
 struct TaskWaker {
     id: u64,
-    ready: Arc<Ready>,
+    ready: Arc<ReadySet>,
 }
 
 impl Wake for TaskWaker {
@@ -111,24 +109,24 @@ impl Wake for TaskWaker {
 }
 
 impl TestRuntime {
-    /// A runtime at virtual time zero.
+    /// Creates a runtime at virtual time zero.
     pub fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let state = State {
             now: Duration::ZERO,
-            limit: TIME_LIMIT,
+            time_limit: DEFAULT_TIME_LIMIT,
             timers: SortedMap::new(),
             last_id: 0,
             tasks: SortedMap::new(),
             polled: None,
-            polled_is_dead: false,
-            blocking: false,
-            schedule: random.fork(),
-            dice: random.fork(),
+            polled_was_killed: false,
+            in_block_on: false,
+            schedule_rng: random.fork(),
+            seed_rng: random.fork(),
             fingerprint: 0,
             polls: 0,
             polls_at_last_tick: 0,
-            processes: 0,
+            process_count: 0,
             wall_skew_ms: SortedMap::new(),
             paused: SortedSet::new(),
             starved: SortedSet::new(),
@@ -144,47 +142,47 @@ impl TestRuntime {
         }
     }
 
-    /// A handle for another simulated process: the same time and scheduler, tasks and a wall clock of
-    /// its own.
+    /// Returns a handle for a new simulated process, which shares virtual time and the scheduler but has its own tasks and
+    /// wall clock.
     #[must_use]
     pub fn process(&self) -> Self {
         let mut state = self.inner.state.lock();
-        state.processes += 1;
+        state.process_count += 1;
         Self {
             inner: self.inner.clone(),
-            process: state.processes,
+            process: state.process_count,
         }
     }
 
-    /// Ends this process: drops every task spawned through its handles. The task that calls this is
-    /// dropped at its next await.
+    /// Kills this process by dropping every task spawned through its handles. If one of those tasks is the caller, it is
+    /// dropped when it next yields.
     pub fn kill(&self) {
         self.drop_tasks(|process| process == self.process);
     }
 
-    /// Runs none of this process's tasks until [`resume`](Self::resume); time passes without it.
+    /// Suspends this process's tasks until [`resume`](Self::resume). Virtual time keeps advancing.
     pub fn pause(&self) {
         self.inner.state.lock().paused.insert(self.process);
     }
 
-    /// Runs the tasks of a paused process again.
+    /// Resumes the tasks of a paused process.
     pub fn resume(&self) {
         self.inner.state.lock().paused.remove(&self.process);
     }
 
-    /// Runs none of this process's tasks of one kind until [`unstarve`](Self::unstarve), as if an overloaded machine
-    /// left their thread no processor time.
+    /// Suspends this process's tasks of one kind until [`unstarve`](Self::unstarve), to simulate CPU starvation of their
+    /// thread.
     pub fn starve(&self, work: Work) {
         self.inner.state.lock().starved.insert((self.process, work));
     }
 
-    /// Whether this process has [expedited](Runtime::expedite) one kind of work. That does not affect the schedule.
+    /// Whether this process has [expedited](Runtime::expedite) `work`. Expediting does not affect the schedule.
     pub fn is_expedited(&self, work: Work) -> bool {
         let urgencies = self.inner.urgencies.lock();
         (urgencies.get(&(self.process, work))).is_some_and(Urgency::is_raised)
     }
 
-    /// Runs starved tasks again.
+    /// Resumes starved tasks.
     pub fn unstarve(&self, work: Work) {
         self.inner
             .state
@@ -198,60 +196,59 @@ impl TestRuntime {
         self.drop_tasks(|_| true);
     }
 
-    fn drop_tasks(&self, of: impl Fn(u32) -> bool) {
+    fn drop_tasks(&self, in_scope: impl Fn(u32) -> bool) {
         let mut state = self.inner.state.lock();
-        if state.polled.is_some_and(|(_, process)| of(process)) {
-            state.polled_is_dead = true;
+        if state.polled.is_some_and(|(_, process)| in_scope(process)) {
+            state.polled_was_killed = true;
         }
-        let dead = state.tasks.extract_if(|_, task| of(task.process));
+        let killed = state.tasks.extract_if(|_, task| in_scope(task.process));
         // Destructors may call the runtime.
         drop(state);
-        drop(dead);
+        drop(killed);
     }
 
-    /// Virtual time that one `block_on` may take before the test counts as hung; a day by default.
+    /// Sets the virtual time that one `block_on` call may take before the test is considered hung. The default is one day.
     pub fn set_time_limit(&self, limit: Duration) {
-        self.inner.state.lock().limit = limit;
+        self.inner.state.lock().time_limit = limit;
     }
 
-    /// Moves this process's wall clock, back or forth; monotonic time is not affected.
+    /// Steps this process's wall clock forwards or backwards. Monotonic time is not affected.
     pub fn skew_wall(&self, by_ms: i64) {
         let mut state = self.inner.state.lock();
         let skew_ms = state.wall_skew_ms.entry(self.process).or_default();
         *skew_ms = skew_ms.saturating_add(by_ms);
     }
 
-    /// A digest of every scheduling decision so far: equal for equal runs.
+    /// Returns a digest of all scheduling decisions so far. Identical runs have the same digest.
     pub fn fingerprint(&self) -> u64 {
         self.inner.state.lock().fingerprint
     }
 
-    /// When the next timer is due, if any is set.
+    /// Returns the deadline of the next timer, if any.
     pub fn next_timer(&self) -> Option<Duration> {
         let state = self.inner.state.lock();
         let first = state.timers.first_key_value();
         first.map(|(&(due, _), _)| due)
     }
 
-    /// Tasks that have been spawned and have not ended.
+    /// Returns the number of spawned tasks that have not finished.
     pub fn tasks(&self) -> usize {
         self.inner.state.lock().tasks.len()
     }
 
-    /// Runs `future` and the spawned tasks until `future` is done; tasks that are not done continue in
-    /// the next call.
+    /// Runs `future` and the spawned tasks until `future` completes. Unfinished tasks continue in the next call.
     ///
     /// # Panics
     ///
-    /// When nothing can ever make `future` ready: the test has hung.
+    /// If the test hangs, so that `future` can never complete.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         let (main, start) = {
             let mut state = self.inner.state.lock();
-            assert!(!state.blocking, "block_on inside block_on");
-            state.blocking = true;
+            assert!(!state.in_block_on, "block_on inside block_on");
+            state.in_block_on = true;
             (state.next_id(), state.now)
         };
-        let _blocking = Blocking(&self.inner);
+        let _guard = BlockOnGuard(&self.inner);
         let waker = self.waker(main);
         waker.wake_by_ref();
         let mut future = pin!(future);
@@ -265,26 +262,26 @@ impl TestRuntime {
                 }
                 Some(id) => self.poll_task(id),
                 None => {
-                    let woke = self.skip_to_next_timer(None);
-                    assert!(woke, "deadlock: {self:?}");
+                    let timer_fired = self.skip_to_next_timer(None);
+                    assert!(timer_fired, "deadlock: {self:?}");
                     let state = self.inner.state.lock();
-                    let taken = state.now - start;
-                    let limit = state.limit;
+                    let elapsed = state.now - start;
+                    let limit = state.time_limit;
                     drop(state);
-                    assert!(taken <= limit, "not done after {taken:?}: {self:?}");
+                    assert!(elapsed <= limit, "not done after {elapsed:?}: {self:?}");
                 }
             }
         }
     }
 
-    /// Runs tasks until none is ready; time stands still.
+    /// Runs tasks until none is ready, without advancing time.
     pub fn run_until_idle(&self) {
         while let Some(id) = self.choose(None) {
             self.poll_task(id);
         }
     }
 
-    /// Lets `time` pass, running what becomes ready on the way.
+    /// Advances virtual time by `time`, running tasks as they become ready.
     pub fn advance(&self, time: Duration) {
         let target = self.inner.state.lock().now.saturating_add(time);
         self.run_until_idle();
@@ -311,26 +308,26 @@ impl TestRuntime {
             if woken.is_empty() {
                 return None;
             }
-            let place = state.schedule.index(woken.len());
-            woken.get(place).copied()?
+            let index = state.schedule_rng.index(woken.len());
+            woken.get(index).copied()?
         } else {
-            let runs = |id: &u64| {
+            let is_runnable = |id: &u64| {
                 state.tasks.get(id).is_none_or(|task| {
                     !state.paused.contains(&task.process)
                         && !state.starved.contains(&(task.process, task.work))
                 })
             };
-            let able: Vec<u64> = woken.iter().copied().filter(runs).collect();
-            if able.is_empty() {
+            let runnable: Vec<u64> = woken.iter().copied().filter(is_runnable).collect();
+            if runnable.is_empty() {
                 return None;
             }
-            able[state.schedule.index(able.len())]
+            runnable[state.schedule_rng.index(runnable.len())]
         };
         woken.remove(&id);
-        state.note_poll(id);
-        let spun = state.polls - state.polls_at_last_tick;
+        state.record_poll(id);
+        let polls_since_tick = state.polls - state.polls_at_last_tick;
         drop((state, woken));
-        assert!(spun < SPIN_LIMIT, "tasks spin: {self:?}");
+        assert!(polls_since_tick < SPIN_LIMIT, "tasks spin: {self:?}");
         Some(id)
     }
 
@@ -347,8 +344,8 @@ impl TestRuntime {
         let poll = spawned.task.as_mut().poll(&mut Context::from_waker(&waker));
         let mut state = self.inner.state.lock();
         state.polled = None;
-        let dead = std::mem::take(&mut state.polled_is_dead);
-        if poll.is_pending() && !dead {
+        let killed = std::mem::take(&mut state.polled_was_killed);
+        if poll.is_pending() && !killed {
             state.tasks.insert(id, spawned);
         } else {
             drop(state);
@@ -356,8 +353,7 @@ impl TestRuntime {
         }
     }
 
-    /// Moves time to the next timer (if it is due by `target`) and wakes the tasks that wait for that
-    /// moment.
+    /// Advances time to the next timer, if it is due by `target`, and wakes the tasks waiting for that instant.
     fn skip_to_next_timer(&self, target: Option<Duration>) -> bool {
         let mut state = self.inner.state.lock();
         let Some((&(due, _), _)) = state.timers.first_key_value() else {
@@ -384,18 +380,18 @@ impl State {
         self.last_id
     }
 
-    fn note_poll(&mut self, id: u64) {
+    fn record_poll(&mut self, id: u64) {
         self.polls += 1;
-        let what = id ^ (self.now.as_nanos() as u64).rotate_left(32);
-        self.fingerprint = Random::new(self.fingerprint ^ what).next();
+        let event = id ^ (self.now.as_nanos() as u64).rotate_left(32);
+        self.fingerprint = Random::new(self.fingerprint ^ event).next();
     }
 }
 
-struct Blocking<'a>(&'a Inner);
+struct BlockOnGuard<'a>(&'a Inner);
 
-impl Drop for Blocking<'_> {
+impl Drop for BlockOnGuard<'_> {
     fn drop(&mut self) {
-        self.0.state.lock().blocking = false;
+        self.0.state.lock().in_block_on = false;
     }
 }
 
@@ -428,7 +424,7 @@ impl Runtime for TestRuntime {
     }
 
     fn seed(&self) -> u64 {
-        self.inner.state.lock().dice.next()
+        self.inner.state.lock().seed_rng.next()
     }
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + MaybeSend {
@@ -441,9 +437,9 @@ impl Runtime for TestRuntime {
     }
 
     fn breathe(&self) -> impl Future<Output = ()> + MaybeSend {
-        let mut breathed = false;
+        let mut yielded = false;
         std::future::poll_fn(move |context| {
-            if std::mem::replace(&mut breathed, true) {
+            if std::mem::replace(&mut yielded, true) {
                 return Poll::Ready(());
             }
             context.waker().wake_by_ref();
@@ -462,7 +458,7 @@ impl Runtime for TestRuntime {
     fn spawn<F: Future<Output = ()> + MaybeSend + 'static>(&self, work: Work, task: F) {
         let mut state = self.inner.state.lock();
         let id = state.next_id();
-        let spawned = Spawned {
+        let spawned = SpawnedTask {
             process: self.process,
             work,
             task: Box::pin(task),

@@ -1,81 +1,74 @@
-//! Values by number, of which the first come go first.
+//! A FIFO queue of values keyed by ascending numbers.
 
 use super::SortedMap;
 
-/// Values by ascending numbers, for what arrives in order and is removed about in that order, however much there is of it:
-/// either takes the same time in a long queue as in a short one.
+/// A queue of values keyed by ascending numbers, for values that are inserted in order and removed roughly in order.
+/// Neither operation shifts the other entries, so the queue may be long.
 #[derive(Clone, Debug)]
 pub struct Queue<V> {
-    /// What was removed leaves its place empty, until most places are.
-    places: SortedMap<u64, Option<V>>,
-    /// How many places are empty, and how many of these are before all others.
-    empty: usize,
+    /// A removed value leaves an empty slot. The slots are compacted when more than half are empty.
+    slots: SortedMap<u64, Option<V>>,
+    /// The number of empty slots, and how many of them are at the front.
+    empty_slots: usize,
     start: usize,
 }
 
 impl<V> Queue<V> {
-    /// An empty queue.
     pub const fn new() -> Self {
         Self {
-            places: SortedMap::new(),
-            empty: 0,
+            slots: SortedMap::new(),
+            empty_slots: 0,
             start: 0,
         }
     }
 
-    /// Whether nothing is in it.
     pub fn is_empty(&self) -> bool {
-        self.empty == self.places.len()
+        self.empty_slots == self.slots.len()
     }
 
-    /// All values with their numbers, in order.
+    /// Iterates over the numbers and values, in ascending order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (u64, &V)> {
-        let numbers = self.places.keys[self.start..].iter();
-        let places = numbers.zip(&self.places.values[self.start..]);
-        places.filter_map(|(&number, value)| Some((number, value.as_ref()?)))
+        let numbers = self.slots.keys[self.start..].iter();
+        let slots = numbers.zip(&self.slots.values[self.start..]);
+        slots.filter_map(|(&number, value)| Some((number, value.as_ref()?)))
     }
 
-    /// The same, to be changed.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut V)> {
-        let places = self.places.iter_mut();
-        places.filter_map(|(&number, value)| Some((number, value.as_mut()?)))
+        let slots = self.slots.iter_mut();
+        slots.filter_map(|(&number, value)| Some((number, value.as_mut()?)))
     }
 
-    /// The value of a number.
     pub fn get(&self, number: u64) -> Option<&V> {
-        self.places.get(&number)?.as_ref()
+        self.slots.get(&number)?.as_ref()
     }
 
-    /// The value of a number, to be changed.
     pub fn get_mut(&mut self, number: u64) -> Option<&mut V> {
-        self.places.get_mut(&number)?.as_mut()
+        self.slots.get_mut(&number)?.as_mut()
     }
 
-    /// Gives a number a value, in place of the one that it may have had.
+    /// Inserts a value, replacing any previous value for `number`.
     pub fn insert(&mut self, number: u64, value: V) {
-        let last = self.places.last_key_value();
+        let last = self.slots.last_key_value();
         if last.is_none_or(|(&last, _)| last < number) {
-            return self
-                .places
-                .insert_at(self.places.len(), number, Some(value));
+            return self.slots.insert_at(self.slots.len(), number, Some(value));
         }
-        let at = match self.places.keys.place(&number) {
+        let at = match self.slots.keys.search(&number) {
             Ok(at) => at,
             Err(_) => self.open_gap(number),
         };
-        if self.places.values[at].replace(value).is_none() {
-            self.empty -= 1;
+        if self.slots.values[at].replace(value).is_none() {
+            self.empty_slots -= 1;
             self.start = self.start.min(at);
         }
     }
 
-    /// Makes empty places for a missing number and those after it, and returns the first. Late numbers come in long runs
-    /// when the WAL is replayed, and must not each move all the others.
+    /// Inserts empty slots for an absent number and those after it, and returns the first slot's index. During WAL replay,
+    /// out-of-order numbers arrive in long runs, and must not each shift all later entries.
     #[cold]
     fn open_gap(&mut self, number: u64) -> usize {
-        self.close_up();
-        let SortedMap { keys, values } = &mut self.places;
-        let at = keys.place(&number).unwrap_or_else(|at| at);
+        self.compact();
+        let SortedMap { keys, values } = &mut self.slots;
+        let at = keys.search(&number).unwrap_or_else(|at| at);
         let len = keys
             .get(at)
             .map_or(1, |next| (next - number).min(keys.len() as u64));
@@ -83,7 +76,7 @@ impl<V> Queue<V> {
         for offset in 0..len {
             keys.0.push(number + offset);
             values.push(None);
-            self.empty += 1;
+            self.empty_slots += 1;
         }
         keys.0.append(&mut later_keys);
         values.append(&mut later_values);
@@ -92,37 +85,37 @@ impl<V> Queue<V> {
 
     /// Removes a number, and returns its value.
     pub fn remove(&mut self, number: u64) -> Option<V> {
-        let value = self.places.get_mut(&number)?.take()?;
-        self.empty += 1;
-        let places = &self.places.values;
-        while places.get(self.start).is_some_and(Option::is_none) {
+        let value = self.slots.get_mut(&number)?.take()?;
+        self.empty_slots += 1;
+        let slots = &self.slots.values;
+        while slots.get(self.start).is_some_and(Option::is_none) {
             self.start += 1;
         }
-        if self.empty > places.len() / 2 {
-            self.close_up();
+        if self.empty_slots > slots.len() / 2 {
+            self.compact();
         }
         Some(value)
     }
 
-    /// Removes what `wanted` says yes to, and returns it in its order.
-    pub fn extract_if(&mut self, wanted: impl Fn(&V) -> bool) -> Vec<V> {
-        let found = self.iter().filter(|(_, value)| wanted(value));
+    /// Removes the values that match `predicate`, and returns them in order.
+    pub fn extract_if(&mut self, predicate: impl Fn(&V) -> bool) -> Vec<V> {
+        let found = self.iter().filter(|(_, value)| predicate(value));
         let numbers: Vec<u64> = found.map(|(number, _)| number).collect();
         let values = numbers.into_iter().map(|number| self.remove(number));
         values.flatten().collect()
     }
 
-    /// Keeps what `keep` says yes to.
+    /// Retains the values for which `keep` returns true.
     pub fn retain(&mut self, keep: impl Fn(u64, &V) -> bool) {
-        let stays = |number: &u64, value: &mut Option<V>| {
+        let is_retained = |number: &u64, value: &mut Option<V>| {
             value.as_ref().is_some_and(|value| keep(*number, value))
         };
-        self.places.retain(stays);
-        (self.empty, self.start) = (0, 0);
+        self.slots.retain(is_retained);
+        (self.empty_slots, self.start) = (0, 0);
     }
 
-    /// Gives up the places that are empty.
-    fn close_up(&mut self) {
+    /// Drops the empty slots.
+    fn compact(&mut self) {
         self.retain(|_, _| true);
     }
 }
@@ -138,12 +131,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_late_run_moves_the_other_values_once() {
+    fn an_out_of_order_run_shifts_later_entries_once() {
         let mut queue = Queue::new();
         (1_000..3_000).for_each(|number| queue.insert(number, number));
         for number in 0..1_000 {
             queue.insert(number, number);
-            assert_eq!(queue.places.keys.place(&1_000), Ok(1_000));
+            assert_eq!(queue.slots.keys.search(&1_000), Ok(1_000));
         }
         assert!(queue.iter().map(|(_, &value)| value).eq(0..3_000));
     }
@@ -153,7 +146,7 @@ mod tests {
         let mut queue = Queue::new();
         for count in 1..100 {
             queue.insert(u64::MAX / count, ());
-            assert!(queue.places.len() as u64 <= 2 * count);
+            assert!(queue.slots.len() as u64 <= 2 * count);
         }
     }
 }

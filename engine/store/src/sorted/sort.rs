@@ -25,7 +25,7 @@ pub fn sort_cold<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
 #[inline(never)]
 fn permute(mut sources: Vec<usize>, swap: &mut dyn FnMut(usize, usize)) {
     for start in 0..sources.len() {
-        // Rotates one cycle of the permutation. A position that is done becomes its own source.
+        // Rotates one cycle of the permutation. A finished position is marked by making it its own source.
         let mut at = start;
         loop {
             let source = std::mem::replace(&mut sources[at], at);
@@ -43,7 +43,7 @@ pub fn sort_cold_by_key<T, K: Ord>(list: &mut [T], key: impl Fn(&T) -> K) {
     sort_cold(list, |a, b| key(a).cmp(&key(b)));
 }
 
-/// Sorts a list that a user's data can make long. Only WebAssembly, whose code is downloaded, settles for [`sort_cold`].
+/// Sorts a list whose length depends on user data. WebAssembly uses [`sort_cold`] instead, to reduce the download size.
 pub fn sort_long<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
     if cfg!(target_family = "wasm") {
         sort_cold(list, compare);
@@ -71,7 +71,7 @@ pub fn sort_first<T>(list: &mut [T], len: usize, compare: impl Fn(&T, &T) -> Ord
     sort_unstable(&mut list[..end], compare);
 }
 
-/// Empty if the list is sorted already.
+/// Returns the permutation that sorts the list, or an empty vector if it is already sorted.
 #[inline(never)]
 fn sorted_indexes(len: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {
     if (1..len).all(|at| compare(at - 1, at).is_le()) {

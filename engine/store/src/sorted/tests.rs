@@ -1,15 +1,19 @@
-//! The maps and sets do what those of the standard library do.
+//! Differential tests against the standard library's `BTreeMap` and `BTreeSet`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Queue, SortedMap, SortedSet, sort_short};
 use crate::random::Random;
 
-/// Does one thing to both, drawn by `dice`; what comes of it must be the same.
-fn step(dice: &mut Random, map: &mut SortedMap<u64, u64>, model: &mut BTreeMap<u64, u64>) {
-    let (key, value) = (dice.below(40), dice.next());
-    let upto = key + dice.below(20);
-    match dice.below(12) {
+/// Applies one random operation to the map and the model, and compares the results.
+fn apply_random_map_op(
+    rng: &mut Random,
+    map: &mut SortedMap<u64, u64>,
+    model: &mut BTreeMap<u64, u64>,
+) {
+    let (key, value) = (rng.below(40), rng.next());
+    let upto = key + rng.below(20);
+    match rng.below(12) {
         0..=3 => assert_eq!(map.insert(key, value), model.insert(key, value)),
         4 => assert_eq!(map.remove(&key), model.remove(&key)),
         5 => {
@@ -25,9 +29,9 @@ fn step(dice: &mut Random, map: &mut SortedMap<u64, u64>, model: &mut BTreeMap<u
             model.retain(keep);
         }
         7 => {
-            let wanted = |key: u64| key.is_multiple_of(11);
-            let extracted: Vec<_> = model.extract_if(.., |key, _| wanted(*key)).collect();
-            assert_eq!(map.extract_if(|key, _| wanted(*key)), extracted);
+            let predicate = |key: u64| key.is_multiple_of(11);
+            let extracted: Vec<_> = model.extract_if(.., |key, _| predicate(*key)).collect();
+            assert_eq!(map.extract_if(|key, _| predicate(*key)), extracted);
         }
         8 => {
             let (rest, expected) = (map.split_off(&key), model.split_off(&key));
@@ -54,12 +58,12 @@ fn step(dice: &mut Random, map: &mut SortedMap<u64, u64>, model: &mut BTreeMap<u
 }
 
 #[test]
-fn a_map_does_what_a_btree_map_does() {
+fn sorted_map_matches_btree_map() {
     for seed in 0..50 {
-        let mut dice = Random::new(seed);
+        let mut rng = Random::new(seed);
         let (mut map, mut model) = (SortedMap::new(), BTreeMap::new());
         for _ in 0..500 {
-            step(&mut dice, &mut map, &mut model);
+            apply_random_map_op(&mut rng, &mut map, &mut model);
             assert!(map.iter().eq(&model), "seed {seed}: {map:?}, not {model:?}");
             assert_eq!(map.len(), model.len());
         }
@@ -68,13 +72,13 @@ fn a_map_does_what_a_btree_map_does() {
 }
 
 #[test]
-fn a_set_does_what_a_btree_set_does() {
+fn sorted_set_matches_btree_set() {
     for seed in 0..50 {
-        let mut dice = Random::new(seed);
+        let mut rng = Random::new(seed);
         let (mut set, mut model) = (SortedSet::new(), BTreeSet::new());
         for _ in 0..200 {
-            let value = dice.below(40);
-            match dice.below(3) {
+            let value = rng.below(40);
+            match rng.below(3) {
                 0 => assert_eq!(set.remove(&value), model.remove(&value)),
                 1 => assert_eq!(set.contains(&value), model.contains(&value)),
                 _ => assert_eq!(set.insert(value), model.insert(value)),
@@ -82,30 +86,33 @@ fn a_set_does_what_a_btree_set_does() {
             assert!(set.iter().eq(&model), "seed {seed}: {set:?}, not {model:?}");
         }
     }
-    let drawn = [9, 3, 9, 1];
-    assert_eq!(SortedSet::of(drawn.to_vec()), SortedSet::from(drawn));
+    let values = [9, 3, 9, 1];
+    assert_eq!(
+        SortedSet::from_vec(values.to_vec()),
+        SortedSet::from(values)
+    );
 }
 
-/// Does one thing to both, drawn by `dice`: mostly the last comes and one of the first goes.
-fn step_queue(dice: &mut Random, queue: &mut Queue<u64>, model: &mut BTreeMap<u64, u64>) {
+/// Applies one random operation to the queue and the model: usually an append, or a removal near the front.
+fn apply_random_queue_op(rng: &mut Random, queue: &mut Queue<u64>, model: &mut BTreeMap<u64, u64>) {
     let first = model.keys().next().copied().unwrap_or(0);
-    let (some, value) = (first + dice.below(30), dice.next());
-    match dice.below(20) {
+    let (target, value) = (first + rng.below(30), rng.next());
+    match rng.below(20) {
         0..=8 => {
             let next = model
                 .keys()
                 .next_back()
-                .map_or(0, |last| last + 1 + dice.below(2));
+                .map_or(0, |last| last + 1 + rng.below(2));
             queue.insert(next, value);
             model.insert(next, value);
         }
         9 => {
-            queue.insert(some, value);
-            model.insert(some, value);
+            queue.insert(target, value);
+            model.insert(target, value);
         }
         10 => {
-            queue.retain(|number, value| number < some || value % 2 == 0);
-            model.retain(|&number, value| number < some || *value % 2 == 0);
+            queue.retain(|number, value| number < target || value % 2 == 0);
+            model.retain(|&number, value| number < target || *value % 2 == 0);
         }
         11 => {
             let extracted = model.extract_if(.., |_, value| *value % 8 == 0);
@@ -121,20 +128,20 @@ fn step_queue(dice: &mut Random, queue: &mut Queue<u64>, model: &mut BTreeMap<u6
                 .for_each(|(number, value)| *value ^= number);
         }
         13 => {
-            assert_eq!(queue.get(some), model.get(&some));
-            assert_eq!(queue.get_mut(some), model.get_mut(&some));
+            assert_eq!(queue.get(target), model.get(&target));
+            assert_eq!(queue.get_mut(target), model.get_mut(&target));
         }
-        _ => assert_eq!(queue.remove(some), model.remove(&some)),
+        _ => assert_eq!(queue.remove(target), model.remove(&target)),
     }
 }
 
 #[test]
-fn a_queue_does_what_a_btree_map_does() {
+fn queue_matches_btree_map() {
     for seed in 0..50 {
-        let mut dice = Random::new(seed);
+        let mut rng = Random::new(seed);
         let (mut queue, mut model) = (Queue::new(), BTreeMap::new());
         for _ in 0..500 {
-            step_queue(&mut dice, &mut queue, &mut model);
+            apply_random_queue_op(&mut rng, &mut queue, &mut model);
             let expected = || model.iter().map(|(&number, value)| (number, value));
             assert!(
                 queue.iter().eq(expected()),
@@ -147,10 +154,10 @@ fn a_queue_does_what_a_btree_map_does() {
 }
 
 #[test]
-fn a_short_list_is_sorted_as_the_standard_library_does_it() {
+fn short_sort_matches_the_standard_stable_sort() {
     for seed in 0..50 {
-        let mut dice = Random::new(seed);
-        let mut list: Vec<(u64, usize)> = (0..20).map(|at| (dice.below(8), at)).collect();
+        let mut rng = Random::new(seed);
+        let mut list: Vec<(u64, usize)> = (0..20).map(|at| (rng.below(8), at)).collect();
         let mut expected = list.clone();
         expected.sort_by_key(|&(key, _)| key);
         sort_short(&mut list, |&(key, _)| key);
@@ -159,7 +166,7 @@ fn a_short_list_is_sorted_as_the_standard_library_does_it() {
 }
 
 #[test]
-fn they_are_serialised_as_those_are() {
+fn serialised_form_matches_btree_map_and_set() {
     let pairs = [("b", 2u64), ("a", 1), ("c", 300)].map(|(key, value)| (key.to_owned(), value));
     let (map, model) = (SortedMap::from(pairs.clone()), BTreeMap::from(pairs));
     let bytes = postcard::to_allocvec(&model).unwrap();
@@ -175,7 +182,7 @@ fn they_are_serialised_as_those_are() {
 }
 
 #[test]
-fn a_map_whose_keys_are_out_of_order_is_refused() {
+fn deserialisation_rejects_unordered_keys() {
     for keys in [[2, 1], [1, 1]] {
         let pairs = keys.map(|key: u32| (key, 0u8)).to_vec();
         let bytes = postcard::to_allocvec(&pairs).unwrap();

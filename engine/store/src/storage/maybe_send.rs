@@ -1,4 +1,4 @@
-//! `Send` where there are threads, nothing where there are none.
+//! `Send` and `Sync` bounds that apply only on targets with threads.
 
 #[cfg(not(target_family = "wasm"))]
 mod native {

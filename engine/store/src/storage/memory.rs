@@ -1,15 +1,14 @@
-//! A complete storage in memory: for stores that need not outlive the process, and for tests that do
-//! not test the disk.
+//! An in-memory storage, for temporary stores and for tests that need no disk faults.
 //!
-//! Everything is durable the moment it is appended, and nothing ever fails for lack of a disk. For
-//! faults there is [`FaultyStorage`](super::FaultyStorage).
+//! Appended bytes are durable immediately, and there are no I/O errors. To inject faults, use
+//! [`FaultyStorage`](super::FaultyStorage).
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use super::hold::{Hold, Lock};
+use super::lock::{LockHandle, StorageLock};
 use super::{Contents, Durability, MaybeSend, Object, Reader, Storage, Writer};
 use crate::sorted::SortedMap;
 use crate::{Error, ErrorKind, Result};
@@ -25,28 +24,28 @@ use crate::{Error, ErrorKind, Result};
 /// # use trilith_store as trilith;
 /// # futures_lite::future::block_on(async {
 /// use trilith::{ErrorKind, MemoryStorage, Storage};
-/// let kept = MemoryStorage::new();
-/// let open = kept.clone();
-/// open.load().await?;
-/// assert_eq!(kept.clone().load().await.unwrap_err().kind(), ErrorKind::Locked);
-/// drop(open);
-/// kept.clone().load().await?;
+/// let storage = MemoryStorage::new();
+/// let owner = storage.clone();
+/// owner.load().await?;
+/// assert_eq!(storage.clone().load().await.unwrap_err().kind(), ErrorKind::Locked);
+/// drop(owner);
+/// storage.clone().load().await?;
 /// # Ok::<(), trilith::Error>(()) }).unwrap();
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStorage {
     store: Arc<Store>,
-    hold: Hold,
+    lock_handle: LockHandle,
 }
 
 #[derive(Debug, Default)]
 struct Store {
-    held: Mutex<Holdings>,
-    lock: Lock,
+    state: Mutex<State>,
+    lock: StorageLock,
 }
 
 #[derive(Debug, Default)]
-struct Holdings {
+struct State {
     objects: SortedMap<Object, Data>,
     meta: Option<Bytes>,
 }
@@ -61,24 +60,24 @@ impl MemoryStorage {
 
     /// Returns the total size of all objects and the metadata blob, in bytes.
     pub fn bytes(&self) -> u64 {
-        let held = self.store.held.lock();
-        let objects: usize = held.objects.values().map(|data| data.read().len()).sum();
-        (objects + held.meta.as_ref().map_or(0, Bytes::len)) as u64
+        let state = self.store.state.lock();
+        let objects: usize = state.objects.values().map(|data| data.read().len()).sum();
+        (objects + state.meta.as_ref().map_or(0, Bytes::len)) as u64
     }
 
     /// Releases the lock, as if the process holding it had exited.
     pub fn unlock(&self) {
-        self.store.lock.force();
+        self.store.lock.force_unlock();
     }
 
-    fn find(&self, object: &Object, doing: &'static str) -> Result<Data> {
-        let found = self.store.held.lock().objects.get(object).cloned();
-        found.ok_or_else(|| missing(doing, object))
+    fn find(&self, object: &Object, operation: &'static str) -> Result<Data> {
+        let found = self.store.state.lock().objects.get(object).cloned();
+        found.ok_or_else(|| missing_error(operation, object))
     }
 }
 
-fn missing(doing: &'static str, object: &Object) -> Error {
-    Error::new(ErrorKind::Missing, doing, "no such object").on(object.clone())
+fn missing_error(operation: &'static str, object: &Object) -> Error {
+    Error::new(ErrorKind::Missing, operation, "no such object").on(object.clone())
 }
 
 impl Storage for MemoryStorage {
@@ -87,21 +86,21 @@ impl Storage for MemoryStorage {
     type Place = MemoryStorage;
 
     async fn load(&self) -> Result<Contents> {
-        self.hold.take(&self.store.lock)?;
-        let held = self.store.held.lock();
-        let objects = held.objects.iter();
+        self.lock_handle.acquire(&self.store.lock)?;
+        let state = self.store.state.lock();
+        let objects = state.objects.iter();
         Ok(Contents {
-            meta: held.meta.clone(),
+            meta: state.meta.clone(),
             objects: objects
                 .map(|(object, data)| (object.clone(), data.read().len() as u64))
                 .collect(),
-            // Nothing here outlives a boot, so the boot never changes.
+            // The data cannot survive a reboot, so the boot ID is constant.
             host_epoch: Some(0),
         })
     }
 
     async fn commit(&self, meta: Bytes) -> Result<()> {
-        self.store.held.lock().meta = Some(meta);
+        self.store.state.lock().meta = Some(meta);
         Ok(())
     }
 
@@ -109,7 +108,7 @@ impl Storage for MemoryStorage {
         object.check_name()?;
         let data = Data::default();
         self.store
-            .held
+            .state
             .lock()
             .objects
             .insert(object.clone(), data.clone());
@@ -142,18 +141,18 @@ impl Storage for MemoryStorage {
 
     async fn replace(&self, from: Object, to: Object) -> Result<()> {
         to.check_name()?;
-        let mut held = self.store.held.lock();
-        match held.objects.remove(&from) {
-            Some(data) => held.objects.insert(to, data),
-            None => return Err(missing("renaming an object", &from)),
+        let mut state = self.store.state.lock();
+        match state.objects.remove(&from) {
+            Some(data) => state.objects.insert(to, data),
+            None => return Err(missing_error("renaming an object", &from)),
         };
         Ok(())
     }
 
     async fn remove(&self, objects: Vec<Object>) -> Result<()> {
-        let mut held = self.store.held.lock();
+        let mut state = self.store.state.lock();
         for object in &objects {
-            held.objects.remove(object);
+            state.objects.remove(object);
         }
         Ok(())
     }
@@ -164,27 +163,27 @@ impl Storage for MemoryStorage {
         objects: Vec<(Object, u64)>,
         meta: Bytes,
     ) -> Result<()> {
-        const DOING: &str = "creating a checkpoint";
+        const OPERATION: &str = "creating a checkpoint";
         let mut copies = SortedMap::new();
         for (object, len) in objects {
-            let data = self.find(&object, DOING)?;
+            let data = self.find(&object, OPERATION)?;
             let copy = data.read().get(..len as usize).map(<[u8]>::to_vec);
             let Some(copy) = copy else {
                 let detail = format!("object is shorter than {len} bytes");
-                return Err(Error::new(ErrorKind::Invalid, DOING, detail).on(object));
+                return Err(Error::new(ErrorKind::Invalid, OPERATION, detail).on(object));
             };
             copies.insert(object, Arc::new(RwLock::new(copy)));
         }
-        let mut there = to.store.held.lock();
-        if there.meta.is_some() || !there.objects.is_empty() {
+        let mut destination = to.store.state.lock();
+        if destination.meta.is_some() || !destination.objects.is_empty() {
             return Err(Error::new(
                 ErrorKind::Invalid,
-                DOING,
+                OPERATION,
                 "destination is not empty",
             ));
         }
-        there.objects = copies;
-        there.meta = Some(meta);
+        destination.objects = copies;
+        destination.meta = Some(meta);
         Ok(())
     }
 
@@ -238,19 +237,19 @@ impl MemoryReader {
         let data = self.data.read();
         slice(&data, offset, len)
             .map(Bytes::copy_from_slice)
-            .ok_or_else(|| past_end(&self.object, offset, len, data.len()))
+            .ok_or_else(|| past_end_error(&self.object, offset, len, data.len()))
     }
 }
 
-/// The requested bytes, if they are all there.
+/// Returns `len` bytes at `offset`, or `None` if that range is out of bounds.
 pub(super) fn slice(bytes: &[u8], offset: u64, len: u32) -> Option<&[u8]> {
     let start = usize::try_from(offset).ok()?;
     bytes.get(start..start.checked_add(len as usize)?)
 }
 
-/// The error of a read that [`slice`] has no bytes for.
-pub(super) fn past_end(object: &Object, offset: u64, len: u32, held: usize) -> Error {
-    let detail = format!("cannot read {len} bytes: object ends at {held}");
+/// Returns the error for a read past the end of an object.
+pub(super) fn past_end_error(object: &Object, offset: u64, len: u32, object_len: usize) -> Error {
+    let detail = format!("cannot read {len} bytes: object ends at {object_len}");
     Error::corrupt("reading", detail)
         .on(object.clone())
         .at(offset)
@@ -276,43 +275,43 @@ mod tests {
 
     use super::*;
 
-    async fn segment(bytes: &[u8]) -> (MemoryStorage, MemoryWriter) {
+    async fn storage_with_segment(bytes: &[u8]) -> (MemoryStorage, MemoryWriter) {
         let storage = MemoryStorage::new();
         let mut writer = storage.create(Object::Segment(1)).await.unwrap();
         writer.append(bytes).unwrap();
         (storage, writer)
     }
 
-    fn kind_of<T>(result: Result<T>) -> ErrorKind {
+    fn error_kind<T>(result: Result<T>) -> ErrorKind {
         match result {
-            Ok(_) => panic!("it succeeded"),
+            Ok(_) => panic!("expected an error"),
             Err(error) => error.kind(),
         }
     }
 
     #[test]
-    fn what_was_appended_is_settled_and_read_at_once() {
+    fn appended_bytes_are_immediately_durable_and_readable() {
         block_on(async {
-            let (storage, mut writer) = segment(b"first").await;
+            let (storage, mut writer) = storage_with_segment(b"first").await;
             assert_eq!(writer.append(b" second").unwrap(), 12);
             writer.settle(12, Durability::Synced).await.unwrap();
-            let past = writer.settle(13, Durability::Written).await;
-            assert_eq!(kind_of(past), ErrorKind::Invalid);
+            let past_end = writer.settle(13, Durability::Written).await;
+            assert_eq!(error_kind(past_end), ErrorKind::Invalid);
             let reader = storage.open(Object::Segment(1)).await.unwrap();
             assert_eq!(reader.len(), 12);
             assert_eq!(reader.read_now(6, 6).unwrap().unwrap(), "second");
             assert_eq!(reader.read_at(0, 5).await.unwrap(), "first");
             for (offset, len) in [(7, 6), (13, 0), (u64::MAX, 1)] {
                 let read = reader.read_at(offset, len).await;
-                assert_eq!(kind_of(read), ErrorKind::Corrupt);
+                assert_eq!(error_kind(read), ErrorKind::Corrupt);
             }
         });
     }
 
     #[test]
-    fn the_next_load_finds_objects_and_meta() {
+    fn load_returns_the_objects_and_the_last_meta() {
         block_on(async {
-            let (storage, _writer) = segment(b"five!").await;
+            let (storage, _writer) = storage_with_segment(b"five!").await;
             storage.create(Object::Table(9)).await.unwrap();
             storage.commit("old".into()).await.unwrap();
             storage.commit("new".into()).await.unwrap();
@@ -325,11 +324,11 @@ mod tests {
     }
 
     #[test]
-    fn resuming_cuts_what_lies_behind() {
+    fn resume_truncates_the_object() {
         block_on(async {
-            let (storage, _writer) = segment(b"torn").await;
-            let past = storage.resume(Object::Segment(1), 5).await;
-            assert_eq!(kind_of(past), ErrorKind::Invalid);
+            let (storage, _writer) = storage_with_segment(b"torn").await;
+            let past_end = storage.resume(Object::Segment(1), 5).await;
+            assert_eq!(error_kind(past_end), ErrorKind::Invalid);
             let mut writer = storage.resume(Object::Segment(1), 2).await.unwrap();
             assert_eq!(writer.append(b"ol").unwrap(), 4);
             let reader = storage.open(Object::Segment(1)).await.unwrap();
@@ -338,9 +337,9 @@ mod tests {
     }
 
     #[test]
-    fn open_readers_go_on_after_remove_create_and_replace() {
+    fn open_readers_survive_remove_create_and_replace() {
         block_on(async {
-            let (storage, _writer) = segment(b"old").await;
+            let (storage, _writer) = storage_with_segment(b"old").await;
             let old = storage.open(Object::Segment(1)).await.unwrap();
             let mut writer = storage.create(Object::Segment(2)).await.unwrap();
             writer.append(b"new").unwrap();
@@ -355,46 +354,47 @@ mod tests {
             assert_eq!(new.read_at(0, 3).await.unwrap(), "new");
             for id in [1, 2] {
                 let open = storage.open(Object::Segment(id)).await;
-                assert_eq!(kind_of(open), ErrorKind::Missing);
+                assert_eq!(error_kind(open), ErrorKind::Missing);
             }
             let replace = storage.replace(Object::Segment(2), Object::Table(1));
-            assert_eq!(kind_of(replace.await), ErrorKind::Missing);
+            assert_eq!(error_kind(replace.await), ErrorKind::Missing);
         });
     }
 
     #[test]
     fn a_checkpoint_shares_nothing_with_its_source() {
         block_on(async {
-            let (storage, mut writer) = segment(b"bytes").await;
-            let place = MemoryStorage::new();
+            let (storage, mut writer) = storage_with_segment(b"bytes").await;
+            let destination = MemoryStorage::new();
             let objects = vec![(Object::Segment(1), 3)];
-            let make = |objects| storage.checkpoint(place.clone(), objects, "meta".into());
-            make(objects.clone()).await.unwrap();
+            let checkpoint =
+                |objects| storage.checkpoint(destination.clone(), objects, "meta".into());
+            checkpoint(objects.clone()).await.unwrap();
             writer.append(b"more").unwrap();
-            assert_eq!(place.bytes(), 7);
-            assert_eq!(kind_of(make(objects).await), ErrorKind::Invalid);
+            assert_eq!(destination.bytes(), 7);
+            assert_eq!(error_kind(checkpoint(objects).await), ErrorKind::Invalid);
             let missing = vec![(Object::Table(1), 0)];
-            assert_eq!(kind_of(make(missing).await), ErrorKind::Missing);
+            assert_eq!(error_kind(checkpoint(missing).await), ErrorKind::Missing);
         });
     }
 
     #[test]
-    fn a_store_is_locked_while_a_clone_of_the_handle_that_loaded_it_lives() {
+    fn the_lock_is_held_until_all_clones_of_its_owner_are_dropped() {
         block_on(async {
-            let kept = MemoryStorage::new();
-            let first = kept.clone();
+            let storage = MemoryStorage::new();
+            let first = storage.clone();
             first.load().await.unwrap();
             let shared = first.clone();
             drop(first);
-            assert_eq!(kind_of(kept.load().await), ErrorKind::Locked);
-            assert_eq!(kind_of(shared.load().await), ErrorKind::Locked);
+            assert_eq!(error_kind(storage.load().await), ErrorKind::Locked);
+            assert_eq!(error_kind(shared.load().await), ErrorKind::Locked);
             drop(shared);
-            let second = kept.clone();
+            let second = storage.clone();
             second.load().await.unwrap();
-            kept.unlock();
-            kept.load().await.unwrap();
+            storage.unlock();
+            storage.load().await.unwrap();
             drop(second);
-            assert_eq!(kind_of(kept.clone().load().await), ErrorKind::Locked);
+            assert_eq!(error_kind(storage.clone().load().await), ErrorKind::Locked);
         });
     }
 }

@@ -7,7 +7,7 @@
 //! and [`FaultyStorage`] injects every failure that those guarantees allow.
 
 pub mod faulty;
-mod hold;
+mod lock;
 mod maybe_send;
 mod memory;
 
@@ -49,7 +49,7 @@ impl Object {
         let Self::Archive(name) = self else {
             return Ok(());
         };
-        let is_plain = |part: &str| {
+        let is_valid_component = |part: &str| {
             !part.is_empty()
                 && part.len() <= 200
                 && part != "."
@@ -57,7 +57,7 @@ impl Object {
                 && !part.contains(['\\', ':', '\0'])
         };
         if name.split('/').count() <= Self::ARCHIVE_DEPTH_MAX
-            && name.split('/').all(is_plain)
+            && name.split('/').all(is_valid_component)
             && !name.ends_with(".new")
         {
             return Ok(());
@@ -101,11 +101,11 @@ pub struct Contents {
 /// An I/O operation in progress, returned by [`Storage::oldest_operation`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Distinguishes it from all other operations of the storage.
+    /// An ID that is unique among the storage's operations.
     pub id: u64,
-    /// What it does, such as "syncing".
+    /// A description of the operation, such as "syncing".
     pub action: &'static str,
-    /// The object that it accesses, if there is exactly one.
+    /// The object being accessed, if there is exactly one.
     pub object: Option<Object>,
 }
 
@@ -179,13 +179,14 @@ pub trait Storage: Clone + MaybeSend + MaybeSync + 'static {
         false
     }
 
-    /// Returns the free space that writing a new object needs, however small the object is. The
-    /// [reserve](Self::keeps_reserve) allows for it. The default is 0.
+    /// Returns the minimum free space that writing a new object requires, however small the object is. The
+    /// [reserve](Self::keeps_reserve) accounts for it. The default is 0.
     fn allocation_bytes(&self) -> u64 {
         0
     }
 
-    /// Returns how often the store should call [`check_owner`](Self::check_owner). The default is `None`, for never.
+    /// Returns the interval at which the store should call [`check_owner`](Self::check_owner). The default, `None`,
+    /// disables the check.
     fn owner_check_interval(&self) -> Option<Duration> {
         None
     }

@@ -1,4 +1,4 @@
-//! Collections of all types against a model, through splits, flushes, compactions, crashes, replays and sweeps.
+//! Model test of all collection types across splits, flushes, compactions, crashes, replay and garbage collection.
 
 mod model;
 
@@ -13,10 +13,10 @@ use trilith::storage::faulty::CrashMode;
 use trilith::{FaultyStorage, Options, Runtime, Sync};
 
 use super::support::node::{Node, command};
-use model::{DATABASES, Key, Model, Step};
+use model::{DATABASES, Key, Model, Operation};
 
-/// The third byte of an internal key is at least this in nodes, and in the notes of collections to be swept.
-const GARBAGE: u8 = 33;
+/// The minimum third byte of the internal key of a chunk, or of a marker for a collection that awaits garbage collection.
+const GARBAGE_TAG: u8 = 33;
 
 async fn open(storage: &FaultyStorage, runtime: &TestRuntime) -> Node {
     let options = Options {
@@ -32,17 +32,17 @@ async fn open(storage: &FaultyStorage, runtime: &TestRuntime) -> Node {
         .unwrap()
 }
 
-/// The words of a reply; sorted where it has no order.
-fn words(reply: &Reply) -> String {
+/// Flattens a reply into space-separated text. Unordered replies are sorted.
+fn flatten_reply(reply: &Reply) -> String {
     let mut parts: Vec<String> = match reply {
         Reply::Simple(text) => return text.to_string(),
         Reply::Int(number) => return number.to_string(),
         Reply::Bulk(bytes) | Reply::Double(bytes) => return String::from_utf8_lossy(bytes).into(),
         Reply::Null | Reply::NullArray => Vec::new(),
-        Reply::Array(items) | Reply::Set(items) => items.iter().map(words).collect(),
+        Reply::Array(items) | Reply::Set(items) => items.iter().map(flatten_reply).collect(),
         Reply::Map(pairs) | Reply::Pairs(pairs) => pairs
             .iter()
-            .map(|(first, second)| format!("{} {}", words(first), words(second)))
+            .map(|(first, second)| format!("{} {}", flatten_reply(first), flatten_reply(second)))
             .collect(),
         other => return format!("{other:?}"),
     };
@@ -52,27 +52,28 @@ fn words(reply: &Reply) -> String {
     parts.join(" ")
 }
 
-/// Runs steps as one pipeline, and describes the first wrong reply.
-async fn run(node: &Node, steps: &[Step]) -> Result<(), String> {
-    let commands = steps.iter().map(|step| {
-        let line = step.line.replace('@', &step.key.name());
-        command(&Vec::from_iter(line.split(' ').map(str::as_bytes))).in_database(step.key.database)
+/// Runs `operations` as one pipeline. Returns a description of the first unexpected reply as the error.
+async fn run(node: &Node, operations: &[Operation]) -> Result<(), String> {
+    let commands = operations.iter().map(|operation| {
+        let line = operation.line.replace('@', &operation.key.name());
+        command(&Vec::from_iter(line.split(' ').map(str::as_bytes)))
+            .in_database(operation.key.database)
     });
     let replies = node.run(commands.collect()).await;
-    match steps
+    match operations
         .iter()
-        .zip(replies.iter().map(words))
-        .find(|(step, found)| step.reply != *found)
+        .zip(replies.iter().map(flatten_reply))
+        .find(|(operation, found)| operation.reply != *found)
     {
-        Some((Step { key, line, reply }, found)) => {
+        Some((Operation { key, line, reply }, found)) => {
             Err(format!("{key:?} {line}: {found} instead of {reply}"))
         }
         None => Ok(()),
     }
 }
 
-async fn compare(node: &Node, model: &Model) -> Result<(), String> {
-    let sizes = DATABASES.map(|database| Step {
+async fn compare_with_model(node: &Node, model: &Model) -> Result<(), String> {
+    let sizes = DATABASES.map(|database| Operation {
         key: Key::all().find(|key| key.database == database).unwrap(),
         line: "DBSIZE".into(),
         reply: model
@@ -89,18 +90,24 @@ async fn compare(node: &Node, model: &Model) -> Result<(), String> {
     .await
 }
 
-/// Runs random commands, and returns the model as it was before the last, which may be under way still.
-async fn work(node: &Node, runtime: &TestRuntime, model: &mut Model, random: &mut Random) -> Model {
+/// Runs random commands, and may abandon the last in flight. If so, returns the model from before that command; otherwise
+/// the current model.
+async fn run_workload(
+    node: &Node,
+    runtime: &TestRuntime,
+    model: &mut Model,
+    random: &mut Random,
+) -> Model {
     for _ in 0..random.below(200) {
-        let mut steps = Vec::new();
-        let longest = if random.below(16) == 0 { 40 } else { 5 };
-        for _ in 0..=random.below(longest) {
-            let step = model.step(random);
-            let read = (random.below(8) == 0).then(|| model.read(step.key));
-            steps.extend([step].into_iter().chain(read));
+        let mut operations = Vec::new();
+        let max_len = if random.below(16) == 0 { 40 } else { 5 };
+        for _ in 0..=random.below(max_len) {
+            let operation = model.next_operation(random);
+            let read = (random.below(8) == 0).then(|| model.read(operation.key));
+            operations.extend([operation].into_iter().chain(read));
         }
-        (node.store().ranges()).set_max_step_entries(1 + random.index(16));
-        run(node, &steps).await.unwrap();
+        (node.store().ranges()).set_max_apply_batch_entries(1 + random.index(16));
+        run(node, &operations).await.unwrap();
         match random.below(100) {
             0 => node.store().db().flush().await.unwrap(),
             1 => node.store().db().compact().await.unwrap(),
@@ -108,7 +115,7 @@ async fn work(node: &Node, runtime: &TestRuntime, model: &mut Model, random: &mu
             _ => {}
         }
     }
-    let (before, last) = (model.clone(), [model.step(random)]);
+    let (before, last) = (model.clone(), [model.next_operation(random)]);
     let finished = async {
         run(node, &last).await.unwrap();
         model.clone()
@@ -122,13 +129,14 @@ async fn work(node: &Node, runtime: &TestRuntime, model: &mut Model, random: &mu
     future::or(finished, interrupted).await
 }
 
-/// The number of nodes, and the most levels of a sorted set's tree. All sorted sets must be large for the latter.
-async fn survey(node: &Node) -> (usize, u8) {
+/// Returns the number of chunks and the maximum height of a sorted set's tree. The height is valid only if all sorted sets
+/// are large.
+async fn inspect_chunks(node: &Node) -> (usize, u8) {
     let mut records = node.store().db().scan(trilith::Range::all()).unwrap();
-    let (mut nodes, mut levels) = (0, 0);
+    let (mut chunks, mut levels) = (0, 0);
     while let Some((key, value)) = records.next().await.unwrap() {
         match key {
-            [0, _, GARBAGE..=u8::MAX, ..] => nodes += 1,
+            [0, _, GARBAGE_TAG..=u8::MAX, ..] => chunks += 1,
             // The header ends with the tree's height.
             [0, _, 0, name @ ..] if name.ends_with(b"zset") => {
                 levels = levels.max(value[value.len() - 1].saturating_add(1))
@@ -136,14 +144,14 @@ async fn survey(node: &Node) -> (usize, u8) {
             _ => {}
         }
     }
-    (nodes, levels)
+    (chunks, levels)
 }
 
 /// Starts a node, runs `body` on it, and crashes it.
-fn life<T>(
+fn run_then_crash<T>(
     runtime: &TestRuntime,
     storage: &mut FaultyStorage,
-    end: CrashMode,
+    crash_mode: CrashMode,
     body: impl AsyncFnOnce(&Node) -> T,
 ) -> T {
     let process = runtime.process();
@@ -151,43 +159,44 @@ fn life<T>(
     let result = runtime.block_on(body(&node));
     process.kill();
     drop(node);
-    *storage = storage.restart(end);
+    *storage = storage.restart(crash_mode);
     result
 }
 
-/// Returns the most levels that [`survey`] saw.
-fn walk(seed: u64, limits: &[(usize, usize)]) -> u8 {
+/// Runs the model test for one seed. Returns the maximum tree height that [`inspect_chunks`] reported.
+fn run_model_test(seed: u64, limits: &[(usize, usize)]) -> u8 {
     let (runtime, mut storage) = (TestRuntime::new(seed), FaultyStorage::new());
     let (mut model, mut random, mut levels) = (Model::default(), Random::new(seed), 0);
-    for (crash, &(packed_bytes, node_bytes)) in
+    for (crash, &(packed_bytes, chunk_bytes)) in
         CrashMode::all(seed..seed + 3).zip(limits.iter().cycle())
     {
-        storage.set_cold_reads(random.coin());
-        let before = life(&runtime, &mut storage, crash, async |node| {
+        storage.set_cold_reads(random.coin_flip());
+        let before = run_then_crash(&runtime, &mut storage, crash, async |node| {
             node.store().set_limits(Limits {
                 packed_bytes,
-                node_bytes,
+                node_bytes: chunk_bytes,
             });
-            work(node, &runtime, &mut model, &mut random).await
+            run_workload(node, &runtime, &mut model, &mut random).await
         });
-        // The comparison loads every node. It has a process of its own, so that the next writes meet cold ones.
-        storage.set_cold_reads(random.coin());
-        life(
+        // The comparison loads every chunk. It runs in a separate process, so that the next writes encounter uncached
+        // chunks.
+        storage.set_cold_reads(random.coin_flip());
+        run_then_crash(
             &runtime,
             &mut storage,
             CrashMode::ProcessKilled,
             async |node| {
-                if compare(node, &model).await.is_err() {
+                if compare_with_model(node, &model).await.is_err() {
                     model = before;
-                    compare(node, &model).await.unwrap();
+                    compare_with_model(node, &model).await.unwrap();
                 }
-                levels = levels.max(survey(node).await.1);
+                levels = levels.max(inspect_chunks(node).await.1);
             },
         );
     }
-    life(&runtime, &mut storage, CrashMode::PowerLoss, async |node| {
-        assert!(survey(node).await.0 > 0);
-        let expire = |&key| Step {
+    run_then_crash(&runtime, &mut storage, CrashMode::PowerLoss, async |node| {
+        assert!(inspect_chunks(node).await.0 > 0);
+        let expire = |&key| Operation {
             key,
             line: "PEXPIRE @ 50".into(),
             reply: "1".into(),
@@ -199,23 +208,23 @@ fn walk(seed: u64, limits: &[(usize, usize)]) -> u8 {
             .sleep(Duration::from_millis(random.below(300)))
             .await;
     });
-    life(&runtime, &mut storage, CrashMode::PowerLoss, async |node| {
+    run_then_crash(&runtime, &mut storage, CrashMode::PowerLoss, async |node| {
         runtime.sleep(Duration::from_secs(20)).await;
-        compare(node, &Model::default()).await.unwrap();
-        assert_eq!(survey(node).await.0, 0, "nodes are left");
+        compare_with_model(node, &Model::default()).await.unwrap();
+        assert_eq!(inspect_chunks(node).await.0, 0, "chunks were leaked");
     });
     levels
 }
 
 #[test]
 fn deep_trees_agree_with_the_model() {
-    let levels = (1..=3).map(|seed| walk(seed, &[(0, 64)])).max();
+    let levels = (1..=3).map(|seed| run_model_test(seed, &[(0, 64)])).max();
     assert!(levels >= Some(5), "{levels:?}");
 }
 
 #[test]
 fn collections_agree_with_the_model_while_the_limits_change() {
     for seed in 4..=6 {
-        walk(seed, &[(4095, 1024), (300, 128), (4095, 1024), (0, 64)]);
+        run_model_test(seed, &[(4095, 1024), (300, 128), (4095, 1024), (0, 64)]);
     }
 }

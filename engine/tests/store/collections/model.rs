@@ -1,4 +1,4 @@
-//! Collections as vectors, and random commands with the replies that they must get.
+//! A model of collections as vectors, and a generator of random commands with their expected replies.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,13 @@ use trilith::random::Random;
 
 pub const DATABASES: [u8; 3] = [0, 1, 15];
 
-/// Two names in one slot, and one in another range.
+/// Key prefixes: two in the same slot, and one in another range.
 const PREFIXES: [&str; 3] = ["{a}", "{a}other-", "{b}"];
 
-/// A name, with a score, a hash's value or a stream's ID.
+/// A number (a score, a hash field's value or a stream ID) and an element name.
 type Element = (u64, String);
 
-/// A key always has the same type.
+/// A model key. Each key always has the same type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
     pub database: u8,
@@ -35,27 +35,27 @@ impl Key {
         })
     }
 
-    /// Mostly one of a few keys, so that those grow.
-    fn any(random: &mut Random) -> Self {
-        let among = if random.below(4) == 0 {
+    /// Picks a random key, usually from a small subset so that those collections grow.
+    fn sample(random: &mut Random) -> Self {
+        let candidates = if random.below(4) == 0 {
             Self::all().count()
         } else {
             Type::ALL.len() - 1
         };
-        Self::all().nth(random.index(among)).unwrap()
+        Self::all().nth(random.index(candidates)).unwrap()
     }
 
-    pub fn of(self) -> Type {
+    pub fn key_type(self) -> Type {
         Type::ALL[self.type_index]
     }
 
     pub fn name(self) -> String {
-        format!("{}{}", self.prefix, self.of().name())
+        format!("{}{}", self.prefix, self.key_type().name())
     }
 }
 
-/// A command, in which `@` stands for the key, and the words of its reply.
-pub struct Step {
+/// A command line, in which `@` stands for the key, and its expected reply as flattened text.
+pub struct Operation {
     pub key: Key,
     pub line: String,
     pub reply: String,
@@ -68,52 +68,56 @@ pub struct Model {
 }
 
 impl Model {
-    /// The command that reads all of `key`.
-    pub fn read(&self, key: Key) -> Step {
+    /// Returns the operation that reads all elements of `key`.
+    pub fn read(&self, key: Key) -> Operation {
         let mut elements = self.keys.get(&key).cloned().unwrap_or_default();
-        if matches!(key.of(), Type::Hash | Type::Set) {
+        if matches!(key.key_type(), Type::Hash | Type::Set) {
             elements.sort_by(|one, other| one.1.cmp(&other.1));
         }
-        let (line, form) = match key.of() {
+        let (line, template) = match key.key_type() {
             Type::Hash => ("HGETALL @", "$ #"),
             Type::Set => ("SMEMBERS @", "$"),
             Type::List => ("LRANGE @ 0 -1", "$"),
             Type::SortedSet => ("ZRANGE @ 0 -1 WITHSCORES", "$ #"),
             _ => ("XRANGE @ - +", "#-0 f $"),
         };
-        Step {
+        Operation {
             key,
             line: line.into(),
-            reply: words(&elements, form),
+            reply: format_elements(&elements, template),
         }
     }
 
-    /// Draws a command and applies it.
-    pub fn step(&mut self, random: &mut Random) -> Step {
-        let mut key = Key::any(random);
+    /// Generates a random operation and applies it to the model.
+    pub fn next_operation(&mut self, random: &mut Random) -> Operation {
+        let mut key = Key::sample(random);
         let (line, reply) = if random.below(20) == 0 {
             key = Key::all().nth(random.index(Key::all().count())).unwrap();
-            self.whole_key(key, random)
+            self.random_key_command(key, random)
         } else {
             let existed = self.keys.contains_key(&key);
             let elements = self.keys.entry(key).or_default();
             self.last_id += 1;
-            let step = match key.of() {
-                Type::Hash => map(elements, random, ["HSET", "HDEL", "HEXISTS"], "$ #"),
-                Type::Set => map(elements, random, ["SADD", "SREM", "SISMEMBER"], "$"),
-                Type::List => list(elements, random),
-                Type::SortedSet => sorted_set(elements, random),
-                _ => stream(elements, random, self.last_id),
+            let line_and_reply = match key.key_type() {
+                Type::Hash => {
+                    random_map_command(elements, random, ["HSET", "HDEL", "HEXISTS"], "$ #")
+                }
+                Type::Set => {
+                    random_map_command(elements, random, ["SADD", "SREM", "SISMEMBER"], "$")
+                }
+                Type::List => random_list_command(elements, random),
+                Type::SortedSet => random_sorted_set_command(elements, random),
+                _ => random_stream_command(elements, random, self.last_id),
             };
-            if elements.is_empty() && !(existed && key.of() == Type::Stream) {
+            if elements.is_empty() && !(existed && key.key_type() == Type::Stream) {
                 self.keys.remove(&key);
             }
-            step
+            line_and_reply
         };
-        Step { key, line, reply }
+        Operation { key, line, reply }
     }
 
-    fn whole_key(&mut self, key: Key, random: &mut Random) -> (String, String) {
+    fn random_key_command(&mut self, key: Key, random: &mut Random) -> (String, String) {
         let (database, prefix) = (DATABASES[random.index(3)], PREFIXES[random.index(3)]);
         let Some(elements) = self.keys.remove(&key) else {
             return ("EXISTS @".into(), "0".into());
@@ -127,7 +131,7 @@ impl Model {
             Key { prefix, ..key },
             Key { database, ..key },
         );
-        let (line, reply, holders) = match random.below(12) {
+        let (line, reply, resulting_keys) = match random.below(12) {
             0..4 if copy != key => (
                 format!("COPY @ {} DB {database} REPLACE", copy.name()),
                 "1",
@@ -145,22 +149,27 @@ impl Model {
             11 => ("DEL @".into(), "1", vec![]),
             _ => ("EXPIRE @ 1000000".into(), "1", vec![key]),
         };
-        self.keys
-            .extend(holders.into_iter().map(|holder| (holder, elements.clone())));
+        self.keys.extend(
+            resulting_keys
+                .into_iter()
+                .map(|target| (target, elements.clone())),
+        );
         (line, reply.into())
     }
 }
 
-/// Each element in `form`, in which `#` stands for its number and `$` for its name.
-fn words<'a>(elements: impl IntoIterator<Item = &'a Element>, form: &str) -> String {
-    let each = elements
-        .into_iter()
-        .map(|(number, name)| form.replace('#', &number.to_string()).replace('$', name));
-    each.collect::<Vec<_>>().join(" ")
+/// Formats each element with `template`, in which `#` stands for its number and `$` for its name.
+fn format_elements<'a>(elements: impl IntoIterator<Item = &'a Element>, template: &str) -> String {
+    let formatted = elements.into_iter().map(|(number, name)| {
+        template
+            .replace('#', &number.to_string())
+            .replace('$', name)
+    });
+    formatted.collect::<Vec<_>>().join(" ")
 }
 
-/// A few elements. Some are long enough for an overflow node, and for a separated value.
-fn draw(random: &mut Random) -> Vec<Element> {
+/// Generates 1 to 16 elements. Some are long enough to need an overflow chunk and a value file.
+fn random_elements(random: &mut Random) -> Vec<Element> {
     let count = 1 + random.below(16);
     let element = |_| {
         let name = random.below(1500);
@@ -178,45 +187,49 @@ fn position(elements: &[Element], name: &str) -> Option<usize> {
     elements.iter().position(|element| element.1 == name)
 }
 
-fn map(
+fn random_map_command(
     elements: &mut Vec<Element>,
     random: &mut Random,
-    [add, remove, has]: [&str; 3],
-    form: &str,
+    [add, remove, lookup]: [&str; 3],
+    template: &str,
 ) -> (String, String) {
-    let (drawn, len) = (draw(random), elements.len());
+    let (sampled, len) = (random_elements(random), elements.len());
     let choice = random.below(5);
     if choice == 0 {
-        let found = position(elements, &drawn[0].1);
-        let reply = if has == "ZRANK" {
+        let found = position(elements, &sampled[0].1);
+        let reply = if lookup == "ZRANK" {
             found
         } else {
             Some(found.is_some().into())
         };
         return (
-            format!("{has} @ {}", drawn[0].1),
+            format!("{lookup} @ {}", sampled[0].1),
             reply.map(|number| number.to_string()).unwrap_or_default(),
         );
     }
-    let adds = choice > 1;
-    for element in &drawn {
+    let is_add = choice > 1;
+    for element in &sampled {
         elements.retain(|other| other.1 != element.1);
-        elements.extend(adds.then(|| element.clone()));
+        elements.extend(is_add.then(|| element.clone()));
     }
     elements.sort();
-    let (name, form) = if adds { (add, form) } else { (remove, "$") };
+    let (name, template) = if is_add {
+        (add, template)
+    } else {
+        (remove, "$")
+    };
     (
-        format!("{name} @ {}", words(&drawn, form)),
+        format!("{name} @ {}", format_elements(&sampled, template)),
         elements.len().abs_diff(len).to_string(),
     )
 }
 
-fn sorted_set(elements: &mut Vec<Element>, random: &mut Random) -> (String, String) {
+fn random_sorted_set_command(elements: &mut Vec<Element>, random: &mut Random) -> (String, String) {
     let (len, score) = (elements.len(), random.below(100));
     match random.below(10) {
         0 => (
             "ZPOPMAX @ 3".into(),
-            words(
+            format_elements(
                 elements.split_off(len.saturating_sub(3)).iter().rev(),
                 "$ #",
             ),
@@ -232,31 +245,35 @@ fn sorted_set(elements: &mut Vec<Element>, random: &mut Random) -> (String, Stri
             let above = elements.iter().filter(|element| element.0 > score);
             (
                 format!("ZRANGEBYSCORE @ ({score} +inf LIMIT 2 9"),
-                words(above.skip(2).take(9), "$"),
+                format_elements(above.skip(2).take(9), "$"),
             )
         }
-        _ => map(elements, random, ["ZADD", "ZREM", "ZRANK"], "# $"),
+        _ => random_map_command(elements, random, ["ZADD", "ZREM", "ZRANK"], "# $"),
     }
 }
 
-fn list(elements: &mut Vec<Element>, random: &mut Random) -> (String, String) {
-    let (drawn, len, at) = (draw(random), elements.len(), random.index(elements.len()));
-    let (new, old) = (&drawn[0].1, words(elements.get(at), "$"));
+fn random_list_command(elements: &mut Vec<Element>, random: &mut Random) -> (String, String) {
+    let (sampled, len, at) = (
+        random_elements(random),
+        elements.len(),
+        random.index(elements.len()),
+    );
+    let (new, old) = (&sampled[0].1, format_elements(elements.get(at), "$"));
     match if len == 0 { 11 } else { random.below(12) } {
         0 => (
             "LPOP @ 5".into(),
-            words(elements.drain(..len.min(5)).as_slice(), "$"),
+            format_elements(elements.drain(..len.min(5)).as_slice(), "$"),
         ),
         1 => {
             elements.rotate_right(1);
             ("RPOPLPUSH @ @".into(), elements[0].1.clone())
         }
         2 => {
-            elements[at] = drawn[0].clone();
+            elements[at] = sampled[0].clone();
             (format!("LSET @ {at} {new}"), "OK".into())
         }
         3 => {
-            elements.insert(position(elements, &old).unwrap(), drawn[0].clone());
+            elements.insert(position(elements, &old).unwrap(), sampled[0].clone());
             (
                 format!("LINSERT @ BEFORE {old} {new}"),
                 elements.len().to_string(),
@@ -275,23 +292,27 @@ fn list(elements: &mut Vec<Element>, random: &mut Random) -> (String, String) {
         }
         6 => (format!("LINDEX @ {at}"), old),
         7 | 8 => {
-            elements.splice(..0, drawn.iter().rev().cloned());
+            elements.splice(..0, sampled.iter().rev().cloned());
             (
-                format!("LPUSH @ {}", words(&drawn, "$")),
+                format!("LPUSH @ {}", format_elements(&sampled, "$")),
                 elements.len().to_string(),
             )
         }
         _ => {
-            elements.extend_from_slice(&drawn);
+            elements.extend_from_slice(&sampled);
             (
-                format!("RPUSH @ {}", words(&drawn, "$")),
+                format!("RPUSH @ {}", format_elements(&sampled, "$")),
                 elements.len().to_string(),
             )
         }
     }
 }
 
-fn stream(elements: &mut Vec<Element>, random: &mut Random, new_id: u64) -> (String, String) {
+fn random_stream_command(
+    elements: &mut Vec<Element>,
+    random: &mut Random,
+    new_id: u64,
+) -> (String, String) {
     let (len, at) = (elements.len(), random.index(elements.len()));
     match if len == 0 { 11 } else { random.below(12) } {
         0 => (format!("XDEL @ {}", elements.remove(at).0), "1".into()),
@@ -300,13 +321,13 @@ fn stream(elements: &mut Vec<Element>, random: &mut Random, new_id: u64) -> (Str
             elements.drain(..len.min(2)).len().to_string(),
         ),
         2 => {
-            let reply = words(elements[..=at].iter().rev().take(4), "#-0 f $");
+            let reply = format_elements(elements[..=at].iter().rev().take(4), "#-0 f $");
             (format!("XREVRANGE @ {} - COUNT 4", elements[at].0), reply)
         }
         _ => {
-            elements.push((new_id, draw(random).remove(0).1));
+            elements.push((new_id, random_elements(random).remove(0).1));
             (
-                words(elements.last(), "XADD @ #-0 f $"),
+                format_elements(elements.last(), "XADD @ #-0 f $"),
                 format!("{new_id}-0"),
             )
         }

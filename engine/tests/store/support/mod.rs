@@ -1,4 +1,4 @@
-//! What the tests of whole stores share.
+//! Shared helpers for the store's integration tests.
 
 pub mod model;
 pub mod node;
@@ -14,39 +14,39 @@ use trilith::{FaultyStorage, Runtime};
 
 use model::World;
 
-/// A store in memory that can fail, in virtual time.
-pub struct Simulated {
+/// A [`World`] with in-memory, fault-injecting storage and virtual time.
+pub struct SimulatedWorld {
     storage: FaultyStorage,
     runtime: TestRuntime,
-    /// What becomes of bytes when the process ends.
-    pub mode: CrashMode,
+    /// Determines which data survives when the process ends.
+    pub crash_mode: CrashMode,
     pub plan: Plan,
-    pub cold: bool,
+    pub cold_reads: bool,
 }
 
-impl Simulated {
+impl SimulatedWorld {
     pub fn new(seed: u64) -> Self {
         Self {
             storage: FaultyStorage::new(),
             runtime: TestRuntime::new(seed),
-            mode: CrashMode::ProcessKilled,
+            crash_mode: CrashMode::ProcessKilled,
             plan: Plan::new(),
-            cold: false,
+            cold_reads: false,
         }
     }
 
-    pub fn host(&self) -> TestRuntime {
+    pub fn test_runtime(&self) -> TestRuntime {
         self.runtime.clone()
     }
 }
 
-impl World for Simulated {
+impl World for SimulatedWorld {
     type Storage = FaultyStorage;
     type Runtime = TestRuntime;
 
     fn storage(&self) -> FaultyStorage {
         self.storage.set_plan(self.plan.clone());
-        self.storage.set_cold_reads(self.cold);
+        self.storage.set_cold_reads(self.cold_reads);
         self.storage.clone()
     }
 
@@ -55,16 +55,16 @@ impl World for Simulated {
     }
 
     fn next_process(&mut self) {
-        self.storage = self.storage.restart(self.mode);
+        self.storage = self.storage.restart(self.crash_mode);
         self.runtime.kill_all();
     }
 
-    fn place(&mut self) -> (FaultyStorage, FaultyStorage) {
-        let place = FaultyStorage::new();
-        (place.clone(), place)
+    fn checkpoint_target(&mut self) -> (FaultyStorage, FaultyStorage) {
+        let destination = FaultyStorage::new();
+        (destination.clone(), destination)
     }
 
-    async fn pass(&self, time: Duration) {
+    async fn advance_time(&self, time: Duration) {
         self.runtime.sleep(time).await;
     }
 }

@@ -1,4 +1,4 @@
-//! A node that is alone: what runs commands on a store.
+//! A single node, for running Redis commands on a store.
 
 use bytes::Bytes;
 use std::sync::Arc;
@@ -41,12 +41,9 @@ impl std::ops::Deref for Node {
     }
 }
 
-pub fn command(words: &[&[u8]]) -> Command {
-    let mut words: Vec<Bytes> = words
-        .iter()
-        .map(|word| Bytes::copy_from_slice(word))
-        .collect();
-    match parse(&mut words) {
+pub fn command(args: &[&[u8]]) -> Command {
+    let mut args: Vec<Bytes> = args.iter().map(|arg| Bytes::copy_from_slice(arg)).collect();
+    match parse(&mut args) {
         Ok(Parsed::Store(command)) => command,
         other => panic!("{other:?}"),
     }

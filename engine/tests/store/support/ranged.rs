@@ -1,40 +1,40 @@
-//! A store of ranges, as a node has it, with plain keys and values in place of Redis's commands.
+//! A multi-range store like a node's, with plain keys and values instead of Redis commands.
 //!
-//! It is opened, appended to and replayed as a lone node's is. Three ranges instead of 256 keep it small enough for
-//! the suites that open a store once for each bit or each operation.
+//! Opening, appending and replay work as on a single node. It has three ranges instead of 256, which keeps it small enough
+//! for the suites that open a store once per bit or per operation.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures_lite::future;
+use trilith::abort::Abort;
 use trilith::db::{Content, Entry, Meta};
-use trilith::halt::Halt;
 use trilith::ranges::{
-    Action, Applicable, Changes, Counts, LocalEntry, Machine, OpeningRanges, RangeDb, Ranges,
-    Records, Replacement, Submission,
+    ApplyInput, Changes, Counts, LocalEntry, Machine, OpeningRanges, RangeDb, Ranges, Records,
+    Replacement, Submission, WriteOp,
 };
 use trilith::sim::TestRuntime;
 use trilith::{Db, Error, ErrorKind, FaultyStorage, Options, Result, Runtime};
 
-/// Where each range begins, and a key after all others. The keys of the suites lie on both sides of a border.
-pub const BORDERS: [&[u8]; 4] = [b"", b"k/10", b"key/08", &[0xff; 64]];
+/// The start key of each range, followed by an upper bound. The test suites use keys on both sides of a boundary.
+pub const BOUNDARIES: [&[u8]; 4] = [b"", b"k/10", b"key/08", &[0xff; 64]];
 
-/// Interprets an entry as one [`Action`].
-pub struct Plain;
+/// Interprets an entry as one [`WriteOp`].
+pub struct PlainMachine;
 
-impl Machine for Plain {
+impl Machine for PlainMachine {
     type Reply = ();
     type Requests = ();
     type Summary = ();
 
     fn apply(
         &self,
-        next: Applicable<'_>,
+        next: ApplyInput<'_>,
         _: Option<&()>,
         _: &impl Records,
         changes: &mut Changes,
-    ) -> Result<((), ()), Halt> {
+    ) -> Result<((), ()), Abort> {
         let mut rest = next.entry.payload().clone();
         let (tag, deadline_ms, key_len) = (rest.get_u8(), rest.get_u64(), rest.get_u8());
         let key = rest.split_to(key_len.into());
@@ -43,15 +43,15 @@ impl Machine for Plain {
             ..Meta::default()
         };
         let action = match tag {
-            0 => Action::Put(rest, meta),
-            1 => Action::Delete,
-            _ => Action::DeleteUpto(rest),
+            0 => WriteOp::Put(rest, meta),
+            1 => WriteOp::Delete,
+            _ => WriteOp::DeleteRange(rest),
         };
         changes.push(&key, action);
         Ok(((), ()))
     }
 
-    fn answer((): &mut (), _: Option<()>, _: Option<&impl Records>) -> bool {
+    fn deliver_reply((): &mut (), _: Option<()>, _: Option<&impl Records>) -> bool {
         false
     }
 
@@ -59,32 +59,32 @@ impl Machine for Plain {
         true
     }
 
-    fn applied(&self, (): (), _: Counts) {}
+    fn on_applied(&self, (): (), _: Counts) {}
 
-    fn is_watched(&self) -> bool {
+    fn has_listeners(&self) -> bool {
         false
     }
 
-    fn watched(&self, _: &[u8]) {}
+    fn notify_listeners(&self, _: &[u8]) {}
 
-    fn replaced(&self, _: u32) {}
+    fn on_replaced(&self, _: u32) {}
 
-    fn commits_alone(&self, _: u32, _: u64, _: u128, _: &[u8]) -> bool {
+    fn is_sole_voter(&self, _: u32, _: u64, _: u128, _: &[u8]) -> bool {
         true
     }
 
     fn range_of(key: &[u8]) -> u32 {
-        BORDERS[1..3].partition_point(|border| *border <= key) as u32
+        BOUNDARIES[1..3].partition_point(|boundary| *boundary <= key) as u32
     }
 
-    fn recount(&self, _: Counts) {}
+    fn adjust_counts(&self, _: Counts) {}
 }
 
-fn encode(key: &[u8], action: &Action) -> Bytes {
+fn encode(key: &[u8], action: &WriteOp) -> Bytes {
     let (tag, deadline_ms, rest) = match action {
-        Action::Put(value, meta) => (0, meta.deadline_ms, &value[..]),
-        Action::Delete => (1, 0, &[][..]),
-        Action::DeleteUpto(end) => (2, 0, &end[..]),
+        WriteOp::Put(value, meta) => (0, meta.deadline_ms, &value[..]),
+        WriteOp::Delete => (1, 0, &[][..]),
+        WriteOp::DeleteRange(end) => (2, 0, &end[..]),
     };
     let mut payload = vec![tag];
     payload.put_u64(deadline_ms);
@@ -92,33 +92,33 @@ fn encode(key: &[u8], action: &Action) -> Bytes {
     [&payload, key, rest].concat().into()
 }
 
-/// The entries of an action: a range delete has one for each range that it overlaps.
-fn split(key: &[u8], action: &Action) -> Vec<(u32, Bytes)> {
-    let Action::DeleteUpto(end) = action else {
-        return vec![(Plain::range_of(key), encode(key, action))];
+/// Splits an action into entry payloads, with their ranges. A range delete gets one for each range that it overlaps.
+fn split(key: &[u8], action: &WriteOp) -> Vec<(u32, Bytes)> {
+    let WriteOp::DeleteRange(end) = action else {
+        return vec![(PlainMachine::range_of(key), encode(key, action))];
     };
-    let parts = BORDERS.windows(2).zip(0..).filter_map(|(span, range)| {
+    let parts = BOUNDARIES.windows(2).zip(0..).filter_map(|(span, range)| {
         let (start, end) = (key.max(span[0]), span[1].min(end));
-        let action = Action::DeleteUpto(Bytes::copy_from_slice(end));
+        let action = WriteOp::DeleteRange(Bytes::copy_from_slice(end));
         (start < end).then(|| (range, encode(start, &action)))
     });
     parts.collect()
 }
 
-pub fn put(value: &[u8], deadline_ms: u64) -> Action {
+pub fn put(value: &[u8], deadline_ms: u64) -> WriteOp {
     let meta = Meta {
         deadline_ms,
         ..Meta::default()
     };
-    Action::Put(Bytes::copy_from_slice(value), meta)
+    WriteOp::Put(Bytes::copy_from_slice(value), meta)
 }
 
 #[derive(Clone)]
 pub struct RangedStore {
-    pub db: Db<FaultyStorage, TestRuntime, Ranges<Plain>>,
-    ranges: RangeDb<FaultyStorage, TestRuntime, Plain>,
+    pub db: Db<FaultyStorage, TestRuntime, Ranges<PlainMachine>>,
+    ranges: RangeDb<FaultyStorage, TestRuntime, PlainMachine>,
     /// The last index in each range's log.
-    last: Rc<RefCell<Vec<u64>>>,
+    last_indexes: Rc<RefCell<Vec<u64>>>,
 }
 
 impl RangedStore {
@@ -127,24 +127,28 @@ impl RangedStore {
         runtime: TestRuntime,
         options: Options,
     ) -> Result<Self> {
-        let opening = OpeningRanges::begin(storage, runtime, Plain, options).await?;
+        let opening = OpeningRanges::begin(storage, runtime, PlainMachine, options).await?;
         let ranges = opening.ranges();
         let db = opening.finish().await?;
         if ranges.stored().is_empty() {
             ranges
-                .found_ranges((0..3).map(empty_range).collect())
+                .create_ranges((0..3).map(empty_range).collect())
                 .await?;
         }
-        let last = ranges.stored().into_iter().map(|range| {
+        let last_indexes = ranges.stored().into_iter().map(|range| {
             assert!(range.entries.is_empty(), "not applied: {range:?}");
             range.applied.index
         });
-        let last = Rc::new(RefCell::new(last.collect()));
-        Ok(Self { db, ranges, last })
+        let last_indexes = Rc::new(RefCell::new(last_indexes.collect()));
+        Ok(Self {
+            db,
+            ranges,
+            last_indexes,
+        })
     }
 
     /// Logs the actions as one atomic batch, and waits until they are applied.
-    pub async fn write(&self, actions: &[(Vec<u8>, Action)]) -> Result<()> {
+    pub async fn write(&self, actions: &[(Vec<u8>, WriteOp)]) -> Result<()> {
         if let Some(error) = self.ranges.write_error() {
             return Err(Error::new(
                 ErrorKind::ReadOnly,
@@ -162,11 +166,11 @@ impl RangedStore {
             .into_iter()
             .enumerate()
             .map(|(number, (range, payload))| {
-                let last = &mut self.last.borrow_mut()[range as usize];
-                *last += 1;
+                let last_index = &mut self.last_indexes.borrow_mut()[range as usize];
+                *last_index += 1;
                 let entry = Entry {
                     term: 1,
-                    index: *last,
+                    index: *last_index,
                     time_ms,
                     seed: 0,
                     content: Content::Command(payload),
@@ -178,7 +182,7 @@ impl RangedStore {
                 }
             });
         let ticket = self.ranges.append_local(entries, &Submission::default())?;
-        // As in a node, the writer is told that the outcome is unknown, and a task goes on waiting.
+        // As on a node, the caller gets an unknown outcome while a background task keeps waiting for the write.
         let interrupted = async {
             self.ranges.await_interruption(ticket).await;
             let ranges = self.ranges.clone();
@@ -201,7 +205,7 @@ fn empty_range(range: u32) -> Replacement {
         incarnation: 1,
         destroyed: false,
         hard_state: Default::default(),
-        configured: Default::default(),
+        config: Default::default(),
         applied: Default::default(),
         counts: Counts::default(),
     }

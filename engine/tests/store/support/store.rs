@@ -1,8 +1,8 @@
-//! Either kind of store, for the suites that run against both.
+//! A wrapper around either kind of store, for the suites that run against both.
 
 use bytes::Bytes;
 use trilith::db::{Layer, Verified};
-use trilith::ranges::Action;
+use trilith::ranges::WriteOp;
 use trilith::sim::TestRuntime;
 use trilith::{Batch, Db, FaultyStorage, Options, Range, Result, Stats};
 
@@ -11,13 +11,13 @@ use super::workload::Change;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
-    /// What programs embed: one log of batches.
+    /// An embedded store, with one log of batches.
     Embedded,
-    /// What a node has: the logs of several ranges.
+    /// A node's store, with one log per range.
     Ranged,
 }
 
-/// Defines each of these functions of a [`Kind`] as a test for both.
+/// Defines a test for both kinds of store from each function that takes a [`Kind`].
 macro_rules! test_both_kinds {
     ($($test:ident),* $(,)?) => {
         mod embedded {
@@ -61,7 +61,7 @@ impl Store {
         })
     }
 
-    /// Writes changes atomically, by the shortest way there is.
+    /// Writes `changes` atomically, through the most specific API available.
     pub async fn write(&self, changes: &[Change]) -> Result<()> {
         match (self, changes) {
             (Self::Ranged(store), _) => {
@@ -136,10 +136,10 @@ fn batch(changes: &[Change]) -> Batch {
     batch
 }
 
-fn action(change: &Change) -> (Vec<u8>, Action) {
+fn action(change: &Change) -> (Vec<u8>, WriteOp) {
     match change.clone() {
         Change::Put(key, value) => (key, put(&value, 0)),
-        Change::Delete(key) => (key, Action::Delete),
-        Change::DeleteRange(start, end) => (start, Action::DeleteUpto(end.into())),
+        Change::Delete(key) => (key, WriteOp::Delete),
+        Change::DeleteRange(start, end) => (start, WriteOp::DeleteRange(end.into())),
     }
 }

@@ -1,5 +1,5 @@
-//! A workload that meets everything a store does on disk within a few hundred operations of its storage,
-//! and what a store may hold after it was cut short.
+//! A workload that exercises all of a store's disk activity within a few hundred storage operations, and the valid states
+//! after it is interrupted.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use trilith::{FaultyStorage, Options, Range, Result, Runtime, Stats, Sync};
 
 use super::store::{Kind, Store};
 
-/// What a store holds.
+/// The contents of a store.
 pub type State = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// So small that everything happens soon.
+/// Returns options so small that flushes, compactions and WAL rotations happen early.
 pub fn options(sync: Sync) -> Options {
     let compaction = CompactionOptions {
         l0_tables: 2,
@@ -33,7 +33,7 @@ pub fn options(sync: Sync) -> Options {
     }
 }
 
-/// Opens a store of the workload.
+/// Opens a store with the workload's options.
 pub async fn open(
     kind: Kind,
     storage: &FaultyStorage,
@@ -43,7 +43,7 @@ pub async fn open(
     Store::open(kind, storage.clone(), runtime.clone(), options(sync)).await
 }
 
-/// One change of one key or range.
+/// A change to one key or key range.
 #[derive(Clone, Debug)]
 pub enum Change {
     Put(Vec<u8>, Vec<u8>),
@@ -51,24 +51,24 @@ pub enum Change {
     DeleteRange(Vec<u8>, Vec<u8>),
 }
 
-/// What the workload does.
+/// One action of the workload.
 #[derive(Clone, Debug)]
-pub enum Act {
-    /// One write, of one change or several.
+pub enum Action {
+    /// An atomic write of one or more changes.
     Write(Vec<Change>),
     Flush,
     Compact,
     Checkpoint,
     /// Reads every key.
     Read,
-    /// Ends the store in good order and opens it again.
+    /// Closes the store cleanly and reopens it.
     CloseAndOpen,
     /// Drops the store and opens it again.
     DropAndOpen,
 }
 
 impl Change {
-    /// Does to a state what the change does to the store.
+    /// Applies the change to a model state.
     pub fn apply(&self, state: &mut State) {
         match self {
             Self::Put(key, value) => _ = state.insert(key.clone(), value.clone()),
@@ -78,57 +78,58 @@ impl Change {
     }
 }
 
-/// A key of the workload.
-pub fn key(at: usize) -> Vec<u8> {
-    format!("key/{at:02}").into_bytes()
+pub fn key(key_id: usize) -> Vec<u8> {
+    format!("key/{key_id:02}").into_bytes()
 }
 
-fn change(random: &mut Random, n: usize) -> Change {
-    let at = random.index(60);
+fn random_change(random: &mut Random, n: usize) -> Change {
+    let key_id = random.index(60);
     let value = |random: &mut Random, len: usize| -> Vec<u8> {
         let mut value = format!("{n}:").into_bytes();
         value.extend((0..len).map(|_| random.below(200) as u8));
         value
     };
     match random.below(24) {
-        0..=1 => Change::Put(key(at), value(random, 600)),
-        2..=4 => Change::Delete(key(at)),
-        5 => Change::DeleteRange(key(at), key(at + 9)),
+        0..=1 => Change::Put(key(key_id), value(random, 600)),
+        2..=4 => Change::Delete(key(key_id)),
+        5 => Change::DeleteRange(key(key_id), key(key_id + 9)),
         _ => {
             let len = random.index(120);
-            Change::Put(key(at), value(random, len))
+            Change::Put(key(key_id), value(random, len))
         }
     }
 }
 
-/// The acts of the workload: `rounds` times 24 writes and what comes in between.
-pub fn acts(seed: u64, rounds: usize) -> Vec<Act> {
+/// Generates `rounds` rounds of 24 writes, each followed by a flush, compaction, checkpoint or reopen.
+pub fn generate_actions(seed: u64, rounds: usize) -> Vec<Action> {
     let mut random = Random::new(seed);
-    let mut acts = Vec::new();
+    let mut actions = Vec::new();
     for round in 0..rounds {
         for n in 0..24 {
             let changes = if n % 8 == 5 { 4 } else { 1 };
             let n = round * 24 + n;
-            acts.push(Act::Write(
-                (0..changes).map(|_| change(&mut random, n)).collect(),
+            actions.push(Action::Write(
+                (0..changes)
+                    .map(|_| random_change(&mut random, n))
+                    .collect(),
             ));
         }
-        acts.extend(match round % 5 {
-            0 => vec![Act::Flush],
-            1 => vec![Act::DropAndOpen],
-            2 => vec![Act::Checkpoint, Act::Read],
-            3 => vec![Act::Compact],
-            _ => vec![Act::CloseAndOpen],
+        actions.extend(match round % 5 {
+            0 => vec![Action::Flush],
+            1 => vec![Action::DropAndOpen],
+            2 => vec![Action::Checkpoint, Action::Read],
+            3 => vec![Action::Compact],
+            _ => vec![Action::CloseAndOpen],
         });
     }
-    acts
+    actions
 }
 
-/// The states after each number of writes.
-pub fn states(acts: &[Act]) -> Vec<State> {
+/// Returns the expected state after each number of writes.
+pub fn expected_states(actions: &[Action]) -> Vec<State> {
     let mut states = vec![State::new()];
-    for act in acts {
-        if let Act::Write(changes) = act {
+    for action in actions {
+        if let Action::Write(changes) = action {
             let mut state = states.last().cloned().unwrap_or_default();
             changes.iter().for_each(|change| change.apply(&mut state));
             states.push(state);
@@ -137,52 +138,54 @@ pub fn states(acts: &[Act]) -> Vec<State> {
     states
 }
 
-/// How far a run of the workload came.
+/// The progress of a workload run.
 #[derive(Default)]
 pub struct Progress {
-    /// Writes that were begun.
+    /// The number of writes started.
     pub submitted: Cell<usize>,
-    /// When each write was acknowledged.
+    /// The time at which each write was acknowledged.
     pub acked: RefCell<Vec<Duration>>,
-    /// Copies, with the number of writes each was made after.
-    pub copies: RefCell<Vec<(FaultyStorage, usize)>>,
-    /// The store's numbers before each of its ends.
+    /// Checkpoints, each with the number of writes that preceded it.
+    pub checkpoints: RefCell<Vec<(FaultyStorage, usize)>>,
+    /// The store's statistics before each reopen and at the end of the run.
     pub stats: RefCell<Vec<Stats>>,
 }
 
-/// Does the acts, one after the other, `pace` apart; ends at the first error. Gives the store, still open.
-pub async fn work(
+/// Performs `actions` in order, `interval` apart, and stops at the first error. Returns the store, still open.
+pub async fn run_workload(
     kind: Kind,
     storage: &FaultyStorage,
     runtime: &TestRuntime,
     sync: Sync,
-    acts: &[Act],
-    pace: Duration,
+    actions: &[Action],
+    interval: Duration,
     progress: &Progress,
 ) -> Result<Store> {
     let mut db = open(kind, storage, runtime, sync).await?;
-    for (at, act) in acts.iter().enumerate() {
-        let _case = Case(std::fmt::from_fn(move |f| write!(f, "act {at}: {act:?}")));
-        match act {
-            Act::Write(changes) => {
+    for (index, action) in actions.iter().enumerate() {
+        let _case = CaseLabel(std::fmt::from_fn(move |f| {
+            write!(f, "act {index}: {action:?}")
+        }));
+        match action {
+            Action::Write(changes) => {
                 progress.submitted.set(progress.submitted.get() + 1);
                 db.write(changes).await?;
                 progress.acked.borrow_mut().push(runtime.monotonic());
             }
-            Act::Flush => db.flush().await?,
-            Act::Compact => db.compact().await?,
-            Act::Checkpoint => {
-                let copy = FaultyStorage::new();
+            Action::Flush => db.flush().await?,
+            Action::Compact => db.compact().await?,
+            Action::Checkpoint => {
+                let checkpoint = FaultyStorage::new();
                 progress
-                    .copies
+                    .checkpoints
                     .borrow_mut()
-                    .push((copy.clone(), progress.submitted.get()));
-                db.checkpoint(copy).await?;
+                    .push((checkpoint.clone(), progress.submitted.get()));
+                db.checkpoint(checkpoint).await?;
             }
-            Act::Read => _ = contents(&db).await?,
-            Act::CloseAndOpen | Act::DropAndOpen => {
+            Action::Read => _ = contents(&db).await?,
+            Action::CloseAndOpen | Action::DropAndOpen => {
                 progress.stats.borrow_mut().push(db.stats());
-                if matches!(act, Act::CloseAndOpen) {
+                if matches!(action, Action::CloseAndOpen) {
                     db.close().await?;
                 }
                 drop(db);
@@ -191,15 +194,15 @@ pub async fn work(
                 db = open(kind, storage, runtime, sync).await?;
             }
         }
-        if !pace.is_zero() {
-            runtime.sleep(pace).await;
+        if !interval.is_zero() {
+            runtime.sleep(interval).await;
         }
     }
     progress.stats.borrow_mut().push(db.stats());
     Ok(db)
 }
 
-/// Everything that a store holds: walked forwards, compared with a walk backwards and with every get.
+/// Returns the store's contents from a forward scan, after checking them against a reverse scan and point reads.
 pub async fn contents(db: &Store) -> Result<State> {
     let (mut forward, mut backward) = (Vec::new(), Vec::new());
     db.scan(Range::all(), &mut forward).await?;
@@ -207,21 +210,21 @@ pub async fn contents(db: &Store) -> Result<State> {
     backward.reverse();
     assert_eq!(forward, backward, "the two directions differ");
     let state: State = forward.into_iter().collect();
-    for at in 0..70 {
-        let key = key(at);
+    for key_id in 0..70 {
+        let key = key(key_id);
         assert_eq!(
             db.get(&key).await?.as_deref(),
             state.get(&key).map(Vec::as_slice),
-            "get of {at}"
+            "get of {key_id}"
         );
     }
     Ok(state)
 }
 
-/// Names the case at hand when the test fails within it.
-pub struct Case<T: std::fmt::Display>(pub T);
+/// A guard that prints the current test case if the test panics while the guard is alive.
+pub struct CaseLabel<T: std::fmt::Display>(pub T);
 
-impl<T: std::fmt::Display> Drop for Case<T> {
+impl<T: std::fmt::Display> Drop for CaseLabel<T> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("in this case: {}", self.0);
@@ -229,12 +232,12 @@ impl<T: std::fmt::Display> Drop for Case<T> {
     }
 }
 
-/// Whether the whole matrix is to be run.
-pub fn is_long() -> bool {
+/// Whether `TRILITH_LONG=1` selects the whole test matrix.
+pub fn is_long_run() -> bool {
     std::env::var_os("TRILITH_LONG").is_some_and(|long| long == "1")
 }
 
 /// Whether every crash and error point is tried instead of a sample, as in `tests/all --full`.
-pub fn is_full() -> bool {
-    is_long() || std::env::var_os("TRILITH_FULL").is_some_and(|full| full == "1")
+pub fn is_full_run() -> bool {
+    is_long_run() || std::env::var_os("TRILITH_FULL").is_some_and(|full| full == "1")
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use trilith::archive::aof::names;
-use trilith::archive::{ArchiveOptions, DUMP};
+use trilith::archive::{ArchiveOptions, RDB_FILE};
 use trilith::restore::{self, Libraries, Progress, Recovery, Report};
 use trilith::ring::driver::{DriverOptions, Opened};
 use trilith::ring::meta::{Map, Proposal, UserChange};
@@ -143,7 +143,7 @@ async fn try_to_open(config: &Config, options: &Options) -> trilith::Result<Read
 /// Whether there is anything that a store could be recovered from.
 async fn has_archive(archive: &Path) -> bool {
     let folder = Folder::new(archive);
-    for object in [names::manifest(), Object::Archive(DUMP.into())] {
+    for object in [names::manifest(), Object::Archive(RDB_FILE.into())] {
         if folder.open(object).await.is_ok_and(|file| !file.is_empty()) {
             return true;
         }

@@ -20,7 +20,7 @@ pub fn aof(random: &mut Random, lines: &[&str]) -> Vec<u8> {
 }
 
 fn file(random: &mut Random, lines: &[&str], out: &mut Vec<u8>) {
-    if random.coin() {
+    if random.coin_flip() {
         let ranges = random.below(5) as u32;
         Positions::from_iter((0..ranges).map(|range| (range, random.next()))).encode_all(out);
     }
@@ -46,7 +46,7 @@ fn file(random: &mut Random, lines: &[&str], out: &mut Vec<u8>) {
 
 fn manifest(random: &mut Random) -> Manifest {
     let mut manifest = Manifest::default();
-    let known = |random: &mut Random| random.coin().then(|| random.below(1 << 32));
+    let known = |random: &mut Random| random.coin_flip().then(|| random.below(1 << 32));
     let first = 1 + random.below(5);
     manifest.base = Some(File {
         time: known(random),
@@ -54,7 +54,7 @@ fn manifest(random: &mut Random) -> Manifest {
         ..File::new(names::base(2), 2, Kind::Base)
     });
     for seq in 1..first {
-        let name = if random.coin() {
+        let name = if random.coin_flip() {
             names::base(seq)
         } else {
             names::increment(seq)

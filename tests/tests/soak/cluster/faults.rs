@@ -90,7 +90,7 @@ fn inflict(fault: Fault, nodes: &mut Nodes, load: &Load, random: &mut Random) ->
             nodes.drain_and_remove(node)
         }
         Fault::SkewOneClock => {
-            nodes.skew_clock(node, if random.coin() { step_s } else { -step_s })?;
+            nodes.skew_clock(node, if random.coin_flip() { step_s } else { -step_s })?;
             endure(load)?;
             nodes.skew_clock(node, 0)
         }

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use trilith::Range;
 use trilith::random::Random;
 
-use crate::model::{KEYS, Step, Write, key};
+use crate::model::{KEY_COUNT, Operation, Write, key};
 
 /// So many steps.
-pub(crate) fn steps(seed: u32, count: u32) -> Vec<Step> {
+pub(crate) fn steps(seed: u32, count: u32) -> Vec<Operation> {
     let mut random = Random::new(u64::from(seed));
     (0..count).map(|_| step(&mut random)).collect()
 }
 
 fn at(random: &mut Random) -> u16 {
-    random.index(usize::from(KEYS)) as u16
+    random.index(usize::from(KEY_COUNT)) as u16
 }
 
 fn between(random: &mut Random, low: u64, high: u64) -> u64 {
@@ -33,12 +33,12 @@ fn len(random: &mut Random) -> u16 {
 fn plain_write(random: &mut Random) -> Write {
     match random.below(17) {
         0..10 => Write::Put {
-            at: at(random),
+            key_id: at(random),
             len: len(random),
             seed: random.next(),
         },
         10..12 => Write::PutFor {
-            at: at(random),
+            key_id: at(random),
             len: len(random),
             seed: random.next(),
             ttl_ms: match random.below(3) {
@@ -47,7 +47,7 @@ fn plain_write(random: &mut Random) -> Write {
                 _ => 3_600_000,
             },
         },
-        12..16 => Write::Delete { at: at(random) },
+        12..16 => Write::Delete { key_id: at(random) },
         _ => Write::DeleteRange {
             start: at(random),
             end: (random.below(10) > 0).then(|| at(random)),
@@ -71,19 +71,23 @@ fn range(random: &mut Random) -> Range {
         3 => Range::prefix(format!("k/{:02}", random.below(20)).as_bytes()),
         _ => Range::prefix(b"\xff"),
     };
-    if random.coin() {
+    if random.coin_flip() {
         range.reversed()
     } else {
         range
     }
 }
 
-fn step(random: &mut Random) -> Step {
+fn step(random: &mut Random) -> Operation {
     match random.below(128) {
-        0..60 => Step::Write(write(random)),
+        0..60 => Operation::Write(write(random)),
         60..70 => {
-            let (low, high) = if random.coin() { (20, 150) } else { (300, 600) };
-            Step::Fill {
+            let (low, high) = if random.coin_flip() {
+                (20, 150)
+            } else {
+                (300, 600)
+            };
+            Operation::Fill {
                 first: at(random),
                 count: between(random, 20, 120) as u16,
                 len: between(random, low, high) as u16,
@@ -92,31 +96,31 @@ fn step(random: &mut Random) -> Step {
         70..74 => {
             let count = between(random, 1, 20);
             let puts: BTreeMap<_, _> = (0..count).map(|_| (at(random), len(random))).collect();
-            Step::Together(puts)
+            Operation::ConcurrentPuts(puts)
         }
-        74..76 => Step::Dropped((at(random), len(random))),
-        76..96 => Step::Get(at(random)),
-        96..98 => Step::GetAll,
+        74..76 => Operation::CancelledPut((at(random), len(random))),
+        76..96 => Operation::Get(at(random)),
+        96..98 => Operation::GetAll,
         98..106 => {
             let count = random.below(12);
             let range = range(random);
             let writes = (0..count).map(|_| write(random)).collect();
-            Step::Scan { range, writes }
+            Operation::Scan { range, writes }
         }
-        106..110 => Step::Snapshot,
-        110..114 => Step::ReadSnapshot {
-            which: random.index(3),
+        106..110 => Operation::Snapshot,
+        110..114 => Operation::ReadSnapshot {
+            index: random.index(3),
             range: range(random),
         },
-        114..116 => Step::DropSnapshot(random.index(3)),
-        116..119 => Step::Pass(random.below(1500)),
-        119..122 => Step::Flush,
-        122 => Step::Compact,
-        123 => Step::Sync,
-        124 => Step::Checkpoint,
-        125..127 => Step::Reopen {
-            close: random.coin(),
+        114..116 => Operation::DropSnapshot(random.index(3)),
+        116..119 => Operation::AdvanceTime(random.below(1500)),
+        119..122 => Operation::Flush,
+        122 => Operation::Compact,
+        123 => Operation::Sync,
+        124 => Operation::Checkpoint,
+        125..127 => Operation::Reopen {
+            close: random.coin_flip(),
         },
-        _ => Step::Verify,
+        _ => Operation::Verify,
     }
 }

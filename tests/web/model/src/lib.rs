@@ -75,13 +75,13 @@ impl World for Page {
         }
     }
 
-    fn place(&mut self) -> (String, WebStorage) {
+    fn checkpoint_target(&mut self) -> (String, WebStorage) {
         self.copies += 1;
         let name = format!("copy {}", self.copies);
         (self.homes.name(&name), self.homes.storage(&name))
     }
 
-    async fn pass(&self, time: Duration) {
+    async fn advance_time(&self, time: Duration) {
         WebRuntime.sleep(time / 50).await;
     }
 }

@@ -17,7 +17,7 @@ use super::report::{Progress, Report};
 use super::sink::Sink;
 use super::survey::{SnapshotFound, look_at_rdb};
 use trilith_redis::Mode;
-use trilith_redis::archive::DUMP;
+use trilith_redis::archive::RDB_FILE;
 use trilith_redis::archive::aof::{File, Positions, names};
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::{Object, Reader as _};
@@ -108,7 +108,7 @@ impl<S: Storage> Recovery<S> {
                 None
             }
         };
-        let dump = Object::Archive(DUMP.into());
+        let dump = Object::Archive(RDB_FILE.into());
         looking.measure(log.as_ref(), &dump).await?;
         let dump = looking.file(dump, None).await?;
         looking.dumped = dump

@@ -6,7 +6,7 @@ use crate::restore::testing::{MapSink, Pairs, store};
 use crate::restore::{Options, Recovery};
 use trilith_redis::archive::aof::{File, Kind, Manifest, Positions, checksum, encode, names};
 use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Sizes};
-use trilith_redis::archive::{DUMP, POSITIONS_FIELD};
+use trilith_redis::archive::{POSITIONS_FIELD, RDB_FILE};
 use trilith_store::storage::{MemoryStorage, Object};
 use trilith_store::{Error, ErrorKind};
 
@@ -122,7 +122,7 @@ impl Past {
         let mut files = vec![
             (names::in_folder(&names::base(1)), self.snapshot(0)),
             (names::in_folder(&names::base(2)), self.snapshot(12)),
-            (Object::Archive(DUMP.into()), self.snapshot(dumped)),
+            (Object::Archive(RDB_FILE.into()), self.snapshot(dumped)),
         ];
         for (place, (file, _)) in self.files.iter().enumerate() {
             let seq = place as u64 + 1;
@@ -214,7 +214,7 @@ impl Archive {
 }
 
 fn dump() -> Object {
-    Object::Archive(DUMP.into())
+    Object::Archive(RDB_FILE.into())
 }
 
 fn base() -> Object {
@@ -412,5 +412,8 @@ fn an_archive_without_a_sound_file_says_of_each_what_is_wrong() {
     let error = Archive(broken.collect()).recover().err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Corrupt);
     let said = error.to_string();
-    assert!(said.contains(DUMP) && said.contains(".manifest"), "{said}");
+    assert!(
+        said.contains(RDB_FILE) && said.contains(".manifest"),
+        "{said}"
+    );
 }

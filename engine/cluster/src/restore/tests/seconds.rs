@@ -70,7 +70,7 @@ impl Run {
                 let value: Vec<u8> = (0..self.random.below(40))
                     .map(|_| self.random.below(256) as u8)
                     .collect();
-                let deadline_ms = match self.random.coin() {
+                let deadline_ms = match self.random.coin_flip() {
                     true => 0,
                     false => now_ms + 1 + self.random.below(300_000),
                 };

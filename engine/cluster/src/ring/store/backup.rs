@@ -9,7 +9,7 @@ use trilith_redis::archiver::{KeyWalk, RdbItems, RdbPart};
 use trilith_redis::collection::Type;
 use trilith_redis::command::is_alive;
 use trilith_store::db::{Pin, Range};
-use trilith_store::ranges::{Applied, RangeStatus};
+use trilith_store::ranges::{EntryMeta, RangeStatus};
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// A position in a range's log, and when it was written.
@@ -138,7 +138,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
     /// The last entry that changed the keys, or a later one where that is not known. Two backups of a range for which
     /// it is equal hold the same keys, except those that have expired meanwhile.
     pub fn changed(&self) -> Position {
-        position(self.status.changed)
+        position(self.status.last_change)
     }
 
     /// How many keys there are, and how many of them have a deadline, expired ones that are yet to be removed included.
@@ -222,7 +222,7 @@ fn refused(detail: &'static str) -> Error {
     Error::new(ErrorKind::Invalid, "backing up a range", detail)
 }
 
-fn position(applied: Applied) -> Position {
+fn position(applied: EntryMeta) -> Position {
     Position {
         at: LogId {
             term: applied.term,

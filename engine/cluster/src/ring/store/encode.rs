@@ -60,7 +60,7 @@ pub(super) fn votes_alone(node: u64, incarnation: u128, configuration: &[u8]) ->
 }
 
 pub(super) fn recovered(found: StoredRange) -> Result<Recovered> {
-    let (at, members) = &found.configured;
+    let (at, members) = &found.config;
     let mut configurations = vec![(*at, Configuration::decode(members)?)];
     for entry in &found.entries {
         if let Content::Configuration(members) = &entry.content {

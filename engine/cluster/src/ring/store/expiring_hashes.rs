@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     async fn count_expiring_hashes(&self, range: u16) -> Result<()> {
         let hashes = self.commands().expiring_hashes();
-        let _turn = self.inner.counting.wait().await;
+        let _turn = self.inner.counting.acquire().await;
         let pin = {
             let _applying = self.ranges().begin_apply().await?;
             let status = self.ranges().status(range.into());

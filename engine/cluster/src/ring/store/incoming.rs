@@ -8,7 +8,7 @@ use crate::ring::ids::RangeId;
 use crate::ring::message::SnapshotHead;
 use trilith_redis::command::{InternalKeyKind, internal_key_kind};
 use trilith_store::codec::Decoder;
-use trilith_store::ranges::{Applied, Counts, Ingest, Ingested, IngestedPart, Replacement};
+use trilith_store::ranges::{Counts, EntryMeta, Ingest, IngestPart, IngestRecord, Replacement};
 use trilith_store::record::ValueType;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -40,7 +40,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         &self,
         range: RangeId,
         (id, number): (u64, u64),
-        part: &IngestedPart,
+        part: &IngestPart,
     ) -> Result<Option<u64>> {
         // Taken out while it is written to: one part is stored at a time.
         let mut ingest = match self.take_ingest(range, id) {
@@ -122,8 +122,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             incarnation: found.incarnation,
             destroyed: false,
             hard_state: encode::stored(&state),
-            configured: (head.configured_at, head.configuration.encode()),
-            applied: Applied {
+            config: (head.configured_at, head.configuration.encode()),
+            applied: EntryMeta {
                 term: head.at.term,
                 index: head.at.index,
                 time_ms: head.time_ms,
@@ -144,11 +144,11 @@ pub(in crate::ring) fn decode_part(
     range: RangeId,
     bytes: &Bytes,
     is_last: bool,
-) -> Option<IngestedPart> {
+) -> Option<IngestPart> {
     let prefix = u16::try_from(range).unwrap_or(u16::MAX).to_be_bytes();
-    let mut part = IngestedPart {
+    let mut part = IngestPart {
         is_last,
-        ..IngestedPart::default()
+        ..IngestPart::default()
     };
     let mut input = Decoder::new(bytes);
     while !input.is_empty() {
@@ -157,9 +157,9 @@ pub(in crate::ring) fn decode_part(
             of = ValueType::new(input.u8()?)?;
             rest = input.bytes()?;
         }
-        let record = Ingested {
+        let record = IngestRecord {
             key: [&prefix, rest].concat(),
-            of,
+            value_type: of,
             deadline_ms: input.varint()?,
             value: bytes.slice_ref(input.bytes()?),
         };

@@ -15,9 +15,9 @@ use crate::ring::ids::{LogId, META, RangeId};
 use trilith_redis::command::command_in;
 use trilith_store::archive::draft_of;
 use trilith_store::db::Context;
+use trilith_store::fifo_lock::FifoLock;
 use trilith_store::storage::{Durability, Reader, Writer};
 use trilith_store::task::{Task, stall_timer, with_timeout};
-use trilith_store::turns::Turns;
 use trilith_store::{ErrorKind, Object, Result, Runtime, Storage, Work};
 
 /// The file's name in the archive.
@@ -37,7 +37,7 @@ type Appending = Pin<Box<dyn Task<Result<()>>>>;
 #[derive(Default)]
 pub(super) struct LostWrites {
     /// Held while a caller waits for the file.
-    turns: Turns,
+    turns: FifoLock,
     /// Present from a stall until the background task has written all lines.
     backlog: Mutex<Option<Backlog>>,
 }
@@ -121,7 +121,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     async fn try_to_write_lost(&self, lines: &str) -> Result<()> {
         let LostWrites { turns, backlog } = &*self.inner.lost;
-        let _one_at_a_time = turns.wait().await;
+        let _one_at_a_time = turns.acquire().await;
         if let Some(backlog) = &mut *backlog.lock() {
             backlog.add(lines);
             return Ok(());

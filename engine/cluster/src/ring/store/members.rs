@@ -24,7 +24,7 @@ impl Named {
         let (store_id, ranges) = read_manifest(meta)?;
         let mut members = SortedSet::new();
         for range in ranges.iter().filter(|range| !range.destroyed) {
-            let configuration = Configuration::decode(&range.configured.1)?;
+            let configuration = Configuration::decode(&range.config.1)?;
             members.extend(configuration.members().iter().map(|member| member.node));
         }
         Ok(Self {

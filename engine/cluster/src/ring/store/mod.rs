@@ -53,13 +53,13 @@ use trilith_redis::collection::Limits;
 use trilith_redis::command::{Commands, Reply, is_step_back};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Db, Options};
+use trilith_store::fifo_lock::FifoLock;
 use trilith_store::ranges::{
-    Applied, Counts, Ingest, LogOperation, MAX_STEP_ENTRIES, OpeningRanges, RangeDb, Ranges,
-    Replacement, Span, StoredHardState, StoredRange,
+    Counts, EntryMeta, Ingest, LogOperation, MAX_APPLY_BATCH_ENTRIES, OpeningRanges, RangeDb,
+    Ranges, Replacement, Span, StoredHardState, StoredRange,
 };
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Operation;
-use trilith_store::turns::Turns;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 pub use backup::{BackedUp, Position, RangeBackup, StoreBackup};
@@ -113,7 +113,7 @@ struct Inner<S: Storage, R: Runtime> {
     holds: holds::Holds,
     searches: searches::RecentSearches,
     /// Held while the expiring hashes of a range are counted.
-    counting: Turns,
+    counting: FifoLock,
 }
 
 /// The internal keys that a range spans.
@@ -166,7 +166,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             limits: Mutex::default(),
             read_ahead: prepare::ReadAhead::default(),
             searches: searches::RecentSearches::default(),
-            counting: Turns::default(),
+            counting: FifoLock::default(),
             steps_back: AtomicU64::new(0),
             wal_retention: AtomicU64::new(0),
         });
@@ -304,7 +304,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             }
             let (mut applying, mut left) = (ranges.begin_apply().await?, entries);
             while let [first, others @ ..] = left {
-                applying = applying.with_memory().await?;
+                applying = applying.await_memory().await?;
                 if steps_back(first) {
                     self.inner.steps_back.fetch_add(1, SeqCst);
                 }
@@ -313,7 +313,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 let joins = |next: &&Arc<Entry>| {
                     !steps_back(next) && (!is_history || self.is_history(range, next))
                 };
-                let others = others.iter().take(MAX_STEP_ENTRIES - 1);
+                let others = others.iter().take(MAX_APPLY_BATCH_ENTRIES - 1);
                 let step = &left[..=others.take_while(joins).count()];
                 let replaying = is_history.then(|| self.begin_replaying());
                 let applied = applying.apply(range, step, |entry, reply, state| {
@@ -343,13 +343,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let mut state = self.with_room(|| self.meta()).await?;
         for entry in entries {
             if !entry.is_command() {
-                let mut applying = ranges.begin_apply().await?.with_memory().await?;
+                let mut applying = ranges.begin_apply().await?.await_memory().await?;
                 (applying.apply(META, std::slice::from_ref(entry), |_, _, _| false)).await?;
                 continue;
             }
             // This may take long, so it runs before the right to apply is taken, which all ranges need.
             let (next, reply) = step(state, entry)?;
-            let mut applying = ranges.begin_apply().await?.with_memory().await?;
+            let mut applying = ranges.begin_apply().await?.await_memory().await?;
             applying.apply_put(META, entry, META_KEY, &next)?;
             state = Some(next);
             replies.push((entry.index, reply));
@@ -409,16 +409,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 incarnation: me.incarnation.to_number(),
                 destroyed: false,
                 hard_state: StoredHardState::default(),
-                configured: (0, configuration.clone()),
-                applied: Applied::default(),
+                config: (0, configuration.clone()),
+                applied: EntryMeta::default(),
                 counts: Counts::default(),
             });
         }
-        self.ranges().found_ranges(news).await
+        self.ranges().create_ranges(news).await
     }
 
     /// Destroys a replica: its keys, log and hard state are removed; its incarnation is remembered. Takes seconds, so
-    /// that others can be destroyed in the same batch; see [`RangeDb::destroy_gathered`].
+    /// that others can be destroyed in the same batch; see [`RangeDb::expedite_destroys`].
     ///
     /// # Errors
     /// `Invalid` if it is not here, and those of storage: then it is still here.
@@ -436,8 +436,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             incarnation: found.incarnation,
             destroyed: true,
             hard_state: StoredHardState::default(),
-            configured: (0, Bytes::new()),
-            applied: Applied::default(),
+            config: (0, Bytes::new()),
+            applied: EntryMeta::default(),
             counts: Counts::default(),
         };
         self.ranges().destroy_range(new, span).await

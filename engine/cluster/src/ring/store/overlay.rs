@@ -9,8 +9,8 @@ use super::deferred::DeferredPages;
 use trilith_redis::command::{
     Commands, Pager, Pages, ReadPage, Reply, Scope, SearchResults, State, Task,
 };
+use trilith_store::abort::Abort;
 use trilith_store::db::{Pin, ScopedPin};
-use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Lookups, RangeDb, Records};
 use trilith_store::{Result, Runtime, Storage};
 
@@ -46,7 +46,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
     pub(crate) async fn run<T>(
         &mut self,
         scope: &Scope,
-        mut work: impl FnMut(&mut State<'_>) -> Result<T, Halt>,
+        mut work: impl FnMut(&mut State<'_>) -> Result<T, Abort>,
     ) -> Result<T> {
         self.run_on_records(|records| {
             work(&mut State::new(
@@ -62,7 +62,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
     pub(super) async fn run_with_searches<T>(
         &mut self,
         scope: &Scope,
-        mut work: impl FnMut(&mut State<'_>) -> Result<T, Halt>,
+        mut work: impl FnMut(&mut State<'_>) -> Result<T, Abort>,
     ) -> Result<T> {
         let mut results = SearchResults::default();
         loop {
@@ -81,7 +81,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
     /// As [`Self::run`], for work that makes its own state.
     pub(crate) async fn run_on_records<T>(
         &mut self,
-        mut work: impl FnMut(&dyn Records) -> Result<T, Halt>,
+        mut work: impl FnMut(&dyn Records) -> Result<T, Abort>,
     ) -> Result<T> {
         self.below.run(|records| work(records)).await
     }

@@ -14,8 +14,8 @@ use trilith_redis::command::{
     Bounds, Command, DEADLINE_PREFIX_BYTES, MAX_PREFETCHED_KEY_BYTES, METERED_SINCE, Quota, Scope,
     State, apply, command_in, prefetch_hash, read_ahead_of_upkeep,
 };
-use trilith_store::db::{NEEDS_NO_LOOK_BYTES, Needs};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
+use trilith_store::db::{EntryFootprint, SIZE_CHECK_THRESHOLD_BYTES};
 use trilith_store::{Result, Runtime, Storage};
 
 /// How many commands are read ahead after one has needed the disk.
@@ -74,10 +74,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         payload: &[u8],
         bounds: Option<Bounds>,
     ) -> Result<()> {
-        if payload.len() < NEEDS_NO_LOOK_BYTES {
+        if payload.len() < SIZE_CHECK_THRESHOLD_BYTES {
             return Ok(());
         }
-        let (db, mut needs) = (self.ranges(), Needs::default());
+        let (db, mut needs) = (self.ranges(), EntryFootprint::default());
         if let Some(quota @ Quota::Memory(_)) = bounds.map(|bounds| bounds.quota)
             && command.needs_bounds(quota)
         {
@@ -218,7 +218,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     async fn load_for(
         &self,
         scope: &Scope,
-        work: impl Fn(&mut State<'_>) -> Result<(), Halt>,
+        work: impl Fn(&mut State<'_>) -> Result<(), Abort>,
     ) -> Result<()> {
         let (mut overlay, mut runs) = (self.overlay(), 0);
         let dry_run = overlay.run(scope, |state| {

@@ -102,7 +102,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         out: &mut Vec<u8>,
     ) -> Option<bool> {
         // Keys that may have expired by one of the clocks are not decided here.
-        let alive = |Meta { of, deadline_ms }| {
+        let alive = |Meta {
+                         value_type: of,
+                         deadline_ms,
+                     }| {
             let is_alive = deadline_ms == 0 || is_alive(deadline_ms, now_ms());
             (of == Type::String.stored(false) && is_alive).then_some(true)
         };
@@ -158,7 +161,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 .get(&internal_key(self.mode().home_of(database, key), key));
             record.is_ok_and(|record| {
                 record.is_none_or(|(bytes, meta)| {
-                    Type::of(meta.of).is_ok_and(|(_, is_large)| {
+                    Type::of(meta.value_type).is_ok_and(|(_, is_large)| {
                         Stored { bytes, is_large }.total_bytes() <= max_bytes
                     })
                 })
@@ -181,7 +184,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         command.keys().any(|key| {
             let place = internal_key(self.mode().home_of(database, key), key);
             match overlay.records().meta(&place) {
-                Ok(Some(meta)) if meta.of == Type::expiring_hash(true) => {}
+                Ok(Some(meta)) if meta.value_type == Type::expiring_hash(true) => {}
                 found => return found.is_err(),
             }
             let is_early =

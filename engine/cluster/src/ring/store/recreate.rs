@@ -7,7 +7,7 @@ use crate::ring::effect::HardState;
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::replica::Recovered;
-use trilith_store::ranges::{Applied, Counts, Ingest, Ingested, IngestedPart, Replacement};
+use trilith_store::ranges::{Counts, EntryMeta, Ingest, IngestPart, IngestRecord, Replacement};
 use trilith_store::record::ValueType;
 use trilith_store::{Result, Runtime, Storage};
 
@@ -48,21 +48,21 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             incarnation: at.to_number(),
             destroyed: false,
             hard_state: encode::stored(&state),
-            configured: (at.index, configuration.encode()),
-            applied: Applied {
+            config: (at.index, configuration.encode()),
+            applied: EntryMeta {
                 term: at.term,
                 index: at.index,
                 time_ms,
             },
             counts: Counts::default(),
         };
-        let record = |value| Ingested {
+        let record = |value| IngestRecord {
             key: META_KEY.to_vec(),
             value,
-            of: ValueType::BYTES,
+            value_type: ValueType::BYTES,
             deadline_ms: 0,
         };
-        let part = IngestedPart {
+        let part = IngestPart {
             records: map
                 .filter(|_| range == META)
                 .map(record)

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 use trilith_redis::command::{Search, SearchResult};
 use trilith_store::db::Pin;
+use trilith_store::fifo_lock::FifoLock;
 use trilith_store::task::yield_now;
-use trilith_store::turns::Turns;
 use trilith_store::{Result, Runtime, Storage};
 
 use super::RangeStore;
@@ -17,7 +17,7 @@ const MAX_RECENT: usize = 4;
 /// The latest results. Searches run one at a time, so that many readers of one hash share a single walk.
 #[derive(Default)]
 pub(super) struct RecentSearches {
-    turns: Turns,
+    turns: FifoLock,
     results: Mutex<VecDeque<SearchResult>>,
 }
 
@@ -45,7 +45,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         mut search: Box<Search>,
     ) -> Result<SearchResult> {
         let recent = &self.inner.searches;
-        let _turn = recent.turns.wait().await;
+        let _turn = recent.turns.acquire().await;
         recent.prepare(&mut search);
         loop {
             // Each step has look-ups of its own, which drop what it has loaded.

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use parking_lot::Mutex;
 
 use super::aof::{Missing, encode};
-use trilith_store::ranges::Journaled;
+use trilith_store::ranges::AppliedEntry;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 pub(crate) use batch::Batch;
@@ -180,7 +180,7 @@ impl Feed {
     }
 
     /// Adds the commands of entries, which lie in `journal`, and counts their changes. Returns how many bytes wait.
-    pub fn add(&self, entries: &[Journaled], journal: &[u8]) -> usize {
+    pub fn add(&self, entries: &[AppliedEntry], journal: &[u8]) -> usize {
         let (mut state, mut changes) = (self.state.lock(), 0);
         for entry in entries {
             if let Some(commands) = entry.commands.clone()

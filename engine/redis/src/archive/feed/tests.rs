@@ -184,13 +184,13 @@ fn the_deletes_of_a_cleared_range_are_taken_with_the_rest_of_its_entry() {
 
 impl Feed {
     fn add_one(&self, range: u32, index: u64, time_ms: u64, journal: &[u8], keys: u64) -> usize {
-        let entry = Journaled {
+        let entry = AppliedEntry {
             range,
             index,
             time_ms,
             commands: Some(0..journal.len()),
             keys,
-            clears: false,
+            has_range_deletes: false,
         };
         self.add(&[entry], journal)
     }

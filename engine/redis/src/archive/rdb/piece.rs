@@ -99,7 +99,7 @@ impl Piece {
             .iter()
             .filter(|element| element.deadline_ms <= now_ms)
             .map(|element| &element.name);
-        let expired = SortedSet::of(expired.collect());
+        let expired = SortedSet::from_vec(expired.collect());
         self.retain(|name| !expired.contains(name));
     }
 

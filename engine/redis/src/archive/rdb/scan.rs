@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::length;
 use super::long_string::LongString;
 use crate::archive::lzf;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 /// The most memory that one element of a file may take. Only a stream's entry can exceed it.
-pub(super) const MAX_ELEMENT_BYTES: usize = 2 * VALUE_BYTES_MAX;
+pub(super) const MAX_ELEMENT_BYTES: usize = 2 * MAX_VALUE_BYTES;
 
 pub(super) const INVALID_LZF: Stop = Stop::Damage("invalid LZF-compressed string");
 const TRUNCATED: Stop = Stop::Damage("unexpected end of file in a string");
@@ -205,7 +205,7 @@ impl<'a> Scan<'a> {
             Ok(None)
         } else if (self.at as u64).saturating_add(stored) > self.left {
             Err(TRUNCATED)
-        } else if bytes > VALUE_BYTES_MAX {
+        } else if bytes > MAX_VALUE_BYTES {
             Err(Stop::TooLong(len))
         } else if bytes > lzf::max_output_bytes(stored_bytes) {
             Err(INVALID_LZF)
@@ -239,7 +239,7 @@ impl<'a> Scan<'a> {
         let (stored, len) = (self.number()?, self.number()?);
         let from = self.at;
         let stored = self.stretch(stored)?;
-        if len > VALUE_BYTES_MAX as u64 {
+        if len > MAX_VALUE_BYTES as u64 {
             return Err(Stop::TooLong(len));
         }
         // At most VALUE_BYTES_MAX, so it fits.
@@ -258,7 +258,7 @@ impl<'a> Scan<'a> {
         if end > self.left {
             return Err(TRUNCATED);
         }
-        if len > VALUE_BYTES_MAX as u64 {
+        if len > MAX_VALUE_BYTES as u64 {
             return Err(Stop::TooLong(len));
         }
         // No more than the file has, and not much longer than a string may be.

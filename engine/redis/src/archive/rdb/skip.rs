@@ -4,7 +4,7 @@ use super::CHECKSUM_BYTES;
 use super::kind::Layout;
 use super::scan::{MAX_ELEMENT_BYTES, Scan, Stop};
 use super::window::Window;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 use trilith_store::storage::Reader;
 use trilith_store::{ErrorKind, Result};
 
@@ -260,7 +260,7 @@ pub(super) async fn resolve<R: Reader>(window: &mut Window<R>, stop: Stop) -> Re
         Stop::Damage(detail) => Err(window.corrupt(detail)),
         Stop::TooLong(len) => {
             let detail =
-                format!("string of {len} bytes exceeds the limit of {VALUE_BYTES_MAX} bytes");
+                format!("string of {len} bytes exceeds the limit of {MAX_VALUE_BYTES} bytes");
             Err(window.error(ErrorKind::Invalid, detail))
         }
         Stop::LargeElement => {

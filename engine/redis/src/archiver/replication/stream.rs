@@ -16,7 +16,7 @@ use crate::archive::aof::encode;
 use crate::archiver::clear::flushes_of;
 use crate::command::{Commands, Placeholder};
 use trilith_store::db::{Pin, Range};
-use trilith_store::ranges::{Changes, Journaled, RangeDb};
+use trilith_store::ranges::{AppliedEntry, Changes, RangeDb};
 use trilith_store::{Result, Runtime, Storage};
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
@@ -149,7 +149,7 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
                 return draft.tail.extend(flushes_of(changes));
             }
             draft.deletes = true;
-            for (start, end) in changes.cleared() {
+            for (start, end) in changes.deleted_ranges() {
                 draft.defer(&pin, Effect::Delete(Range::between(start, end)));
             }
         });
@@ -161,7 +161,7 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
     }
 
     /// Adds the entries of a step. Those of an atomic batch wait for [`Self::end_batch`].
-    pub fn add(&self, entries: &[Journaled], journal: &[u8], is_in_batch: bool) {
+    pub fn add(&self, entries: &[AppliedEntry], journal: &[u8], is_in_batch: bool) {
         self.update(|state| {
             for commands in entries.iter().filter_map(|entry| entry.commands.clone()) {
                 state.draft.add(&journal[commands], is_in_batch);

@@ -11,8 +11,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_bytes};
-use trilith_store::halt::Halt;
 use trilith_store::sorted::sort_cold;
 
 use crate::collection::buffer::Buffer;
@@ -127,7 +127,7 @@ impl Deadlines {
     }
 
     /// Moves packed deadlines into nodes, after `fields` have become large.
-    pub(super) fn unpack(&mut self, fields: &mut Map) -> Result<(), Halt> {
+    pub(super) fn unpack(&mut self, fields: &mut Map) -> Result<(), Abort> {
         if let Layout::Packed(run) = std::mem::replace(self, Self::new(fields)).by_field {
             for (deadline_ms, field) in sorted(&run)? {
                 self.insert(&NoNodes, &mut fields.buffer, &field, deadline_ms)?;
@@ -142,7 +142,7 @@ impl Deadlines {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         field: &[u8],
-    ) -> Result<u64, Halt> {
+    ) -> Result<u64, Abort> {
         let deadline = match &self.by_field {
             Layout::Packed(run) => find(run, field)?.map(|entry| deadline_in(entry.value.bytes)),
             Layout::Large(table) => table.get(nodes, buffer, field)?.as_deref().map(deadline_in),
@@ -157,7 +157,7 @@ impl Deadlines {
         buffer: &mut Buffer,
         field: &[u8],
         deadline_ms: u64,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let value = deadline_ms.to_be_bytes();
         match &mut self.by_field {
             Layout::Packed(run) => {
@@ -183,7 +183,7 @@ impl Deadlines {
         buffer: &mut Buffer,
         field: &[u8],
         deadline_ms: u64,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         match &mut self.by_field {
             Layout::Packed(run) => *run = run.splice(find(run, field)?.ok_or(Damaged)?.span, &[]),
             Layout::Large(table) => {
@@ -207,7 +207,7 @@ impl Deadlines {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         now_ms: u64,
-    ) -> Result<(u64, Option<u64>), Halt> {
+    ) -> Result<(u64, Option<u64>), Abort> {
         let Layout::Packed(run) = &self.by_field else {
             let (count, _) =
                 self.by_time
@@ -231,7 +231,7 @@ impl Deadlines {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         ranks: Range<u64>,
-    ) -> Result<Vec<(u64, Bytes)>, Halt> {
+    ) -> Result<Vec<(u64, Bytes)>, Abort> {
         if let Layout::Packed(run) = &self.by_field {
             let all = sorted(run)?.into_iter();
             return Ok(all
@@ -254,7 +254,7 @@ impl Deadlines {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         fields: impl Iterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         match &self.by_field {
             Layout::Packed(_) => Ok(()),
             Layout::Large(table) => table.prefetch(nodes, buffer, fields),
@@ -267,7 +267,7 @@ impl Deadlines {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         fields: impl Iterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let mut keys = Vec::new();
         for field in fields.take_while(|_| !self.by_time.is_empty()) {
             if let deadline_ms @ 1.. = self.get(nodes, buffer, field.as_ref())? {

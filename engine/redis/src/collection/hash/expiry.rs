@@ -4,7 +4,7 @@
 //! So no command pays for the fields that have expired before it.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::{Deadlines, Hash};
 use crate::archive::rdb::{Field, field_deadline_commands};
@@ -18,7 +18,7 @@ impl Hash {
     }
 
     /// When the last field expires, hidden or not. `None` if a field has no deadline.
-    pub fn last_deadline_ms(&self, nodes: &dyn Nodes) -> Result<Option<u64>, Halt> {
+    pub fn last_deadline_ms(&self, nodes: &dyn Nodes) -> Result<Option<u64>, Abort> {
         let (Some(deadlines), 0) = (&self.deadlines, self.persistent_len()) else {
             return Ok(None);
         };
@@ -41,7 +41,7 @@ impl Hash {
     }
 
     /// When `field` expires: 0 for never, `None` if it does not exist.
-    pub fn deadline(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<Option<u64>, Halt> {
+    pub fn deadline(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<Option<u64>, Abort> {
         Ok(match self.stored_deadline(nodes, field)? {
             0 => self.map.contains(nodes, field)?.then_some(0),
             deadline_ms => (deadline_ms > self.now_ms).then_some(deadline_ms),
@@ -56,7 +56,7 @@ impl Hash {
         fields: impl Iterator<Item = &'a Bytes>,
         deadline_ms: u64,
         mut accepts: impl FnMut(Option<u64>) -> bool,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let mut changed = Vec::new();
         for field in fields {
             let before = self.deadline(nodes, field)?;
@@ -77,7 +77,7 @@ impl Hash {
     }
 
     /// As [`Self::insert`], but a field that exists keeps its deadline.
-    pub fn update(&mut self, nodes: &dyn Nodes, field: &Bytes, value: &[u8]) -> Result<(), Halt> {
+    pub fn update(&mut self, nodes: &dyn Nodes, field: &Bytes, value: &[u8]) -> Result<(), Abort> {
         match self.stored_deadline(nodes, field)? {
             deadline_ms if deadline_ms > self.now_ms => {
                 self.put(nodes, field, value)?;
@@ -89,7 +89,7 @@ impl Hash {
     }
 
     /// Removes up to `limit` of the hidden fields, the oldest first, and returns them.
-    pub fn remove_expired(&mut self, nodes: &dyn Nodes, limit: u64) -> Result<Vec<Bytes>, Halt> {
+    pub fn remove_expired(&mut self, nodes: &dyn Nodes, limit: u64) -> Result<Vec<Bytes>, Abort> {
         let (Some(deadlines), buffer) = (&self.deadlines, &self.map.buffer) else {
             return Ok(Vec::new());
         };
@@ -111,7 +111,7 @@ impl Hash {
         &mut self,
         nodes: &dyn Nodes,
         fields: impl Iterator<Item = &'a Bytes> + Clone,
-    ) -> Result<u64, Halt> {
+    ) -> Result<u64, Abort> {
         self.prefetch_writes(nodes, fields.clone())?;
         let mut removed = 0;
         for field in fields {
@@ -124,7 +124,11 @@ impl Hash {
     }
 
     /// As [`Self::page`], with deadlines, and with hidden fields.
-    pub fn page_of_fields(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Vec<Field>, Halt> {
+    pub fn page_of_fields(
+        &self,
+        nodes: &dyn Nodes,
+        pager: &mut Pager,
+    ) -> Result<Vec<Field>, Abort> {
         let mut next = *pager;
         let fields = self.with_deadlines(nodes, self.map.page(nodes, &mut next)?)?;
         *pager = next;
@@ -136,7 +140,7 @@ impl Hash {
         &mut self,
         nodes: &dyn Nodes,
         fields: &[Field],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let mut are_new = true;
         for field in fields {
             are_new &= self.insert(nodes, &field.name, &field.value)?;
@@ -151,7 +155,7 @@ impl Hash {
         &self,
         nodes: &dyn Nodes,
         pairs: Vec<(Bytes, Bytes)>,
-    ) -> Result<Vec<Field>, Halt> {
+    ) -> Result<Vec<Field>, Abort> {
         if let Some(deadlines) = &self.deadlines {
             deadlines.prefetch(nodes, &self.map.buffer, pairs.iter().map(|(name, _)| name))?;
         }
@@ -169,7 +173,7 @@ impl Hash {
         &self,
         nodes: &dyn Nodes,
         pairs: Vec<(Bytes, Bytes)>,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         if self.expired == 0 {
             return Ok(pairs);
         }
@@ -179,13 +183,17 @@ impl Hash {
     }
 
     #[inline]
-    pub(super) fn is_hidden(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<bool, Halt> {
+    pub(super) fn is_hidden(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<bool, Abort> {
         Ok(self.expired > 0 && self.has_passed(self.stored_deadline(nodes, field)?))
     }
 
     /// Removes the deadline of `field`, without the journal. Returns whether the field was hidden.
     #[inline]
-    pub(super) fn clear_deadline(&mut self, nodes: &dyn Nodes, field: &[u8]) -> Result<bool, Halt> {
+    pub(super) fn clear_deadline(
+        &mut self,
+        nodes: &dyn Nodes,
+        field: &[u8],
+    ) -> Result<bool, Abort> {
         let (deadline_ms @ 1.., Some(deadlines)) =
             (self.stored_deadline(nodes, field)?, &mut self.deadlines)
         else {
@@ -205,7 +213,7 @@ impl Hash {
 
     /// The deadline of `field`, even if that has passed; 0 if it has none.
     #[inline]
-    pub fn stored_deadline(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<u64, Halt> {
+    pub fn stored_deadline(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<u64, Abort> {
         match &self.deadlines {
             Some(deadlines) => deadlines.get(nodes, &self.map.buffer, field),
             None => Ok(0),
@@ -217,7 +225,7 @@ impl Hash {
         nodes: &dyn Nodes,
         deadline_ms: u64,
         fields: &[Bytes],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if deadline_ms == 0 {
             // Redis 8.8 ignores an HPERSIST if it loads the AOF after the old deadline.
             return fields.iter().try_for_each(|field| {

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
 use super::{Hash, MAX_DRAWS_PER_PICK, PersistentFields};
@@ -94,7 +94,7 @@ impl LiveFields {
     }
 
     /// The next page of fields and values, which is empty at the end. A page that halts can be read again.
-    pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Pairs, Halt> {
+    pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Pairs, Abort> {
         self.page_of(nodes, pager, false)
     }
 
@@ -104,7 +104,7 @@ impl LiveFields {
         nodes: &dyn Nodes,
         pager: &mut Pager,
         keeps_all: bool,
-    ) -> Result<Vec<Field>, Halt> {
+    ) -> Result<Vec<Field>, Abort> {
         let mut next = *pager;
         let pairs = self.page_of(nodes, &mut next, keeps_all)?;
         let fields = match &self.access {
@@ -125,7 +125,12 @@ impl LiveFields {
     }
 
     /// As [`Hash::scan`]. It may return fewer than `count` fields, or none, before the end.
-    pub fn scan(&self, nodes: &dyn Nodes, cursor: u64, count: usize) -> Result<(u64, Pairs), Halt> {
+    pub fn scan(
+        &self,
+        nodes: &dyn Nodes,
+        cursor: u64,
+        count: usize,
+    ) -> Result<(u64, Pairs), Abort> {
         let (hash, transient) = (&self.hash, Transient(nodes));
         if !self.skips_expired() {
             return hash.scan(nodes, cursor, count);
@@ -144,7 +149,7 @@ impl LiveFields {
         random: &mut Random,
         count: usize,
         picks: Picks,
-    ) -> Result<Pairs, Halt> {
+    ) -> Result<Pairs, Abort> {
         let len = self.hash.len();
         let names = match &self.access {
             Access::Direct => return self.hash.random(nodes, random, count, picks),
@@ -165,7 +170,7 @@ impl LiveFields {
     }
 
     /// All fields and values.
-    pub fn all(&self, nodes: &dyn Nodes) -> Result<Pairs, Halt> {
+    pub fn all(&self, nodes: &dyn Nodes) -> Result<Pairs, Abort> {
         if !self.skips_expired() {
             return self.hash.all(nodes);
         }
@@ -183,7 +188,7 @@ impl LiveFields {
         nodes: &dyn Nodes,
         pager: &mut Pager,
         keeps_all: bool,
-    ) -> Result<Pairs, Halt> {
+    ) -> Result<Pairs, Abort> {
         let len = match keeps_all {
             true => BULK_PAGE_FIELDS,
             false => page_len(self.hash.bytes(), self.hash.map.len()),
@@ -207,7 +212,7 @@ impl LiveFields {
     }
 
     /// The live fields among the next `len` stored ones, or among later ones if there are none.
-    fn walk(&self, nodes: &dyn Nodes, pager: &mut Pager, len: u64) -> Result<Pairs, Halt> {
+    fn walk(&self, nodes: &dyn Nodes, pager: &mut Pager, len: u64) -> Result<Pairs, Abort> {
         let table = self.hash.large_table()?.without_long_values();
         loop {
             let mut next = *pager;
@@ -227,7 +232,7 @@ impl LiveFields {
         nodes: &dyn Nodes,
         persistent: &[Bytes],
         ranks: Range<u64>,
-    ) -> Result<Vec<(u64, Bytes)>, Halt> {
+    ) -> Result<Vec<(u64, Bytes)>, Abort> {
         let (hash, listed) = (&self.hash, persistent.len() as u64);
         if ranks.start < listed {
             let names = &persistent[ranks.start as usize..ranks.end.min(listed) as usize];
@@ -243,7 +248,7 @@ impl LiveFields {
         nodes: &dyn Nodes,
         persistent: &[Bytes],
         ranks: Range<u64>,
-    ) -> Result<Vec<Bytes>, Halt> {
+    ) -> Result<Vec<Bytes>, Abort> {
         let fields = self.ranked(nodes, persistent, ranks)?;
         Ok(fields.into_iter().map(|(_, name)| name).collect())
     }
@@ -255,7 +260,7 @@ impl LiveFields {
         random: &mut Random,
         count: usize,
         picks: Picks,
-    ) -> Result<Vec<Bytes>, Halt> {
+    ) -> Result<Vec<Bytes>, Abort> {
         nodes.charge(count as u64 * ELEMENT_BYTES)?;
         let (hash, transient) = (&self.hash, Transient(nodes));
         let table = hash.large_table()?.without_long_values();
@@ -287,20 +292,20 @@ impl LiveFields {
         Ok(names)
     }
 
-    fn live_among(&self, nodes: &dyn Nodes, stored: Pairs) -> Result<Vec<Bytes>, Halt> {
+    fn live_among(&self, nodes: &dyn Nodes, stored: Pairs) -> Result<Vec<Bytes>, Abort> {
         let live = self.hash.without_hidden(&Transient(nodes), stored)?;
         Ok(live.into_iter().map(|(name, _)| name).collect())
     }
 
-    fn pairs_of(&self, nodes: &dyn Nodes, names: &[Bytes]) -> Result<Pairs, Halt> {
+    fn pairs_of(&self, nodes: &dyn Nodes, names: &[Bytes]) -> Result<Pairs, Abort> {
         self.finish(nodes, self.entries_of(nodes, names)?)
     }
 
-    fn entries_of(&self, nodes: &dyn Nodes, names: &[Bytes]) -> Result<Contents, Halt> {
+    fn entries_of(&self, nodes: &dyn Nodes, names: &[Bytes]) -> Result<Contents, Abort> {
         (self.hash.large_table()?).entries_of(&Transient(nodes), &self.hash.map.buffer, names)
     }
 
-    fn finish(&self, nodes: &dyn Nodes, entries: Contents) -> Result<Pairs, Halt> {
+    fn finish(&self, nodes: &dyn Nodes, entries: Contents) -> Result<Pairs, Abort> {
         nodes.charge(entries.len() as u64 * ELEMENT_BYTES)?;
         entries.copied(nodes)?.finish(nodes, &self.hash.map.buffer)
     }

@@ -18,7 +18,7 @@ use super::run::Part;
 use super::{
     Collection, Context, End, Expiring, Nodes, PageByPage, Pager, Picks, Saved, Stored, Type,
 };
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
 /// Where random picks mostly find hidden fields, they are made among all visible ones instead.
@@ -44,7 +44,7 @@ impl Collection for Hash {
         Self::of(Map::new(context), None)
     }
 
-    fn open(context: Context, mut stored: Stored) -> Result<Self, Halt> {
+    fn open(context: Context, mut stored: Stored) -> Result<Self, Abort> {
         let has_deadlines = first_field_deadline(&stored.bytes, stored.is_large) != 0;
         let mut deadlines = None;
         if has_deadlines && !stored.is_large {
@@ -60,7 +60,7 @@ impl Collection for Hash {
     }
 
     #[inline]
-    fn hide_expired(&mut self, nodes: &dyn Nodes, now_ms: u64) -> Result<Expiring, Halt> {
+    fn hide_expired(&mut self, nodes: &dyn Nodes, now_ms: u64) -> Result<Expiring, Abort> {
         let (expired, next_ms) = match &self.deadlines {
             Some(deadlines) if deadlines.first_ms <= now_ms => {
                 deadlines.split_at(nodes, &self.map.buffer, now_ms)?
@@ -87,7 +87,7 @@ impl Collection for Hash {
         self.map.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt> {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
         let Some(deadlines) = self.deadlines else {
             return self.map.save(new_id, |_| {});
         };
@@ -113,7 +113,7 @@ impl Hash {
     }
 
     /// The value of `field`.
-    pub fn get(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<Option<Bytes>, Halt> {
+    pub fn get(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<Option<Bytes>, Abort> {
         match self.is_hidden(nodes, field)? {
             true => Ok(None),
             false => self.map.get(nodes, field),
@@ -121,17 +121,17 @@ impl Hash {
     }
 
     /// Whether `field` is there.
-    pub fn contains(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<bool, Halt> {
+    pub fn contains(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<bool, Abort> {
         Ok(!self.is_hidden(nodes, field)? && self.map.contains(nodes, field)?)
     }
 
     /// Sets the value of `field`, and removes its deadline. Returns whether the field is new.
-    pub fn insert(&mut self, nodes: &dyn Nodes, field: &[u8], value: &[u8]) -> Result<bool, Halt> {
+    pub fn insert(&mut self, nodes: &dyn Nodes, field: &[u8], value: &[u8]) -> Result<bool, Abort> {
         let was_hidden = self.clear_deadline(nodes, field)?;
         Ok(self.put(nodes, field, value)? || was_hidden)
     }
 
-    fn put(&mut self, nodes: &dyn Nodes, field: &[u8], value: &[u8]) -> Result<bool, Halt> {
+    fn put(&mut self, nodes: &dyn Nodes, field: &[u8], value: &[u8]) -> Result<bool, Abort> {
         let is_new = match &mut self.map.layout {
             Layout::Packed(run) => {
                 let span = find(run, field)?.map_or(run.end(End::Back), |old| old.span);
@@ -151,7 +151,7 @@ impl Hash {
         self.deadlines.as_deref().map_or(0, Deadlines::packed_bytes)
     }
 
-    fn unpack_if_full(&mut self) -> Result<(), Halt> {
+    fn unpack_if_full(&mut self) -> Result<(), Abort> {
         match (
             self.map.unpack_unless_room(self.packed_deadline_bytes())?,
             &mut self.deadlines,
@@ -162,7 +162,7 @@ impl Hash {
     }
 
     /// Removes `field`. Returns whether it was there.
-    pub fn remove(&mut self, nodes: &dyn Nodes, field: &[u8]) -> Result<bool, Halt> {
+    pub fn remove(&mut self, nodes: &dyn Nodes, field: &[u8]) -> Result<bool, Abort> {
         if self.is_hidden(nodes, field)? {
             return Ok(false);
         }
@@ -175,7 +175,7 @@ impl Hash {
         &self,
         nodes: &dyn Nodes,
         fields: impl IntoIterator<Item = impl AsRef<[u8]>> + Clone,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if let Some(deadlines) = &self.deadlines {
             deadlines.prefetch(nodes, &self.map.buffer, fields.clone().into_iter())?;
         }
@@ -187,7 +187,7 @@ impl Hash {
         &self,
         nodes: &dyn Nodes,
         fields: impl IntoIterator<Item = impl AsRef<[u8]>> + Clone,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.prefetch(nodes, fields.clone())?;
         match &self.deadlines {
             Some(deadlines) => {
@@ -205,14 +205,14 @@ impl Hash {
         nodes: &dyn Nodes,
         cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Halt> {
+    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Abort> {
         let (cursor, pairs) = self.map.scan(nodes, cursor, count)?;
         Ok((cursor, self.without_hidden(nodes, pairs)?))
     }
 
     /// The next page of fields and values, which is empty at the end. After a halt, `pager` has passed only hidden
     /// fields.
-    pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         loop {
             let mut next = *pager;
             let stored = self.map.page(nodes, &mut next)?;
@@ -226,12 +226,12 @@ impl Hash {
     }
 
     /// Visits the fields and values if the hash is packed and hides none. Returns whether it did.
-    pub fn visit_packed(&self, visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Halt> {
+    pub fn visit_packed(&self, visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Abort> {
         Ok(self.expired == 0 && self.map.visit_packed(visit)?)
     }
 
     /// All fields and values.
-    pub fn all(&self, nodes: &dyn Nodes) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    pub fn all(&self, nodes: &dyn Nodes) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         if self.expired == 0 {
             return self.map.all(nodes);
         }
@@ -254,7 +254,7 @@ impl Hash {
         random: &mut Random,
         count: usize,
         picks: Picks,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         if self.expired == 0 {
             return self.map.random(nodes, random, count, picks);
         }

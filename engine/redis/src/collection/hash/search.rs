@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::Hash;
 use crate::collection::map::Layout;
@@ -60,7 +60,7 @@ impl FieldSearch {
     }
 
     /// Takes one step, and returns the result after the last. A step that halts can be repeated.
-    pub fn step(&mut self, nodes: &dyn Nodes) -> Result<Option<PersistentFields>, Halt> {
+    pub fn step(&mut self, nodes: &dyn Nodes) -> Result<Option<PersistentFields>, Abort> {
         if self.found.len() as u64 >= self.hash.persistent_len() {
             let names = std::mem::take(&mut self.found).into_iter();
             return Ok(Some(PersistentFields::Listed(names.collect())));
@@ -80,7 +80,7 @@ impl FieldSearch {
         Ok(None)
     }
 
-    fn check_candidates(&mut self, nodes: &dyn Nodes) -> Result<Vec<Bytes>, Halt> {
+    fn check_candidates(&mut self, nodes: &dyn Nodes) -> Result<Vec<Bytes>, Abort> {
         let from = self.candidates.len().saturating_sub(STEP_FIELDS);
         let names = self
             .hash
@@ -89,7 +89,7 @@ impl FieldSearch {
         Ok(names)
     }
 
-    fn walk(&mut self, nodes: &dyn Nodes) -> Result<Vec<Bytes>, Halt> {
+    fn walk(&mut self, nodes: &dyn Nodes) -> Result<Vec<Bytes>, Abort> {
         let (hash, mut next) = (&self.hash, self.pager);
         let table = hash.large_table()?.without_long_values();
         let stored = table.page(nodes, &hash.map.buffer, &mut next, STEP_FIELDS as u64)?;
@@ -110,7 +110,7 @@ impl Hash {
         &self,
         nodes: &dyn Nodes,
         earlier: &PersistentFields,
-    ) -> Result<Option<PersistentFields>, Halt> {
+    ) -> Result<Option<PersistentFields>, Abort> {
         let PersistentFields::Listed(names) = earlier else {
             return Ok(Some(PersistentFields::TooMany));
         };
@@ -126,7 +126,7 @@ impl Hash {
         self.persistent_len() <= (MAX_LIST_BYTES / NAME_BYTES) as u64
     }
 
-    fn persistent_among(&self, nodes: &dyn Nodes, names: &[Bytes]) -> Result<Vec<Bytes>, Halt> {
+    fn persistent_among(&self, nodes: &dyn Nodes, names: &[Bytes]) -> Result<Vec<Bytes>, Abort> {
         self.large_table()?
             .prefetch_keys(nodes, &self.map.buffer, names)?;
         if let Some(deadlines) = &self.deadlines {

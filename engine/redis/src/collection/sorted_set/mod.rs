@@ -21,7 +21,7 @@ use super::{
     take_page,
 };
 use crate::double;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
 /// Members in the order of their scores. A score must not be NaN, and -0 is stored as 0.
@@ -42,7 +42,7 @@ impl Collection for SortedSet {
         }
     }
 
-    fn open(context: Context, stored: Stored) -> Result<Self, Halt> {
+    fn open(context: Context, stored: Stored) -> Result<Self, Abort> {
         let mut tree = Tree::default();
         let map = Map::open(context, stored, |rest| {
             Tree::decode(rest).map(|read| tree = read)
@@ -69,7 +69,7 @@ impl Collection for SortedSet {
         self.map.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt> {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
         if self.is_empty() {
             return Ok(self.map.buffer.save_packed(Run::default()));
         }
@@ -79,12 +79,12 @@ impl Collection for SortedSet {
 
 impl SortedSet {
     /// The score of `member`.
-    pub fn score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<f64>, Halt> {
+    pub fn score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<f64>, Abort> {
         Ok(self.stored_score(nodes, member)?.map(Score::get))
     }
 
     /// The number of members before `member`, if it is there.
-    pub fn rank(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<u64>, Halt> {
+    pub fn rank(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<u64>, Abort> {
         let score = self.stored_score(nodes, member)?;
         score
             .map(|score| self.count_below(nodes, score, member))
@@ -97,7 +97,7 @@ impl SortedSet {
         nodes: &dyn Nodes,
         score: f64,
         or_equal: bool,
-    ) -> Result<u64, Halt> {
+    ) -> Result<u64, Abort> {
         let bound = Score::new(score);
         match or_equal {
             true if score == f64::INFINITY => Ok(self.len()),
@@ -113,14 +113,14 @@ impl SortedSet {
         nodes: &dyn Nodes,
         member: &[u8],
         or_equal: bool,
-    ) -> Result<u64, Halt> {
+    ) -> Result<u64, Abort> {
         let mut bound = member.to_vec();
         bound.extend(or_equal.then_some(0));
         if let Layout::Packed(run) = &self.map.layout {
             let next = run.find(|entry| *entry.key.bytes >= *bound)?;
             return Ok(next.map_or(run.len(), |entry| entry.span.index) as u64);
         }
-        let at = |rank| -> Result<_, Halt> {
+        let at = |rank| -> Result<_, Abort> {
             Ok(self.range(nodes, rank..rank + 1)?.pop().ok_or(Damaged)?)
         };
         let (mut low, mut high) = (0, self.len());
@@ -142,12 +142,12 @@ impl SortedSet {
     }
 
     /// The members and scores at those of `ranks` that the set has.
-    pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<(Bytes, f64)>, Halt> {
+    pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<(Bytes, f64)>, Abort> {
         self.elements(nodes, self.contents(nodes, ranks)?)
     }
 
     /// About the size of the elements at `ranks`.
-    pub fn bytes_at(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<u64, Halt> {
+    pub fn bytes_at(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<u64, Abort> {
         self.map
             .buffer
             .estimate_bytes(self, ranks.end - ranks.start, || {
@@ -155,7 +155,7 @@ impl SortedSet {
             })
     }
 
-    fn contents(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Contents, Halt> {
+    fn contents(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Contents, Abort> {
         let Layout::Packed(run) = &self.map.layout else {
             return self.tree.contents(nodes, &self.map.buffer, ranks);
         };
@@ -164,7 +164,7 @@ impl SortedSet {
         Ok(contents)
     }
 
-    fn elements(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<(Bytes, f64)>, Halt> {
+    fn elements(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<(Bytes, f64)>, Abort> {
         let pairs = contents.finish(nodes, &self.map.buffer)?;
         if let Layout::Packed(_) = self.map.layout {
             return scored(pairs);
@@ -183,7 +183,7 @@ impl SortedSet {
         nodes: &dyn Nodes,
         left: &mut Range<u64>,
         from: End,
-    ) -> Result<Vec<(Bytes, f64)>, Halt> {
+    ) -> Result<Vec<(Bytes, f64)>, Abort> {
         *left = within(left, 0, self.len());
         let len = page_len(self.bytes(), self.len());
         take_page(left, from, len, |ranks| {
@@ -200,7 +200,7 @@ impl SortedSet {
         nodes: &dyn Nodes,
         cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<(Bytes, f64)>), Halt> {
+    ) -> Result<(u64, Vec<(Bytes, f64)>), Abort> {
         let (cursor, pairs) = self.map.scan(nodes, cursor, count)?;
         if !self.has_stale() {
             return Ok((cursor, scored(pairs)?));
@@ -220,7 +220,7 @@ impl SortedSet {
         random: &mut Random,
         count: usize,
         picks: Picks,
-    ) -> Result<Vec<(Bytes, f64)>, Halt> {
+    ) -> Result<Vec<(Bytes, f64)>, Abort> {
         match self.has_stale() {
             true => picks.by_rank(nodes, self.len(), random, count, |ranks| {
                 self.range(nodes, ranks)
@@ -234,7 +234,7 @@ impl SortedSet {
         &self,
         nodes: &dyn Nodes,
         members: impl IntoIterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if !self.has_stale() {
             return self.map.prefetch(nodes, members);
         }
@@ -255,7 +255,7 @@ impl SortedSet {
         &self,
         nodes: &dyn Nodes,
         writes: impl IntoIterator<Item = (impl AsRef<[u8]>, Option<f64>)>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let writes = writes.into_iter();
         if !self.map.is_large() || at_most_one(&writes) {
             return Ok(());
@@ -277,7 +277,7 @@ impl SortedSet {
         nodes: &dyn Nodes,
         member: &[u8],
         score: f64,
-    ) -> Result<Option<f64>, Halt> {
+    ) -> Result<Option<f64>, Abort> {
         let score = Score::new(score);
         let old = self.put(nodes, member, score)?;
         if old != Some(score) {
@@ -289,17 +289,17 @@ impl SortedSet {
         Ok(old.map(Score::get))
     }
 
-    fn stored_score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<Score>, Halt> {
+    fn stored_score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<Score>, Abort> {
         self.unless_stale(nodes, member, self.listed_score(nodes, member)?)
     }
 
     /// The score in the map, which may be stale.
-    fn listed_score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<Score>, Halt> {
+    fn listed_score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<Score>, Abort> {
         let stored = self.map.get(nodes, member)?;
         Ok(stored.map(|bytes| Score::decode(&bytes)).transpose()?)
     }
 
-    fn count_below(&self, nodes: &dyn Nodes, score: Score, member: &[u8]) -> Result<u64, Halt> {
+    fn count_below(&self, nodes: &dyn Nodes, score: Score, member: &[u8]) -> Result<u64, Abort> {
         match &self.map.layout {
             Layout::Packed(run) => Ok(position(run, score, member)?.index as u64),
             Layout::Large(_) => Ok(self
@@ -315,7 +315,7 @@ impl SortedSet {
         nodes: &dyn Nodes,
         member: &[u8],
         score: Score,
-    ) -> Result<Option<Score>, Halt> {
+    ) -> Result<Option<Score>, Abort> {
         let Map { buffer, layout } = &mut self.map;
         let table = match layout {
             Layout::Large(table) => table,
@@ -343,7 +343,7 @@ impl SortedSet {
         Ok(old)
     }
 
-    fn unpack_if_full(&mut self) -> Result<(), Halt> {
+    fn unpack_if_full(&mut self) -> Result<(), Abort> {
         if let Some(run) = self.map.unpack_if_full()? {
             for entry in run.entries() {
                 let entry = entry?;
@@ -380,7 +380,7 @@ fn put_packed(run: &mut Run, member: &[u8], score: Score) -> Result<Option<Score
     Ok(Some(old))
 }
 
-pub(super) fn scored(pairs: Vec<(Bytes, Bytes)>) -> Result<Vec<(Bytes, f64)>, Halt> {
+pub(super) fn scored(pairs: Vec<(Bytes, Bytes)>) -> Result<Vec<(Bytes, f64)>, Abort> {
     pairs
         .into_iter()
         .map(|(member, score)| Ok((member, Score::decode(&score)?.get())))

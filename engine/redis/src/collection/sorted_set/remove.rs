@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::SortedSet;
 use crate::collection::deque::splice;
@@ -19,7 +19,7 @@ use crate::collection::{Collection, Damaged, End, Nodes};
 
 impl SortedSet {
     /// Removes `member`. Returns whether it was there.
-    pub fn remove(&mut self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Halt> {
+    pub fn remove(&mut self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Abort> {
         if self.map.is_large() {
             let Some(score) = self.stored_score(nodes, member)? else {
                 return Ok(false);
@@ -31,7 +31,7 @@ impl SortedSet {
     }
 
     /// Removes the members at `ranks`. Returns their number.
-    pub fn remove_range(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<u64, Halt> {
+    pub fn remove_range(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<u64, Abort> {
         let ranks = within(&ranks, 0, self.len());
         let left = self.remove_unread(nodes, ranks.clone())?;
         let elements = self.range(nodes, left.clone())?;
@@ -45,7 +45,7 @@ impl SortedSet {
         nodes: &dyn Nodes,
         end: End,
         count: u64,
-    ) -> Result<Vec<(Bytes, f64)>, Halt> {
+    ) -> Result<Vec<(Bytes, f64)>, Abort> {
         let (ranks, _) = split_off(0..self.len(), end, count);
         let mut popped = self.range(nodes, ranks.clone())?;
         match self.remove_unread(nodes, ranks.clone())? {
@@ -60,7 +60,7 @@ impl SortedSet {
 
     /// Removes most of `ranks` without reading their members, if they are many or long.
     /// Returns the new ranks of the others.
-    fn remove_unread(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Range<u64>, Halt> {
+    fn remove_unread(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Range<u64>, Abort> {
         let removed = match self.map.is_large() {
             false => return Ok(ranks),
             true if self.is_mostly(nodes, &ranks)? => {
@@ -77,7 +77,7 @@ impl SortedSet {
     }
 
     /// Detaches the leaves within `ranks`, and the members beside them too if those are long. Returns their ranks.
-    fn detach_long(&mut self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<Range<u64>, Halt> {
+    fn detach_long(&mut self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<Range<u64>, Abort> {
         let leaves = self
             .tree
             .detach_leaves(nodes, &mut self.map.buffer, ranks)?;
@@ -90,18 +90,18 @@ impl SortedSet {
         Ok(ranks.clone())
     }
 
-    fn overflow_bytes(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<u64, Halt> {
+    fn overflow_bytes(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<u64, Abort> {
         Ok(self.contents(nodes, ranks)?.overflow_bytes())
     }
 
-    fn exceeds_step(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<bool, Halt> {
+    fn exceeds_step(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<bool, Abort> {
         let buffer = &self.map.buffer;
         Ok(ranks.end - ranks.start > 1
             && !buffer.is_legacy()
             && self.bytes_at(nodes, ranks)? > buffer.limits().step_bytes())
     }
 
-    fn journal_ranks(&mut self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<(), Halt> {
+    fn journal_ranks(&mut self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<(), Abort> {
         let (first, last) = (ranks.start.to_string(), (ranks.end - 1).to_string());
         self.map.buffer.journal(
             nodes,
@@ -116,7 +116,7 @@ impl SortedSet {
         nodes: &dyn Nodes,
         ranks: Range<u64>,
         elements: &[(Bytes, f64)],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let members = elements.iter().map(|(member, _)| member);
         if let Layout::Packed(run) = &mut self.map.layout {
             for member in members {
@@ -145,7 +145,7 @@ impl SortedSet {
     }
 
     /// Whether `ranks` are so much of a large set that rebuilding it from the others is cheaper than removing them.
-    fn is_mostly(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<bool, Halt> {
+    fn is_mostly(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<bool, Abort> {
         let kept = self.len() - (ranks.end - ranks.start);
         if kept * 4 >= self.len() {
             return Ok(false);
@@ -158,7 +158,7 @@ impl SortedSet {
     }
 
     /// Leaves the old nodes to the background sweep, without reading the members at `ranks`.
-    fn rebuild_without(&mut self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<(), Halt> {
+    fn rebuild_without(&mut self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<(), Abort> {
         let before = self.range(nodes, 0..ranks.start)?;
         let after = self.range(nodes, ranks.end..self.len())?;
         self.map.buffer.abandon_nodes();
@@ -182,7 +182,7 @@ impl SortedSet {
         nodes: &dyn Nodes,
         member: &[u8],
         score: Option<Score>,
-    ) -> Result<Option<Score>, Halt> {
+    ) -> Result<Option<Score>, Abort> {
         match score {
             Some(score) if self.has_stale() => Ok(self
                 .tree
@@ -193,7 +193,7 @@ impl SortedSet {
     }
 
     /// See [`prune`](crate::collection::prune).
-    pub(in crate::collection) fn prune(&mut self, nodes: &dyn Nodes) -> Result<(), Halt> {
+    pub(in crate::collection) fn prune(&mut self, nodes: &dyn Nodes) -> Result<(), Abort> {
         let keys = Tree::prune(nodes, &mut self.map.buffer)?;
         self.map.prefetch(
             nodes,

@@ -4,7 +4,7 @@ use super::super::{Collection, Damaged, Nodes, page_len};
 use super::{Consumer, Group, Stream};
 use crate::archive::rdb::put_length;
 use crate::archive::rdb::stream::{BackLength, MAX_BLOCK_BYTES, MAX_BLOCK_ENTRIES, encode};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// The most pending entries in a part.
 const PART_PENDING: u64 = 1000;
@@ -40,7 +40,7 @@ impl Dump {
         stream: &Stream,
         nodes: &dyn Nodes,
         out: &mut Vec<u8>,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         self.next = match self.next {
             Next::Start => {
                 put_length(out, stream.len().div_ceil(listpack_len(stream)));
@@ -79,7 +79,7 @@ impl Dump {
         stream: &Stream,
         nodes: &dyn Nodes,
         out: &mut Vec<u8>,
-    ) -> Result<Next, Halt> {
+    ) -> Result<Next, Abort> {
         let rank = self.groups_begun;
         self.group = stream.groups(nodes, rank..rank + 1)?.pop().ok_or(Damaged)?;
         self.groups_begun += 1;
@@ -94,7 +94,7 @@ impl Dump {
         stream: &Stream,
         nodes: &dyn Nodes,
         out: &mut Vec<u8>,
-    ) -> Result<Next, Halt> {
+    ) -> Result<Next, Abort> {
         let rank = self.consumers_begun;
         let mut found = stream.consumers(nodes, &self.group, rank..rank + 1)?;
         self.consumer = found.pop().ok_or(Damaged)?;
@@ -112,7 +112,7 @@ fn entries(
     rank: u64,
     form: BackLength,
     out: &mut Vec<u8>,
-) -> Result<Next, Halt> {
+) -> Result<Next, Abort> {
     let len = listpack_len(stream);
     let end = rank + page_len(stream.bytes(), stream.len()).next_multiple_of(len);
     for entries in stream.range(nodes, rank..end)?.chunks(len as usize) {

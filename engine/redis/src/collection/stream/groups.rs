@@ -8,7 +8,7 @@ use super::super::tree::Tree;
 use super::super::{Collection, Nodes};
 use super::records::decode_all;
 use super::{Consumer, Group, Id, Position, Stream, commands, keys_of};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 impl Stream {
     /// The number of groups.
@@ -17,13 +17,13 @@ impl Stream {
     }
 
     /// The group with this name.
-    pub fn group(&self, nodes: &dyn Nodes, name: &Bytes) -> Result<Option<Group>, Halt> {
+    pub fn group(&self, nodes: &dyn Nodes, name: &Bytes) -> Result<Option<Group>, Abort> {
         let value = self.groups.get(nodes, &self.buffer, name)?;
         Ok(value.map(|value| Group::decode(name, &value)).transpose()?)
     }
 
     /// The groups with these ranks in the order of names.
-    pub fn groups(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Group>, Halt> {
+    pub fn groups(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Group>, Abort> {
         decode_all(
             nodes,
             self.groups.range(nodes, &self.buffer, ranks)?,
@@ -37,7 +37,7 @@ impl Stream {
         nodes: &dyn Nodes,
         name: &Bytes,
         position: Position,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         if self.group(nodes, name)?.is_some() {
             return Ok(false);
         }
@@ -54,7 +54,7 @@ impl Stream {
     }
 
     /// Removes a group with its consumers and pending entries.
-    pub fn remove_group(&mut self, nodes: &dyn Nodes, group: Group) -> Result<(), Halt> {
+    pub fn remove_group(&mut self, nodes: &dyn Nodes, group: Group) -> Result<(), Abort> {
         for consumer in self.consumers(nodes, &group, 0..group.consumers_len())? {
             self.free(nodes, consumer.owned)?;
         }
@@ -74,7 +74,7 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &mut Group,
         position: Position,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         group.position = position;
         self.journal(nodes, |key| {
             [commands::set_position(key, &group.name, position)]
@@ -128,7 +128,7 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &Group,
         name: &Bytes,
-    ) -> Result<Option<Consumer>, Halt> {
+    ) -> Result<Option<Consumer>, Abort> {
         let value = group.consumers.get(nodes, &self.buffer, name)?;
         Ok(value
             .map(|value| Consumer::decode(name, &value))
@@ -141,7 +141,7 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &Group,
         ranks: Range<u64>,
-    ) -> Result<Vec<Consumer>, Halt> {
+    ) -> Result<Vec<Consumer>, Abort> {
         decode_all(
             nodes,
             group.consumers.range(nodes, &self.buffer, ranks)?,
@@ -155,7 +155,7 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &mut Group,
         consumer: Consumer,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if consumer.pending_len() == group.pending_len() && !self.buffer.is_legacy() {
             self.free(nodes, std::mem::take(&mut group.pending))?;
             self.drop_idle_index(nodes, group)?;
@@ -183,7 +183,7 @@ impl Stream {
         self.put_group(nodes, group)
     }
 
-    pub(super) fn put_group(&mut self, nodes: &dyn Nodes, group: &Group) -> Result<(), Halt> {
+    pub(super) fn put_group(&mut self, nodes: &dyn Nodes, group: &Group) -> Result<(), Abort> {
         self.groups
             .insert(nodes, &mut self.buffer, &group.name, &group.encode())?;
         Ok(())
@@ -195,13 +195,13 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &mut Group,
         consumer: &Consumer,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         group
             .consumers
             .insert(nodes, &mut self.buffer, &consumer.name, &consumer.encode())
     }
 
-    pub(super) fn free(&mut self, nodes: &dyn Nodes, mut tree: Tree) -> Result<(), Halt> {
+    pub(super) fn free(&mut self, nodes: &dyn Nodes, mut tree: Tree) -> Result<(), Abort> {
         tree.remove_range(nodes, &mut self.buffer, 0..tree.len())
     }
 }

@@ -9,7 +9,7 @@ use super::super::tree::Tree;
 use super::super::{Damaged, Nodes};
 use super::records::{decode_all, decode_key};
 use super::{Delivery, Group, Id, Pending, Stream};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// How many pending entries a claim indexes, and how many deleted ones it skips, beyond those that it returns.
 const STEP_ENTRIES: u64 = 2048;
@@ -36,7 +36,7 @@ impl Stream {
         group: &mut Group,
         before_ms: u64,
         count: u64,
-    ) -> Result<Vec<Delivery>, Halt> {
+    ) -> Result<Vec<Delivery>, Abort> {
         self.extend_index(nodes, group, before_ms, count)?;
         let end = self.idle_len(nodes, group, before_ms)?;
         let (mut found, mut deleted, mut rank) = (Vec::new(), Vec::new(), 0);
@@ -70,11 +70,11 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &Group,
         before_ms: u64,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         Ok(group.idle.through != Id::MAX || self.idle_len(nodes, group, before_ms)? > 0)
     }
 
-    fn idle_len(&self, nodes: &dyn Nodes, group: &Group, before_ms: u64) -> Result<u64, Halt> {
+    fn idle_len(&self, nodes: &dyn Nodes, group: &Group, before_ms: u64) -> Result<u64, Abort> {
         Ok(group
             .idle
             .tree
@@ -89,7 +89,7 @@ impl Stream {
         group: &mut Group,
         before_ms: u64,
         mut count: u64,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         while let Some(next) = group.idle.through.successor() {
             let left = self.pending_ranks(nodes, group, None, next.max(self.first_id)..=Id::MAX)?;
             let end = left.start + STEP_ENTRIES;
@@ -114,7 +114,7 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &mut Group,
         deliveries: &[Delivery],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if !group.idle.is_used() {
             return Ok(());
         }
@@ -135,7 +135,7 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &mut Group,
         entries: &[Pending],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let tree = &mut group.idle.tree;
         if tree.is_empty() {
             return Ok(());
@@ -157,7 +157,7 @@ impl Stream {
         &mut self,
         nodes: &dyn Nodes,
         group: &mut Group,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.free(nodes, std::mem::take(&mut group.idle).tree)
     }
 }

@@ -38,7 +38,7 @@ use super::paging::within;
 use super::tree::Tree;
 use super::{Collection, Context, End, Nodes, Saved, Stored, Type, page_len, take_page};
 use crate::archive::rdb::stream::commands::{self, Words};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// A handle of a stream.
 pub struct Stream {
@@ -63,7 +63,7 @@ impl Collection for Stream {
         }
     }
 
-    fn open(context: Context, stored: Stored) -> Result<Self, Halt> {
+    fn open(context: Context, stored: Stored) -> Result<Self, Abort> {
         let (buffer, mut decoder) = Buffer::open(context, &stored.bytes)?;
         let counters = records::take_counters(&mut decoder)?;
         let first_id = records::take_id(&mut decoder)?;
@@ -90,7 +90,7 @@ impl Collection for Stream {
         self.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt> {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
         self.buffer.save_large(new_id, |out| {
             records::put_counters(out, self.counters);
             records::put_id(out, self.first_id);
@@ -117,7 +117,7 @@ impl Stream {
     }
 
     /// The ranks of the entries with these IDs.
-    pub fn ranks(&self, nodes: &dyn Nodes, ids: RangeInclusive<Id>) -> Result<Range<u64>, Halt> {
+    pub fn ranks(&self, nodes: &dyn Nodes, ids: RangeInclusive<Id>) -> Result<Range<u64>, Abort> {
         // A reader that has caught up needs no node.
         if *ids.start() > self.counters.last_id {
             return Ok(self.len()..self.len());
@@ -128,11 +128,11 @@ impl Stream {
     }
 
     /// The entries with these ranks.
-    pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Entry>, Halt> {
+    pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Entry>, Abort> {
         self.decode(nodes, self.entries.contents(nodes, &self.buffer, ranks)?)
     }
 
-    fn decode(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<Entry>, Halt> {
+    fn decode(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<Entry>, Abort> {
         records::decode_all(
             nodes,
             contents.finish(nodes, &self.buffer)?,
@@ -146,7 +146,7 @@ impl Stream {
         nodes: &dyn Nodes,
         left: &mut Range<u64>,
         from: End,
-    ) -> Result<Vec<Entry>, Halt> {
+    ) -> Result<Vec<Entry>, Abort> {
         *left = within(left, 0, self.len());
         let len = page_len(self.bytes(), self.len());
         take_page(left, from, len, |ranks| {
@@ -156,7 +156,7 @@ impl Stream {
     }
 
     /// The first or the last entry.
-    pub fn edge(&self, nodes: &dyn Nodes, end: End) -> Result<Option<Entry>, Halt> {
+    pub fn edge(&self, nodes: &dyn Nodes, end: End) -> Result<Option<Entry>, Abort> {
         let rank = match end {
             End::Front => 0,
             End::Back => self.len().saturating_sub(1),
@@ -165,7 +165,7 @@ impl Stream {
     }
 
     /// The entry with this ID.
-    pub fn get(&self, nodes: &dyn Nodes, id: Id) -> Result<Option<Entry>, Halt> {
+    pub fn get(&self, nodes: &dyn Nodes, id: Id) -> Result<Option<Entry>, Abort> {
         match self.entries.rank(nodes, &self.buffer, &id.to_bytes())? {
             (rank, true) => Ok(self.range(nodes, rank..rank + 1)?.pop()),
             (_, false) => Ok(None),
@@ -173,12 +173,12 @@ impl Stream {
     }
 
     /// Whether there is an entry with this ID.
-    pub fn contains(&self, nodes: &dyn Nodes, id: Id) -> Result<bool, Halt> {
+    pub fn contains(&self, nodes: &dyn Nodes, id: Id) -> Result<bool, Abort> {
         Ok(self.entries.rank(nodes, &self.buffer, &id.to_bytes())?.1)
     }
 
     /// The IDs of the entries with these ranks.
-    fn ids(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Id>, Halt> {
+    fn ids(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Id>, Abort> {
         let contents = self.entries.contents(nodes, &self.buffer, ranks)?;
         let pairs = contents.without_long_values().finish(nodes, &self.buffer)?;
         pairs
@@ -188,12 +188,12 @@ impl Stream {
     }
 
     /// Announces that the entries with these IDs are about to be read or removed.
-    pub fn prefetch(&self, nodes: &dyn Nodes, ids: &[Id]) -> Result<(), Halt> {
+    pub fn prefetch(&self, nodes: &dyn Nodes, ids: &[Id]) -> Result<(), Abort> {
         self.entries.prefetch(nodes, &self.buffer, &keys_of(ids))
     }
 
     /// Appends an entry. Its ID must be above the last ID.
-    pub fn append(&mut self, nodes: &dyn Nodes, id: Id, fields: &[Bytes]) -> Result<(), Halt> {
+    pub fn append(&mut self, nodes: &dyn Nodes, id: Id, fields: &[Bytes]) -> Result<(), Abort> {
         if self.is_empty() {
             self.first_id = id;
         }
@@ -209,7 +209,7 @@ impl Stream {
     }
 
     /// Removes an entry, and returns whether it was there. It stays pending in the groups that have it.
-    pub fn remove(&mut self, nodes: &dyn Nodes, id: Id) -> Result<bool, Halt> {
+    pub fn remove(&mut self, nodes: &dyn Nodes, id: Id) -> Result<bool, Abort> {
         let (rank, is_present) = self.entries.rank(nodes, &self.buffer, &id.to_bytes())?;
         if is_present {
             self.remove_ranks(nodes, rank..rank + 1)?;
@@ -220,7 +220,7 @@ impl Stream {
     }
 
     /// Removes the first `count` entries.
-    pub fn trim(&mut self, nodes: &dyn Nodes, count: u64) -> Result<(), Halt> {
+    pub fn trim(&mut self, nodes: &dyn Nodes, count: u64) -> Result<(), Abort> {
         if count > 0 {
             self.remove_ranks(nodes, 0..count)?;
             let len = self.len();
@@ -230,7 +230,7 @@ impl Stream {
     }
 
     /// Trims the entries in these ascending runs of ranks. Unlike a deletion, that leaves the counters alone.
-    pub fn trim_runs(&mut self, nodes: &dyn Nodes, runs: &[Range<u64>]) -> Result<(), Halt> {
+    pub fn trim_runs(&mut self, nodes: &dyn Nodes, runs: &[Range<u64>]) -> Result<(), Abort> {
         let (front, inner) = match runs {
             [first, rest @ ..] if first.start == 0 => (first.end, rest),
             _ => (0, runs),
@@ -250,7 +250,7 @@ impl Stream {
     }
 
     /// Replaces the counters, which must cover the entries.
-    pub fn set_counters(&mut self, nodes: &dyn Nodes, counters: Counters) -> Result<(), Halt> {
+    pub fn set_counters(&mut self, nodes: &dyn Nodes, counters: Counters) -> Result<(), Abort> {
         if counters.last_id < self.counters.last_id && !self.is_legacy() {
             // Removed IDs can now be added again, and the indexes may have dropped them.
             for mut group in self.groups(nodes, 0..u64::MAX)? {
@@ -264,7 +264,7 @@ impl Stream {
         self.journal(nodes, |key| commands::set_counters(key, counters))
     }
 
-    fn remove_ranks(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<(), Halt> {
+    fn remove_ranks(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<(), Abort> {
         let removes_first = ranks.start == 0;
         self.entries.remove_range(nodes, &mut self.buffer, ranks)?;
         if removes_first {
@@ -273,7 +273,7 @@ impl Stream {
         Ok(())
     }
 
-    fn read_first_id(&self, nodes: &dyn Nodes) -> Result<Option<Id>, Halt> {
+    fn read_first_id(&self, nodes: &dyn Nodes) -> Result<Option<Id>, Abort> {
         // A legacy entry is charged for the fields too.
         if self.buffer.is_legacy() {
             return Ok(self.edge(nodes, End::Front)?.map(|entry| entry.id));
@@ -286,7 +286,7 @@ impl Stream {
         &mut self,
         nodes: &dyn Nodes,
         commands: impl FnOnce(&Bytes) -> C,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.buffer.mark_changed();
         let mut commands = commands(self.buffer.key()).into_iter();
         commands.try_for_each(|words| self.buffer.journal_words(nodes, &words))
@@ -297,8 +297,8 @@ impl Stream {
 fn ranks_of(
     ids: RangeInclusive<Id>,
     len: u64,
-    rank: impl Fn(&[u8]) -> Result<(u64, bool), Halt>,
-) -> Result<Range<u64>, Halt> {
+    rank: impl Fn(&[u8]) -> Result<(u64, bool), Abort>,
+) -> Result<Range<u64>, Abort> {
     let start = match *ids.start() {
         Id::MIN => 0,
         id => rank(&id.to_bytes())?.0,

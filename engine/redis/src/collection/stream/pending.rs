@@ -10,7 +10,7 @@ use super::records::{decode_all, decode_key};
 use super::{
     Activity, Consumer, Delivery, Group, Id, Pending, Stream, commands, keys_of, ranks_of,
 };
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 impl Stream {
     /// The ranks of these IDs among the pending entries of a group, or of one of its consumers.
@@ -20,7 +20,7 @@ impl Stream {
         group: &Group,
         owner: Option<&Consumer>,
         ids: RangeInclusive<Id>,
-    ) -> Result<Range<u64>, Halt> {
+    ) -> Result<Range<u64>, Abort> {
         let tree = owner.map_or(group.pending, |owner| owner.owned);
         ranks_of(ids, tree.len(), |key| tree.rank(nodes, &self.buffer, key))
     }
@@ -32,7 +32,7 @@ impl Stream {
         group: &Group,
         owner: Option<&Consumer>,
         ranks: Range<u64>,
-    ) -> Result<Vec<Pending>, Halt> {
+    ) -> Result<Vec<Pending>, Abort> {
         if let Some(owner) = owner {
             return self.pending_among(nodes, group, &self.owned(nodes, owner, ranks)?);
         }
@@ -48,7 +48,7 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &Group,
         ids: &[Id],
-    ) -> Result<Vec<Pending>, Halt> {
+    ) -> Result<Vec<Pending>, Abort> {
         if let &[first, _, .., last] = ids
             && ids.is_sorted_by(|one, next| one < next)
         {
@@ -81,7 +81,7 @@ impl Stream {
         name: &Bytes,
         mut activity: Activity,
         deliveries: &[Delivery],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let ids: Vec<Id> = deliveries.iter().map(|delivery| delivery.id).collect();
         let mut taken_over = self.pending_among(nodes, group, &ids)?;
         self.unindex(nodes, group, &taken_over)?;
@@ -131,7 +131,7 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &mut Group,
         ids: &[Id],
-    ) -> Result<u64, Halt> {
+    ) -> Result<u64, Abort> {
         let found = self.pending_among(nodes, group, ids)?;
         if found.is_empty() {
             return Ok(0);
@@ -157,7 +157,7 @@ impl Stream {
         nodes: &dyn Nodes,
         consumer: &Consumer,
         ranks: Range<u64>,
-    ) -> Result<Vec<Id>, Halt> {
+    ) -> Result<Vec<Id>, Abort> {
         decode_all(
             nodes,
             consumer.owned.range(nodes, &self.buffer, ranks)?,
@@ -171,7 +171,7 @@ impl Stream {
         nodes: &dyn Nodes,
         group: &mut Group,
         entries: &[Pending],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let mut by_owner = BTreeMap::<_, Vec<_>>::new();
         for Pending { delivery, consumer } in entries {
             by_owner

@@ -7,8 +7,8 @@ use super::super::tree::Tree;
 use super::idle::IdleIndex;
 use super::{Activity, Counters, Delivery, Entry, Id, Position};
 use crate::collection::Nodes;
+use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_bytes, put_varint};
-use trilith_store::halt::Halt;
 
 /// What a decoded entry, group, consumer or pending entry takes in memory, with the nested reply that it becomes.
 const ITEM_BYTES: u64 = 160;
@@ -150,7 +150,7 @@ pub(super) fn encode_fields(fields: &[Bytes]) -> Vec<u8> {
     out
 }
 
-pub(super) fn decode_entry(nodes: &dyn Nodes, key: &Bytes, value: &Bytes) -> Result<Entry, Halt> {
+pub(super) fn decode_entry(nodes: &dyn Nodes, key: &Bytes, value: &Bytes) -> Result<Entry, Abort> {
     let mut decoder = Decoder::new(value);
     let mut fields = Vec::new();
     while !decoder.is_empty() {
@@ -172,9 +172,9 @@ pub(super) fn decode_all<T, E>(
     nodes: &dyn Nodes,
     items: Vec<(Bytes, Bytes)>,
     decode: impl Fn(&Bytes, &Bytes) -> Result<T, E>,
-) -> Result<Vec<T>, Halt>
+) -> Result<Vec<T>, Abort>
 where
-    Halt: From<E>,
+    Abort: From<E>,
 {
     nodes.charge(items.len() as u64 * ITEM_BYTES)?;
     items

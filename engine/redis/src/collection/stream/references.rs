@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 
 use super::super::{Damaged, Nodes};
 use super::{Group, Id, Stream};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// Up to this many entries are looked up one by one, instead of being divided further.
 const PAGE_ENTRIES: u64 = 128;
@@ -21,7 +21,7 @@ impl Stream {
         nodes: &dyn Nodes,
         groups: &[Group],
         ids: &[Id],
-    ) -> Result<BTreeSet<Id>, Halt> {
+    ) -> Result<BTreeSet<Id>, Abort> {
         let read = read_by_all(groups);
         let mut referenced = BTreeSet::new();
         referenced.extend(ids.iter().copied().filter(|&id| id > read));
@@ -42,7 +42,7 @@ impl Stream {
         end: u64,
         count: u64,
         mut effort: u64,
-    ) -> Result<Vec<Range<u64>>, Halt> {
+    ) -> Result<Vec<Range<u64>>, Abort> {
         let groups = self.groups(nodes, 0..u64::MAX)?;
         let end = end.min(self.ranks(nodes, Id::MIN..=read_by_all(&groups))?.end);
         let mut runs = Runs {
@@ -81,7 +81,7 @@ impl Stream {
     }
 
     /// Removes the first `count` entries, at least one, from the pending entries of every group.
-    pub fn acknowledge_front(&mut self, nodes: &dyn Nodes, count: u64) -> Result<(), Halt> {
+    pub fn acknowledge_front(&mut self, nodes: &dyn Nodes, count: u64) -> Result<(), Abort> {
         let span = self.span(nodes, 0..count)?;
         for mut group in self.groups(nodes, 0..u64::MAX)? {
             let ranks = self.pending_ranks(nodes, &group, None, span.clone())?;
@@ -98,8 +98,8 @@ impl Stream {
     }
 
     /// The IDs from the first to the last of these ranks, which must not be empty.
-    pub fn span(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<RangeInclusive<Id>, Halt> {
-        let id = |rank| Ok::<_, Halt>(self.ids(nodes, rank..rank + 1)?.pop().ok_or(Damaged)?);
+    pub fn span(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<RangeInclusive<Id>, Abort> {
+        let id = |rank| Ok::<_, Abort>(self.ids(nodes, rank..rank + 1)?.pop().ok_or(Damaged)?);
         Ok(id(ranks.start)?..=id(ranks.end - 1)?)
     }
 
@@ -109,7 +109,7 @@ impl Stream {
         nodes: &dyn Nodes,
         groups: &[Group],
         span: &RangeInclusive<Id>,
-    ) -> Result<u64, Halt> {
+    ) -> Result<u64, Abort> {
         groups.iter().try_fold(0, |most: u64, group| {
             let ranks = self.pending_ranks(nodes, group, None, span.clone())?;
             Ok(most.max(ranks.end - ranks.start))

@@ -4,7 +4,7 @@ use super::super::{Collection, Damaged, Nodes};
 use super::{Group, Stream, commands};
 use crate::archive::rdb::stream::{Id, Piece, StandIns};
 use crate::collection::End;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// How many pending entries are looked up at a time.
 const PAGE_PENDING: u64 = 256;
@@ -29,7 +29,7 @@ impl Default for NextPiece {
 
 impl Stream {
     /// Adds the next piece to a new stream.
-    pub fn restore(&mut self, nodes: &dyn Nodes, piece: Piece) -> Result<(), Halt> {
+    pub fn restore(&mut self, nodes: &dyn Nodes, piece: Piece) -> Result<(), Abort> {
         match piece {
             Piece::Entries(entries) => {
                 for entry in entries {
@@ -70,7 +70,11 @@ impl Stream {
     }
 
     /// Makes the new stream `copy` equal to this one.
-    pub(in super::super) fn copy_to(&self, nodes: &dyn Nodes, copy: &mut Self) -> Result<(), Halt> {
+    pub(in super::super) fn copy_to(
+        &self,
+        nodes: &dyn Nodes,
+        copy: &mut Self,
+    ) -> Result<(), Abort> {
         // All is read before anything is built, so that a halt wastes little.
         let (mut pieces, mut next) = (Vec::new(), NextPiece::default());
         while let Some(piece) = self.piece(nodes, &mut next, u32::MAX.into())? {
@@ -90,7 +94,7 @@ impl Stream {
     /// A reader of the IDs that are pending and whose entries are deleted, some at a time. If it halts, the same are read again.
     pub(crate) fn deleted_pending(
         self,
-    ) -> impl FnMut(&dyn Nodes) -> Result<Option<Vec<Id>>, Halt> + Send + Sync {
+    ) -> impl FnMut(&dyn Nodes) -> Result<Option<Vec<Id>>, Abort> + Send + Sync {
         let mut position = NextPiece::Group(0);
         move |nodes| {
             let mut next = position;
@@ -115,7 +119,7 @@ impl Stream {
         nodes: &dyn Nodes,
         next: &mut NextPiece,
         len: u64,
-    ) -> Result<Option<Piece>, Halt> {
+    ) -> Result<Option<Piece>, Abort> {
         let piece;
         (piece, *next) = match *next {
             NextPiece::Entries(rank) if rank < self.len() => {

@@ -18,14 +18,14 @@ struct Records {
 }
 
 impl Nodes for Records {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         match self.failing.borrow_mut().remove(&key.node) {
             true => Err(Damaged.into()),
             false => Ok(Some(self.nodes[&key.node].clone())),
         }
     }
 
-    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Abort> {
         Ok(())
     }
 }
@@ -56,7 +56,7 @@ impl Records {
     /// Changes the stream and its group [`GROUP`]. Returns the number of bytes written.
     fn change<T>(
         &mut self,
-        change: impl FnOnce(&mut Stream, &Self, &mut Group) -> Result<T, Halt>,
+        change: impl FnOnce(&mut Stream, &Self, &mut Group) -> Result<T, Abort>,
     ) -> usize {
         let mut stream = self.open();
         stream
@@ -163,7 +163,7 @@ fn batches_of_deliveries_and_acknowledgements_agree_with_a_map() {
         let ids: Vec<Id> = batch.iter().map(|delivery| delivery.id).collect();
         let owner = name(random.below(2));
         records.change(|stream, nodes, group| {
-            if random.coin() {
+            if random.coin_flip() {
                 stream.deliver(nodes, group, &owner, Activity::at(5, true), &batch)?;
                 owners.extend(ids.iter().map(|&id| (id, owner.clone())));
             } else {

@@ -17,8 +17,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::buffer::{Buffer, FIRST_BUCKET, read_count};
 use super::run::{Entry, Part, Run, same};
 use super::{Damaged, End, Nodes};
+use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
-use trilith_store::halt::Halt;
 
 pub(super) use bulk::TableFiller;
 
@@ -72,7 +72,7 @@ impl Table {
     }
 
     /// Removes the buckets of an empty table.
-    pub(super) fn destroy(self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Halt> {
+    pub(super) fn destroy(self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Abort> {
         for bucket in 0..self.buckets {
             let size = self.read(nodes, buffer, bucket)?.size();
             buffer.remove(self.first_node + bucket, size);
@@ -161,7 +161,7 @@ impl Table {
     }
 
     /// The hash of `key`, and the content of its bucket.
-    fn look_up(&self, nodes: &dyn Nodes, buffer: &Buffer, key: &[u8]) -> Result<(u64, Run), Halt> {
+    fn look_up(&self, nodes: &dyn Nodes, buffer: &Buffer, key: &[u8]) -> Result<(u64, Run), Abort> {
         let hash = self.hash(key);
         Ok((hash, self.read(nodes, buffer, self.bucket(hash))?))
     }
@@ -171,7 +171,7 @@ impl Table {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         key: &[u8],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let (hash, run) = self.look_up(nodes, buffer, key)?;
         Ok(find(nodes, buffer, &run, key, hash)?.is_some())
     }
@@ -181,7 +181,7 @@ impl Table {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         key: &[u8],
-    ) -> Result<Option<Bytes>, Halt> {
+    ) -> Result<Option<Bytes>, Abort> {
         let (hash, run) = self.look_up(nodes, buffer, key)?;
         let found = find(nodes, buffer, &run, key, hash)?;
         found
@@ -195,7 +195,7 @@ impl Table {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         keys: impl Iterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let hashes: Vec<_> = keys.map(|key| self.hash(key.as_ref())).collect();
         self.prefetch_hashes(nodes, buffer, &hashes)
     }
@@ -206,7 +206,7 @@ impl Table {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         keys: &[Bytes],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.prefetch_buckets(
             nodes,
             buffer,
@@ -219,7 +219,7 @@ impl Table {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         hashes: &[u64],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.prefetch_buckets(nodes, buffer, hashes.iter().map(|&hash| self.bucket(hash)))?;
         if !self.overflows {
             return Ok(());
@@ -244,7 +244,7 @@ impl Table {
         buffer: &mut Buffer,
         key: &[u8],
         value: &[u8],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         Ok(self
             .replace(nodes, buffer, key, value, |_, _, _| Ok(()))?
             .is_none())
@@ -257,8 +257,8 @@ impl Table {
         buffer: &mut Buffer,
         key: &[u8],
         value: &[u8],
-        read: impl FnOnce(&Buffer, &Run, Part<'_>) -> Result<T, Halt>,
-    ) -> Result<Option<T>, Halt> {
+        read: impl FnOnce(&Buffer, &Run, Part<'_>) -> Result<T, Abort>,
+    ) -> Result<Option<T>, Abort> {
         let (hash, run) = self.look_up(nodes, buffer, key)?;
         let old = find(nodes, buffer, &run, key, hash)?;
         let before = old.map(|old| read(buffer, &run, old.value)).transpose()?;
@@ -294,7 +294,7 @@ impl Table {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         key: &[u8],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let (hash, run) = self.look_up(nodes, buffer, key)?;
         let Some(old) = find(nodes, buffer, &run, key, hash)? else {
             return Ok(false);
@@ -311,7 +311,7 @@ impl Table {
         Ok(true)
     }
 
-    fn read(&self, nodes: &dyn Nodes, buffer: &Buffer, bucket: u64) -> Result<Run, Halt> {
+    fn read(&self, nodes: &dyn Nodes, buffer: &Buffer, bucket: u64) -> Result<Run, Abort> {
         buffer.read_run(nodes, self.first_node + bucket)
     }
 
@@ -320,7 +320,7 @@ impl Table {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         buckets: impl Iterator<Item = u64>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         buffer.prefetch(nodes, buckets.map(|bucket| self.first_node + bucket))
     }
 }
@@ -331,7 +331,7 @@ fn find<'a>(
     bucket: &'a Run,
     key: &[u8],
     hash: u64,
-) -> Result<Option<Entry<'a>>, Halt> {
+) -> Result<Option<Entry<'a>>, Abort> {
     let (_, mut position) =
         bucket.skip_while(|_, part| !part.overflows && !same(part.bytes, key))?;
     while let Some(entry) = bucket.entry_after(position)? {

@@ -4,7 +4,7 @@ use super::Table;
 use crate::collection::Nodes;
 use crate::collection::buffer::Buffer;
 use crate::collection::run::Run;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// The most splits or merges after one change. It bounds the work after the limits have changed.
 const STEPS_MAX: usize = 4;
@@ -15,7 +15,7 @@ fn parent(bucket: u64) -> u64 {
 }
 
 impl Table {
-    pub(super) fn resize(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Halt> {
+    pub(super) fn resize(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Abort> {
         let mean_bytes = buffer.limits().node_bytes as u64 / 4;
         for _ in 0..STEPS_MAX {
             let capacity = self.buckets.saturating_mul(mean_bytes);
@@ -32,7 +32,7 @@ impl Table {
         Ok(())
     }
 
-    fn split(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Halt> {
+    fn split(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Abort> {
         let new = self.buckets;
         let upcoming = (new..2 * new).map(parent);
         let run = self.read_ahead(nodes, buffer, parent(new), upcoming)?;
@@ -50,7 +50,7 @@ impl Table {
         Ok(())
     }
 
-    fn merge(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Halt> {
+    fn merge(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Abort> {
         let last = self.buckets - 1;
         let upcoming = (1..=last).rev().flat_map(|bucket| [bucket, parent(bucket)]);
         let moved = self.read_ahead(nodes, buffer, last, upcoming.clone())?;
@@ -70,9 +70,9 @@ impl Table {
         buffer: &Buffer,
         bucket: u64,
         upcoming: impl Iterator<Item = u64>,
-    ) -> Result<Run, Halt> {
+    ) -> Result<Run, Abort> {
         let run = self.read(nodes, buffer, bucket);
-        if let Err(Halt::Cold(_)) = run {
+        if let Err(Abort::CacheMiss(_)) = run {
             self.prefetch_buckets(nodes, buffer, upcoming.take(8 + buffer.changed_nodes()))?;
         }
         run

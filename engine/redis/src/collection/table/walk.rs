@@ -8,7 +8,7 @@ use super::{Table, find};
 use crate::collection::buffer::Buffer;
 use crate::collection::overflow::Contents;
 use crate::collection::{Damaged, End, Nodes, Pager, Picks};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
 /// The most buckets that one halt asks for.
@@ -36,7 +36,7 @@ impl Table {
         buffer: &Buffer,
         mut cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Halt> {
+    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Abort> {
         let mut buckets = Vec::new();
         for _ in 0..self.buckets_for(count as u64) {
             buckets.push(self.bucket(cursor));
@@ -57,7 +57,7 @@ impl Table {
         buffer: &Buffer,
         pager: &mut Pager,
         len: u64,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         let mut contents = Contents::for_len(nodes, 0)?;
         let mut next = pager.bucket;
         while next < self.buckets && (contents.len() as u64) < len {
@@ -98,7 +98,7 @@ impl Table {
         random: &mut Random,
         count: usize,
         picks: Picks,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         if count as u64 > self.len / 3 {
             let all = self.page(nodes, buffer, &mut Pager::default(), u64::MAX)?;
             return picks.among(nodes, all, random, count);
@@ -138,7 +138,7 @@ impl Table {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         keys: &[Bytes],
-    ) -> Result<Contents, Halt> {
+    ) -> Result<Contents, Abort> {
         self.prefetch_keys(nodes, buffer, keys)?;
         let mut contents = Contents::for_len(nodes, keys.len() as u64)?;
         for key in keys {
@@ -153,7 +153,7 @@ impl Table {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         contents: Contents,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         match self.skips_long_values {
             true => contents.without_long_values().finish(nodes, buffer),
             false => contents.finish(nodes, buffer),
@@ -166,7 +166,7 @@ impl Table {
         buffer: &Buffer,
         buckets: impl Iterator<Item = u64> + Clone,
         contents: &mut Contents,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         self.prefetch_buckets(nodes, buffer, buckets.clone())?;
         for bucket in buckets {
             contents.push_all(nodes, &self.read(nodes, buffer, bucket)?)?;

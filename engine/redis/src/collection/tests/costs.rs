@@ -13,7 +13,7 @@ fn assert_writes<C: Collection, T>(
     what: &str,
     key: &mut Key<C>,
     (bytes_max, records_max): (usize, f64),
-    command: impl Fn(&mut C, &dyn Nodes, u64) -> Result<T, Halt>,
+    command: impl Fn(&mut C, &dyn Nodes, u64) -> Result<T, Abort>,
 ) {
     (key.written_bytes, key.written_records) = (0, 0);
     for number in LEN..LEN + 2000 {
@@ -128,7 +128,7 @@ fn long_element(number: u64) -> Vec<u8> {
 /// Runs a command without the step of pruning that [`Key::run`] adds.
 fn run_unpruned<T>(
     key: &mut Key<SortedSet>,
-    command: impl FnOnce(&mut SortedSet, &dyn Nodes) -> Result<T, Halt>,
+    command: impl FnOnce(&mut SortedSet, &dyn Nodes) -> Result<T, Abort>,
 ) {
     let mut set = key.open().unwrap();
     command(&mut set, &key.disk).unwrap();

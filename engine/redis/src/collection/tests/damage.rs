@@ -15,8 +15,8 @@ fn damage(bytes: &mut Bytes, random: &mut Random) {
 }
 
 fn survives<C: Collection + Clone, T>(
-    add: fn(&mut C, &dyn Nodes, u64) -> Result<T, Halt>,
-    operate: fn(&mut C, &dyn Nodes, u64) -> Result<(), Halt>,
+    add: fn(&mut C, &dyn Nodes, u64) -> Result<T, Abort>,
+    operate: fn(&mut C, &dyn Nodes, u64) -> Result<(), Abort>,
 ) {
     let mut random = Random::new(4);
     let mut errors = 0;

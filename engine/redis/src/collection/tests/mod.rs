@@ -10,7 +10,7 @@ use std::marker::PhantomData;
 
 use super::buffer::Buffer;
 use super::*;
-use trilith_store::halt::Cold;
+use trilith_store::abort::CacheMiss;
 use trilith_store::random::Random;
 
 /// Every collection is large, and trees are deep.
@@ -27,12 +27,12 @@ struct Disk {
 }
 
 impl Nodes for Disk {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         self.prefetch(&[key])?;
         Ok(Some(self.nodes[&key.node].clone()))
     }
 
-    fn prefetch(&self, wanted: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch(&self, wanted: &[NodeKey]) -> Result<(), Abort> {
         let mut keys = Vec::new();
         for key in wanted {
             self.nodes.get(&key.node).ok_or(Damaged)?;
@@ -46,7 +46,7 @@ impl Nodes for Disk {
         }
         match keys.is_empty() {
             true => Ok(()),
-            false => Err(Halt::Cold(Box::new(Cold {
+            false => Err(Abort::CacheMiss(Box::new(CacheMiss {
                 keys,
                 with_value: true,
             }))),
@@ -87,7 +87,7 @@ impl<C: Collection> Key<C> {
         }
     }
 
-    fn open(&self) -> Result<C, Halt> {
+    fn open(&self) -> Result<C, Abort> {
         match self.record.clone() {
             Some(record) => C::open(self.context.clone(), record),
             None => Ok(C::new(self.context.clone())),
@@ -99,7 +99,7 @@ impl<C: Collection> Key<C> {
         self.halts = 0;
     }
 
-    fn run<T>(&mut self, mut command: impl FnMut(&mut C, &dyn Nodes) -> Result<T, Halt>) -> T {
+    fn run<T>(&mut self, mut command: impl FnMut(&mut C, &dyn Nodes) -> Result<T, Abort>) -> T {
         loop {
             let mut handle = self.open().unwrap();
             match command(&mut handle, &self.disk) {
@@ -113,8 +113,8 @@ impl<C: Collection> Key<C> {
         }
     }
 
-    fn load(&mut self, halt: Halt) {
-        let Halt::Cold(cold) = halt else {
+    fn load(&mut self, halt: Abort) {
+        let Abort::CacheMiss(cold) = halt else {
             panic!("{halt:?}")
         };
         let numbers = cold.keys.iter().map(|key| Decoder::new(key).u64().unwrap());
@@ -197,22 +197,22 @@ fn element(number: u64) -> Bytes {
 fn filled<C: Collection, T>(
     limits: Limits,
     len: u64,
-    add: impl Fn(&mut C, &dyn Nodes, u64) -> Result<T, Halt>,
+    add: impl Fn(&mut C, &dyn Nodes, u64) -> Result<T, Abort>,
 ) -> Key<C> {
     let mut key = Key::new(limits);
     key.run(|handle, nodes| (0..len).try_for_each(|number| add(handle, nodes, number).map(drop)));
     key
 }
 
-fn add_field(hash: &mut Hash, nodes: &dyn Nodes, number: u64) -> Result<bool, Halt> {
+fn add_field(hash: &mut Hash, nodes: &dyn Nodes, number: u64) -> Result<bool, Abort> {
     hash.insert(nodes, &element(number), &element(number / 2))
 }
 
-fn add_member(set: &mut Set, nodes: &dyn Nodes, number: u64) -> Result<bool, Halt> {
+fn add_member(set: &mut Set, nodes: &dyn Nodes, number: u64) -> Result<bool, Abort> {
     set.insert(nodes, &element(number))
 }
 
-fn add_scored(set: &mut SortedSet, nodes: &dyn Nodes, number: u64) -> Result<Option<f64>, Halt> {
+fn add_scored(set: &mut SortedSet, nodes: &dyn Nodes, number: u64) -> Result<Option<f64>, Abort> {
     set.insert(
         nodes,
         &element(number),
@@ -220,6 +220,6 @@ fn add_scored(set: &mut SortedSet, nodes: &dyn Nodes, number: u64) -> Result<Opt
     )
 }
 
-fn add_last(list: &mut List, nodes: &dyn Nodes, number: u64) -> Result<(), Halt> {
+fn add_last(list: &mut List, nodes: &dyn Nodes, number: u64) -> Result<(), Abort> {
     list.push(nodes, End::Back, &element(number))
 }

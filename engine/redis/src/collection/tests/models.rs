@@ -204,7 +204,7 @@ fn sorted_set_step(
         random.below(99) as f64 / 3.0 - 16.0,
     ];
     let score = scores[random.index(12).min(5)];
-    let (end, count, or_equal) = (any_end(random), random.index(3), random.coin());
+    let (end, count, or_equal) = (any_end(random), random.index(3), random.coin_flip());
     let rank = model.iter().position(|(other, _)| *other == member);
     assert_eq!(
         key.run(|set, n| set.rank(n, &member)),
@@ -269,7 +269,7 @@ fn ranks_stay_right_while_scores_change_and_counts_pass_multiples_of_128() {
             let member = element(random.below(LEN));
             // Scores drift upwards, so that subtrees fill and empty.
             let score = match scores.get(&member) {
-                Some(old) if random.coin() => old + random.below(9),
+                Some(old) if random.coin_flip() => old + random.below(9),
                 _ => step + random.below(4 * LEN),
             };
             key.run(|set, n| set.insert(n, &member, score as f64));

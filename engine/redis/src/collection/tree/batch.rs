@@ -5,7 +5,7 @@ use super::{Tree, new_key};
 use crate::collection::buffer::Buffer;
 use crate::collection::run::Run;
 use crate::collection::{End, Nodes};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// Fewer new keys than this get no leaf of their own.
 const LEAF_KEYS_MIN: usize = 8;
@@ -18,7 +18,7 @@ impl Tree {
         buffer: &mut Buffer,
         keys: &[[u8; N]],
         value: &dyn Fn(usize) -> Vec<u8>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let appends = keys.len() >= LEAF_KEYS_MIN
             && ascend(keys)
             && self.rank(nodes, buffer, &keys[0])?.0 == self.len();
@@ -52,7 +52,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         keys: &[[u8; N]],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if let [first, _, .., last] = keys
             && ascend(keys)
         {

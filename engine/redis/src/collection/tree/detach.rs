@@ -10,8 +10,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
-use trilith_store::halt::Halt;
 
 use super::write::Outcome;
 use super::{Child, Node, Path, Target, Tree, choose};
@@ -26,7 +26,7 @@ struct Detached {
 }
 
 impl Detached {
-    fn pop(nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<Self, Halt> {
+    fn pop(nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<Self, Abort> {
         let bytes = buffer.read(nodes, buffer.detached)?;
         buffer.remove(buffer.detached, bytes.len());
         let mut decoder = Decoder::new(&bytes);
@@ -55,7 +55,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         ranks: &Range<u64>,
-    ) -> Result<Range<u64>, Halt> {
+    ) -> Result<Range<u64>, Abort> {
         if ranks.end - ranks.start <= buffer.limits().node_bytes.max(16) as u64 / 2
             || buffer.is_legacy()
         {
@@ -70,7 +70,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         ranks: &Range<u64>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let mut left = ranks.end - ranks.start;
         let mut trees = Vec::new();
         while left > 0 {
@@ -102,7 +102,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         ranks: &Range<u64>,
-    ) -> Result<Range<u64>, Halt> {
+    ) -> Result<Range<u64>, Abort> {
         let first = self.descend(nodes, buffer, Target::Rank(ranks.start))?;
         let start = match first.before == ranks.start {
             true => ranks.start,
@@ -144,7 +144,7 @@ impl Tree {
         rank: u64,
         max_len: u64,
         path: &mut Vec<(Node, Span)>,
-    ) -> Result<Option<Self>, Halt> {
+    ) -> Result<Option<Self>, Abort> {
         let (mut tree, mut before) = (*self, 0);
         while before != rank || !(1..=max_len).contains(&tree.len()) {
             let Some(height) = tree.height.checked_sub(1) else {
@@ -163,7 +163,7 @@ impl Tree {
     pub(in crate::collection) fn prune(
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
-    ) -> Result<Vec<Bytes>, Halt> {
+    ) -> Result<Vec<Bytes>, Abort> {
         buffer.is_pruning = true;
         let mut detached = Detached::pop(nodes, buffer)?;
         let (mut keys, mut key_bytes) = (Vec::new(), 0);

@@ -24,8 +24,8 @@ use super::overflow::Contents;
 use super::paging::within;
 use super::run::{Entry, Part, Run, Span, Visitor, order};
 use super::{Damaged, End, Nodes};
+use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
-use trilith_store::halt::Halt;
 
 pub(super) use write::new_key;
 
@@ -67,7 +67,7 @@ impl Child {
     }
 
     #[inline]
-    fn read_leaf(self, nodes: &dyn Nodes, buffer: &Buffer) -> Result<Run, Halt> {
+    fn read_leaf(self, nodes: &dyn Nodes, buffer: &Buffer) -> Result<Run, Abort> {
         let run = buffer.read_run(nodes, self.node)?;
         if run.is_empty() || run.len() as u64 != self.len {
             return Err(Damaged.into());
@@ -147,7 +147,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         target: Target<'_>,
-    ) -> Result<Path, Halt> {
+    ) -> Result<Path, Abort> {
         let mut inner = Vec::with_capacity(self.height as usize);
         let (mut child, mut before) = (self.root, 0);
         for _ in 0..self.height {
@@ -174,7 +174,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         key: &[u8],
-    ) -> Result<Option<(Path, Span)>, Halt> {
+    ) -> Result<Option<(Path, Span)>, Abort> {
         if self.is_empty() {
             return Ok(None);
         }
@@ -188,7 +188,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         key: &[u8],
-    ) -> Result<Option<Bytes>, Halt> {
+    ) -> Result<Option<Bytes>, Abort> {
         match self.seek(nodes, buffer, key)? {
             Some((Path { leaf, .. }, span)) if span.len == 1 => buffer
                 .content(nodes, &leaf.run, leaf.run.entry_at(span)?.value)
@@ -203,7 +203,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         key: &[u8],
-    ) -> Result<(u64, bool), Halt> {
+    ) -> Result<(u64, bool), Abort> {
         if self.is_empty() {
             return Ok((0, false));
         }
@@ -218,7 +218,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         keys: &[impl AsRef<[u8]>],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if keys.len() < 2 {
             return Ok(());
         }
@@ -240,7 +240,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         ranks: &Range<u64>,
-    ) -> Result<Vec<(u64, Child)>, Halt> {
+    ) -> Result<Vec<(u64, Child)>, Abort> {
         if within(ranks, 0, self.len()).is_empty() {
             return Ok(Vec::new());
         }
@@ -275,7 +275,7 @@ impl Tree {
         buffer: &Buffer,
         ranks: Range<u64>,
         visitor: &mut Visitor<'_>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         for (rank, leaf) in self.leaves(nodes, buffer, &ranks)? {
             let run = buffer.read_run(nodes, leaf.node)?;
             if run.len() as u64 != leaf.len {
@@ -292,7 +292,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         ranks: Range<u64>,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         self.contents(nodes, buffer, ranks)?.finish(nodes, buffer)
     }
 
@@ -302,7 +302,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &Buffer,
         ranks: Range<u64>,
-    ) -> Result<Contents, Halt> {
+    ) -> Result<Contents, Abort> {
         let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
         self.visit(nodes, buffer, ranks, &mut |run, entry| {
             contents.push(run, entry)
@@ -320,7 +320,7 @@ fn choose<'a>(
     run: &'a Run,
     target: Target<'_>,
     before: &mut u64,
-) -> Result<Entry<'a>, Halt> {
+) -> Result<Entry<'a>, Abort> {
     let first = match target {
         Target::Last => return Ok(run.entry(run.len().wrapping_sub(1))?),
         // Every child before the last separator that is certainly lower can be passed unseen.
@@ -355,7 +355,7 @@ pub(super) fn search(
     buffer: &Buffer,
     leaf: &Run,
     key: &[u8],
-) -> Result<Span, Halt> {
+) -> Result<Span, Abort> {
     let (_, mut position) = leaf.skip_below(0, key)?;
     while let Some(entry) = leaf.entry_after(position)? {
         match compare(nodes, buffer, entry.key, key)? {
@@ -373,7 +373,7 @@ fn compare(
     buffer: &Buffer,
     stored: Part<'_>,
     key: &[u8],
-) -> Result<Ordering, Halt> {
+) -> Result<Ordering, Abort> {
     Ok(match stored.overflow()? {
         None => order(stored.bytes, key),
         Some(overflow) if key.starts_with(overflow.hint) => {

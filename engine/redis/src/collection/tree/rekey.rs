@@ -10,7 +10,7 @@ use super::{Child, Target, Tree, choose, search};
 use crate::collection::Nodes;
 use crate::collection::buffer::Buffer;
 use crate::collection::run::Part;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// New content for a node.
 struct Rewrite {
@@ -43,7 +43,7 @@ impl Tree {
         buffer: &mut Buffer,
         old: &[u8],
         new: &[u8],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let Some(rewrites) = self.plan_rekey(nodes, buffer, old, new)? else {
             self.insert(nodes, buffer, new, &[])?;
             return self.remove(nodes, buffer, old).map(drop);
@@ -61,7 +61,7 @@ impl Tree {
         buffer: &Buffer,
         old: &[u8],
         new: &[u8],
-    ) -> Result<Option<Vec<Rewrite>>, Halt> {
+    ) -> Result<Option<Vec<Rewrite>>, Abort> {
         // Entries of earlier versions have to produce the same nodes as they did there.
         if buffer.is_legacy() || self.is_empty() || new.len() > inline_max(buffer) {
             return Ok(None);
@@ -94,7 +94,7 @@ impl Plan<'_> {
     fn pass_inner<const N: usize>(
         &mut self,
         mut cursors: [&mut Cursor<'_>; N],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let node = cursors[0].child.node;
         let run = self.buffer.read_run(self.nodes, node)?;
         let mut offsets = [0; N];
@@ -118,7 +118,7 @@ impl Plan<'_> {
     }
 
     /// Moves the entry. False if a leaf would have to be dropped or split.
-    fn change_leaves(&mut self, [from, to]: &[Cursor<'_>; 2]) -> Result<bool, Halt> {
+    fn change_leaves(&mut self, [from, to]: &[Cursor<'_>; 2]) -> Result<bool, Abort> {
         let (nodes, buffer) = (self.nodes, self.buffer);
         buffer.hint(nodes, [from.child.node, to.child.node]);
         let source = from.child.read_leaf(nodes, buffer)?;

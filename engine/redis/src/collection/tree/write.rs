@@ -8,7 +8,7 @@ use crate::collection::overflow::NewPart;
 use crate::collection::paging::within;
 use crate::collection::run::{Pair, Part, Run, Span};
 use crate::collection::{Damaged, End, Nodes};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// What a node has become.
 pub(super) enum Outcome {
@@ -59,7 +59,7 @@ impl Tree {
         buffer: &mut Buffer,
         key: &[u8],
         value: &[u8],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let found = self.seek(nodes, buffer, key)?;
         let key = new_key(buffer, key);
         let value = buffer.new_part(value, inline_max(buffer), &[]);
@@ -78,7 +78,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         key: &[u8],
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         match self.seek(nodes, buffer, key)? {
             Some((path, span)) if span.len == 1 => {
                 self.splice(nodes, buffer, path, span, &[]).map(|()| true)
@@ -95,7 +95,7 @@ impl Tree {
         rank: u64,
         replaces: bool,
         pair: Pair<'_>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let path = self.descend(nodes, buffer, Target::Rank(rank))?;
         let span = path.leaf.run.span(rank - path.before, replaces.into())?;
         self.splice(nodes, buffer, path, span, &[pair])
@@ -106,7 +106,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         ranks: Range<u64>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let mut left = within(&ranks, 0, self.len());
         let detached = self.detach(nodes, buffer, &left)?;
         left.end -= detached.end - detached.start;
@@ -135,7 +135,7 @@ impl Tree {
         buffer: &mut Buffer,
         end: End,
         run: Run,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let child = Child {
             len: run.len() as u64,
             node: buffer.add(run.bytes().clone()),
@@ -170,7 +170,7 @@ impl Tree {
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         end: End,
-    ) -> Result<Run, Halt> {
+    ) -> Result<Run, Abort> {
         let Path { inner, leaf, .. } = self.descend(nodes, buffer, outermost(end))?;
         let outcome = leaf.rewrite(buffer, Run::default(), 0);
         self.ascend(
@@ -192,7 +192,7 @@ impl Tree {
         path: Path,
         span: Span,
         pairs: &[Pair<'_>],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let grows_at = path.end_at(span).filter(|_| span.len == 0);
         let Path { inner, leaf, .. } = path;
         buffer.free_entries(&leaf.run, span)?;
@@ -224,7 +224,7 @@ impl Tree {
         mut outcome: Outcome,
         growth: i64,
         grows_at: Option<End>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let mut scratch = Vec::with_capacity(32);
         let mut has_one_child = false;
         for (node, span) in inner.into_iter().rev() {
@@ -259,7 +259,7 @@ impl Tree {
     }
 
     /// Drops roots that have a single child, so that a queue's tree does not get higher with use.
-    fn lower_root(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Halt> {
+    fn lower_root(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Abort> {
         while self.height > 0 {
             let run = buffer.read_run(nodes, self.root.node)?;
             if run.len() > 1 {
@@ -379,7 +379,7 @@ fn separator(
     buffer: &mut Buffer,
     left: &Run,
     right: &Run,
-) -> Result<NewPart<'static>, Halt> {
+) -> Result<NewPart<'static>, Abort> {
     let above = buffer.content(nodes, right, right.entry(0)?.key)?;
     if above.is_empty() {
         return Ok(NewPart::moved(Part::EMPTY));

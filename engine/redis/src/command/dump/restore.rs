@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use trilith_store::Error;
-use trilith_store::halt::Halt;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::abort::Abort;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 use super::payload::{Extent, measure};
 use super::{KEY_EXISTS, Restore, TOO_LARGE, not_restored};
@@ -56,11 +56,11 @@ fn check_large_elements(restore: &Restore, state: &State<'_>) -> Result<(), Stop
     if is_0_3(state) {
         let max_bytes = (state.memory_limit() / ELEMENT_COPIES)
             .max(restore.payload.len() as u64 * ORDINARY_COMPRESSION_RATIO);
-        pieces = pieces.with_max_element_bytes(max_bytes.min(VALUE_BYTES_MAX as u64) as usize);
+        pieces = pieces.with_max_element_bytes(max_bytes.min(MAX_VALUE_BYTES as u64) as usize);
     }
     match measure(pieces) {
         Ok(_) => Ok(()),
-        Err(NotRestored::LargeElement) => Err(Halt::OverQuota.into()),
+        Err(NotRestored::LargeElement) => Err(Abort::OverQuota.into()),
         Err(why) => Err(not_restored(why).into()),
     }
 }
@@ -136,7 +136,7 @@ fn write_collection<C: Fill>(
     collection.expire_at(deadline_ms);
     while let Some(piece) = pieces.next_piece().map_err(not_restored)? {
         // An entry from before semantics 4 has no quota to stop a compressed payload.
-        if collection.bytes() > VALUE_BYTES_MAX as u64 {
+        if collection.bytes() > MAX_VALUE_BYTES as u64 {
             return Err(TOO_LARGE.into());
         }
         if !collection.fill(state, &Page::Elements(piece))? {

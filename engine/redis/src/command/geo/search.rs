@@ -13,7 +13,7 @@ use crate::command::args::Args;
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop};
 use crate::command::{elements, sorted_sets};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::sorted::sort_long;
 
 /// What the distance, hash and position of a match take in a reply.
@@ -113,7 +113,7 @@ fn store_in_steps(
 }
 
 /// The ranks of the members in each cell that an area touches.
-fn cell_ranks(set: &SortedSet, nodes: &dyn Nodes, area: Area) -> Result<Vec<Range<u64>>, Halt> {
+fn cell_ranks(set: &SortedSet, nodes: &dyn Nodes, area: Area) -> Result<Vec<Range<u64>>, Abort> {
     let rank = |score| set.count_below_score(nodes, score, false);
     area.cells()
         .into_iter()
@@ -122,7 +122,12 @@ fn cell_ranks(set: &SortedSet, nodes: &dyn Nodes, area: Area) -> Result<Vec<Rang
 }
 
 /// The members inside an area, cell by cell, until there are `enough`.
-fn find(set: &SortedSet, nodes: &dyn Nodes, area: Area, enough: usize) -> Result<Vec<Match>, Halt> {
+fn find(
+    set: &SortedSet,
+    nodes: &dyn Nodes,
+    area: Area,
+    enough: usize,
+) -> Result<Vec<Match>, Abort> {
     let cells = cell_ranks(set, nodes, area)?;
     let mut matches = Vec::new();
     for ranks in cells

@@ -1,7 +1,7 @@
 //! Commands on the deadlines of hash fields.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::field_args::{FieldArgs, Late};
 use crate::collection::{Collection, Hash};
@@ -27,7 +27,7 @@ fn expire(
     args: &FieldArgs<'_>,
     deadline_ms: u64,
     state: &mut State<'_>,
-) -> Result<(EventKind, Vec<Reply>), Halt> {
+) -> Result<(EventKind, Vec<Reply>), Abort> {
     let (has_passed, mut results) = (deadline_ms <= state.now_ms(), Vec::new());
     let mut accepts = |before: Option<u64>| {
         let is_met = before.map(|before_ms| args.condition.allows(before_ms, deadline_ms));
@@ -157,7 +157,7 @@ fn values_of(
     fields: &[Bytes],
     removes: bool,
     state: &State<'_>,
-) -> Result<Reply, Halt> {
+) -> Result<Reply, Abort> {
     hash.prefetch_writes(state, fields)?;
     let mut values = Vec::with_capacity(fields.len());
     for field in fields {

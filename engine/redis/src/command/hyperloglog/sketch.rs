@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::sparse::{self, Raised};
 use super::{CORRUPT, REGISTER_BITS, REGISTERS, Registers};
@@ -113,7 +113,7 @@ impl<'a> Sketch<'a> {
 }
 
 /// Whether a string is a dense sketch.
-pub(super) fn is_dense(string: &ByteString, nodes: &dyn Nodes) -> Result<bool, Halt> {
+pub(super) fn is_dense(string: &ByteString, nodes: &dyn Nodes) -> Result<bool, Abort> {
     Ok(string.size() == DENSE_BYTES
         && string.read(nodes, 0..FORM_AT + 1)?.strip_prefix(b"HYLL") == Some(&[DENSE]))
 }
@@ -123,7 +123,7 @@ pub(super) fn raise_in_place(
     string: &mut ByteString,
     nodes: &dyn Nodes,
     observed: impl ExactSizeIterator<Item = (usize, u8)>,
-) -> Result<(), Halt> {
+) -> Result<(), Abort> {
     // For many elements, one read of all registers is cheaper than a read for each.
     let all = (observed.len() > 8)
         .then(|| string.read(nodes, 0..DENSE_BYTES))

@@ -10,7 +10,7 @@ use crate::command::args::{Args, is};
 use crate::command::elements::{HANDLE_BYTES, NO_KEYS, Operator, bulks, bytes_to_combine, count};
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop, parse_integer};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::sorted::{sort_cold_by_key, sort_long};
 
 pub(in crate::command) fn read_keys<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
@@ -102,7 +102,7 @@ fn combine(operator: Operator, keys: &[Bytes], state: &mut State<'_>) -> Result<
     Ok(result_of(operator, sets, state)?)
 }
 
-fn result_of(operator: Operator, sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Halt> {
+fn result_of(operator: Operator, sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Abort> {
     match operator {
         Operator::Intersection => filter(sets[0].all(state)?, Keep::InAll, &sets[1..], state),
         Operator::Difference => difference(sets, state),
@@ -110,7 +110,7 @@ fn result_of(operator: Operator, sets: Vec<Set>, state: &State<'_>) -> Result<Ve
     }
 }
 
-fn difference(sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Halt> {
+fn difference(sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Abort> {
     let members = sets[0].all(state)?;
     // Reading a set costs its size, and searching it costs the size of the first one.
     let (smaller, larger): (Vec<_>, Vec<_>) = sets
@@ -123,7 +123,7 @@ fn difference(sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Halt> {
     Ok(members)
 }
 
-fn union(sets: &[Set], state: &State<'_>) -> Result<Vec<Bytes>, Halt> {
+fn union(sets: &[Set], state: &State<'_>) -> Result<Vec<Bytes>, Abort> {
     let members = members_of(sets, state)?.into_iter();
     // Redis answers a small union of integers in numeric order.
     let mut members = Vec::from_iter(members.map(|member| (parse_integer(&member), member)));
@@ -148,7 +148,7 @@ fn open(operator: Operator, keys: &[Bytes], state: &mut State<'_>) -> Result<Vec
     Ok(sets)
 }
 
-fn members_of(sets: &[Set], nodes: &dyn Nodes) -> Result<BTreeSet<Bytes>, Halt> {
+fn members_of(sets: &[Set], nodes: &dyn Nodes) -> Result<BTreeSet<Bytes>, Abort> {
     let mut members = BTreeSet::new();
     for set in sets {
         members.extend(set.all(nodes)?);
@@ -168,7 +168,7 @@ fn filter(
     keep: Keep,
     sets: &[Set],
     nodes: &dyn Nodes,
-) -> Result<Vec<Bytes>, Halt> {
+) -> Result<Vec<Bytes>, Abort> {
     for set in sets {
         set.prefetch(nodes, &members)?;
         for member in std::mem::take(&mut members) {

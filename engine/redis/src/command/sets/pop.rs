@@ -1,7 +1,7 @@
 //! SPOP.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
 use crate::archive::rdb::Piece;
@@ -95,7 +95,7 @@ struct Sampler {
 
 impl Sampler {
     /// The `chosen` members of the next page, or the others.
-    fn page(&mut self, nodes: &dyn Nodes, chosen: bool) -> Result<Option<Vec<Bytes>>, Halt> {
+    fn page(&mut self, nodes: &dyn Nodes, chosen: bool) -> Result<Option<Vec<Bytes>>, Abort> {
         let mut members = self.set.page(nodes, &mut self.pager)?;
         if members.is_empty() {
             return Ok(None);

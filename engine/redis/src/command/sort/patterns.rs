@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::collection::Hash;
 use crate::command::state::string;
 use crate::command::{KEY_BYTES_MAX, Reply, State, Stop};
-use trilith_store::halt::{Cold, Halt};
+use trilith_store::abort::{Abort, CacheMiss};
 
 /// What a value that was looked up takes in memory besides its bytes.
 const VALUE_BYTES: usize = 48;
@@ -83,9 +83,9 @@ pub(super) fn look_up(
                 Ok(value) => values.push(value),
                 Err(Stop::Reply(reply)) if reply == Reply::WRONG_TYPE => values.push(None),
                 // Going on lets the host load all cold keys at once, instead of restarting the command for each.
-                Err(Stop::Halt(Halt::Cold(cold))) => cold_keys.extend(cold.keys),
+                Err(Stop::Halt(Abort::CacheMiss(cold))) => cold_keys.extend(cold.keys),
                 // Keys were skipped, so only a run with their records can tell.
-                Err(Stop::Halt(Halt::OverQuota)) if !cold_keys.is_empty() => break 'all,
+                Err(Stop::Halt(Abort::OverQuota)) if !cold_keys.is_empty() => break 'all,
                 Err(stop) => return Err(stop),
             }
         }
@@ -93,9 +93,9 @@ pub(super) fn look_up(
     if cold_keys.is_empty() {
         return Ok(values);
     }
-    let cold = Box::new(Cold {
+    let cold = Box::new(CacheMiss {
         keys: cold_keys,
         with_value: true,
     });
-    Err(Halt::Cold(cold).into())
+    Err(Abort::CacheMiss(cold).into())
 }

@@ -13,7 +13,7 @@ use crate::command::elements::{HANDLE_BYTES, Operator, bytes_to_combine, count};
 use crate::command::state::Computed;
 use crate::command::{METERED_SINCE, Reply, State, Stop};
 use crate::double;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::sorted::{sort_cold_by_key, sort_long};
 
 /// The arguments of any of these commands.
@@ -189,7 +189,7 @@ impl Operation {
         nodes: &dyn Nodes,
         mut elements: Vec<Element>,
         index: usize,
-    ) -> Result<Vec<Element>, Halt> {
+    ) -> Result<Vec<Element>, Abort> {
         let aggregate = self.options.aggregate.function();
         let term = |score, weight| self.options.aggregate.term(score, weight);
         let repetitions = if index == 0 {
@@ -214,7 +214,7 @@ impl Operation {
     }
 
     /// The whole result, in order.
-    fn elements(&self, nodes: &dyn Nodes) -> Result<Vec<Element>, Halt> {
+    fn elements(&self, nodes: &dyn Nodes) -> Result<Vec<Element>, Abort> {
         let (mut elements, mut merged_len) = (Vec::new(), 0);
         for (index, (input, _)) in self.scanned().iter().enumerate() {
             elements.append(&mut self.select(nodes, input.all(nodes)?, index)?);

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Element;
 use crate::collection::{Collection, End, Nodes, Set, SortedSet, Type};
 use crate::command::{State, Stop};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 const SET_SCORE: f64 = 1.0;
 
@@ -48,7 +48,7 @@ impl Input {
         &self,
         nodes: &dyn Nodes,
         mut at: Position,
-    ) -> Result<(Vec<Element>, Position), Halt> {
+    ) -> Result<(Vec<Element>, Position), Abort> {
         let page = match self {
             Self::Sorted(set) => set.page(nodes, &mut (at.rank..set.len()), End::Front)?,
             Self::Plain(set) => scored(set.page(nodes, &mut at.pager)?),
@@ -57,7 +57,7 @@ impl Input {
         Ok((page, at))
     }
 
-    pub(super) fn all(&self, nodes: &dyn Nodes) -> Result<Vec<Element>, Halt> {
+    pub(super) fn all(&self, nodes: &dyn Nodes) -> Result<Vec<Element>, Abort> {
         match self {
             Self::Sorted(set) => set.range(nodes, 0..set.len()),
             Self::Plain(set) => set.all(nodes).map(scored),
@@ -70,7 +70,7 @@ impl Input {
         nodes: &dyn Nodes,
         cursor: u64,
         count: usize,
-    ) -> Result<(u64, Vec<Element>), Halt> {
+    ) -> Result<(u64, Vec<Element>), Abort> {
         match self {
             Self::Sorted(set) => set.scan(nodes, cursor, count),
             Self::Plain(set) => set
@@ -85,7 +85,7 @@ impl Input {
         nodes: &dyn Nodes,
         elements: Vec<Element>,
         join: impl Fn(f64, Option<f64>) -> Option<f64>,
-    ) -> Result<Vec<Element>, Halt> {
+    ) -> Result<Vec<Element>, Abort> {
         let members = elements.iter().map(|(member, _)| member);
         match self {
             Self::Sorted(set) => set.prefetch(nodes, members)?,

@@ -6,7 +6,7 @@ use crate::collection::{Collection, End, Nodes, SortedSet};
 use crate::command::elements::index_range;
 use crate::command::{Reply, parse_integer};
 use crate::double;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// What the bounds of an interval are.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl<'a> Interval<'a> {
     }
 
     /// The ranks of its elements. The range never ends before it starts.
-    pub fn ranks(self, set: &SortedSet, nodes: &dyn Nodes) -> Result<Range<u64>, Halt> {
+    pub fn ranks(self, set: &SortedSet, nodes: &dyn Nodes) -> Result<Range<u64>, Abort> {
         match self {
             Self::Indexes(start, stop) => Ok(index_range(start, stop, set.len())),
             Self::Between(low, high) => {
@@ -88,7 +88,7 @@ impl<'a> Cut<'a> {
     }
 
     /// The number of elements before it.
-    fn rank(self, set: &SortedSet, nodes: &dyn Nodes) -> Result<u64, Halt> {
+    fn rank(self, set: &SortedSet, nodes: &dyn Nodes) -> Result<u64, Abort> {
         match self {
             Self::BeforeAll
             | Self::Score {

@@ -14,7 +14,7 @@ use crate::command::elements::count;
 use crate::command::long::{self, Shape};
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// The count of LIMIT that is the same as no LIMIT.
 const UNLIMITED: i64 = -1;
@@ -90,7 +90,7 @@ pub fn read_store<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Selection<'a>),
 }
 
 impl Selection<'_> {
-    fn ranks(&self, set: &SortedSet, nodes: &dyn Nodes) -> Result<Range<u64>, Halt> {
+    fn ranks(&self, set: &SortedSet, nodes: &dyn Nodes) -> Result<Range<u64>, Abort> {
         let Range { start, end } = self.interval.ranks(set, nodes)?;
         let skipped = self.offset.min(end - start);
         let taken = self.count.min(end - start - skipped);

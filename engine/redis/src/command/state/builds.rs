@@ -3,7 +3,7 @@
 use std::hash::Hash;
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::sorted::SortedSet;
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -47,7 +47,7 @@ impl State<'_> {
         &self,
         bytes: u64,
         keys: &[Bytes],
-    ) -> Result<Option<Sources>, Halt> {
+    ) -> Result<Option<Sources>, Abort> {
         if !self.builds_at(bytes) {
             return Ok(None);
         }
@@ -72,11 +72,11 @@ impl State<'_> {
         // A flush on this overlay would remove the built value.
         self.builds.is_some()
             && bytes > self.scope.bounds.limits.step_bytes()
-            && !self.changes.clears()
+            && !self.changes.has_range_deletes()
     }
 
     /// The bytes that identify a source's record. An id that it got on this overlay will be another one in the next run.
-    fn identity<'v>(&self, home: Home, value: &'v Value) -> Result<&'v [u8], Halt> {
+    fn identity<'v>(&self, home: Home, value: &'v Value) -> Result<&'v [u8], Abort> {
         let census = self.below.get(&census_key(home.range))?;
         let last_id = Census::decode(census.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id;
         Ok(match value.id() > Some(last_id) {
@@ -122,13 +122,13 @@ impl State<'_> {
     }
 
     /// The sources of a command that is known to [run in steps](Self::builds_at).
-    pub(super) fn only_source(&self, key: &Bytes) -> Result<Sources, Halt> {
+    pub(super) fn only_source(&self, key: &Bytes) -> Result<Sources, Abort> {
         self.large_sources(u64::MAX, std::slice::from_ref(key))?
-            .ok_or(Halt::OverQuota)
+            .ok_or(Abort::OverQuota)
     }
 
     /// The pages of the value at `key`.
-    pub(super) fn pages_of(&mut self, key: &Bytes) -> Result<Box<dyn ReadPages>, Halt> {
+    pub(super) fn pages_of(&mut self, key: &Bytes) -> Result<Box<dyn ReadPages>, Abort> {
         let Some(value) = self.get(key)? else {
             return Ok(Box::new(|_: &dyn Nodes| Ok(None)));
         };
@@ -151,7 +151,7 @@ impl State<'_> {
         let ids = sources
             .iter()
             .filter_map(|(home, _, value)| Some((*home, value.as_ref()?.id()?)));
-        let ids = SortedSet::of(ids.collect());
+        let ids = SortedSet::from_vec(ids.collect());
         let written = self.written_nodes(|key| ids.contains(&(key.home, key.collection)))?;
         let mut hasher = Xxh3Default::new();
         (self.row.map(|row| row.name), home).hash(&mut hasher);
@@ -195,7 +195,7 @@ impl State<'_> {
             written,
             content,
         });
-        Err(Halt::OverQuota.into())
+        Err(Abort::OverQuota.into())
     }
 
     /// Replaces whatever `key` has by a built value.
@@ -245,7 +245,7 @@ impl State<'_> {
         &mut self,
         range: u16,
         step: &BuildStep,
-    ) -> Result<u64, Halt> {
+    ) -> Result<u64, Abort> {
         let (home, mut id) = (
             Home {
                 range,

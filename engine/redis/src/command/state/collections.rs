@@ -13,7 +13,7 @@ use crate::command::build::Content;
 use crate::command::events::{DELETED, EventKind, UNNAMED};
 use crate::command::keyspace::internal_key;
 use crate::command::{METERED_SINCE, Quota, Reply, SEMANTICS_0_3};
-use trilith_store::ranges::Action;
+use trilith_store::ranges::WriteOp;
 
 const NOT_UPGRADED: Reply =
     Reply::error("ERR hash fields cannot have a TTL until every node of the cluster is upgraded");
@@ -278,7 +278,7 @@ impl State<'_> {
             .internal_key();
             match bytes {
                 Some(bytes) => self.put_plain(&place, bytes),
-                None => self.changes.write(&place, Action::Delete),
+                None => self.changes.write(&place, WriteOp::Delete),
             }
         }
     }

@@ -8,12 +8,12 @@ use crate::command::keyspace::{
     census_key, deadlines_of, field_deadlines_of, keys_of, nodes_of, split_key,
 };
 use crate::command::{Census, Command, Reply, SEMANTICS_0_3, events, pattern};
-use trilith_store::halt::Halt;
-use trilith_store::ranges::{Action, Counts};
+use trilith_store::abort::Abort;
+use trilith_store::ranges::{Counts, WriteOp};
 use trilith_store::sorted::SortedSet;
 
 impl State<'_> {
-    pub(super) fn census(&self, range: u16) -> Result<Census, Halt> {
+    pub(super) fn census(&self, range: u16) -> Result<Census, Abort> {
         let record = self.record(&census_key(range))?;
         Ok(Census::decode(
             record.as_ref().map(|(bytes, _)| &bytes[..]),
@@ -25,7 +25,7 @@ impl State<'_> {
         &mut self,
         range: u16,
         change: impl FnOnce(&mut Census),
-    ) -> Result<Census, Halt> {
+    ) -> Result<Census, Abort> {
         let mut census = self.census(range)?;
         change(&mut census);
         self.put_plain(&census_key(range), census.encode());
@@ -36,7 +36,7 @@ impl State<'_> {
     ///
     /// Ids come from a counter per range and not from the log index, because an overlay does not yet know its entry's
     /// index.
-    pub(super) fn new_id(&mut self, range: u16) -> Result<u64, Halt> {
+    pub(super) fn new_id(&mut self, range: u16) -> Result<u64, Abort> {
         self.ends_blind_writes = true;
         Ok(self
             .change_census(range, |census| census.last_id += 1)?
@@ -44,7 +44,7 @@ impl State<'_> {
     }
 
     /// Changes the counts of a database.
-    pub(super) fn count(&mut self, home: Home, change: Counts) -> Result<(), Halt> {
+    pub(super) fn count(&mut self, home: Home, change: Counts) -> Result<(), Abort> {
         let part = self.changes.part(home.range, home.database);
         part.counts = part.counts.plus(change);
         if home.database != 0 && change != Counts::default() {
@@ -57,13 +57,13 @@ impl State<'_> {
     }
 
     /// The counts of all databases of a range together.
-    fn counts(&self, range: u16) -> Result<Counts, Halt> {
+    fn counts(&self, range: u16) -> Result<Counts, Abort> {
         let before = self.below.counts(range.into())?;
         Ok(before.plus(self.changes.counts(range.into())))
     }
 
     /// How many keys the database has, those that have expired and are yet to be removed included.
-    pub(in crate::command) fn key_count(&self) -> Result<i64, Halt> {
+    pub(in crate::command) fn key_count(&self) -> Result<i64, Abort> {
         let keys = self.scope.ranges.clone().map(|range| {
             let databases = self.census(range)?.databases(self.counts(range)?);
             Ok(databases[usize::from(self.database)].keys)
@@ -73,7 +73,7 @@ impl State<'_> {
 
     /// The reply of a scan, given its reply before anything was written. Only KEYS and SWAPDB have to see the
     /// writes.
-    pub fn scanned(&mut self, command: &Command, before: Reply) -> Result<Reply, Halt> {
+    pub fn scanned(&mut self, command: &Command, before: Reply) -> Result<Reply, Abort> {
         let reply = match (command.unwrapped(), before) {
             ((database, Command::Keys(glob)), Reply::Array(before)) => {
                 self.select(database);
@@ -90,7 +90,7 @@ impl State<'_> {
     }
 
     /// The keys that match, if `before` were the reply of KEYS before anything was written.
-    pub(super) fn matching(&mut self, glob: &[u8], before: &[Reply]) -> Result<Vec<Bytes>, Halt> {
+    pub(super) fn matching(&mut self, glob: &[u8], before: &[Reply]) -> Result<Vec<Bytes>, Abort> {
         let before = before.iter().filter_map(|key| match key {
             Reply::Bulk(key) => Some(key.clone()),
             _ => None,
@@ -103,7 +103,7 @@ impl State<'_> {
             .filter(|&(database, key)| database == self.database && pattern::matches(glob, key));
         let written = written.map(|(_, key)| Bytes::copy_from_slice(key));
         let mut found = Vec::new();
-        for key in SortedSet::of(written.chain(before).collect()) {
+        for key in SortedSet::from_vec(written.chain(before).collect()) {
             if self.meta(&key)?.is_some() {
                 found.push(key);
             }
@@ -112,7 +112,7 @@ impl State<'_> {
     }
 
     /// Removes every key of one database, or of all.
-    pub(in crate::command) fn clear(&mut self, database: Option<u8>) -> Result<(), Halt> {
+    pub(in crate::command) fn clear(&mut self, database: Option<u8>) -> Result<(), Abort> {
         if self.scope.bounds.semantics >= SEMANTICS_0_3 {
             events::put_flush(&mut self.changes.events, self.scope.ranges.start);
         }
@@ -142,10 +142,10 @@ impl State<'_> {
                 None => self.clear_range(range, census.last_id)?,
             }
             cleared.push((range, only));
-            self.count(home, Counts::default().less(gone))?;
+            self.count(home, Counts::default().minus(gone))?;
             events::put_clear(&mut self.changes.events, range);
         }
-        self.changes.void_journal(|part| {
+        self.changes.discard_journal(|part| {
             cleared.contains(&(part.range, None))
                 || cleared.contains(&(part.range, Some(part.database)))
         });
@@ -153,7 +153,7 @@ impl State<'_> {
     }
 
     /// Removes all records of a range, whose newest large collection had this id.
-    fn clear_range(&mut self, range: u16, last_id: u64) -> Result<(), Halt> {
+    fn clear_range(&mut self, range: u16, last_id: u64) -> Result<(), Abort> {
         self.delete_between(&range.to_be_bytes(), &(range + 1).to_be_bytes());
         if last_id > 0 {
             // Ids are never used again: a sweep that is under way may still name them.
@@ -164,6 +164,6 @@ impl State<'_> {
 
     fn delete_between(&mut self, start: &[u8], end: &[u8]) {
         self.changes
-            .write(start, Action::DeleteUpto(Bytes::copy_from_slice(end)));
+            .write(start, WriteOp::DeleteRange(Bytes::copy_from_slice(end)));
     }
 }

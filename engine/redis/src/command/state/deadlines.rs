@@ -16,8 +16,8 @@ use super::{State, is_alive};
 use crate::collection::Home;
 use crate::command::METERED_SINCE;
 use crate::command::keyspace::{deadline_key, internal_key};
-use trilith_store::halt::Halt;
-use trilith_store::ranges::Action;
+use trilith_store::abort::Abort;
+use trilith_store::ranges::WriteOp;
 use trilith_store::record::hash_key;
 
 /// The lengths of windows, longest first. A deadline takes the longest that is at most half of its distance.
@@ -49,11 +49,11 @@ impl State<'_> {
     }
 
     /// Handles these entries, which are due. Returns the number of keys that it has removed.
-    pub(in crate::command) fn expire_all(&mut self, due: &[(u64, &[u8])]) -> Result<i64, Halt> {
+    pub(in crate::command) fn expire_all(&mut self, due: &[(u64, &[u8])]) -> Result<i64, Abort> {
         let mut removed = 0;
         for (index, &(listed_ms, key)) in due.iter().enumerate() {
             let is_removed = self.expire(key, listed_ms);
-            if let Err(Halt::Cold(_)) = is_removed {
+            if let Err(Abort::CacheMiss(_)) = is_removed {
                 // A halt for each key would take quadratic time.
                 self.prefetch_records(due[index..].iter().map(|&(_, key)| key))?;
             }
@@ -66,7 +66,7 @@ impl State<'_> {
     ///
     /// Only the entry at the exact deadline removes a key. That must not depend on the rest of the index, which can be
     /// different in replay: a blind write does not know the deadline that it replaces.
-    pub(in crate::command) fn expire(&mut self, key: &[u8], listed_ms: u64) -> Result<bool, Halt> {
+    pub(in crate::command) fn expire(&mut self, key: &[u8], listed_ms: u64) -> Result<bool, Abort> {
         let home = self.home(key);
         let present = self.record_meta(&internal_key(home, key))?;
         let deadline_ms = present.map_or(0, |meta| meta.deadline_ms);
@@ -102,7 +102,7 @@ impl State<'_> {
         key: &[u8],
         deadline_ms: u64,
         after_ms: u64,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         let hash = hash_key(key);
         let starts = WINDOWS_MS.map(|window_ms| window_start(hash, deadline_ms, window_ms));
         for at_ms in starts.into_iter().chain([deadline_ms]) {
@@ -122,7 +122,7 @@ impl State<'_> {
 
     fn unlist(&mut self, home: Home, key: &[u8], at_ms: u64) {
         if at_ms != 0 {
-            (self.changes).write(&deadline_key(home, key, at_ms), Action::Delete);
+            (self.changes).write(&deadline_key(home, key, at_ms), WriteOp::Delete);
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Applies the evictions that a range's leader has chosen.
 
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::State;
 use crate::command::keyspace::internal_key;
 
 impl State<'_> {
     /// Removes keys. A key that was chosen for its deadline stays if that has changed.
-    pub(in crate::command) fn evict(&mut self, keys: &[(u64, &[u8])]) -> Result<(), Halt> {
+    pub(in crate::command) fn evict(&mut self, keys: &[(u64, &[u8])]) -> Result<(), Abort> {
         self.prefetch_records(keys.iter().map(|&(_, key)| key))?;
         for &(listed_ms, key) in keys {
             let home = self.home(key);
@@ -31,7 +31,7 @@ impl State<'_> {
     pub(super) fn prefetch_records<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let mut places = keys.map(|key| internal_key(self.home(key), key).to_vec().into());
         self.below.prefetch_metas(&mut places)
     }

@@ -3,9 +3,9 @@
 //! From semantics 5 on, a hash expires with its last field. It is then hidden and replaced like any expired key.
 
 use bytes::Bytes;
+use trilith_store::abort::Abort;
 use trilith_store::db;
-use trilith_store::halt::Halt;
-use trilith_store::ranges::Action;
+use trilith_store::ranges::WriteOp;
 
 use super::{Open, State, Stop, Value, is_alive};
 use crate::collection::{Collection, Context, Expiring, Hash, Home, Nodes, Type};
@@ -27,7 +27,7 @@ impl Value {
         &self,
         home: Home,
         nodes: &dyn Nodes,
-    ) -> Result<Option<(u64, u64)>, Halt> {
+    ) -> Result<Option<(u64, u64)>, Abort> {
         if self.field_deadline_ms() == 0 {
             return Ok(None);
         }
@@ -49,9 +49,9 @@ impl State<'_> {
         home: Home,
         key: &[u8],
         meta: Option<db::Meta>,
-    ) -> Result<Option<u64>, Halt> {
+    ) -> Result<Option<u64>, Abort> {
         match meta {
-            Some(meta) if Type::has_field_deadlines(meta.of) => {
+            Some(meta) if Type::has_field_deadlines(meta.value_type) => {
                 self.deadline_of_hash(home, key, meta.deadline_ms).map(Some)
             }
             _ => Ok(meta.map(|meta| meta.deadline_ms)),
@@ -59,7 +59,7 @@ impl State<'_> {
     }
 
     #[cold]
-    fn deadline_of_hash(&mut self, home: Home, key: &[u8], deadline_ms: u64) -> Result<u64, Halt> {
+    fn deadline_of_hash(&mut self, home: Home, key: &[u8], deadline_ms: u64) -> Result<u64, Abort> {
         if self.scope.bounds.semantics < SEMANTICS_0_3 {
             return Ok(deadline_ms);
         }
@@ -79,7 +79,7 @@ impl State<'_> {
     }
 
     /// The number of fields of a value that is a hash and has expired with them; otherwise 0.
-    pub(super) fn fields_expired_with(&self, home: Home, value: &Value) -> Result<u64, Halt> {
+    pub(super) fn fields_expired_with(&self, home: Home, value: &Value) -> Result<u64, Abort> {
         let now_ms = self.scope.now_ms;
         if is_alive(value.field_deadline_ms(), now_ms)
             || !is_alive(value.deadline_ms, now_ms)
@@ -182,10 +182,10 @@ impl State<'_> {
         key: &[u8],
         old_ms: u64,
         new_ms: u64,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if old_ms != 0 {
             self.changes
-                .write(&field_deadline_key(home, key, old_ms), Action::Delete);
+                .write(&field_deadline_key(home, key, old_ms), WriteOp::Delete);
         } else if !self.census(home.range)?.has_field_deadlines(home.database) {
             self.change_census(home.range, |census| {
                 census.field_deadlines |= 1 << home.database

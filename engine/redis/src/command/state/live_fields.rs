@@ -1,7 +1,7 @@
 //! Opens hashes for commands that read many of their fields, so that expired fields cost these commands nothing.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::builds::Sources;
 use super::{Computed, State, Stop, Value};
@@ -83,12 +83,12 @@ impl State<'_> {
         &self,
         hash: Hash,
         persistent: Option<PersistentFields>,
-    ) -> Result<LiveFields, Halt> {
+    ) -> Result<LiveFields, Abort> {
         if self.scope.bounds.semantics < SEMANTICS_0_3 {
             return Ok(LiveFields::legacy(hash));
         }
         if self.is_trial && hash.expired_len() > 0 {
-            return Err(Halt::OverQuota);
+            return Err(Abort::OverQuota);
         }
         Ok(LiveFields::new(hash, persistent))
     }
@@ -100,7 +100,7 @@ impl State<'_> {
         home: Home,
         key: &Bytes,
         hash: &Hash,
-    ) -> Result<Option<PersistentFields>, Halt> {
+    ) -> Result<Option<PersistentFields>, Abort> {
         let place = internal_key(home, key);
         let (Some(searches), Some((bytes, meta))) =
             (&self.searches, self.transient_record(&place)?)
@@ -133,6 +133,6 @@ impl State<'_> {
         if let Some(searches) = &mut self.searches {
             searches.wanted = Some(Box::new(search));
         }
-        Err(Halt::OverQuota)
+        Err(Abort::OverQuota)
     }
 }

@@ -10,8 +10,8 @@ use std::cell::{Cell, RefCell};
 use bytes::Bytes;
 use hashbrown::HashMap;
 
+use trilith_store::abort::Abort;
 use trilith_store::db::Meta;
-use trilith_store::halt::Halt;
 use trilith_store::ranges::Records;
 
 /// A command may hold this many copies of its arguments, and of the largest value that it reads, beyond its quota.
@@ -86,14 +86,14 @@ impl Meter {
 
     /// Charges memory that the running command is about to allocate.
     #[inline]
-    pub(super) fn charge(&self, bytes: u64) -> Result<(), Halt> {
+    pub(super) fn charge(&self, bytes: u64) -> Result<(), Abort> {
         let scratch = self.scratch.get().saturating_add(bytes);
         self.scratch.set(scratch);
         self.check(scratch.saturating_add(self.read.get() + self.written))
     }
 
     /// Charges memory that outlasts the running command.
-    pub(super) fn retain(&self, bytes: u64) -> Result<(), Halt> {
+    pub(super) fn retain(&self, bytes: u64) -> Result<(), Abort> {
         self.read.set(self.read.get() + bytes);
         self.charge(0)
     }
@@ -103,8 +103,8 @@ impl Meter {
     pub(super) fn attempt<T>(
         &self,
         share: impl FnOnce(u64) -> u64,
-        work: impl FnOnce() -> Result<T, Halt>,
-    ) -> Result<Option<T>, Halt> {
+        work: impl FnOnce() -> Result<T, Abort>,
+    ) -> Result<Option<T>, Abort> {
         let (read, scratch) = (self.read.get(), self.scratch.get());
         let left = self.limit().saturating_sub(read + scratch + self.written);
         let reserved = scratch + left - share(left);
@@ -114,7 +114,7 @@ impl Meter {
             self.charge(EFFECT_COPIES * changed).map(|()| done)
         });
         self.scratch.set(scratch);
-        if let Err(Halt::OverQuota) = ended {
+        if let Err(Abort::OverQuota) = ended {
             self.read.set(read);
             self.shared.take();
             return Ok(None);
@@ -131,9 +131,9 @@ impl Meter {
     }
 
     #[inline]
-    fn check(&self, bytes: u64) -> Result<(), Halt> {
+    fn check(&self, bytes: u64) -> Result<(), Abort> {
         match bytes > self.limit() {
-            true => Err(Halt::OverQuota),
+            true => Err(Abort::OverQuota),
             false => Ok(()),
         }
     }
@@ -141,13 +141,13 @@ impl Meter {
     /// Charges for using a value, whether or not that takes memory. This bounds the time of a command that names one
     /// large value many times.
     #[inline]
-    pub(super) fn touch(&self, value: &[u8]) -> Result<(), Halt> {
+    pub(super) fn touch(&self, value: &[u8]) -> Result<(), Abort> {
         self.charge(8 + value.len() as u64 / 64)
     }
 
     /// Reads a record and charges for it.
     #[inline]
-    pub(super) fn read(&self, records: &dyn Records, key: &[u8]) -> Result<Option<Record>, Halt> {
+    pub(super) fn read(&self, records: &dyn Records, key: &[u8]) -> Result<Option<Record>, Abort> {
         if self.read.get() >= SHARE_FROM_BYTES
             && let Some(record) = self.shared.borrow().get(key)
         {
@@ -179,7 +179,7 @@ impl Meter {
 
     /// Checks what a command has left behind, after [`Self::release`].
     #[inline]
-    pub(super) fn settle(&mut self, reply_bytes: impl FnOnce() -> u64) -> Result<(), Halt> {
+    pub(super) fn settle(&mut self, reply_bytes: impl FnOnce() -> u64) -> Result<(), Abort> {
         if self.quota.is_none() {
             return Ok(());
         }

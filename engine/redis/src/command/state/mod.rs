@@ -43,8 +43,8 @@ use super::payload::{Bounds, Quota};
 use super::{Builds, Published, Search, Searches, Spec, Tally};
 use crate::Mode;
 use crate::collection::{Collection, Home, NodeKey, Nodes, Type};
+use trilith_store::abort::Abort;
 use trilith_store::db::{self, MIN_COMMAND_BYTES};
-use trilith_store::halt::Halt;
 use trilith_store::random::Random;
 use trilith_store::ranges::{Changes, Records};
 use trilith_store::record::hash_key;
@@ -66,7 +66,7 @@ pub struct Scope {
     pub logs_effects: bool,
     /// Whether a command that [adds data](super::Command::adds_data) aborts its script or transaction on an overlay.
     pub is_delete_only: bool,
-    /// Whether a string may be set without a look-up on disk: see [`Records::is_unseen`].
+    /// Whether a string may be set without a look-up on disk: see [`Records::is_uncached`].
     pub writes_blindly: bool,
     pub paging: Paging,
 }
@@ -212,11 +212,11 @@ impl<'a> State<'a> {
     ///
     /// # Errors
     /// It is not in memory, or the store has failed.
-    pub fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
+    pub fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Abort> {
         self.get_at(self.home(key), key)
     }
 
-    fn get_at(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Halt> {
+    fn get_at(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Abort> {
         let mut place = InternalKey::EMPTY;
         let found = self.record(place.set(home, key))?;
         let deadline_ms = self.deadline_of(home, key, found.as_ref().map(|&(_, meta)| meta))?;
@@ -225,7 +225,7 @@ impl<'a> State<'a> {
 
     /// As [`Self::get_at`], but a hash is returned even if all of its fields have expired.
     #[inline]
-    fn get_stored(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Halt> {
+    fn get_stored(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Abort> {
         let mut place = InternalKey::EMPTY;
         let found = self.record(place.set(home, key))?;
         let deadline_ms = found.as_ref().map(|(_, meta)| meta.deadline_ms);
@@ -238,7 +238,7 @@ impl<'a> State<'a> {
         key: &[u8],
         found: Option<(Bytes, db::Meta)>,
         deadline_ms: Option<u64>,
-    ) -> Result<Option<Value>, Halt> {
+    ) -> Result<Option<Value>, Abort> {
         let is_alive = self.note_read(key, deadline_ms);
         let alive = found.filter(|_| is_alive);
         alive
@@ -250,7 +250,7 @@ impl<'a> State<'a> {
     ///
     /// # Errors
     /// As [`State::get`].
-    pub fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+    pub fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Abort> {
         let home = self.home(key);
         let found = self.record_meta(&internal_key(home, key))?;
         let deadline_ms = self.deadline_of(home, key, found)?;
@@ -262,14 +262,14 @@ impl<'a> State<'a> {
     ///
     /// # Errors
     /// As [`State::get`].
-    pub(super) fn value_len(&mut self, key: &[u8]) -> Result<Option<(Type, u64)>, Halt> {
+    pub(super) fn value_len(&mut self, key: &[u8]) -> Result<Option<(Type, u64)>, Abort> {
         let home = self.home(key);
         let place = internal_key(home, key);
         let mut found = match self.changes.written(&place) {
             Some(written) => written.map(|(value, meta)| (value.len() as u64, meta)),
             None => self.below.value_len(&place)?,
         };
-        if found.is_some_and(|(_, meta)| meta.of == Type::String.stored(true))
+        if found.is_some_and(|(_, meta)| meta.value_type == Type::String.stored(true))
             && let Some((header, meta)) = self.record(&place)?
         {
             found = Some((
@@ -327,12 +327,12 @@ impl<'a> State<'a> {
     }
 
     /// Has one halt load the records of all these keys.
-    fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), Halt> {
+    fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), Abort> {
         let mut places = keys.map(|key| internal_key(self.home(key), key).to_vec().into());
         self.below.prefetch(&mut places, self.meter.limit())
     }
 
-    fn record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Halt> {
+    fn record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Abort> {
         match self.changes.written(place) {
             Some(Some((value, meta))) => {
                 self.meter.touch(value)?;
@@ -344,7 +344,7 @@ impl<'a> State<'a> {
     }
 
     /// As [`Self::record`], for a record that is only inspected, and so is not charged.
-    fn transient_record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Halt> {
+    fn transient_record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Abort> {
         match self.changes.written(place) {
             Some(written) => Ok(written.map(|(value, meta)| (value.clone(), meta))),
             None => self.below.get(place),
@@ -352,7 +352,7 @@ impl<'a> State<'a> {
     }
 
     #[inline]
-    fn record_meta(&self, place: &[u8]) -> Result<Option<db::Meta>, Halt> {
+    fn record_meta(&self, place: &[u8]) -> Result<Option<db::Meta>, Abort> {
         match self.changes.written(place) {
             Some(written) => Ok(written.map(|(_, meta)| meta)),
             None => self.below.meta(place),
@@ -377,20 +377,20 @@ impl<'a> State<'a> {
 }
 
 impl Nodes for State<'_> {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         Ok(self.record(&key.internal_key())?.map(|(bytes, _)| bytes))
     }
 
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort> {
         crate::collection::prefetch_nodes(self.below, keys, self.meter.limit())
     }
 
-    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         let record = self.transient_record(&key.internal_key())?;
         Ok(record.map(|(bytes, _)| bytes))
     }
 
-    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Abort> {
         crate::collection::prefetch_nodes(self.below, keys, u64::MAX)
     }
 
@@ -399,7 +399,7 @@ impl Nodes for State<'_> {
         self.below.prefetch_hashes(&hashes);
     }
 
-    fn charge(&self, bytes: u64) -> Result<(), Halt> {
+    fn charge(&self, bytes: u64) -> Result<(), Abort> {
         self.meter.charge(bytes)
     }
 }

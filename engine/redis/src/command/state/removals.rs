@@ -2,7 +2,7 @@
 //! [building](crate::command::build) the collection again without them.
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::sorted::sort_cold;
 
 use super::builds::Parameters;
@@ -15,7 +15,7 @@ use crate::collection::{
 use crate::command::Content;
 use crate::command::events::EventKind;
 
-type SizeOfStream<'a> = dyn Fn(&Stream, &dyn Nodes) -> Result<u64, Halt> + 'a;
+type SizeOfStream<'a> = dyn Fn(&Stream, &dyn Nodes) -> Result<u64, Abort> + 'a;
 
 impl State<'_> {
     /// Removes the fields or members `names` with `in_place`, which returns how many were there.
@@ -24,7 +24,7 @@ impl State<'_> {
         &mut self,
         key: &Bytes,
         names: &[Bytes],
-        in_place: impl FnOnce(&mut C, &dyn Nodes) -> Result<u64, Halt>,
+        in_place: impl FnOnce(&mut C, &dyn Nodes) -> Result<u64, Abort>,
     ) -> Result<u64, Stop> {
         let collection = self.open::<C>(key)?;
         let len = collection.len();
@@ -39,7 +39,7 @@ impl State<'_> {
     pub(in crate::command) fn try_in_place<C: Collection, T>(
         &mut self,
         mut collection: Open<'_, C>,
-        remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<T, Halt>,
+        remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<T, Abort>,
     ) -> Result<Option<T>, Stop> {
         let removed = self.attempt_removal(&mut *collection, remove)?;
         if removed.is_some() {
@@ -53,8 +53,8 @@ impl State<'_> {
     pub(in crate::command) fn attempt_removal<C: Collection, T>(
         &self,
         collection: &mut C,
-        remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<T, Halt>,
-    ) -> Result<Option<T>, Halt> {
+        remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<T, Abort>,
+    ) -> Result<Option<T>, Abort> {
         if !self.builds_at(collection.bytes()) {
             return remove(collection, self).map(Some);
         }
@@ -89,7 +89,7 @@ impl State<'_> {
         let (draft, meta) = self.build_rest(key, parameters, Box::new(rest))?;
         let after = Stream::open(
             draft.context.clone(),
-            draft.record.clone().ok_or(Halt::OverQuota)?,
+            draft.record.clone().ok_or(Abort::OverQuota)?,
         )?;
         let removed = size(&before, self)?.saturating_sub(size(&after, self)?);
         if removed > 0 {
@@ -106,7 +106,7 @@ impl State<'_> {
     ) -> Result<(Draft, Meta), Stop> {
         let (sources, meta) = (
             self.only_source(key)?,
-            self.meta(key)?.ok_or(Halt::OverQuota)?,
+            self.meta(key)?.ok_or(Abort::OverQuota)?,
         );
         Ok((
             self.build(
@@ -162,7 +162,7 @@ impl State<'_> {
     }
 
     /// The number of elements that have not expired. A build keeps the others, so that it does not depend on the time.
-    fn visible_len(&self, draft: &Draft) -> Result<u64, Halt> {
+    fn visible_len(&self, draft: &Draft) -> Result<u64, Abort> {
         let (Type::Hash, Some(record)) = (draft.of, &draft.record) else {
             return Ok(draft.len);
         };

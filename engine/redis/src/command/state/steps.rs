@@ -3,7 +3,7 @@
 use super::State;
 use crate::command::payload::{Bounds, Quota};
 use crate::command::{Command, Reply, SEMANTICS_0_3, Spec};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::ranges::Savepoint;
 
 /// A point to which the state can be undone.
@@ -24,11 +24,11 @@ impl State<'_> {
     pub fn within_quota(
         &mut self,
         command: &Command,
-        run: impl FnOnce(&mut Self) -> Result<Reply, Halt>,
-    ) -> Result<Reply, Halt> {
+        run: impl FnOnce(&mut Self) -> Result<Reply, Abort>,
+    ) -> Result<Reply, Abort> {
         let before = self.begin_unit(command);
         match run(self) {
-            Err(Halt::OverQuota) => {
+            Err(Abort::OverQuota) => {
                 self.undo(before);
                 Ok(self.scope.bounds.quota.refusal())
             }
@@ -67,7 +67,7 @@ impl State<'_> {
 
     /// Ends a command, and charges for its changes and its reply.
     #[inline]
-    pub(in crate::command) fn end(&mut self, reply: &Reply) -> Result<(), Halt> {
+    pub(in crate::command) fn end(&mut self, reply: &Reply) -> Result<(), Abort> {
         self.release();
         self.meter.settle(|| reply.logical_bytes())
     }
@@ -101,7 +101,7 @@ impl State<'_> {
     /// # Errors
     /// The command would exceed its quota.
     #[inline]
-    pub fn reserve(&self, bytes: usize) -> Result<(), Halt> {
+    pub fn reserve(&self, bytes: usize) -> Result<(), Abort> {
         self.meter.charge(bytes as u64)
     }
 

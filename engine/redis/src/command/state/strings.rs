@@ -3,7 +3,7 @@
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 use super::write::journal_deadline;
 use super::{State, Stop, Value};
@@ -74,14 +74,14 @@ impl State<'_> {
         &self,
         home: Home,
         value: Value,
-    ) -> Result<ByteString, Halt> {
+    ) -> Result<ByteString, Abort> {
         let string = ByteString::open(self.unseeded_context(home), value.into_collection())?;
         self.allow_value(string.bytes());
         Ok(string)
     }
 
     /// The whole string with this record.
-    pub(in crate::command) fn assemble(&self, home: Home, value: Value) -> Result<Value, Halt> {
+    pub(in crate::command) fn assemble(&self, home: Home, value: Value) -> Result<Value, Abort> {
         let deadline_ms = value.deadline_ms;
         let bytes = self.string_of(home, value)?.read(self, 0..usize::MAX)?;
         Ok(Value::string(bytes, deadline_ms))
@@ -105,7 +105,7 @@ impl State<'_> {
         home: Home,
         string: ByteString,
         deadline_ms: u64,
-    ) -> Result<Value, Halt> {
+    ) -> Result<Value, Abort> {
         let saved = string.save(&mut || self.new_id(home.range))?;
         let record = saved.record.expect("an empty string keeps its key");
         self.put_nodes(home, record.id().unwrap_or(0), saved.nodes);
@@ -119,7 +119,7 @@ impl State<'_> {
         max_bytes: usize,
         home: Home,
         value: Value,
-    ) -> Result<Value, Halt> {
+    ) -> Result<Value, Abort> {
         if value.bytes.len() <= max_bytes
             || !value.is_whole_string()
             || self.scope.bounds.semantics < METERED_SINCE
@@ -137,7 +137,7 @@ impl State<'_> {
         key: &[u8],
         open: OpenString,
         words: &[&[u8]],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         if !open.is_changed() {
             return Ok(());
         }
@@ -153,7 +153,7 @@ impl State<'_> {
         old: Option<&Value>,
         new: Value,
         words: &[&[u8]],
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Abort> {
         let (home, deadline_ms) = (self.home(key), new.deadline_ms);
         if deadline_ms != 0 && new.is_short_string() {
             return self.put(key, new);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{State, Stop};
 use crate::command::{Command, Reply};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 impl State<'_> {
     /// Swaps two databases. `before` has the keys of both as they were before anything was written.
@@ -15,7 +15,7 @@ impl State<'_> {
         command: &Command,
         pair: [u8; 2],
         before: &[Reply],
-    ) -> Result<Reply, Halt> {
+    ) -> Result<Reply, Abort> {
         let mark = self.begin(command.spec());
         match self.swap_all(pair, before).inspect_err(|_| self.undo(mark)) {
             Ok(()) => Ok(Reply::OK),

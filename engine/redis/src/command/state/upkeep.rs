@@ -8,28 +8,28 @@ use crate::collection;
 use crate::collection::Home;
 use crate::command::keyspace::{garbage_key, internal_key, pruning_key};
 use crate::command::payload::Sweep;
-use trilith_store::halt::Halt;
-use trilith_store::ranges::Action;
+use trilith_store::abort::Abort;
+use trilith_store::ranges::WriteOp;
 
 impl State<'_> {
     /// Notes that the nodes of a record that was replaced are garbage, if it had any.
     #[inline]
-    pub(super) fn discard(&mut self, home: Home, replaced: Option<Replaced>) -> Result<(), Halt> {
+    pub(super) fn discard(&mut self, home: Home, replaced: Option<Replaced>) -> Result<(), Abort> {
         match replaced.and_then(|replaced| replaced.collection) {
             Some(collection) => self.add_garbage(home, collection),
             None => Ok(()),
         }
     }
 
-    pub(super) fn add_garbage(&mut self, home: Home, collection: u64) -> Result<(), Halt> {
+    pub(super) fn add_garbage(&mut self, home: Home, collection: u64) -> Result<(), Abort> {
         self.note_garbage(home, collection, 0);
         self.change_census(home.range, |census| census.garbage += 1)
             .map(drop)
     }
 
     /// Removes a note of garbage, or of a key to prune.
-    pub(super) fn remove_note(&mut self, range: u16, note: &[u8]) -> Result<(), Halt> {
-        self.changes.write(note, Action::Delete);
+    pub(super) fn remove_note(&mut self, range: u16, note: &[u8]) -> Result<(), Abort> {
+        self.changes.write(note, WriteOp::Delete);
         self.change_census(range, |census| {
             census.garbage = census.garbage.saturating_sub(1)
         })
@@ -43,7 +43,7 @@ impl State<'_> {
     }
 
     /// Removes nodes of a collection, if that is garbage.
-    pub(in crate::command) fn sweep(&mut self, range: u16, sweep: &Sweep) -> Result<(), Halt> {
+    pub(in crate::command) fn sweep(&mut self, range: u16, sweep: &Sweep) -> Result<(), Abort> {
         let (home, collection) = (
             Home {
                 range,
@@ -68,7 +68,7 @@ impl State<'_> {
     }
 
     #[cold]
-    pub(super) fn schedule_pruning(&mut self, home: Home, key: &[u8]) -> Result<(), Halt> {
+    pub(super) fn schedule_pruning(&mut self, home: Home, key: &[u8]) -> Result<(), Abort> {
         let note = pruning_key(home, key);
         if self.record_meta(&note)?.is_none() {
             self.put_plain(&note, Bytes::new());
@@ -79,7 +79,7 @@ impl State<'_> {
     }
 
     /// Prunes a key by one step. It may have been renamed or replaced since it was scheduled.
-    pub(in crate::command) fn prune(&mut self, key: &[u8]) -> Result<(), Halt> {
+    pub(in crate::command) fn prune(&mut self, key: &[u8]) -> Result<(), Abort> {
         let home = self.home(key);
         let (record_key, note) = (internal_key(home, key), pruning_key(home, key));
         if let Some((bytes, meta)) = self.record(&record_key)?
@@ -95,7 +95,7 @@ impl State<'_> {
             self.put_nodes(home, id, saved.nodes);
             if let Some(header) = saved.record {
                 self.changes
-                    .write(&record_key, Action::Put(header.bytes, meta));
+                    .write(&record_key, WriteOp::Put(header.bytes, meta));
             }
         } else if self.record_meta(&note)?.is_some() {
             self.remove_note(home.range, &note)?;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use crate::collection::{SHORT_STRING_BYTES, Stored, Type, detached_in, first_field_deadline};
 use crate::command::Reply;
+use trilith_store::abort::Abort;
 use trilith_store::db;
-use trilith_store::halt::Halt;
 
 /// The record of a live key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl Value {
             _ => Type::expiring_hash(self.is_large),
         };
         db::Meta {
-            of,
+            value_type: of,
             deadline_ms: self.deadline_ms,
         }
     }
@@ -90,8 +90,8 @@ impl Value {
             .map(u64::from_le_bytes)
     }
 
-    pub(in crate::command) fn stored(bytes: Bytes, meta: db::Meta) -> Result<Self, Halt> {
-        let (of, is_large) = Type::of(meta.of)?;
+    pub(in crate::command) fn stored(bytes: Bytes, meta: db::Meta) -> Result<Self, Abort> {
+        let (of, is_large) = Type::of(meta.value_type)?;
         Ok(Self {
             bytes,
             of,
@@ -120,10 +120,10 @@ pub struct Meta {
 }
 
 impl Meta {
-    pub(super) fn stored(meta: db::Meta) -> Result<Self, Halt> {
+    pub(super) fn stored(meta: db::Meta) -> Result<Self, Abort> {
         Ok(Self {
-            of: Type::of(meta.of)?.0,
-            has_field_deadlines: Type::has_field_deadlines(meta.of),
+            of: Type::of(meta.value_type)?.0,
+            has_field_deadlines: Type::has_field_deadlines(meta.value_type),
             deadline_ms: meta.deadline_ms,
         })
     }
@@ -135,7 +135,7 @@ pub enum Stop {
     /// This is the reply: an error, mostly.
     Reply(Reply),
     /// It did not run to its end.
-    Halt(Halt),
+    Halt(Abort),
 }
 
 impl From<Reply> for Stop {
@@ -144,8 +144,8 @@ impl From<Reply> for Stop {
     }
 }
 
-impl From<Halt> for Stop {
-    fn from(halt: Halt) -> Self {
+impl From<Abort> for Stop {
+    fn from(halt: Abort) -> Self {
         Self::Halt(halt)
     }
 }

@@ -8,9 +8,9 @@ use crate::archive::aof::encode;
 use crate::collection::{Home, Type};
 use crate::command::events::{DELETED, EXPIRE, PERSIST, SET};
 use crate::command::keyspace::InternalKey;
+use trilith_store::abort::Abort;
 use trilith_store::db;
-use trilith_store::halt::Halt;
-use trilith_store::ranges::{Action, Counts};
+use trilith_store::ranges::{Counts, WriteOp};
 
 /// What a command for the AOF takes in memory besides its arguments.
 const COMMAND_BYTES: u64 = 64;
@@ -43,7 +43,7 @@ impl State<'_> {
     ///
     /// # Errors
     /// As [`State::get`].
-    pub fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
+    pub fn put(&mut self, key: &[u8], value: Value) -> Result<(), Abort> {
         let home = self.home(key);
         self.journal(home, key.len() + value.bytes.len(), |out| {
             encode::set(out, key, &value.bytes, value.deadline_ms)
@@ -59,7 +59,7 @@ impl State<'_> {
         home: Home,
         key: &[u8],
         value: Value,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, Abort> {
         debug_assert_eq!(value.of, Type::String, "collections are saved");
         let id = value.id();
         let replaced = self.replace(home, key, Some(value))?;
@@ -73,7 +73,7 @@ impl State<'_> {
     ///
     /// # Errors
     /// As [`State::get`].
-    pub fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
+    pub fn delete(&mut self, key: &[u8]) -> Result<(), Abort> {
         let home = self.home(key);
         if self.remove(home, key)? {
             self.notify_at(home, key, self.row.map_or(DELETED, |row| row.removal), None);
@@ -82,7 +82,7 @@ impl State<'_> {
     }
 
     /// Removes a key's record, without the event of a removal. Returns whether the key was alive.
-    pub(super) fn remove(&mut self, home: Home, key: &[u8]) -> Result<bool, Halt> {
+    pub(super) fn remove(&mut self, home: Home, key: &[u8]) -> Result<bool, Abort> {
         let replaced = self.replace(home, key, None)?;
         if replaced.is_some() {
             self.journal(home, key.len(), |out| encode::del(out, key));
@@ -96,7 +96,7 @@ impl State<'_> {
     }
 
     /// Removes `key` in place of setting it with a deadline that has passed. Redis counts that as an expired key.
-    pub(in crate::command) fn put_expired(&mut self, key: &[u8]) -> Result<(), Halt> {
+    pub(in crate::command) fn put_expired(&mut self, key: &[u8]) -> Result<(), Abort> {
         self.delete(key)?;
         self.tally.expired += 1;
         Ok(())
@@ -106,7 +106,7 @@ impl State<'_> {
     ///
     /// # Errors
     /// As [`State::get`].
-    pub fn set_deadline(&mut self, key: &[u8], deadline_ms: u64) -> Result<(), Halt> {
+    pub fn set_deadline(&mut self, key: &[u8], deadline_ms: u64) -> Result<(), Abort> {
         let home = self.home(key);
         let Some(value) = self.get_at(home, key)? else {
             return Ok(());
@@ -149,7 +149,7 @@ impl State<'_> {
         home: Home,
         key: &[u8],
         new: Option<Value>,
-    ) -> Result<Option<Replaced>, Halt> {
+    ) -> Result<Option<Replaced>, Abort> {
         self.replace_known(home, key, new, None)
     }
 
@@ -161,14 +161,14 @@ impl State<'_> {
         key: &[u8],
         new: Option<Value>,
         read: Option<Replaced>,
-    ) -> Result<Option<Replaced>, Halt> {
+    ) -> Result<Option<Replaced>, Abort> {
         let mut place = InternalKey::EMPTY;
         place.set(home, key);
         let is_blind = self.scope.writes_blindly
             && new.is_some()
             && read.is_none()
             && self.changes.written(&place).is_none()
-            && self.below.is_unseen(&place);
+            && self.below.is_uncached(&place);
         let old = match read {
             Some(read) if self.changes.written(&place).is_none() => Some(read),
             _ if is_blind => None,
@@ -184,7 +184,7 @@ impl State<'_> {
         let new_ms = new.as_ref().map(|new| new.deadline_ms);
         if old_ms != new_ms {
             self.move_deadline(home, key, old_ms.unwrap_or(0), new_ms.unwrap_or(0));
-            self.count(home, counts_of(new_ms).less(counts_of(old_ms)))?;
+            self.count(home, counts_of(new_ms).minus(counts_of(old_ms)))?;
         }
         let old_field_ms = old.map_or(0, |old| old.field_deadline_ms);
         let new_field_ms = new.as_ref().map_or(0, Value::field_deadline_ms);
@@ -200,9 +200,9 @@ impl State<'_> {
         match new {
             Some(new) => {
                 let meta = new.meta();
-                self.changes.write(&place, Action::Put(new.bytes, meta));
+                self.changes.write(&place, WriteOp::Put(new.bytes, meta));
             }
-            None if old.is_some() => self.changes.write(&place, Action::Delete),
+            None if old.is_some() => self.changes.write(&place, WriteOp::Delete),
             None => {}
         }
         Ok(old)
@@ -215,12 +215,12 @@ impl State<'_> {
         home: Home,
         place: &[u8],
         was_opened: bool,
-    ) -> Result<Option<Replaced>, Halt> {
+    ) -> Result<Option<Replaced>, Abort> {
         let Some(meta) = self.record_meta(place)? else {
             return Ok(None);
         };
-        let (_, is_large) = Type::of(meta.of)?;
-        if (is_large || Type::has_field_deadlines(meta.of))
+        let (_, is_large) = Type::of(meta.value_type)?;
+        if (is_large || Type::has_field_deadlines(meta.value_type))
             && let Some((bytes, meta)) = self.record(place)?
         {
             let value = Value::stored(bytes, meta)?;
@@ -243,7 +243,7 @@ impl State<'_> {
     /// Writes a record that is not a key's.
     pub(super) fn put_plain(&mut self, place: &[u8], value: Bytes) {
         self.changes
-            .write(place, Action::Put(value, db::Meta::default()));
+            .write(place, WriteOp::Put(value, db::Meta::default()));
     }
 
     /// Adds commands for the AOF, if it wants them. Their arguments have `len` bytes.

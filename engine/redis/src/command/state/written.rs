@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
-use trilith_store::halt::Halt;
-use trilith_store::ranges::Action;
+use trilith_store::abort::Abort;
+use trilith_store::ranges::WriteOp;
 
 use super::State;
 use crate::collection::{NodeKey, NodeWrites, Nodes};
@@ -42,7 +42,7 @@ impl Hash for WrittenNodes {
 }
 
 impl Nodes for Layered<'_> {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
         self.0
             .0
             .get(&key)
@@ -50,7 +50,7 @@ impl Nodes for Layered<'_> {
             .map_or_else(|| self.1.find(key), Ok)
     }
 
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort> {
         self.1.prefetch(keys)
     }
 }
@@ -60,7 +60,7 @@ impl State<'_> {
     pub(in crate::command) fn written_nodes(
         &self,
         is_wanted: impl Fn(NodeKey) -> bool,
-    ) -> Result<WrittenNodes, Halt> {
+    ) -> Result<WrittenNodes, Abort> {
         let mut nodes = BTreeMap::new();
         for (key, action) in self.changes.writes() {
             if let Some(key) =
@@ -70,7 +70,7 @@ impl State<'_> {
                 nodes.insert(
                     key,
                     match action {
-                        Action::Put(bytes, _) => Some(bytes.clone()),
+                        WriteOp::Put(bytes, _) => Some(bytes.clone()),
                         _ => None,
                     },
                 );

@@ -136,7 +136,7 @@ pub(in crate::command) fn xackdel(
     let pending: Vec<Id> = pending.iter().map(|pending| pending.delivery.id).collect();
     stream.acknowledge(state, &mut group, &pending)?;
     let referenced = references.release(&mut stream, &pending, state)?;
-    let (pending, mut answered) = (SortedSet::of(pending), BTreeSet::new());
+    let (pending, mut answered) = (SortedSet::from_vec(pending), BTreeSet::new());
     let mut replies = Vec::new();
     for id in ids {
         replies.push(if !pending.contains(&id) || !answered.insert(id) {

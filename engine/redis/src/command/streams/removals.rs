@@ -10,7 +10,7 @@ use crate::collection::stream::{Consumer, Group, Id};
 use crate::collection::{Collection, Nodes, Stream};
 use crate::command::state::Open;
 use crate::command::{State, Stop};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::sorted::sort_cold;
 
 /// Removes entries. Returns how many were there.
@@ -62,7 +62,7 @@ pub(super) fn trim_in_place(
     runs: &[Range<u64>],
     references: References,
     nodes: &dyn Nodes,
-) -> Result<u64, Halt> {
+) -> Result<u64, Abort> {
     if let (References::Delete, [front]) = (references, runs) {
         stream.acknowledge_front(nodes, front.end)?;
     }
@@ -222,6 +222,6 @@ pub(super) fn group(
 fn size_of_group(
     name: &Bytes,
     size: fn(&Group) -> u64,
-) -> impl Fn(&Stream, &dyn Nodes) -> Result<u64, Halt> {
+) -> impl Fn(&Stream, &dyn Nodes) -> Result<u64, Abort> {
     move |stream, nodes| Ok(stream.group(nodes, name)?.as_ref().map_or(0, size))
 }

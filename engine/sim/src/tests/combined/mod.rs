@@ -48,7 +48,7 @@ fn setup_of(seed: u64) -> Setup {
         arcs,
         millis: 10_000,
         // A growing cluster starts with one voter, which would lose unsynced writes with its power.
-        sync: match random.coin() && scenario != Scenario::Grow {
+        sync: match random.coin_flip() && scenario != Scenario::Grow {
             true => Sync::EverySecond,
             false => Sync::Always,
         },
@@ -56,7 +56,7 @@ fn setup_of(seed: u64) -> Setup {
         queues: others,
         locks: others,
         transactions: others,
-        warm: random.coin(),
+        warm: random.coin_flip(),
         field_ttls: true,
         max_data: 1 << 30,
         ..setup(seed, quorum, &faults)

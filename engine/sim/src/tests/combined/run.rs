@@ -227,7 +227,7 @@ impl Run {
         let evicts = self.random.below(10) == 0;
         for machine in &self.simulation.cluster.machines {
             // Commands halt at a record that is not in the page cache, and run again.
-            machine.disk.set_cold_reads(self.random.coin());
+            machine.disk.set_cold_reads(self.random.coin_flip());
             if let Some(node) = &machine.node {
                 let bytes = match evicts {
                     true => 1 + node.data_bytes() / 10 * 9,

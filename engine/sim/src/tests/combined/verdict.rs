@@ -62,7 +62,7 @@ impl Run {
         }
         for (_, machine, node) in self.running() {
             let aof = node.store().archiver().stats().aof;
-            if aof.gap_s.is_some() || aof.trouble.is_some() || aof.base_bytes == 0 {
+            if aof.gap_s.is_some() || aof.write_error.is_some() || aof.base_bytes == 0 {
                 // The node would wait for up to a minute. If it is busy, the next check tries again.
                 let _ = node.store().archiver().rewrite_aof();
                 return Err(format!("the AOF is incomplete: {aof:?}"));

@@ -9,14 +9,14 @@ use crate::Error;
 use crate::sorted::SortedMap;
 use crate::striped::Striped;
 
-/// The name of flushes in [`Counters::set_background_error`].
+/// The key for flush errors in [`Counters::set_background_error`].
 pub(crate) const FLUSH: &str = "flush";
-/// The name of compactions there.
+/// The key for compaction errors.
 pub(crate) const COMPACTION: &str = "compaction";
-/// The name of applying entries there.
+/// The key for errors while applying entries.
 pub(crate) const APPLY: &str = "apply";
 
-/// Counted since the store was opened.
+/// Cumulative counters since the store was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub user_bytes: AtomicU64,
@@ -28,16 +28,16 @@ pub(crate) struct Counters {
     pub compaction_read_bytes: AtomicU64,
     pub compaction_write_bytes: AtomicU64,
     pub cold_reads: Striped,
-    /// How often an entry had to wait for the disk while it was applied.
+    /// The number of times that applying an entry had to wait for the disk.
     pub apply_reads: AtomicU64,
     pub delayed_writes: AtomicU64,
     pub stopped_writes: AtomicU64,
-    /// The last error of each kind of background work that has not succeeded since, by its name.
+    /// The last error of each kind of background work; cleared when that work succeeds.
     errors: Mutex<SortedMap<&'static str, Error>>,
 }
 
 impl Counters {
-    /// Records how the last attempt of some background work went.
+    /// Records the result of the latest attempt at `work`. `None` clears its error.
     pub(crate) fn set_background_error(&self, work: &'static str, error: Option<Error>) {
         let mut errors = self.errors.lock();
         match error {
@@ -46,17 +46,17 @@ impl Counters {
         };
     }
 
-    /// What keeps some background work from going on, if anything does.
+    /// Returns an error that blocks background work of any kind.
     pub(crate) fn background_error(&self) -> Option<Error> {
         self.errors.lock().values().next().cloned()
     }
 
-    /// What keeps the flush from going on, if anything does. A failed compaction does not.
+    /// Returns the error that blocks flushing, if any. Compaction errors do not block it.
     pub(crate) fn flush_error(&self) -> Option<Error> {
         self.errors.lock().get(FLUSH).cloned()
     }
 
-    /// What keeps this background work from going on, if anything does.
+    /// Returns the error that blocks `work`, if any.
     pub(crate) fn error_of(&self, work: &'static str) -> Option<Error> {
         self.errors.lock().get(work).cloned()
     }

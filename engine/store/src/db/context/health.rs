@@ -1,4 +1,4 @@
-//! What a store can still do. Background work reports here; writers ask before they append.
+//! The store's health state. Background work updates it, and writers check it before they append.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::{Error, ErrorKind, Result};
 
-const WELL: u8 = 0;
+const HEALTHY: u8 = 0;
 const DELETE_ONLY: u8 = 1;
 const READ_ONLY: u8 = 2;
 const FAILED: u8 = 3;
@@ -24,163 +24,171 @@ pub enum Access {
     ReadOnly,
 }
 
-/// How a write changes the room that a store takes.
+/// The effect of a write on the store's space usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
-    /// It may need more.
+pub enum SpaceEffect {
+    /// The write may use more space.
     Grows,
-    /// It only deletes.
+    /// The write only deletes.
     Frees,
 }
 
-/// See the module. A check costs one load while all is well.
+/// Tracks which operations the store accepts, and why. A check costs one atomic load while the store is healthy.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     state: AtomicU8,
     reasons: Mutex<Reasons>,
-    /// Why the storage is no longer the store's. Closing the store does not change that.
-    lost: OnceLock<Error>,
+    /// The error with which the store lost ownership of its storage. It remains set after the store is closed.
+    storage_lost: OnceLock<Error>,
 }
 
 #[derive(Debug, Default)]
 struct Reasons {
-    /// Why no write is taken.
-    stopped: Option<Error>,
-    /// Why only deletes are taken.
-    short: Option<Error>,
+    /// The reason for rejecting all writes.
+    read_only: Option<Error>,
+    /// The reason for accepting only deletes.
+    delete_only: Option<Error>,
 }
 
 impl Health {
     /// Fails once the storage is lost, as the values in memory may have been deleted with it.
     #[inline]
     pub(crate) fn check_readable(&self) -> Result<()> {
-        self.lost.get().map_or(Ok(()), |error| Err(error.clone()))
+        self.storage_lost
+            .get()
+            .map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    /// Whether a write may be appended.
+    /// Fails unless the store accepts all writes.
     pub(crate) fn check_writable(&self) -> Result<()> {
         match self.state.load(Ordering::Acquire) {
-            WELL => Ok(()),
-            _ => Err(self.refusal()),
+            HEALTHY => Ok(()),
+            _ => Err(self.rejection()),
         }
     }
 
-    /// The same for a write with this effect.
-    pub(crate) fn check_takes(&self, effect: Effect) -> Result<()> {
+    /// Fails unless the store accepts writes with this effect on space.
+    pub(crate) fn check_accepts(&self, effect: SpaceEffect) -> Result<()> {
         match (self.state.load(Ordering::Acquire), effect) {
-            (WELL, _) | (DELETE_ONLY, Effect::Frees) => Ok(()),
-            _ => Err(self.refusal()),
+            (HEALTHY, _) | (DELETE_ONLY, SpaceEffect::Frees) => Ok(()),
+            _ => Err(self.rejection()),
         }
     }
 
-    /// What the store takes at present.
+    /// Returns which writes the store currently accepts.
     pub(crate) fn access(&self) -> Access {
         match self.state.load(Ordering::Acquire) {
-            WELL => Access::ReadWrite,
+            HEALTHY => Access::ReadWrite,
             DELETE_ONLY => Access::DeleteOnly,
             _ => Access::ReadOnly,
         }
     }
 
-    /// Whether reads and durable writes still go on.
-    pub(crate) fn check_alive(&self) -> Result<()> {
+    /// Fails if the store has had a fatal error, after which even durable entries are not applied.
+    pub(crate) fn check_not_failed(&self) -> Result<()> {
         match self.state.load(Ordering::Acquire) {
-            FAILED => Err(self.refusal()),
+            FAILED => Err(self.rejection()),
             _ => Ok(()),
         }
     }
 
-    /// Whether the store has been closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.state.load(Ordering::Acquire) == CLOSED
     }
 
-    /// The error that stopped the store, if one did.
+    /// Returns the error that stopped the store, if it has failed or is closed.
     pub(crate) fn failure(&self) -> Option<Error> {
         match self.state.load(Ordering::Acquire) {
-            FAILED | CLOSED => Some(self.refusal()),
+            FAILED | CLOSED => Some(self.rejection()),
             _ => None,
         }
     }
 
-    /// What keeps the store from taking some writes or all, if anything.
-    pub(crate) fn trouble(&self) -> Option<Error> {
+    /// Returns the reason for rejecting some or all writes, if any.
+    pub(crate) fn write_error(&self) -> Option<Error> {
         let reasons = self.reasons.lock();
-        reasons.stopped.as_ref().or(reasons.short.as_ref()).cloned()
+        reasons
+            .read_only
+            .as_ref()
+            .or(reasons.delete_only.as_ref())
+            .cloned()
     }
 
-    /// What keeps the store from taking any write, if anything.
-    pub(crate) fn stopped(&self) -> Option<Error> {
-        self.reasons.lock().stopped.clone()
+    /// Returns the reason for rejecting all writes, if any.
+    pub(crate) fn read_only_error(&self) -> Option<Error> {
+        self.reasons.lock().read_only.clone()
     }
 
-    /// Nothing but deletes until [`Health::take_all`].
-    pub(crate) fn take_deletes_only(&self, because: Error) {
+    /// Accepts only deletes until [`Health::clear_delete_only`].
+    pub(crate) fn set_delete_only(&self, reason: Error) {
         let mut reasons = self.reasons.lock();
-        reasons.short.get_or_insert(because);
-        if self.state.load(Ordering::Acquire) == WELL {
+        reasons.delete_only.get_or_insert(reason);
+        if self.state.load(Ordering::Acquire) == HEALTHY {
             self.state.store(DELETE_ONLY, Ordering::Release);
         }
     }
 
-    /// There is room again.
-    pub(crate) fn take_all(&self) {
+    /// Leaves delete-only mode, once there is free space again.
+    pub(crate) fn clear_delete_only(&self) {
         let mut reasons = self.reasons.lock();
-        reasons.short = None;
+        reasons.delete_only = None;
         if self.state.load(Ordering::Acquire) == DELETE_ONLY {
-            self.state.store(WELL, Ordering::Release);
+            self.state.store(HEALTHY, Ordering::Release);
         }
     }
 
-    /// No writes until [`Health::recover`].
-    pub(crate) fn refuse_writes(&self, because: Error) {
-        self.raise(READ_ONLY, because);
+    /// Rejects all writes until [`Health::clear_read_only`].
+    pub(crate) fn set_read_only(&self, reason: Error) {
+        self.escalate(READ_ONLY, reason);
     }
 
-    /// Writes are taken again, as far as there is room.
-    pub(crate) fn recover(&self) {
+    /// Leaves read-only mode. The store becomes delete-only if it is still out of space.
+    pub(crate) fn clear_read_only(&self) {
         let mut reasons = self.reasons.lock();
         if self.state.load(Ordering::Acquire) == READ_ONLY {
-            reasons.stopped = None;
-            let state = reasons.short.as_ref().map_or(WELL, |_| DELETE_ONLY);
+            reasons.read_only = None;
+            let state = reasons
+                .delete_only
+                .as_ref()
+                .map_or(HEALTHY, |_| DELETE_ONLY);
             self.state.store(state, Ordering::Release);
         }
     }
 
-    /// Nothing is applied any more until the store is opened again.
-    pub(crate) fn fail(&self, because: Error) {
-        self.raise(FAILED, because);
+    /// Records a fatal error: no entry is applied until the store is reopened.
+    pub(crate) fn fail(&self, reason: Error) {
+        self.escalate(FAILED, reason);
     }
 
-    /// As [`Health::fail`], and nothing is read any more either.
-    pub(crate) fn lose(&self, because: Error) {
-        self.lost.get_or_init(|| because.clone());
-        self.fail(because);
+    /// Like [`Health::fail`], but also rejects reads.
+    pub(crate) fn set_storage_lost(&self, reason: Error) {
+        self.storage_lost.get_or_init(|| reason.clone());
+        self.fail(reason);
     }
 
-    /// The store has been closed.
+    /// Marks the store as closed.
     pub(crate) fn close(&self) {
-        let because = Error::new(ErrorKind::Closed, "using the store", "the store is closed");
-        self.raise(CLOSED, because);
+        let reason = Error::new(ErrorKind::Closed, "using the store", "the store is closed");
+        self.escalate(CLOSED, reason);
     }
 
-    fn raise(&self, state: u8, because: Error) {
+    fn escalate(&self, state: u8, reason: Error) {
         let mut reasons = self.reasons.lock();
         if self.state.load(Ordering::Acquire) < state {
-            reasons.stopped = Some(because);
+            reasons.read_only = Some(reason);
             self.state.store(state, Ordering::Release);
         }
     }
 
-    fn refusal(&self) -> Error {
-        match self.trouble() {
+    fn rejection(&self) -> Error {
+        match self.write_error() {
             Some(error) if matches!(error.kind(), ErrorKind::Full | ErrorKind::Closed) => error,
-            // Any other `Lost` is a connection to the storage, which a repair may bring back.
-            Some(error) => match self.lost.get() {
+            // Any other `Lost` error is a lost connection to the storage, which a repair may restore.
+            Some(error) => match self.storage_lost.get() {
                 Some(lost) => lost.clone(),
                 None => error.into_kind(ErrorKind::ReadOnly),
             },
-            // It recovered between the two checks.
+            // The store recovered between the two checks.
             None => Error::new(
                 ErrorKind::ReadOnly,
                 "writing",

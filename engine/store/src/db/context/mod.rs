@@ -1,4 +1,4 @@
-//! What all parts of an open store share: the host, the options, the store's health and its background tasks.
+//! State shared by all parts of an open store: storage, runtime, options, health and background tasks.
 
 mod budget;
 mod counters;
@@ -21,55 +21,55 @@ use crate::{Error, ErrorKind, MaybeSend, Object, Result, Runtime, Storage, Work}
 pub(crate) use budget::WriteBudget;
 pub(crate) use counters::{APPLY, COMPACTION, Counters, FLUSH};
 pub(crate) use health::Health;
-pub use health::{Access, Effect};
+pub use health::{Access, SpaceEffect};
 pub(crate) use options::Budget;
 pub use options::{Options, Sync};
 
-/// Free space that the store needs to accept writes, and that optional files leave to it.
+/// Minimum free space for accepting writes. Optional files are written only if they leave this much.
 pub const MIN_FREE_BYTES: u64 = 256 << 10;
 
-/// The choices in which kinds of stores differ.
+/// Behaviour that differs between an embedded store and a node's store.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
     pub(crate) on_full: OnFull,
-    /// Whether long work starts at randomized thresholds. See [`Context::jitter`].
+    /// Whether long-running work starts at randomised thresholds. See [`Context::jitter`].
     pub(crate) has_jitter: bool,
-    /// Whether tables can be added that no memtable has produced.
+    /// Whether SSTables can be ingested, bypassing the memtables.
     pub(crate) ingests_tables: bool,
     /// Whether an entry can be acknowledged before it is in a memtable.
     pub(crate) defers_apply: bool,
     /// Whether compaction drops records that have expired by the host's clock.
     pub(crate) drops_expired: bool,
-    /// Whether tables are small rather than fast: all have blocks of full size, and those that will soon be merged again are
-    /// compressed too.
+    /// Whether to favour small SSTables over fast ones: all use full-size blocks, and even short-lived SSTables are
+    /// compressed.
     pub(crate) saves_space: bool,
 }
 
-/// What happens to entries for which the log has no space.
+/// The handling of entries that do not fit in the WAL because the storage is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnFull {
-    /// They are rolled back and their writers get an error. For programs, which can free space themselves.
+    /// Roll the entries back and fail their writes. For embedding programs, which can free space themselves.
     Reject,
-    /// They become durable when there is space again. For nodes, whose clients cannot free any. On a storage
-    /// that keeps a reserve they can, and entries are voided instead (`ranges/full.rs`).
+    /// Keep the entries pending until there is space. For nodes, whose clients cannot free any. On a storage that keeps a
+    /// reserve clients can, so the entries are voided instead (`ranges/storage_full.rs`).
     Wait,
 }
 
-/// The error of background work that is cut short because the store is closing.
+/// Returns the error for background work that is interrupted because the store is closing.
 pub fn closing() -> Error {
     let detail = "the store is closing";
     Error::new(ErrorKind::Closed, "running a background task", detail)
 }
 
-/// Counts running background tasks. It is apart from the context so that a task can release the storage before it
-/// reports its end: a program that has closed a store may open it again at once.
+/// Counts running background tasks. Separate from the context so that a task can release the storage before it signals
+/// completion: a program may reopen a store immediately after closing it.
 #[derive(Debug, Default)]
 struct Tasks {
     running: AtomicUsize,
     ended: Signal,
 }
 
-/// See the module.
+/// The storage, runtime, options, health and task tracking that a store's components share.
 pub struct Context<S, R> {
     pub(crate) storage: S,
     pub(crate) runtime: R,
@@ -82,10 +82,10 @@ pub struct Context<S, R> {
     next_id: AtomicU64,
     tasks: Arc<Tasks>,
     stopping: AtomicBool,
-    /// Signals that entries were applied, became durable or were flushed, and the like.
+    /// Notified on state changes, such as entries becoming durable, applied or flushed.
     changed: Signal,
     /// Wakes sleeping tasks.
-    woken: Signal,
+    wakeup: Signal,
 }
 
 impl<S: Storage, R: Runtime> Context<S, R> {
@@ -109,11 +109,11 @@ impl<S: Storage, R: Runtime> Context<S, R> {
             tasks: Arc::default(),
             stopping: AtomicBool::new(false),
             changed: Signal::default(),
-            woken: Signal::default(),
+            wakeup: Signal::default(),
         }
     }
 
-    /// The storage.
+    /// Returns the storage backend.
     pub fn storage(&self) -> &S {
         &self.storage
     }
@@ -124,7 +124,7 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         &self.runtime
     }
 
-    /// The store's random identity.
+    /// The store's randomly generated ID.
     pub fn store_id(&self) -> u128 {
         self.store_id
     }
@@ -135,23 +135,23 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         &self.options
     }
 
-    /// How tables are merged while there is enough space.
+    /// Returns the compaction options that apply while there is enough free space.
     pub(crate) fn compaction_options(&self) -> CompactionOptions {
         self.options.compaction(self.storage.keeps_reserve())
     }
 
-    /// Allocates the number of a new object.
+    /// Allocates an object ID.
     pub fn new_id(&self) -> u64 {
         self.next_id.fetch_add(1, Relaxed)
     }
 
-    /// The lowest number that has not been allocated.
+    /// The lowest object ID that has not been allocated.
     pub(crate) fn next_id(&self) -> u64 {
         self.next_id.load(Relaxed)
     }
 
-    /// A factor from 0.75 to 1 for the threshold at which long work starts, fixed for each store and `number`. Replicas
-    /// receive the same writes, so without it they would all flush at the same moment, which no quorum can hide.
+    /// Returns a factor in 0.75..=1 for the threshold of long-running work, fixed per store and `number`. Replicas receive
+    /// the same writes, so without jitter they would all flush at once, and no quorum could mask the latency.
     pub fn jitter(&self, number: u64) -> f64 {
         match self.policy.has_jitter {
             true => jitter(self.store_id, number),
@@ -159,18 +159,18 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         }
     }
 
-    /// Wakes the tasks in [`Self::wait_until`]. Call it after changing anything that they may check.
+    /// Wakes the tasks in [`Self::wait_until`]. Call this after changing any state that they may check.
     #[inline]
     pub fn notify(&self) {
         self.changed.notify();
     }
 
-    /// Waits until `check` returns something. It runs again after every [`Self::notify`].
+    /// Waits until `check` returns `Some`. It is re-evaluated after every [`Self::notify`].
     pub fn wait_until<T>(&self, check: impl FnMut() -> Option<T>) -> impl Future<Output = T> {
         self.changed.wait(check)
     }
 
-    /// Runs a background task, for which closing the store waits. Its end is notified.
+    /// Spawns a background task, which calls [`Self::notify`] on completion. Closing the store waits for the task.
     pub fn spawn(
         self: &Arc<Self>,
         work: Work,
@@ -179,7 +179,7 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         self.spawn_boxed(work, Box::pin(task));
     }
 
-    /// Not generic over the task, so that this and the runtime's `spawn` are compiled once.
+    /// Spawns a boxed task, so that this function and the runtime's `spawn` are instantiated only once.
     fn spawn_boxed(self: &Arc<Self>, work: Work, task: Pin<Box<dyn Task>>) {
         let (context, tasks) = (Arc::clone(self), Arc::clone(&self.tasks));
         tasks.running.fetch_add(1, SeqCst);
@@ -192,34 +192,34 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         });
     }
 
-    /// Sleeps, but no longer than until the store stops.
-    pub async fn sleep(&self, time: Duration) {
-        self.sleep_unless(time, || false).await;
+    /// Sleeps for `duration`, or until the store stops.
+    pub async fn sleep(&self, duration: Duration) {
+        self.sleep_unless(duration, || false).await;
     }
 
-    /// The same, but also ends once `is_done`, which is checked after [`Self::wake_sleepers`].
-    pub(crate) async fn sleep_unless(&self, time: Duration, is_done: impl Fn() -> bool) {
+    /// Like [`Self::sleep`], but also returns once `is_done`, which is checked after [`Self::wake_sleepers`].
+    pub(crate) async fn sleep_unless(&self, duration: Duration, is_done: impl Fn() -> bool) {
         let check = || (self.is_stopping() || is_done()).then_some(());
-        let slept = self.runtime.sleep(time);
-        self.woken.wait_at_most(slept, check).await;
+        let timer = self.runtime.sleep(duration);
+        self.wakeup.wait_timeout(timer, check).await;
     }
 
-    /// Waits until background tasks are asked to end.
+    /// Waits until shutdown is requested.
     pub(crate) fn await_stop(&self) -> impl Future<Output = ()> {
-        self.woken.wait(|| self.is_stopping().then_some(()))
+        self.wakeup.wait(|| self.is_stopping().then_some(()))
     }
 
     pub(crate) fn wake_sleepers(&self) {
-        self.woken.notify();
+        self.wakeup.notify();
     }
 
-    /// Whether background tasks have been asked to end.
+    /// Whether shutdown of the background tasks has been requested.
     #[inline]
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(SeqCst)
     }
 
-    /// Fails with [`closing`] if they have.
+    /// Fails with [`closing`] if shutdown has been requested.
     pub fn check_running(&self) -> Result<()> {
         match self.is_stopping() {
             true => Err(closing()),
@@ -229,11 +229,11 @@ impl<S: Storage, R: Runtime> Context<S, R> {
 
     pub(crate) fn request_stop(&self) {
         self.stopping.store(true, SeqCst);
-        self.woken.notify();
+        self.wakeup.notify();
         self.changed.notify();
     }
 
-    /// Waits until all background tasks have ended.
+    /// Waits until all background tasks have finished.
     pub(crate) async fn await_tasks(&self) {
         let _urgent = [Work::Compaction, Work::Copies, Work::Dump, Work::Warm]
             .map(|work| self.runtime.expedite(work));
@@ -241,7 +241,7 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         self.tasks.ended.wait(have_ended).await;
     }
 
-    /// Removes the output of failed work. What cannot be removed now is removed when the store is opened next.
+    /// Removes the output of failed work. Objects that cannot be removed now are removed on the next open.
     pub(crate) async fn discard(&self, objects: Vec<Object>) {
         if let Err(error) = self.storage.remove(objects).await {
             tracing::warn!(%error, "cannot remove obsolete files");
@@ -249,8 +249,8 @@ impl<S: Storage, R: Runtime> Context<S, R> {
     }
 }
 
-fn jitter(store: u128, number: u64) -> f64 {
-    let seed = (store as u64).wrapping_add(number);
+fn jitter(store_id: u128, number: u64) -> f64 {
+    let seed = (store_id as u64).wrapping_add(number);
     1.0 - Random::new(seed).below(250) as f64 / 1000.0
 }
 
@@ -259,17 +259,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stores_that_are_written_to_alike_flush_at_different_times() {
+    fn stores_with_identical_writes_flush_at_different_times() {
         let sizes = |store| (1..=100).map(move |memtable| jitter(store, memtable));
         assert!(sizes(7).all(|size| (0.75..=1.0).contains(&size)));
-        // Freezes of the one store within a hundredth of a memtable of the other's.
-        let full_at = |store| {
+        // Count the first store's flushes that fall within 1% of a memtable of one of the second's.
+        let flush_points = |store| {
             sizes(store).scan(0.0, |sum, size| {
                 *sum += size;
                 Some(*sum)
             })
         };
-        let close = full_at(7).filter(|at| full_at(8).any(|other| (at - other).abs() < 0.01));
-        assert!(close.count() < 10);
+        let coinciding =
+            flush_points(7).filter(|at| flush_points(8).any(|other| (at - other).abs() < 0.01));
+        assert!(coinciding.count() < 10);
     }
 }

@@ -1,4 +1,4 @@
-//! What can be chosen when a store is opened, and what follows from it.
+//! Options for opening a store, and the memory budget derived from them.
 
 use std::time::Duration;
 
@@ -79,48 +79,49 @@ impl Default for Options {
     }
 }
 
-/// How the memory budget is divided.
+/// The division of the memory budget among components.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Budget {
-    /// Buckets of the hash table.
+    /// The size of the hash table's buckets.
     pub table_bytes: usize,
-    /// Records: memtables, and the cache of what was flushed or read.
+    /// The arena's size. It holds the memtables' records, and caches flushed and read records.
     pub arena_bytes: usize,
-    /// Blocks, filters and indexes.
+    /// The capacity of the block cache, including filters and indexes.
     pub cache_bytes: usize,
-    /// When a memtable is frozen.
+    /// The size at which a memtable is frozen.
     pub memtable_bytes: usize,
-    /// The most that may wait between the log and the memtable.
+    /// The limit on entries that are appended to the WAL but not yet applied.
     pub pending_bytes: usize,
 }
 
 impl Options {
-    /// How tables are merged. Storage that `keeps_reserve` may have no space for merges that are large for their memtables.
+    /// Returns the compaction options. A storage that `keeps_reserve` may lack space for compactions that are large
+    /// relative to its memtables, so it gets no minimum sizes.
     pub(super) fn compaction(&self, keeps_reserve: bool) -> CompactionOptions {
         let derived = CompactionOptions::for_memtables_of(self.budget().memtable_bytes as u64);
         match &self.compaction {
-            Some(given) => given.clone(),
+            Some(configured) => configured.clone(),
             None if keeps_reserve || self.memtable_bytes.is_some() => derived,
             None => derived.with_min_sizes(),
         }
     }
 
-    /// Memtables get at most a fifth of the arena each, so that one active, two frozen and the pending entries leave
-    /// room for a cache.
+    /// Divides the memory budget. Each memtable gets at most a fifth of the arena, so that one active memtable, two frozen
+    /// ones and the pending entries leave space for cached records.
     pub(crate) fn budget(&self) -> Budget {
         let total = self.memory_bytes.max(1 << 20);
         let arena_bytes = total / 16 * 9;
-        self.budget_of(arena_bytes / 8, arena_bytes, total / 16 * 5)
+        self.budget_from(arena_bytes / 8, arena_bytes, total / 16 * 5)
     }
 
-    /// The budget with these parts.
-    pub(crate) fn budget_of(
+    /// Derives a budget from the sizes of the hash table, arena and block cache.
+    pub(crate) fn budget_from(
         &self,
         table_bytes: usize,
         arena_bytes: usize,
         cache_bytes: usize,
     ) -> Budget {
-        let memtable_most = arena_bytes / 5;
+        let max_memtable_bytes = arena_bytes / 5;
         Budget {
             table_bytes,
             arena_bytes,
@@ -128,7 +129,7 @@ impl Options {
             memtable_bytes: self
                 .memtable_bytes
                 .unwrap_or(64 << 20)
-                .min(memtable_most)
+                .min(max_memtable_bytes)
                 .max(4096),
             pending_bytes: (arena_bytes / 16).max(64 << 10),
         }
@@ -141,12 +142,15 @@ mod tests {
 
     #[test]
     fn a_small_budget_makes_tiny_tables_only_under_a_quota() {
-        let of = |memory_bytes| Options {
+        let options = |memory_bytes| Options {
             memory_bytes,
             ..Options::default()
         };
-        assert_eq!(of(1 << 20).compaction(false).table_bytes, 1 << 20);
-        assert!(of(1 << 20).compaction(true).table_bytes < 64 << 10);
-        assert_eq!(of(1 << 30).compaction(false), of(1 << 30).compaction(true));
+        assert_eq!(options(1 << 20).compaction(false).table_bytes, 1 << 20);
+        assert!(options(1 << 20).compaction(true).table_bytes < 64 << 10);
+        assert_eq!(
+            options(1 << 30).compaction(false),
+            options(1 << 30).compaction(true)
+        );
     }
 }

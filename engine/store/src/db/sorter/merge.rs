@@ -11,31 +11,31 @@ use crate::crc32;
 use crate::storage::{Reader, Storage};
 use crate::{Error, Result};
 
-/// One pass over the sorted records.
-pub struct Sorted<'a, S: Storage> {
+/// An iterator over a sorter's records in key order.
+pub struct SortedRecords<'a, S: Storage> {
     reader: Option<S::Reader>,
-    heads: BinaryHeap<Box<Head<'a>>>,
-    /// Whether the first of the heads has been returned.
-    is_taken: bool,
+    cursors: BinaryHeap<Box<RunReader<'a>>>,
+    /// Whether the record at the top of the heap has been consumed.
+    is_consumed: bool,
 }
 
-/// A run that has records left. The one with the next record is the greatest.
-struct Head<'a> {
+/// A cursor over a non-empty run. The order is reversed, so that the max-heap yields the smallest key.
+struct RunReader<'a> {
     run: usize,
-    /// The rest of its current block, and the offsets of the others.
+    /// The unread part of the current block, and the offsets of the remaining blocks.
     block: Bytes,
     offsets: &'a [u64],
-    /// Where the key and the value of the block's first record are.
+    /// The positions of the current record's key and value in `block`.
     key: Range<usize>,
     value: Range<usize>,
 }
 
-impl Head<'_> {
+impl RunReader<'_> {
     fn key(&self) -> &[u8] {
         &self.block[self.key.clone()]
     }
 
-    /// Moves to the next record of the block. False if there is none.
+    /// Advances to the next record in the block. Returns `false` at the end of the block.
     fn advance(&mut self) -> bool {
         self.block.advance(self.value.end);
         let mut decoder = Decoder::new(&self.block);
@@ -48,7 +48,7 @@ impl Head<'_> {
         !self.block.is_empty()
     }
 
-    /// Moves to the first record of the next block. False if there is none.
+    /// Loads the next block and moves to its first record. Returns `false` at the end of the run.
     async fn refill(&mut self, reader: Option<&impl Reader>) -> Result<bool> {
         if let (Some(reader), &[start, end, ..]) = (reader, self.offsets) {
             let len = (end - start) as u32;
@@ -68,73 +68,73 @@ impl Head<'_> {
     }
 }
 
-impl Ord for Head<'_> {
+impl Ord for RunReader<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
         (other.key(), other.run).cmp(&(self.key(), self.run))
     }
 }
 
-impl PartialOrd for Head<'_> {
+impl PartialOrd for RunReader<'_> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Head<'_> {
+impl PartialEq for RunReader<'_> {
     fn eq(&self, other: &Self) -> bool {
         self.run == other.run
     }
 }
 
-impl Eq for Head<'_> {}
+impl Eq for RunReader<'_> {}
 
-impl<'a, S: Storage> Sorted<'a, S> {
-    /// Each run is a block in memory, or the offsets of its blocks in a file.
+impl<'a, S: Storage> SortedRecords<'a, S> {
+    /// Starts a merge of `runs`, each given as an in-memory block or as the offsets of its blocks in the file.
     pub(super) async fn new(
         reader: Option<S::Reader>,
         runs: Vec<(Bytes, &'a [u64])>,
     ) -> Result<Self> {
-        let mut heads = BinaryHeap::new();
+        let mut cursors = BinaryHeap::new();
         for (run, (block, offsets)) in runs.into_iter().enumerate() {
-            let mut head = Box::new(Head {
+            let mut cursor = Box::new(RunReader {
                 run,
                 block,
                 offsets,
                 key: 0..0,
                 value: 0..0,
             });
-            if head.refill(reader.as_ref()).await? {
-                heads.push(head);
+            if cursor.refill(reader.as_ref()).await? {
+                cursors.push(cursor);
             }
         }
-        Ok(Sorted {
+        Ok(SortedRecords {
             reader,
-            heads,
-            is_taken: false,
+            cursors,
+            is_consumed: false,
         })
     }
 
-    /// The next key and value, which stay the next until [`Self::consume`] is called.
+    /// Returns the next key and value without advancing. See [`Self::consume`].
     ///
     /// # Errors
-    /// Those of storage.
+    /// Fails on a storage error.
     #[inline]
     pub async fn peek(&mut self) -> Result<Option<(&[u8], &[u8])>> {
-        if std::mem::take(&mut self.is_taken)
-            && let Some(mut head) = self.heads.peek_mut()
-            && !head.advance()
-            && !Box::pin(head.refill(self.reader.as_ref())).await?
+        if std::mem::take(&mut self.is_consumed)
+            && let Some(mut cursor) = self.cursors.peek_mut()
+            && !cursor.advance()
+            && !Box::pin(cursor.refill(self.reader.as_ref())).await?
         {
-            PeekMut::pop(head);
+            PeekMut::pop(cursor);
         }
         Ok(self
-            .heads
+            .cursors
             .peek()
-            .map(|head| (head.key(), &head.block[head.value.clone()])))
+            .map(|cursor| (cursor.key(), &cursor.block[cursor.value.clone()])))
     }
 
-    /// Passes the record that [`Self::peek`] has returned.
+    /// Advances past the record that [`Self::peek`] returned.
     pub fn consume(&mut self) {
-        self.is_taken = true;
+        self.is_consumed = true;
     }
 }

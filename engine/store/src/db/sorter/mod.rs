@@ -5,7 +5,7 @@
 //! block        = (key bytes · value bytes)* · crc u32
 //! ```
 //!
-//! The file has the name of a table that no manifest lists, so it is removed after a crash.
+//! The scratch file is named like an SSTable but is not in the manifest, so recovery removes it after a crash.
 
 mod merge;
 mod run;
@@ -20,7 +20,7 @@ use crate::Result;
 use crate::crc32;
 use crate::runtime::{Runtime, Work};
 use crate::storage::{Durability, Object, Storage, Writer};
-pub use merge::Sorted;
+pub use merge::SortedRecords;
 use run::Run;
 
 const BLOCKS_PER_RUN: usize = 256;
@@ -28,30 +28,31 @@ const BLOCKS_PER_WRITE: usize = 16;
 
 type Mailbox<T> = Arc<Mutex<Option<T>>>;
 
-/// Sorts records by key. Those with equal keys keep their order. After an error it is to be dropped.
+/// A stable external sort of records by key. It must be dropped after an error.
 pub struct Sorter<S: Storage, R: Runtime> {
     context: Arc<Context<S, R>>,
     block_bytes: usize,
     run: Run,
     spilled_runs: usize,
-    /// The file, unless a background task has it, and where that task returns it.
-    file: Option<Scratch<S, R>>,
-    returned: Mailbox<Result<Scratch<S, R>>>,
+    /// The scratch file, or `None` while a background task is writing to it. The task hands it back through `returned`.
+    file: Option<ScratchFile<S, R>>,
+    returned: Mailbox<Result<ScratchFile<S, R>>>,
 }
 
-struct Scratch<S: Storage, R: Runtime> {
+struct ScratchFile<S: Storage, R: Runtime> {
     context: Arc<Context<S, R>>,
     object: Object,
     writer: S::Writer,
     len: u64,
-    /// The run that is being written. Afterwards its memory is used again.
+    /// The run being written. Its buffers are reused afterwards.
     run: Run,
-    /// For each run in the file, the offsets at which its blocks begin, and its end.
+    /// For each run in the file, the offsets of its blocks, followed by its end offset.
     runs: Vec<Vec<u64>>,
 }
 
 impl<S: Storage, R: Runtime> Sorter<S, R> {
-    /// A sorter that holds two runs of `run_bytes` in memory. Beyond 256 runs, they grow with the square root of the data.
+    /// Creates a sorter that keeps two runs of `run_bytes` in memory. Beyond 256 runs, the run size grows with the square
+    /// root of the data size.
     pub fn new(context: Arc<Context<S, R>>, run_bytes: usize) -> Self {
         Self {
             context,
@@ -63,7 +64,7 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
         }
     }
 
-    /// Adds a record whose key and value consist of these parts. Call [`Self::spill_if_full`] from time to time.
+    /// Adds a record whose key and value are the concatenated parts. Call [`Self::spill_if_full`] periodically.
     #[inline]
     pub fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) {
         self.run.push(key, value);
@@ -75,14 +76,14 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
     }
 
     fn run_bytes(&self) -> usize {
-        // The merge holds a block of each run.
+        // The merge keeps one block of each run in memory.
         self.block_bytes * self.spilled_runs.max(BLOCKS_PER_RUN)
     }
 
-    /// Has the records in memory sorted and written in the background, if they are many.
+    /// If the in-memory run is full, sorts it and writes it to the scratch file in the background.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Fails on a storage error.
     pub async fn spill_if_full(&mut self) -> Result<()> {
         if !self.is_full() {
             return Ok(());
@@ -102,10 +103,10 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
         Ok(())
     }
 
-    async fn take_file(&mut self) -> Result<Scratch<S, R>> {
+    async fn take_file(&mut self) -> Result<ScratchFile<S, R>> {
         match self.file.take() {
             Some(file) => Ok(file),
-            None if self.spilled_runs == 0 => Scratch::create(Arc::clone(&self.context)).await,
+            None if self.spilled_runs == 0 => ScratchFile::create(Arc::clone(&self.context)).await,
             None => {
                 self.context
                     .wait_until(|| self.returned.lock().take())
@@ -114,24 +115,24 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
         }
     }
 
-    /// Begins a pass over all records so far.
+    /// Starts a sorted pass over all records added so far.
     ///
     /// # Errors
-    /// Those of storage.
-    pub async fn sorted(&mut self) -> Result<Sorted<'_, S>> {
+    /// Fails on a storage error.
+    pub async fn sorted(&mut self) -> Result<SortedRecords<'_, S>> {
         if self.spilled_runs == 0 {
             let all = self
                 .run
                 .sorted_blocks(usize::MAX)
                 .next()
                 .unwrap_or_default();
-            return Sorted::new(None, vec![(all.into(), &[][..])]).await;
+            return SortedRecords::new(None, vec![(all.into(), &[][..])]).await;
         }
         let mut file = self.take_file().await?;
         file.run = std::mem::take(&mut self.run);
         file.write_run(self.block_bytes).await?;
         file.run = Run::default();
-        // Large records make large blocks, so that one of each run may not fit.
+        // Large records produce large blocks, so one block per run may exceed the memory limit.
         let merge_bytes = 2 * self.run_bytes() as u64;
         while fan_in(&file.runs, merge_bytes) < file.runs.len() {
             file = Box::pin(file.with_longer_runs(merge_bytes, self.block_bytes)).await?;
@@ -141,13 +142,13 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
     }
 }
 
-/// How many of the first runs can be merged at once in `bytes`. Never fewer than eight, which keeps the passes few.
+/// Returns how many leading runs can be merged within `bytes` of memory: at least eight, to limit the number of passes.
 fn fan_in(runs: &[Vec<u64>], mut bytes: u64) -> usize {
     let fitting = runs.iter().map_while(|offsets| {
         let largest = offsets.windows(2).map(|block| block[1] - block[0]).max();
         bytes
             .checked_sub(largest.unwrap_or(0))
-            .map(|left| bytes = left)
+            .map(|remaining| bytes = remaining)
     });
     fitting.count().max(8).min(runs.len())
 }
@@ -156,16 +157,16 @@ async fn merge<'a, S: Storage, R: Runtime>(
     context: &Context<S, R>,
     file: &Object,
     runs: &'a [Vec<u64>],
-) -> Result<Sorted<'a, S>> {
+) -> Result<SortedRecords<'a, S>> {
     let reader = context.storage().open(file.clone()).await?;
     let runs = runs
         .iter()
         .map(|offsets| (Bytes::new(), &offsets[..]))
         .collect();
-    Sorted::new(Some(reader), runs).await
+    SortedRecords::new(Some(reader), runs).await
 }
 
-impl<S: Storage, R: Runtime> Scratch<S, R> {
+impl<S: Storage, R: Runtime> ScratchFile<S, R> {
     async fn create(context: Arc<Context<S, R>>) -> Result<Self> {
         let object = Object::Table(context.new_id());
         let writer = context.storage().create(object.clone()).await?;
@@ -179,25 +180,25 @@ impl<S: Storage, R: Runtime> Scratch<S, R> {
         })
     }
 
-    /// Merges neighboring runs into those of a new file.
+    /// Merges groups of adjacent runs into longer runs in a new file.
     async fn with_longer_runs(self, merge_bytes: u64, block_bytes: usize) -> Result<Self> {
-        let mut longer = Self::create(Arc::clone(&self.context)).await?;
-        let mut left = &self.runs[..];
-        while let Some(runs @ [_, ..]) = left.split_off(..fan_in(left, merge_bytes)) {
+        let mut merged = Self::create(Arc::clone(&self.context)).await?;
+        let mut remaining = &self.runs[..];
+        while let Some(runs @ [_, ..]) = remaining.split_off(..fan_in(remaining, merge_bytes)) {
             let mut sorted = merge(&self.context, &self.object, runs).await?;
-            let mut offsets = vec![longer.len];
+            let mut offsets = vec![merged.len];
             while let Some((key, value)) = sorted.peek().await? {
-                longer.run.push(&[key], &[value]);
+                merged.run.push(&[key], &[value]);
                 sorted.consume();
-                if longer.run.bytes() > BLOCKS_PER_WRITE * block_bytes {
+                if merged.run.bytes() > BLOCKS_PER_WRITE * block_bytes {
                     self.context.check_running()?;
-                    longer.write_blocks(block_bytes, &mut offsets).await?;
+                    merged.write_blocks(block_bytes, &mut offsets).await?;
                 }
             }
-            longer.write_blocks(block_bytes, &mut offsets).await?;
-            longer.runs.push(offsets);
+            merged.write_blocks(block_bytes, &mut offsets).await?;
+            merged.runs.push(offsets);
         }
-        Ok(longer)
+        Ok(merged)
     }
 
     async fn write_run(&mut self, block_bytes: usize) -> Result<()> {
@@ -213,7 +214,7 @@ impl<S: Storage, R: Runtime> Scratch<S, R> {
             self.writer.append(&block)?;
             self.len = self.writer.append(&crc32::hash(&block).to_le_bytes())?;
             offsets.push(self.len);
-            // The storage buffers what is appended.
+            // Write out periodically, because the storage buffers appends in memory.
             if offsets.len().is_multiple_of(BLOCKS_PER_WRITE) {
                 self.writer.settle(self.len, Durability::Written).await?;
             }
@@ -223,7 +224,7 @@ impl<S: Storage, R: Runtime> Scratch<S, R> {
     }
 }
 
-impl<S: Storage, R: Runtime> Drop for Scratch<S, R> {
+impl<S: Storage, R: Runtime> Drop for ScratchFile<S, R> {
     fn drop(&mut self) {
         if !self.context.is_stopping() {
             let (context, object) = (Arc::clone(&self.context), self.object.clone());

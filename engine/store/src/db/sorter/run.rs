@@ -7,7 +7,7 @@ use crate::sorted::sort_unstable;
 #[derive(Default)]
 pub(super) struct Run {
     records: Vec<u8>,
-    /// For each record a part of its key, and its offset.
+    /// For each record, an 8-byte sort prefix of its key, and its offset in `records`.
     index: Vec<(u64, usize)>,
 }
 
@@ -36,16 +36,18 @@ impl Run {
         self.index.clear();
     }
 
-    /// The records in order, in blocks of just over `bytes`.
+    /// Sorts the records, and returns them in blocks of just over `bytes`.
     pub fn sorted_blocks(&mut self, bytes: usize) -> impl Iterator<Item = Vec<u8>> {
         sort(&self.records, &mut self.index, 0);
-        let (records, mut left) = (&self.records, &self.index[..]);
-        std::iter::from_fn(move || (!left.is_empty()).then(|| block(records, &mut left, bytes)))
+        let (records, mut remaining) = (&self.records, &self.index[..]);
+        std::iter::from_fn(move || {
+            (!remaining.is_empty()).then(|| take_block(records, &mut remaining, bytes))
+        })
     }
 }
 
-/// Takes the records at the front of `index`, until they have `bytes`.
-fn block(records: &[u8], index: &mut &[(u64, usize)], bytes: usize) -> Vec<u8> {
+/// Builds a block of just over `bytes` from the records at the front of `index`, and advances `index`.
+fn take_block(records: &[u8], index: &mut &[(u64, usize)], bytes: usize) -> Vec<u8> {
     let mut block = Vec::with_capacity(records.len().min(bytes) + 256);
     while block.len() <= bytes
         && let Some(&(_, offset)) = index.split_off_first()
@@ -66,8 +68,8 @@ fn prefix_of(key: &[u8]) -> u64 {
     u64::from_be_bytes(prefix)
 }
 
-/// Sorts records whose keys share their first `depth` bytes, eight bytes at a time. Comparing whole keys would miss the
-/// processor's cache at every step.
+/// Sorts records whose keys share their first `depth` bytes, eight bytes at a time. Comparing whole keys would cause a CPU
+/// cache miss per comparison.
 fn sort(records: &[u8], index: &mut [(u64, usize)], depth: usize) {
     let key = |offset: usize| Decoder::new(&records[offset..]).bytes().unwrap_or_default();
     if index.len() < 8 || depth > 64 {

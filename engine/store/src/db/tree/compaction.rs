@@ -1,4 +1,4 @@
-//! Chooses compactions and writes their tables.
+//! Picks compactions and writes their output SSTables.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -6,19 +6,19 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, SeqCst};
 
 use parking_lot::Mutex;
 
-use super::outputs::{KeptDeletes, LargeValues, Outputs};
+use super::outputs::{LargeValues, OutputRangeDeletes, OutputWriter};
 use super::sources::Source;
 use super::{Tree, View};
 use crate::db::Access;
 use crate::db::context::Policy;
-use crate::lsm::compaction::below::Below;
-use crate::lsm::compaction::cut::Cutter;
-use crate::lsm::compaction::filter::{Retain, Rules, Verdict};
-use crate::lsm::compaction::leveled::reclaim::Reclaim;
-use crate::lsm::compaction::{Choice, CompactionOptions, Merge, State, leveled, manual};
+use crate::lsm::compaction::below::TablesBelow;
+use crate::lsm::compaction::filter::{Decision, FilterRules, RecordFilter};
+use crate::lsm::compaction::leveled::reclaim::ReclaimRequests;
+use crate::lsm::compaction::split::OutputSplitter;
+use crate::lsm::compaction::{Choice, CompactionOptions, Merge, StoreState, leveled, manual};
 use crate::lsm::cursor::{Cursor, Direction, Position};
 use crate::lsm::level_cursor::LevelCursor;
-use crate::lsm::levels::{Edit, LAST};
+use crate::lsm::levels::{Edit, LAST_LEVEL};
 use crate::lsm::merge::MergeCursor;
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::lsm::skip::SkipDeleted;
@@ -28,58 +28,60 @@ use crate::signal::Signal;
 use crate::sorted::SortedSet;
 use crate::{Error, MaybeSync, Result, Runtime, Storage, Work};
 
-/// How far clocks that are read at one moment may differ.
+/// The maximum difference between simultaneous readings of the wall clock.
 const CLOCK_MARGIN_MS: u64 = 1000;
 
-/// The state of the one task that compacts.
+/// The state of the single compaction task.
 pub(super) struct Compactions {
     options: CompactionOptions,
-    /// Damaged tables. Compacting them would fail again, and other merges can continue without them.
-    damaged: Mutex<SortedSet<u64>>,
-    /// Nothing was to be compacted when that was last checked.
+    /// The IDs of corrupt SSTables. They are excluded from compaction, which would fail again, so that other merges
+    /// continue.
+    corrupt: Mutex<SortedSet<u64>>,
+    /// Whether the last check found nothing to compact.
     is_idle: AtomicBool,
-    manual: Mutex<Option<Manual>>,
-    reclaim: Mutex<Reclaim>,
-    wanted: Signal,
+    manual: Mutex<Option<ManualCompaction>>,
+    reclaim: Mutex<ReclaimRequests>,
+    signal: Signal,
 }
 
-/// A requested compaction of everything.
+/// A request for a full manual compaction.
 #[derive(Clone, Copy, Debug)]
-struct Manual {
+struct ManualCompaction {
     upto_seq: u64,
     now_ms: u64,
 }
 
 impl Compactions {
     pub(super) fn new(mut options: CompactionOptions, policy: Policy) -> Self {
-        // Otherwise a table that is chosen for its expired records would be rewritten for ever.
+        // Otherwise an SSTable picked for its expired records would be rewritten forever.
         options.expire &= policy.drops_expired;
         Self {
             options,
-            damaged: Mutex::default(),
+            corrupt: Mutex::default(),
             is_idle: AtomicBool::new(false),
             manual: Mutex::default(),
             reclaim: Mutex::default(),
-            wanted: Signal::default(),
+            signal: Signal::default(),
         }
     }
 
-    /// The tables that are scheduled for their dead records. Forgets those that are gone.
-    pub(super) fn scheduled_among(&self, present: &SortedSet<u64>) -> SortedSet<u64> {
+    /// Returns the SSTables that are scheduled for compaction of their dead records, and unschedules those not in
+    /// `present`.
+    pub(super) fn retain_scheduled(&self, present: &SortedSet<u64>) -> SortedSet<u64> {
         let tables = &mut self.reclaim.lock().tables;
         tables.retain(|id, _| present.contains(id));
         tables.keys().copied().collect()
     }
 
     pub(super) fn wake(&self) {
-        self.wanted.notify();
+        self.signal.notify();
     }
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(super) fn compaction_options(&self) -> CompactionOptions {
         let options = &self.compactions.options;
-        let options = (self.context.budget.space_bytes())
+        let options = (self.context.budget.live_bytes())
             .map_or_else(|| options.clone(), |bytes| options.within(bytes));
         match self.context.health.access() {
             Access::DeleteOnly => options.when_full(),
@@ -87,15 +89,15 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
     }
 
-    /// Tells writers and compaction that memtables or tables have come or gone.
-    pub(crate) fn tables_changed(&self) {
+    /// Notifies writers and the compaction task that the set of memtables or SSTables has changed.
+    pub(crate) fn on_tables_changed(&self) {
         self.update_pressure();
         self.context.notify();
         self.compactions.wake();
     }
 
-    /// Waits for the next compaction; `None` when the store stops. `oldest_ingest` is the lowest sequence number that
-    /// is reserved for tables which are being written.
+    /// Waits for the next compaction, or returns `None` on shutdown. `oldest_ingest` returns the lowest sequence number
+    /// reserved for SSTables that are being ingested.
     pub(crate) async fn next_compaction(
         &self,
         oldest_ingest: impl Fn() -> Option<u64> + MaybeSync,
@@ -112,19 +114,19 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             }
             (!is_idle).then_some(Some(choice))
         };
-        self.compactions.wanted.wait(next).await
+        self.compactions.signal.wait(next).await
     }
 
-    /// `complete_upto` is read before the view: what is reserved later is newer, and what was reserved earlier is in
-    /// the view or counted there.
+    /// Picks the next compaction. `complete_upto` must be read before the view: later reservations are newer, and earlier
+    /// ones are either in the view or reflected in `complete_upto`.
     fn choose(&self, complete_upto: u64) -> Choice {
-        // Before the view, which then has the tables that a request was made for.
+        // Lock before taking the view, so that the view contains the SSTables that the requests refer to.
         let mut reclaim = self.compactions.reclaim.lock();
         let (view, options) = (self.view(), &self.compaction_options());
-        let damaged = self.compactions.damaged.lock().clone();
-        let deletes = collect(view.tables.range_deletes());
+        let corrupt = self.compactions.corrupt.lock().clone();
+        let deletes = collect_range_deletes(view.tables.range_deletes());
         let (oldest_snapshot, now_ms) = self.oldest_reader();
-        let state = State {
+        let state = StoreState {
             oldest_snapshot,
             now_ms,
             deletes: &deletes,
@@ -132,27 +134,27 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         };
         let mut requested = self.compactions.manual.lock();
         if let Some(request) = *requested {
-            let state = State {
+            let state = StoreState {
                 now_ms: request.now_ms.min(now_ms),
                 ..state
             };
-            match manual(&view.levels, options, &damaged, &state, request.upto_seq) {
+            match manual(&view.levels, options, &corrupt, &state, request.upto_seq) {
                 Choice::Nothing => *requested = None,
                 choice => return choice,
             }
             self.context.notify();
         }
         drop(requested);
-        match leveled::choose(&view.levels, options, &damaged, &state) {
-            Choice::Nothing => reclaim.choose(&view.levels, options, &damaged, &state),
+        match leveled::choose(&view.levels, options, &corrupt, &state) {
+            Choice::Nothing => reclaim.choose(&view.levels, options, &corrupt, &state),
             choice => choice,
         }
     }
 
-    /// Above this number, tables may still come that are older than tables which exist: ingested ones, and those of
-    /// memtables that an ingestion has overtaken.
+    /// Returns the sequence number above which SSTables older than existing ones may still be added: by an ingestion, or by
+    /// the flush of a memtable that an ingestion has overtaken.
     fn complete_upto(&self, oldest_ingest: impl Fn() -> Option<u64>) -> u64 {
-        // In this order, a memtable that is frozen in between makes more complete, not less.
+        // Read in this order, so that the result stays conservative if a memtable is frozen in between.
         let below_active = self.complete_upto.load(Acquire);
         let reserved = oldest_ingest().map(|seq| seq - 1);
         let unflushed = self.frozen.lock().front().map(|frozen| frozen.seq);
@@ -162,23 +164,23 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             .fold(below_active, u64::min)
     }
 
-    /// The oldest sequence number that a reader holds, and a time that is not after any reader's clock.
+    /// Returns the oldest sequence number pinned by a reader, and a lower bound on all readers' clocks.
     fn oldest_reader(&self) -> (u64, u64) {
-        // The host's clock may be coarse, and differ a little from thread to thread.
+        // The host's clock may be coarse, and differ slightly between threads.
         let now_ms = self.context.runtime.wall_ms();
         self.snapshots
             .oldest(now_ms.saturating_sub(CLOCK_MARGIN_MS))
     }
 
-    /// Excludes the inputs of a compaction that has found damage from later ones.
-    pub(crate) fn mark_damaged(&self, choice: &Choice) {
+    /// Excludes the inputs of a compaction that hit corruption from later compactions.
+    pub(crate) fn mark_corrupt(&self, choice: &Choice) {
         let inputs = choice.tables();
-        let mut damaged = self.compactions.damaged.lock();
-        damaged.extend(inputs.iter().map(|(_, meta)| meta.id));
+        let mut corrupt = self.compactions.corrupt.lock();
+        corrupt.extend(inputs.iter().map(|(_, meta)| meta.id));
     }
 
-    /// What keeps flushes or compactions from ever ending, if anything does.
-    fn obstacle(&self) -> Option<Error> {
+    /// Returns the error that prevents flushes or compactions from completing, if any.
+    fn blocking_error(&self) -> Option<Error> {
         let context = &self.context;
         (context.health.failure()).or_else(|| context.counters.background_error())
     }
@@ -190,16 +192,16 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         self.compactions.wake();
         let check = || match !self.has_frozen() && self.compactions.is_idle.load(SeqCst) {
             true => Some(Ok(())),
-            false => self.obstacle().map(Err),
+            false => self.blocking_error().map(Err),
         };
         self.context.wait_until(check).await
     }
 
-    /// Compacts everything that is in tables now.
+    /// Runs a full compaction of all existing SSTables.
     pub(crate) async fn compact_all(&self) -> Result<()> {
         let _urgent = self.context.runtime.expedite(Work::Compaction);
         let manual = &self.compactions.manual;
-        *manual.lock() = Some(Manual {
+        *manual.lock() = Some(ManualCompaction {
             upto_seq: self.visible_seq(),
             now_ms: self.context.runtime.wall_ms(),
         });
@@ -208,14 +210,15 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             if manual.lock().is_none() {
                 return Some(Ok(()));
             }
-            let error = self.obstacle()?;
+            let error = self.blocking_error()?;
             *manual.lock() = None;
             Some(Err(error))
         };
         self.context.wait_until(check).await
     }
 
-    /// Schedules tables whose records are hidden by flushed ones up to `seq`. Also retries what a snapshot has held up.
+    /// Schedules the compaction of SSTables whose records are shadowed by flushed ones up to `seq`. Also retries purges
+    /// that a snapshot has blocked.
     pub(crate) fn schedule_purge(&self, tables: Vec<u64>, seq: u64) {
         self.compactions
             .reclaim
@@ -225,7 +228,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         self.compactions.wake();
     }
 
-    /// As [`Self::compact_all`], but level by level and between other compactions.
+    /// Like [`Self::compact_all`], but one level at a time, interleaved with other compactions.
     pub(crate) async fn compact_gradually(&self, seq: u64) -> Result<()> {
         let _urgent = self.context.runtime.expedite(Work::Compaction);
         let reclaim = &self.compactions.reclaim;
@@ -235,7 +238,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             if reclaim.lock().full.is_none() {
                 return Some(Ok(()));
             }
-            let error = self.obstacle().or(self.context.check_running().err())?;
+            let error = self
+                .blocking_error()
+                .or(self.context.check_running().err())?;
             reclaim.lock().full = None;
             Some(Err(error))
         };
@@ -267,43 +272,47 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     async fn merge(self: &Arc<Self>, merge: &Merge) -> Result<Edit> {
         let view = self.view();
-        let own = collect(merge_range_deletes(&view, merge)?.iter());
+        let range_deletes = collect_range_deletes(merge_range_deletes(&view, merge)?.iter());
         let (_, oldest_clock_ms) = self.oldest_reader();
-        let rules = Rules {
+        let rules = FilterRules {
             snapshots: self.snapshots.seqs(),
             expire_at_ms: if self.compactions.options.expire {
                 oldest_clock_ms
             } else {
                 0
             },
-            zero: merge.to == LAST,
-            deletes: own.clone(),
+            zero_seqs: merge.to == LAST_LEVEL,
+            deletes: range_deletes.clone(),
         };
-        let below = Below::new(&view.levels, merge);
-        let kept = KeptDeletes::new(Retain::new(rules.clone()), own, Some(below.clone()));
-        let large = LargeValues::Tables {
+        let below = TablesBelow::new(&view.levels, merge);
+        let kept = OutputRangeDeletes::new(
+            RecordFilter::new(rules.clone()),
+            range_deletes,
+            Some(below.clone()),
+        );
+        let large_values = LargeValues::Tables {
             view: Arc::clone(&view),
             rewrite: merge.rewrite_values.iter().copied().collect(),
         };
-        let mut outputs = Outputs::new(self, merge.to, large, kept);
+        let mut outputs = OutputWriter::new(self, merge.to, large_values, kept);
         let mut cursor = MergeCursor::new(merge_sources(&view, merge)?, Direction::Forward);
-        let merged = self
+        let result = self
             .merge_into(merge, &mut cursor, rules, below, &mut outputs)
             .await;
-        outputs.finish(merged).await
+        outputs.finish(result).await
     }
 
     async fn merge_into(
         &self,
         merge: &Merge,
         cursor: &mut MergeCursor<Source<S::Reader>>,
-        rules: Rules,
-        mut below: Below,
-        outputs: &mut Outputs<S, R>,
+        rules: FilterRules,
+        mut below: TablesBelow,
+        outputs: &mut OutputWriter<S, R>,
     ) -> Result<()> {
-        let mut retain = Retain::new(rules);
+        let mut retain = RecordFilter::new(rules);
         let options = self.compaction_options();
-        let mut cutter = Cutter::new(merge, &options);
+        let mut cutter = OutputSplitter::new(merge, &options);
         let mut position = cursor.seek(None)?;
         loop {
             match position {
@@ -315,20 +324,20 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                 Position::Record => {}
             }
             let record = cursor.record();
-            let kept = match retain.judge(record, |key| below.may_hold(key)) {
-                Verdict::Keep => Some(record),
-                Verdict::KeepZeroed => Some(Record { seq: 0, ..record }),
-                Verdict::Tombstone => Some(Record {
+            let kept = match retain.decide(record, |key| below.may_contain(key)) {
+                Decision::Keep => Some(record),
+                Decision::KeepZeroed => Some(Record { seq: 0, ..record }),
+                Decision::Tombstone => Some(Record {
                     kind: Kind::Delete,
                     deadline_ms: 0,
                     value: &[],
                     ..record
                 }),
-                Verdict::Drop => None,
+                Decision::Drop => None,
             };
             if let Some(record) = kept {
                 let cut = outputs.is_new_key(record.key)
-                    && cutter.cuts_before(record.key, outputs.table_bytes());
+                    && cutter.should_split_before(record.key, outputs.table_bytes());
                 outputs.add(record, cut).await?;
             }
             position = cursor.step()?;
@@ -336,7 +345,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 }
 
-fn collect<'a>(ranges: impl Iterator<Item = &'a crate::record::RangeDelete>) -> RangeDeletes {
+fn collect_range_deletes<'a>(
+    ranges: impl Iterator<Item = &'a crate::record::RangeDelete>,
+) -> RangeDeletes {
     let mut deletes = RangeDeletes::default();
     for range in ranges {
         deletes.add(&range.start, range.end.as_deref(), range.seq);
@@ -359,10 +370,10 @@ fn merge_range_deletes<S: Storage>(
     Ok(ranges)
 }
 
-/// A cursor for each table of level 0 and one for each other level.
+/// Returns one cursor per input SSTable of level 0, and one per other input level.
 fn merge_sources<S: Storage>(view: &View<S>, merge: &Merge) -> Result<Vec<Source<S::Reader>>> {
     let options = CursorOptions::whole_table();
-    let skipping_nothing = RangeDeletes::default;
+    let no_deletes = RangeDeletes::default;
     let mut sources = Vec::new();
     let mut at = 0;
     while let Some((level, meta)) = merge.inputs.get(at) {
@@ -374,23 +385,23 @@ fn merge_sources<S: Storage>(view: &View<S>, merge: &Merge) -> Result<Vec<Source
             sources.push(Source::Table(SkipDeleted::new(
                 cursor,
                 Direction::Forward,
-                skipping_nothing(),
+                no_deletes(),
                 0,
                 0,
             )));
             at += 1;
             continue;
         }
-        let same = merge.inputs[at..]
+        let same_level = merge.inputs[at..]
             .iter()
             .take_while(|(other, _)| other == level);
-        let metas: Vec<_> = same.map(|(_, meta)| Arc::clone(meta)).collect();
+        let metas: Vec<_> = same_level.map(|(_, meta)| Arc::clone(meta)).collect();
         at += metas.len();
         let cursor = LevelCursor::new(metas.into(), &view.tables, Direction::Forward, options);
         sources.push(Source::Level(SkipDeleted::new(
             cursor,
             Direction::Forward,
-            skipping_nothing(),
+            no_deletes(),
             0,
             0,
         )));

@@ -1,29 +1,29 @@
-//! Explains the path that a read took.
+//! Tracing of point reads, for `Db::explain`.
 
 use std::fmt;
 use std::time::Duration;
 
-use super::read::Known;
+use super::read::MemoryLookup;
 use crate::Runtime;
 use crate::lsm::trace::{BlockRead, BlockSource, Trace};
 
-/// Gets an event for each layer that a read asks. With `()` every event compiles to nothing.
+/// Receives an event for each component that a read consults. The implementation for `()` compiles to nothing.
 pub(crate) trait DbTrace: Trace {
-    /// The hash table has answered.
+    /// Called after the hash table is probed.
     #[inline(always)]
-    fn memory_asked(&mut self, known: &Known) {
-        let _ = known;
+    fn on_hash_lookup(&mut self, lookup: &MemoryLookup) {
+        let _ = lookup;
     }
 
-    /// A memtable has answered.
+    /// Called after a memtable is searched.
     #[inline(always)]
-    fn memtable_asked(&mut self, memtable: u64, found: bool) {
+    fn on_memtable_lookup(&mut self, memtable: u64, found: bool) {
         let _ = (memtable, found);
     }
 
-    /// A table whose keys span the key sought is about to be asked.
+    /// Called before searching an SSTable whose key range covers the key.
     #[inline(always)]
-    fn table_asked(&mut self, table: u64, level: usize) {
+    fn on_table_lookup(&mut self, table: u64, level: usize) {
         let _ = (table, level);
     }
 }
@@ -79,72 +79,72 @@ pub struct Explanation {
     pub took_ns: u64,
 }
 
-/// Records the steps of a read, and when each was done.
-pub(crate) struct Timed<R> {
+/// Records the steps of a read, and the elapsed time at each.
+pub(crate) struct TimedTrace<R> {
     runtime: R,
-    began: Duration,
+    started_at: Duration,
     steps: Vec<Step>,
-    after_ns: Vec<u64>,
+    step_times_ns: Vec<u64>,
 }
 
-impl<R: Runtime> Timed<R> {
+impl<R: Runtime> TimedTrace<R> {
     pub(crate) fn new(runtime: &R) -> Self {
         Self {
             runtime: runtime.clone(),
-            began: runtime.monotonic(),
+            started_at: runtime.monotonic(),
             steps: Vec::new(),
-            after_ns: Vec::new(),
+            step_times_ns: Vec::new(),
         }
     }
 
     fn elapsed_ns(&self) -> u64 {
-        (self.runtime.monotonic() - self.began).as_nanos() as u64
+        (self.runtime.monotonic() - self.started_at).as_nanos() as u64
     }
 
-    fn note(&mut self, step: Step) {
-        self.after_ns.push(self.elapsed_ns());
+    fn record(&mut self, step: Step) {
+        self.step_times_ns.push(self.elapsed_ns());
         self.steps.push(step);
     }
 
-    /// The explanation of a read that has ended, without what it found.
+    /// Returns the finished read's explanation, without its result, and the elapsed nanoseconds at each step.
     pub(crate) fn finish(self) -> (Explanation, Vec<u64>) {
         let explanation = Explanation {
             took_ns: self.elapsed_ns(),
             steps: self.steps,
             ..Explanation::default()
         };
-        (explanation, self.after_ns)
+        (explanation, self.step_times_ns)
     }
 }
 
-impl<R: Runtime> Trace for Timed<R> {
-    fn filter_asked(&mut self, table: u64, may_hold: bool) {
-        self.note(Step::Filter { table, may_hold });
+impl<R: Runtime> Trace for TimedTrace<R> {
+    fn on_filter_check(&mut self, table: u64, may_hold: bool) {
+        self.record(Step::Filter { table, may_hold });
     }
 
-    fn block_read(&mut self, read: BlockRead) {
-        self.note(Step::Block(read));
+    fn on_block_read(&mut self, read: BlockRead) {
+        self.record(Step::Block(read));
     }
 }
 
-impl<R: Runtime> DbTrace for Timed<R> {
-    fn memory_asked(&mut self, known: &Known) {
-        let answer = match known {
-            Known::Here { .. } => "hit",
-            Known::Separated { .. } => "apart",
-            Known::Absent => "deleted",
-            Known::Older => "older",
-            Known::Cold => "miss",
+impl<R: Runtime> DbTrace for TimedTrace<R> {
+    fn on_hash_lookup(&mut self, lookup: &MemoryLookup) {
+        let result = match lookup {
+            MemoryLookup::Inline { .. } => "hit",
+            MemoryLookup::Separated { .. } => "apart",
+            MemoryLookup::Absent => "deleted",
+            MemoryLookup::TooNew => "older",
+            MemoryLookup::Miss => "miss",
         };
-        self.note(Step::HashTable { answer });
+        self.record(Step::HashTable { answer: result });
     }
 
-    fn memtable_asked(&mut self, memtable: u64, found: bool) {
-        self.note(Step::Memtable { memtable, found });
+    fn on_memtable_lookup(&mut self, memtable: u64, found: bool) {
+        self.record(Step::Memtable { memtable, found });
     }
 
-    fn table_asked(&mut self, table: u64, level: usize) {
-        self.note(Step::Table { table, level });
+    fn on_table_lookup(&mut self, table: u64, level: usize) {
+        self.record(Step::Table { table, level });
     }
 }
 
@@ -165,12 +165,12 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::HashTable { answer } => {
-                let answer = match *answer {
+                let description = match *answer {
                     "apart" => "hit, value stored separately",
                     "older" => "newer version only",
                     other => other,
                 };
-                write!(f, "hash table: {answer}")
+                write!(f, "hash table: {description}")
             }
             Self::Memtable { memtable, found } => {
                 write!(
@@ -181,12 +181,12 @@ impl fmt::Display for Step {
             }
             Self::Table { table, level } => write!(f, "SSTable {table} (level {level})"),
             Self::Filter { table, may_hold } => {
-                let answer = if *may_hold {
+                let description = if *may_hold {
                     "possible match"
                 } else {
                     "no match"
                 };
-                write!(f, "  Bloom filter of SSTable {table}: {answer}")
+                write!(f, "  Bloom filter of SSTable {table}: {description}")
             }
             Self::Block(read) => {
                 let source = match read.source {

@@ -1,42 +1,42 @@
-//! The flush: frozen memtables become tables of level 0.
+//! Flushes frozen memtables to level 0.
 
 use std::sync::Arc;
 
 use super::Tree;
-use super::outputs::{KeptDeletes, LargeValues, Outputs};
+use super::outputs::{LargeValues, OutputRangeDeletes, OutputWriter};
 use super::sources::Source;
-use crate::lsm::compaction::filter::{Retain, Rules, Verdict};
+use crate::lsm::compaction::filter::{Decision, FilterRules, RecordFilter};
 use crate::lsm::cursor::{Cursor, Direction, Position};
 use crate::lsm::levels::Edit;
 use crate::lsm::memtable::Memtable;
 use crate::lsm::merge::MergeCursor;
 use crate::lsm::range_deletes::RangeDeletes;
-use crate::record::{SEQ_MAX, hash_key};
+use crate::record::{MAX_SEQ, hash_key};
 use crate::{Result, Runtime, Storage};
 
-/// How many memtables may wait to be flushed before applying has to wait.
+/// The number of frozen memtables at which applying entries stalls.
 const MAX_FROZEN: usize = 2;
 
-/// A memtable that is no longer written to.
+/// An immutable memtable that is waiting to be flushed.
 #[derive(Clone)]
-pub struct Frozen {
+pub struct FrozenMemtable {
     pub(crate) memtable: Arc<Memtable>,
-    /// The last sequence number at that time.
+    /// The last sequence number when the memtable was frozen.
     pub(crate) seq: u64,
-    /// The index and the time of its last entry.
+    /// The index and timestamp of the memtable's last entry.
     pub(crate) index: u64,
     pub(crate) time_ms: u64,
-    /// The log position up to which it makes the log unnecessary.
+    /// The position up to which the WAL is obsolete once the memtable is flushed.
     pub(crate) position: u64,
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// The memtables that wait to be flushed, oldest first.
-    pub(crate) fn frozen(&self) -> Vec<Frozen> {
+    /// Returns the memtables waiting to be flushed, oldest first.
+    pub(crate) fn frozen(&self) -> Vec<FrozenMemtable> {
         self.frozen.lock().iter().cloned().collect()
     }
 
-    pub(crate) fn is_oldest_frozen(&self, frozen: &Frozen) -> bool {
+    pub(crate) fn is_oldest_frozen(&self, frozen: &FrozenMemtable) -> bool {
         (self.frozen.lock().front()).is_some_and(|first| first.memtable.id == frozen.memtable.id)
     }
 
@@ -49,21 +49,21 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         self.frozen.lock().len() >= MAX_FROZEN
     }
 
-    /// The log position of the newest frozen memtable; 0 without one.
+    /// The WAL position of the newest frozen memtable, or 0 if there is none.
     pub(crate) fn frozen_position(&self) -> u64 {
         self.frozen.lock().back().map_or(0, |last| last.position)
     }
 
-    /// Waits for the next memtable to flush; `None` when the store stops.
-    pub(crate) async fn next_to_flush(&self) -> Option<Frozen> {
+    /// Waits for the next memtable to flush, or returns `None` on shutdown.
+    pub(crate) async fn next_to_flush(&self) -> Option<FrozenMemtable> {
         let next = || match self.context.is_stopping() {
             true => Some(None),
             false => self.frozen.lock().front().cloned().map(Some),
         };
-        self.flush_wanted.wait(next).await
+        self.flush_signal.wait(next).await
     }
 
-    /// Waits until the memtables that were frozen before `seq` are flushed. Fails with what prevents that.
+    /// Waits until the memtables frozen before `seq` are flushed. Fails if an error or shutdown prevents that.
     pub(crate) async fn await_flush_before(&self, seq: u64) -> Result<()> {
         let context = &self.context;
         let check = || {
@@ -79,35 +79,44 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         context.wait_until(check).await
     }
 
-    /// What tables of level 0 keep, given their range deletes.
-    pub(super) fn level0_rules(&self, deletes: &RangeDeletes) -> Rules {
-        Rules {
+    /// Returns the retention rules for level 0 SSTables with the given range deletes.
+    pub(super) fn level0_rules(&self, deletes: &RangeDeletes) -> FilterRules {
+        FilterRules {
             snapshots: self.snapshots.seqs(),
-            // Expired records are left to compaction, which knows what lies below.
+            // Expired records are left to compaction, which can check the lower levels.
             expire_at_ms: 0,
-            zero: false,
+            zero_seqs: false,
             deletes: deletes.clone(),
         }
     }
 
-    /// Writes the oldest frozen memtables, given oldest first, as tables.
-    pub(crate) async fn write_level0(self: &Arc<Self>, all: &[Frozen]) -> Result<Edit> {
-        let mut deletes = all.iter().map(|frozen| frozen.memtable.range_deletes());
-        let mut own: RangeDeletes = deletes.next().as_deref().cloned().unwrap_or_default();
-        own.extend(deletes.flat_map(|newer| newer.clip(&[], None)));
-        let rules = self.level0_rules(&own);
-        let sort = |frozen: &Frozen| {
-            // Later snapshots see only the newest version that the memtable has of each key.
-            let within = rules.snapshots.iter().filter(|&&seq| seq < frozen.seq);
-            frozen.memtable.sort(within.copied().max().unwrap_or(0))
+    /// Writes the oldest frozen memtables, given oldest first, to level 0 SSTables.
+    pub(crate) async fn write_level0(
+        self: &Arc<Self>,
+        memtables: &[FrozenMemtable],
+    ) -> Result<Edit> {
+        let mut deletes = memtables
+            .iter()
+            .map(|frozen| frozen.memtable.range_deletes());
+        let mut range_deletes: RangeDeletes =
+            deletes.next().as_deref().cloned().unwrap_or_default();
+        range_deletes.extend(deletes.flat_map(|newer| newer.clip(&[], None)));
+        let rules = self.level0_rules(&range_deletes);
+        let sort = |frozen: &FrozenMemtable| {
+            // Later snapshots see only the memtable's newest version of each key.
+            let earlier_snapshots = rules.snapshots.iter().filter(|&&seq| seq < frozen.seq);
+            frozen
+                .memtable
+                .sort(earlier_snapshots.copied().max().unwrap_or(0))
         };
-        let retain = Retain::new(rules.clone());
-        let kept = KeptDeletes::new(retain.clone(), own, None);
-        let mut outputs = Outputs::new(self, 0, LargeValues::Memtables(all.to_vec()), kept);
-        let written = if let [only] = all {
+        let retain = RecordFilter::new(rules.clone());
+        let kept = OutputRangeDeletes::new(retain.clone(), range_deletes, None);
+        let mut outputs =
+            OutputWriter::new(self, 0, LargeValues::Memtables(memtables.to_vec()), kept);
+        let written = if let [only] = memtables {
             self.flush_into(sort(only), retain, &mut outputs).await
         } else {
-            let runs = all.iter().map(sort).map(Source::<S::Reader>::Run);
+            let runs = memtables.iter().map(sort).map(Source::<S::Reader>::Run);
             let merged = MergeCursor::new(runs.collect(), Direction::Forward);
             self.flush_into(merged, retain, &mut outputs).await
         };
@@ -117,13 +126,13 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     async fn flush_into(
         &self,
         mut cursor: impl Cursor,
-        mut retain: Retain,
-        outputs: &mut Outputs<S, R>,
+        mut retain: RecordFilter,
+        outputs: &mut OutputWriter<S, R>,
     ) -> Result<()> {
         let mut position = cursor.seek(None)?;
         while position == Position::Record {
             let record = cursor.record();
-            if retain.judge(record, |_| true) != Verdict::Drop {
+            if retain.decide(record, |_| true) != Decision::Drop {
                 outputs.add(record, false).await?;
             }
             position = cursor.step()?;
@@ -131,32 +140,34 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         Ok(())
     }
 
-    /// Ends a flush that is committed. Removes from the hash table and the list of range deletes what must not outlive
-    /// the memtables.
-    pub(crate) async fn retire(&self, all: &[Frozen]) {
-        for (oldest, flushed) in self.frozen.lock().drain(..all.len()).zip(all) {
+    /// Completes a committed flush: drops the hash table entries and range deletes that must not outlive the memtables.
+    pub(crate) async fn retire(&self, memtables: &[FrozenMemtable]) {
+        for (oldest, flushed) in self.frozen.lock().drain(..memtables.len()).zip(memtables) {
             debug_assert_eq!(
                 oldest.memtable.id, flushed.memtable.id,
                 "memtables are flushed in order"
             );
         }
-        for frozen in all.iter().filter(|frozen| frozen.memtable.has_large()) {
+        for frozen in memtables
+            .iter()
+            .filter(|frozen| frozen.memtable.has_large())
+        {
             frozen.memtable.for_each_large(|addr, record| {
-                self.memory.forget_if(hash_key(record.key), addr);
+                self.memory.remove_if(hash_key(record.key), addr);
             });
         }
-        for frozen in all {
+        for frozen in memtables {
             let ranges = frozen.memtable.range_deletes();
             if ranges.is_empty() {
                 continue;
             }
-            // From here on no range delete in memory hides these records.
-            let covered = |key: &[u8], seq| ranges.covering_seq(key, SEQ_MAX) > seq;
-            for () in self.memory.sweep(ranges.newest(), covered) {
+            // Evict the covered records, because no in-memory range delete will hide them any more.
+            let covered = |key: &[u8], seq| ranges.covering_seq(key, MAX_SEQ) > seq;
+            for () in self.memory.sweep(ranges.newest_seq(), covered) {
                 self.context.runtime.breathe().await;
             }
-            self.unflushed_ranges.forget_upto(ranges.newest());
+            self.unflushed_deletes.remove_upto(ranges.newest_seq());
         }
-        self.tables_changed();
+        self.on_tables_changed();
     }
 }

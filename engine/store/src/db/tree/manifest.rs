@@ -1,23 +1,23 @@
-//! Changes the manifest, and removes the files that it no longer names.
+//! Manifest updates, and the removal of obsolete files.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use super::view::View;
-use super::{Frozen, Tree};
+use super::{FrozenMemtable, Tree};
+use crate::fifo_lock::FifoMutexGuard;
 use crate::lsm::levels::{Edit, TableMeta};
 use crate::lsm::manifest::Manifest;
 use crate::lsm::open_tables::IdMap;
 use crate::lsm::sstable::Table;
 use crate::lsm::values::ValuesReader;
 use crate::sorted::SortedSet;
-use crate::turns::Locked;
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage};
 
-/// A copy of the manifest to change. Other edits wait until it is committed or dropped.
+/// A mutable copy of the manifest. Other edits wait until it is committed or dropped.
 pub(crate) struct ManifestEdit<'a, S: Storage, R> {
     tree: &'a Tree<S, R>,
-    current: Locked<'a, Manifest>,
+    current: FifoMutexGuard<'a, Manifest>,
     next: Manifest,
 }
 
@@ -36,32 +36,32 @@ impl<S: Storage, R> DerefMut for ManifestEdit<'_, S, R> {
 }
 
 impl<'a, S: Storage, R: Runtime> ManifestEdit<'a, S, R> {
-    /// Writes the manifest durably. Returns the lock, for changes in memory that must keep the order of manifests.
-    pub(crate) async fn commit(self) -> Result<Locked<'a, Manifest>> {
+    /// Persists the manifest. Returns the lock guard, for in-memory changes that must follow the order of commits.
+    pub(crate) async fn commit(self) -> Result<FifoMutexGuard<'a, Manifest>> {
         self.tree.context.storage.commit(self.next.encode()).await?;
         Ok(self.install())
     }
 
-    /// Makes it the current manifest without writing it.
-    pub(crate) fn install(mut self) -> Locked<'a, Manifest> {
+    /// Installs the edit as the current manifest, without persisting it.
+    pub(crate) fn install(mut self) -> FifoMutexGuard<'a, Manifest> {
         debug_assert!(self.current.applied_seq <= self.next.applied_seq);
         debug_assert!(self.current.next_object <= self.next.next_object);
         *self.current = self.next;
         self.current
     }
 
-    /// As [`Self::commit`], with a change of tables, which readers then see in place of the `flushed` memtables. Also
-    /// returns the files that are no longer needed.
+    /// Like [`Self::commit`], but first applies `edit`, whose SSTables replace the `flushed` memtables for readers. Also
+    /// returns the obsolete files.
     pub(crate) async fn commit_tables(
         mut self,
         edit: &Edit,
-        opened: Opened<S>,
-        flushed: &[Frozen],
-    ) -> Result<(Locked<'a, Manifest>, Vec<Object>)> {
+        opened: OpenedFiles<S>,
+        flushed: &[FrozenMemtable],
+    ) -> Result<(FifoMutexGuard<'a, Manifest>, Vec<Object>)> {
         let (tree, applied) = (self.tree, self.next.levels.apply(edit)?);
         self.next.levels = applied.levels;
         let manifest = self.commit().await?;
-        tree.view.change(|view| {
+        tree.view.update(|view| {
             let is_flushed = |id| flushed.iter().any(|frozen| frozen.memtable.id == id);
             view.frozen.retain(|memtable| !is_flushed(memtable.id));
             view.levels = Arc::new(manifest.levels.clone());
@@ -74,14 +74,14 @@ impl<'a, S: Storage, R: Runtime> ManifestEdit<'a, S, R> {
     }
 }
 
-/// Tables and files of large values that are open, and that no reader sees yet.
-pub(crate) struct Opened<S: Storage> {
+/// Newly opened SSTables and value files that are not yet visible to readers.
+pub(crate) struct OpenedFiles<S: Storage> {
     tables: Vec<Table<S::Reader>>,
     values: Vec<ValuesReader<S::Reader>>,
 }
 
-impl<S: Storage> Opened<S> {
-    /// Adds them to a view, and removes from it what its levels no longer name.
+impl<S: Storage> OpenedFiles<S> {
+    /// Adds the files to `view`, and removes those that its levels no longer reference.
     pub(super) fn add_to(self, view: &mut View<S>) {
         let mut values: IdMap<_> = IdMap::clone(&view.values);
         values.extend(self.values.into_iter().map(|file| (file.id(), file)));
@@ -91,19 +91,19 @@ impl<S: Storage> Opened<S> {
     }
 }
 
-/// Files that the manifest no longer names, but that a checkpoint may be copying.
+/// Obsolete files whose removal is deferred because a checkpoint may be copying them.
 #[derive(Default)]
-pub(super) struct Garbage {
+pub(super) struct ObsoleteFiles {
     objects: Vec<Object>,
     checkpoints: usize,
 }
 
-/// Keeps files from being removed until it is dropped.
-pub(crate) struct KeepFiles<'a, S: Storage, R>(&'a Tree<S, R>);
+/// Defers the removal of obsolete files until it is dropped.
+pub(crate) struct KeepFilesGuard<'a, S: Storage, R>(&'a Tree<S, R>);
 
-impl<S: Storage, R> Drop for KeepFiles<'_, S, R> {
+impl<S: Storage, R> Drop for KeepFilesGuard<'_, S, R> {
     fn drop(&mut self) {
-        self.0.garbage.lock().checkpoints -= 1;
+        self.0.obsolete.lock().checkpoints -= 1;
     }
 }
 
@@ -122,7 +122,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     /// Opens the files that an edit adds.
-    pub(crate) async fn open_added(&self, edit: &Edit) -> Result<Opened<S>> {
+    pub(crate) async fn open_added(&self, edit: &Edit) -> Result<OpenedFiles<S>> {
         let view = self.view();
         let tables = edit.add.iter().map(|(_, meta)| &**meta);
         let tables = tables
@@ -136,8 +136,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         &self,
         tables: Vec<&TableMeta>,
         values: Vec<u64>,
-    ) -> Result<Opened<S>> {
-        let mut opened = Opened {
+    ) -> Result<OpenedFiles<S>> {
+        let mut opened = OpenedFiles {
             tables: Vec::new(),
             values: Vec::new(),
         };
@@ -158,28 +158,28 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         ValuesReader::open(reader, id).await
     }
 
-    /// Frees the space of an edit's files after `error`, unless a commit may have named them.
+    /// Removes an edit's new files after `error`, unless a committed manifest may reference them.
     pub(crate) async fn discard_unless_committed(&self, edit: &Edit, error: &Error) {
         if matches!(error.kind(), ErrorKind::Full | ErrorKind::OutOfDescriptors) {
             self.context.discard(edit.added()).await;
         }
     }
 
-    /// Defers [`Self::remove`] for the time of a checkpoint.
-    pub(crate) fn keep_files(&self) -> KeepFiles<'_, S, R> {
-        self.garbage.lock().checkpoints += 1;
-        KeepFiles(self)
+    /// Defers [`Self::remove`] for the duration of a checkpoint.
+    pub(crate) fn keep_files(&self) -> KeepFilesGuard<'_, S, R> {
+        self.obsolete.lock().checkpoints += 1;
+        KeepFilesGuard(self)
     }
 
-    /// Removes files that the committed manifest does not name, now or with the first call after running checkpoints.
+    /// Removes files that the committed manifest no longer references. During a checkpoint, they are left for a later call.
     pub(crate) async fn remove(&self, objects: Vec<Object>) -> Result<()> {
         let objects = {
-            let mut garbage = self.garbage.lock();
-            garbage.objects.extend(objects);
-            if garbage.checkpoints > 0 || garbage.objects.is_empty() {
+            let mut obsolete = self.obsolete.lock();
+            obsolete.objects.extend(objects);
+            if obsolete.checkpoints > 0 || obsolete.objects.is_empty() {
                 return Ok(());
             }
-            std::mem::take(&mut garbage.objects)
+            std::mem::take(&mut obsolete.objects)
         };
         self.context.storage.remove(objects).await
     }

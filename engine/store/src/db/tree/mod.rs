@@ -1,10 +1,10 @@
-//! The state of an open store: memtables and tables, and the hash table over them.
+//! The LSM tree of an open store: memtables, SSTables, and the hash table in front of them.
 //!
-//! [`Tree`] knows nothing of the log. Any task may read it; writes go through the one [`MemtableWriter`], and tables
-//! come and go through a [`ManifestEdit`]. It runs flushes and compactions for its caller, and starts no task itself.
+//! [`Tree`] is independent of the WAL. Any task may read it; writes go through the single [`MemtableWriter`], and SSTables
+//! are added and removed through a [`ManifestEdit`]. Its caller drives flushes and compactions; it spawns no tasks.
 
 mod compaction;
-mod dead;
+mod dead_records;
 mod explain;
 mod flush;
 mod limits;
@@ -27,67 +27,67 @@ use std::sync::atomic::{AtomicU64, Ordering::Acquire};
 use parking_lot::Mutex;
 
 use super::context::{Context, Options};
+use crate::fifo_lock::FifoMutex;
 use crate::lsm::cache::BlockCache;
 use crate::lsm::corruption::{CorruptReads, Corruption};
 use crate::lsm::manifest::Manifest;
 use crate::lsm::memtable::Memtable;
 use crate::memory::Memory;
 use crate::signal::Signal;
-use crate::turns::Lock;
 use crate::{Result, Runtime, Storage};
 
-pub(crate) use explain::Timed;
+pub(crate) use explain::TimedTrace;
 pub use explain::{Explanation, Step};
-pub use flush::Frozen;
-pub use limits::{MIN_COMMAND_BYTES, NEEDS_NO_LOOK_BYTES, Needs};
+pub use flush::FrozenMemtable;
+pub use limits::{EntryFootprint, MIN_COMMAND_BYTES, SIZE_CHECK_THRESHOLD_BYTES};
 pub(crate) use manifest::ManifestEdit;
-pub(crate) use outputs::Outputs;
-pub(crate) use read::Found;
+pub(crate) use outputs::OutputWriter;
+pub(crate) use read::KeyVersion;
 pub use read::Meta;
 pub use scan::{Range, Scan};
 pub use snapshot::{Pin, ScopedPin, Snapshot};
 pub(crate) use view::View;
 pub(crate) use writer::MemtableWriter;
 
-/// See the module.
+/// The LSM tree, with its hash table, block cache, snapshots and manifest.
 pub(crate) struct Tree<S: Storage, R> {
     context: Arc<Context<S, R>>,
     memory: Arc<Memory>,
     cache: Arc<BlockCache>,
     corrupt_reads: Arc<CorruptReads>,
-    view: view::Present<S>,
-    /// The sequence number up to which everything is visible.
+    view: view::CurrentView<S>,
+    /// The highest sequence number that is visible to readers.
     visible: AtomicU64,
-    /// Above this number, tables may still be ingested that are older than the active memtable.
+    /// Above this sequence number, SSTables older than the active memtable may still be ingested.
     complete_upto: AtomicU64,
-    unflushed_ranges: unflushed::UnflushedRanges,
+    unflushed_deletes: unflushed::UnflushedRangeDeletes,
     miss_streaks: read::MissStreaks,
     snapshots: snapshot::Snapshots,
-    /// Memtables that wait to be flushed, oldest first.
-    frozen: Mutex<VecDeque<Frozen>>,
-    flush_wanted: Signal,
-    manifest: Lock<Manifest>,
-    garbage: Mutex<manifest::Garbage>,
+    /// Memtables waiting to be flushed, oldest first.
+    frozen: Mutex<VecDeque<FrozenMemtable>>,
+    flush_signal: Signal,
+    manifest: FifoMutex<Manifest>,
+    obsolete: Mutex<manifest::ObsoleteFiles>,
     compactions: compaction::Compactions,
-    estimates: Mutex<dead::Estimates>,
+    estimates: Mutex<dead_records::Estimates>,
     pressure: pressure::Pressure,
 }
 
-/// Allocates the hash table and the arena, and fits the options to them.
+/// Allocates the hash table and the arena, and caps `options` to fit them.
 pub(crate) fn allocate(options: &mut Options, runtime: &impl Runtime) -> Result<Arc<Memory>> {
     let budget = options.budget();
     let memory = Memory::new(budget.table_bytes, budget.arena_bytes, |start, bytes| {
-        if pages::are_huge(budget.arena_bytes) {
+        if pages::uses_huge_pages(budget.arena_bytes) {
             runtime.advise_huge(start, bytes);
         }
     })?;
-    // A value that is kept with its key has to fit into a chunk of the arena.
+    // An inline value must fit in an arena chunk.
     options.large_value_bytes = options.large_value_bytes.min(memory.chunk_bytes() / 2);
     Ok(memory)
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// Opens the tables that the manifest names. Changes nothing in the storage.
+    /// Opens the SSTables listed in the manifest, without modifying the storage.
     pub(crate) async fn open(
         context: Arc<Context<S, R>>,
         memory: Arc<Memory>,
@@ -107,16 +107,16 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             memory,
             cache: Arc::new(BlockCache::new(context.options.budget().cache_bytes as u64)),
             corrupt_reads: Arc::default(),
-            view: view::Present::new(view),
+            view: view::CurrentView::new(view),
             visible: AtomicU64::new(writer.seq()),
             complete_upto: AtomicU64::new(complete_upto),
-            unflushed_ranges: Default::default(),
+            unflushed_deletes: Default::default(),
             miss_streaks: Default::default(),
             snapshots: Default::default(),
             frozen: Mutex::default(),
-            flush_wanted: Signal::default(),
-            manifest: Lock::new(manifest),
-            garbage: Mutex::default(),
+            flush_signal: Signal::default(),
+            manifest: FifoMutex::new(manifest),
+            obsolete: Mutex::default(),
             compactions: compaction::Compactions::new(context.compaction_options(), context.policy),
             pressure: Default::default(),
             estimates: Mutex::default(),
@@ -126,11 +126,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let tables = levels.all().map(|(_, meta)| &**meta).collect();
         let values = levels.values().keys().copied().collect();
         let opened = tree.open_files(tables, values).await?;
-        tree.view.change(|view| opened.add_to(view));
+        tree.view.update(|view| opened.add_to(view));
         Ok((tree, writer))
     }
 
-    /// The current memtables and tables.
+    /// Returns the current set of memtables and SSTables.
     pub(crate) fn view(&self) -> Arc<View<S>> {
         self.view.get()
     }
@@ -141,7 +141,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         &self.memory
     }
 
-    /// The newest sequence number that is pinned; 0 for none.
+    /// The highest pinned sequence number, or 0 if there is none.
     pub(crate) fn newest_pin(&self) -> u64 {
         self.snapshots.pause().newest()
     }
@@ -150,7 +150,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         &self.cache
     }
 
-    /// The tree, for a read by the store's user.
+    /// Returns the tree for a user's read. Fails if the storage is lost.
     #[inline]
     pub(crate) fn readable(&self) -> Result<&Self> {
         self.context.health.check_readable().map(|()| self)
@@ -162,33 +162,33 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         self.corrupt_reads.summary(is_in_use)
     }
 
-    /// The sequence number up to which everything is visible.
+    /// The highest sequence number that is visible to readers.
     #[inline]
     pub(crate) fn visible_seq(&self) -> u64 {
         self.visible.load(Acquire)
     }
 
-    /// Whether memtables may hold range deletes.
+    /// Whether any memtable may contain range deletes.
     pub(crate) fn has_unflushed_range_deletes(&self) -> bool {
-        self.unflushed_ranges.any()
+        self.unflushed_deletes.any()
     }
 
-    /// How full a memtable is, from 0 to 1: in bytes, or in entries of the hash table.
-    fn fullness(&self, memtable: &Memtable) -> f64 {
+    /// Returns a memtable's fill ratio, from 0 to 1: by bytes or by hash table slots, whichever is higher.
+    fn fill_ratio(&self, memtable: &Memtable) -> f64 {
         let bytes = memtable.bytes() as f64 / self.context.budget.flush_bytes() as f64;
-        // One memtable is filled while up to two are flushed, and the cache needs some slots too.
+        // The slots are shared by one active memtable, up to two frozen ones, and cached records.
         let entries = memtable.entries() as f64 * 5.0 / self.memory.slots() as f64;
         bytes.max(entries)
     }
 
     /// Whether a memtable has to be frozen.
     pub(crate) fn is_full(&self, memtable: &Memtable) -> bool {
-        self.fullness(memtable) >= self.context.jitter(memtable.id)
+        self.fill_ratio(memtable) >= self.context.jitter(memtable.id)
     }
 
-    /// Makes the tasks that flush and compact check for work, or for the store's end.
+    /// Wakes the flush and compaction tasks, so that they check for work or shutdown.
     pub(crate) fn wake_workers(&self) {
-        self.flush_wanted.notify();
+        self.flush_signal.notify();
         self.compactions.wake();
     }
 }

@@ -1,4 +1,4 @@
-//! Writing the tables (and files of large values) that a flush or a compaction makes.
+//! Writes the output SSTables and value files of a flush or compaction.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -8,104 +8,112 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Tree;
-use super::flush::Frozen;
+use super::flush::FrozenMemtable;
 use super::view::View;
 use super::writer::IN_MEMTABLE;
-use crate::lsm::compaction::below::Below;
-use crate::lsm::compaction::filter::Retain;
+use crate::lsm::compaction::below::TablesBelow;
+use crate::lsm::compaction::filter::RecordFilter;
 use crate::lsm::compaction::targets;
-use crate::lsm::levels::{Deadlines, Edit, LAST, Span, TableMeta, ValuesFile, ValuesRef};
+use crate::lsm::levels::{Deadlines, Edit, LAST_LEVEL, Span, TableMeta, ValuesFile, ValuesRef};
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::lsm::sstable::{Compression, TableOptions, TableSummary, TableWriter};
 use crate::lsm::values::{ValueRef, ValuesWriter};
 use crate::record::{Kind, RangeDelete, Record};
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage};
 
-/// How much is handed to the storage at a time.
-const STEP_BYTES: u64 = 1 << 20;
+/// The number of bytes buffered before they are written to the storage.
+const WRITE_BUFFER_BYTES: u64 = 1 << 20;
 
-/// How much is written between two yields.
-const SLICE_BYTES: u64 = 64 << 10;
+const YIELD_INTERVAL_BYTES: u64 = 64 << 10;
 
-/// Where large values come from, and which of them are to be written again.
+/// The source of separated values, which determines which of them are written to a new value file.
 pub(super) enum LargeValues<S: Storage> {
-    /// Memtables, oldest first: all of them get a file.
-    Memtables(Vec<Frozen>),
-    /// The next record's, given with it.
-    Given(Bytes),
-    /// Tables: they stay where they are, but for those in these files, most of which is garbage.
+    /// The memtables being flushed, oldest first. All their large values are written.
+    Memtables(Vec<FrozenMemtable>),
+    /// The value of the next record, supplied by the caller.
+    Supplied(Bytes),
+    /// Existing value files. Values stay in place, except in the `rewrite` files, which are mostly garbage.
     Tables {
         view: Arc<View<S>>,
         rewrite: Vec<u64>,
     },
 }
 
-/// The range deletes that go into the outputs, cut to fit.
-pub(super) struct KeptDeletes {
-    retain: Retain,
-    own: RangeDeletes,
-    /// What lies below; `None` if it may be anything.
-    below: Option<Below>,
+/// The range deletes to write, clipped to each output SSTable's key range.
+pub(super) struct OutputRangeDeletes {
+    retain: RecordFilter,
+    deletes: RangeDeletes,
+    /// The key ranges in lower levels. `None` assumes that they may contain any key.
+    below: Option<TablesBelow>,
 }
 
-impl KeptDeletes {
-    pub(super) fn new(retain: Retain, own: RangeDeletes, below: Option<Below>) -> Self {
-        Self { retain, own, below }
+impl OutputRangeDeletes {
+    pub(super) fn new(
+        retain: RecordFilter,
+        deletes: RangeDeletes,
+        below: Option<TablesBelow>,
+    ) -> Self {
+        Self {
+            retain,
+            deletes,
+            below,
+        }
     }
 
     fn clip(&self, start: &[u8], end: Option<&[u8]>) -> Vec<RangeDelete> {
-        self.retain.range_deletes(&self.own, start, end, |span| {
-            self.below
-                .as_ref()
-                .is_none_or(|below| below.may_hold_any(span))
-        })
+        self.retain
+            .range_deletes(&self.deletes, start, end, |span| {
+                self.below
+                    .as_ref()
+                    .is_none_or(|below| below.may_overlap(span))
+            })
     }
 }
 
-/// See the module. Records come in order; a table ends only between two keys.
-pub(crate) struct Outputs<S: Storage, R: Runtime> {
+/// Writes sorted records to a sequence of SSTables. All versions of a key go to the same SSTable.
+pub(crate) struct OutputWriter<S: Storage, R: Runtime> {
     tree: Arc<Tree<S, R>>,
     level: usize,
-    large: LargeValues<S>,
-    deletes: KeptDeletes,
+    large_values: LargeValues<S>,
+    deletes: OutputRangeDeletes,
     table: Option<TableWriter<S::Writer>>,
-    /// The first key that the present table may hold.
+    /// The lower bound of the current SSTable's key range.
     table_start: Vec<u8>,
     values: Option<(u64, ValuesWriter<S::Writer>)>,
-    values_handed: u64,
-    /// Bytes of the present table handed to the storage so far.
-    handed: u64,
-    /// Its bytes at the last yield.
-    breathed: u64,
+    values_written: u64,
+    /// Bytes of the current SSTable written to the storage so far.
+    table_written: u64,
+    /// The current SSTable's size at the last yield.
+    last_yield_bytes: u64,
     edit: Edit,
     created: Vec<Object>,
 }
 
-impl<S: Storage, R: Runtime> Outputs<S, R> {
-    /// Tables of `level`, with the range deletes that are to be kept.
+impl<S: Storage, R: Runtime> OutputWriter<S, R> {
+    /// Creates a writer for SSTables of `level`, which also receive `deletes`.
     pub(super) fn new(
         tree: &Arc<Tree<S, R>>,
         level: usize,
-        large: LargeValues<S>,
-        deletes: KeptDeletes,
+        large_values: LargeValues<S>,
+        deletes: OutputRangeDeletes,
     ) -> Self {
         Self {
             tree: Arc::clone(tree),
             level,
-            large,
+            large_values,
             deletes,
             table: None,
             table_start: Vec::new(),
             values: None,
-            values_handed: 0,
-            handed: 0,
-            breathed: 0,
+            values_written: 0,
+            table_written: 0,
+            last_yield_bytes: 0,
             edit: Edit::default(),
             created: Vec::new(),
         }
     }
 
-    /// Whether `key` is another key than that of the last record: only there may a table end.
+    /// Whether `key` differs from the last record's key. An SSTable may end only at such a boundary.
     pub(crate) fn is_new_key(&self, key: &[u8]) -> bool {
         self.table
             .as_ref()
@@ -120,7 +128,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         cut_before: bool,
     ) -> Result<()> {
         let len = value.len() as u64;
-        self.large = LargeValues::Given(value);
+        self.large_values = LargeValues::Supplied(value);
         let reference = ValueRef {
             file: IN_MEMTABLE,
             offset: 0,
@@ -129,35 +137,35 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         };
         let mut encoded = Vec::with_capacity(24);
         reference.encode(&mut encoded);
-        let of = record.kind.value_type().unwrap_or_default();
+        let value_type = record.kind.value_type().unwrap_or_default();
         let record = Record {
-            kind: Kind::PutSeparated(of),
+            kind: Kind::PutSeparated(value_type),
             value: &encoded,
             ..record
         };
         self.add(record, cut_before).await
     }
 
-    /// Bytes of the present table, about.
+    /// The estimated size of the current SSTable.
     pub(crate) fn table_bytes(&self) -> u64 {
         self.table.as_ref().map_or(0, TableWriter::estimated_bytes)
     }
 
-    /// Bytes of the present file of large values.
+    /// The size of the current value file.
     pub(crate) fn values_bytes(&self) -> u64 {
         (self.values.as_ref()).map_or(0, |(_, values)| values.appended_bytes())
     }
 
-    /// Adds the next record, to a new table if `cut_before` says so.
+    /// Adds the next record. If `cut_before` is set, it starts a new SSTable.
     pub(crate) async fn add(&mut self, record: Record<'_>, cut_before: bool) -> Result<()> {
         if cut_before && self.table.is_some() {
-            self.end_table(Some(record.key)).await?;
+            self.finish_table(Some(record.key)).await?;
         }
         if self.table.is_none() {
             self.table = Some(self.begin_table(record.key).await?);
         }
         let rewritten = match record.kind {
-            Kind::PutSeparated(_) => self.place_large(record.value, record.seq).await?,
+            Kind::PutSeparated(_) => self.write_large_value(record.value, record.seq).await?,
             _ => None,
         };
         let Some(table) = &mut self.table else {
@@ -171,32 +179,32 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
             None => table.add(record)?,
         }
         let bytes = table.appended_bytes();
-        if bytes >= self.handed + STEP_BYTES {
-            self.hand_over().await?;
-        } else if bytes >= self.breathed + SLICE_BYTES {
-            self.breathed = bytes;
+        if bytes >= self.table_written + WRITE_BUFFER_BYTES {
+            self.write_buffered().await?;
+        } else if bytes >= self.last_yield_bytes + YIELD_INTERVAL_BYTES {
+            self.last_yield_bytes = bytes;
             self.tree.context.runtime.breathe().await;
         }
         Ok(())
     }
 
-    /// Ends the last table and returns everything that was made. Removes it instead if that fails, or if adding the
-    /// records has failed, as `added` says.
+    /// Finishes the last SSTable and returns the edit that adds all outputs. Removes the outputs instead if that fails, or
+    /// if `added`, the result of adding the records, is an error.
     pub(crate) async fn finish(self, added: Result<()>) -> Result<Edit> {
         self.finish_before(None, added).await
     }
 
-    /// The same, without the range deletes from `end` on.
+    /// Like [`Self::finish`], but clips the range deletes at `end`.
     pub(crate) async fn finish_before(
         mut self,
         end: Option<&[u8]>,
         added: Result<()>,
     ) -> Result<Edit> {
-        let ended = match added {
-            Ok(()) => self.end_last(end).await,
+        let result = match added {
+            Ok(()) => self.finish_files(end).await,
             failed => failed,
         };
-        match ended {
+        match result {
             Ok(()) => Ok(self.edit),
             Err(error) => {
                 self.abandon().await;
@@ -205,17 +213,17 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         }
     }
 
-    async fn end_last(&mut self, end: Option<&[u8]>) -> Result<()> {
-        let rest = self.deletes.clip(&self.table_start, end);
-        if self.table.is_none() && !rest.is_empty() {
+    async fn finish_files(&mut self, end: Option<&[u8]>) -> Result<()> {
+        let remaining_deletes = self.deletes.clip(&self.table_start, end);
+        if self.table.is_none() && !remaining_deletes.is_empty() {
             self.table = Some(self.begin_table(&[]).await?);
         }
-        self.end_table(end).await?;
+        self.finish_table(end).await?;
         if let Some((id, values)) = self.values.take() {
-            // The bytes that the references of tables are counted against.
+            // The total against which the SSTables' references are counted.
             let bytes = values.stored_bytes();
             let file_bytes = values.finish().await?;
-            self.count(file_bytes.saturating_sub(self.values_handed));
+            self.count_written(file_bytes.saturating_sub(self.values_written));
             self.edit.values.push(ValuesFile { id, bytes });
         }
         Ok(())
@@ -225,7 +233,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         let id = self.tree.context.new_id();
         let writer = self.tree.context.storage.create(Object::Table(id)).await?;
         self.created.push(Object::Table(id));
-        (self.handed, self.breathed) = (0, 0);
+        (self.table_written, self.last_yield_bytes) = (0, 0);
         let options = TableOptions {
             compression: if self.is_short_lived(first_key) {
                 Compression::None
@@ -243,17 +251,18 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         Ok(TableWriter::new(writer, id, options))
     }
 
-    /// Whether a table is in one of the two top levels, which are small and rewritten all the time. It must overlap the last
-    /// level, or it could be moved there as it is.
-    /// A node does not compress such tables.
+    /// Whether a new SSTable is in one of the top two levels, which are small and constantly rewritten, so that a node
+    /// skips compression. It must overlap the last level; otherwise it could be moved there without a rewrite.
     fn is_short_lived(&self, first_key: &[u8]) -> bool {
-        if self.tree.context.policy.saves_space || matches!(self.large, LargeValues::Given(_)) {
+        if self.tree.context.policy.saves_space
+            || matches!(self.large_values, LargeValues::Supplied(_))
+        {
             return false;
         }
         let (levels, options) = (&self.tree.view().levels, &self.tree.compaction_options());
-        self.level <= targets(levels, options).base.min(LAST - 1)
-            && levels.bytes(LAST) > options.base_bytes / 4
-            && levels.holder(LAST, first_key).is_some()
+        self.level <= targets(levels, options).base.min(LAST_LEVEL - 1)
+            && levels.bytes(LAST_LEVEL) > options.base_bytes / 4
+            && levels.covering_table(LAST_LEVEL, first_key).is_some()
     }
 
     fn compression(&self) -> Compression {
@@ -264,34 +273,34 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         }
     }
 
-    /// Ends the present table before `end`, the next table's first key.
-    async fn end_table(&mut self, end: Option<&[u8]>) -> Result<()> {
+    /// Finishes the current SSTable. `end` is its exclusive upper bound: the next SSTable's first key.
+    async fn finish_table(&mut self, end: Option<&[u8]>) -> Result<()> {
         let Some(mut table) = self.table.take() else {
             return Ok(());
         };
         for range in self.deletes.clip(&self.table_start, end) {
             table.add_range_delete(&range)?;
         }
-        let handed = self.handed;
+        let written = self.table_written;
         let summary = table.finish().await?;
-        self.count(summary.file_bytes.saturating_sub(handed));
+        self.count_written(summary.file_bytes.saturating_sub(written));
         self.edit
             .add
-            .push((self.level, Arc::new(meta_of(&summary))));
+            .push((self.level, Arc::new(table_meta(&summary))));
         self.table_start = end.unwrap_or_default().to_vec();
         Ok(())
     }
 
-    /// Hands collected bytes to the storage, at the rate that compaction is limited to.
-    async fn hand_over(&mut self) -> Result<()> {
+    /// Writes the buffered bytes to the storage, subject to the compaction rate limit.
+    async fn write_buffered(&mut self) -> Result<()> {
         let Some(table) = &self.table else {
             return Ok(());
         };
-        let bytes = table.appended_bytes() - self.handed;
-        table.settle_written().await?;
-        self.handed = table.appended_bytes();
-        self.breathed = self.handed;
-        self.count(bytes);
+        let bytes = table.appended_bytes() - self.table_written;
+        table.await_written().await?;
+        self.table_written = table.appended_bytes();
+        self.last_yield_bytes = self.table_written;
+        self.count_written(bytes);
         self.tree.context.runtime.breathe().await;
         if self.tree.context.is_stopping() {
             return Err(Error::new(
@@ -313,7 +322,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         Ok(())
     }
 
-    fn count(&self, bytes: u64) {
+    fn count_written(&self, bytes: u64) {
         let counters = &self.tree.context.counters;
         let counter = if self.level == 0 {
             &counters.flush_bytes
@@ -323,19 +332,19 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         counter.fetch_add(bytes, Relaxed);
     }
 
-    /// Writes a separated value to a new values file, if it is in none yet or is to leave its own. Returns the new
-    /// reference, if there is one.
-    async fn place_large(&mut self, reference: &[u8], seq: u64) -> Result<Option<Vec<u8>>> {
+    /// Writes a separated value to the output value file, if it is not yet in a file or its file is being rewritten.
+    /// Returns the new reference in that case.
+    async fn write_large_value(&mut self, reference: &[u8], seq: u64) -> Result<Option<Vec<u8>>> {
         let reference = ValueRef::decode_in(reference, IN_MEMTABLE)?;
-        let value = match &self.large {
-            LargeValues::Given(value) => value.clone(),
-            LargeValues::Memtables(all) => all
+        let value = match &self.large_values {
+            LargeValues::Supplied(value) => value.clone(),
+            LargeValues::Memtables(memtables) => memtables
                 .iter()
                 .find(|frozen| seq <= frozen.seq)
                 .and_then(|frozen| {
                     frozen
                         .memtable
-                        .large(reference.offset & u64::from(u32::MAX))
+                        .large_value(reference.offset & u64::from(u32::MAX))
                 })
                 .ok_or_else(|| {
                     Error::corrupt("flushing", "large value not found in its memtable")
@@ -350,18 +359,18 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
             let writer = self.tree.context.storage.create(Object::Table(id)).await?;
             self.created.push(Object::Table(id));
             self.values = Some((id, ValuesWriter::new(writer, id, self.compression())?));
-            self.values_handed = 0;
+            self.values_written = 0;
         }
         let Some((_, values)) = &mut self.values else {
             return Ok(None);
         };
         let mut out = Vec::new();
         values.add(&value)?.encode(&mut out);
-        if values.appended_bytes() >= self.values_handed + STEP_BYTES {
-            values.settle_written().await?;
-            let bytes = values.appended_bytes() - self.values_handed;
-            self.values_handed += bytes;
-            self.count(bytes);
+        if values.appended_bytes() >= self.values_written + WRITE_BUFFER_BYTES {
+            values.await_written().await?;
+            let bytes = values.appended_bytes() - self.values_written;
+            self.values_written += bytes;
+            self.count_written(bytes);
         }
         Ok(Some(out))
     }
@@ -371,8 +380,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         value.ok_or_else(|| Error::corrupt("compacting", "record refers to a missing values file"))
     }
 
-    /// Removes what was made so far, as the work has failed. What cannot be removed now is removed when the store is
-    /// opened next.
+    /// Removes the outputs after a failure. Files that cannot be removed now are removed on the next open.
     pub(crate) async fn abandon(self) {
         let Self {
             tree,
@@ -386,14 +394,14 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
     }
 }
 
-/// What the tree knows of a table without opening it.
-fn meta_of(summary: &TableSummary) -> TableMeta {
+/// Builds the manifest's metadata for a finished SSTable.
+fn table_meta(summary: &TableSummary) -> TableMeta {
     let properties = &summary.properties;
     let records = (properties.entries > 0).then_some(Span {
         start: &properties.smallest_key,
         end: Bound::Included(&*properties.largest_key),
     });
-    let ranges = summary.range_span.as_ref();
+    let ranges = summary.range_delete_span.as_ref();
     let ranges = ranges.map(|span| Span::between(&span.start, span.end.as_deref()));
     let span = Span::join_all(records.into_iter().chain(ranges)).unwrap_or(Span::ALL);
     TableMeta {
@@ -412,7 +420,7 @@ fn meta_of(summary: &TableSummary) -> TableMeta {
             max_ms: properties.largest_deadline_ms,
         },
         values: properties
-            .apart
+            .values_files
             .iter()
             .map(|values| ValuesRef {
                 id: values.file,
@@ -423,17 +431,21 @@ fn meta_of(summary: &TableSummary) -> TableMeta {
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// Tables to be ingested, whose range deletes hide what was in `spans` before `seq`.
+    /// Returns a writer of SSTables to ingest. Their range deletes cover `spans` at `seq`.
     pub(crate) fn ingest<'k>(
         self: &Arc<Self>,
         spans: impl Iterator<Item = (&'k [u8], Option<&'k [u8]>)>,
         seq: u64,
-    ) -> Outputs<S, R> {
-        let mut own = RangeDeletes::default();
+    ) -> OutputWriter<S, R> {
+        let mut range_deletes = RangeDeletes::default();
         for (start, end) in spans {
-            own.add(start, end, seq);
+            range_deletes.add(start, end, seq);
         }
-        let kept = KeptDeletes::new(Retain::new(self.level0_rules(&own)), own, None);
-        Outputs::new(self, 0, LargeValues::Given(Bytes::new()), kept)
+        let kept = OutputRangeDeletes::new(
+            RecordFilter::new(self.level0_rules(&range_deletes)),
+            range_deletes,
+            None,
+        );
+        OutputWriter::new(self, 0, LargeValues::Supplied(Bytes::new()), kept)
     }
 }

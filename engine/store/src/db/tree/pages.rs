@@ -1,7 +1,7 @@
-//! The memory pages of a large store: huge ones, populated before they are written to.
+//! Huge pages for large stores, and pre-faulting them ahead of writes.
 //!
-//! Systems provide a page when it is first touched, and fill it with zeroes then. For a huge page that takes
-//! milliseconds, and a write that has to wait for it delays all that come after.
+//! The operating system allocates and zeroes a page on first access. For a huge page that takes milliseconds, and a write
+//! that waits for it delays all later writes.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -10,85 +10,84 @@ use super::Tree;
 use crate::memory::Memory;
 use crate::{Runtime, Storage};
 
-/// The time between two checks of how much was written.
-const LOOKS_APART: Duration = Duration::from_secs(1);
+const POPULATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An arena from which on huge pages are asked for. In less, translating addresses takes little of a random read, and
-/// a store stays as small as what it holds: a huge page is resident for the sake of any record on it.
-const HUGE_FROM_BYTES: usize = 64 << 20;
+/// The minimum arena size for huge pages. Below it, address translation is a small part of a random read, and small pages
+/// keep resident memory close to the data size: a single record makes a whole huge page resident.
+const MIN_HUGE_ARENA_BYTES: usize = 64 << 20;
 
-/// At least so much is populated ahead: memtables that are frozen early begin a chunk each.
-const AHEAD_LEAST_BYTES: usize = 8 << 20;
+/// The minimum to populate ahead of writes, since each memtable that is frozen early starts a new arena chunk.
+const MIN_LOOKAHEAD_BYTES: usize = 8 << 20;
 
-/// Pages that are populated at once. Meanwhile the system may block every other change of the process's address space,
-/// and the threads that wait for one: so this does not run with the low priority of long work, either.
-const STEP_BYTES: usize = 2 << 20;
+/// Bytes populated per call. The kernel may block all other changes to the address space meanwhile, and the threads that
+/// need them, so this also avoids the low priority of long-running work.
+const POPULATE_BATCH_BYTES: usize = 2 << 20;
 
-/// Whether a store with so large an arena lies on huge pages.
-pub(super) fn are_huge(arena_bytes: usize) -> bool {
-    arena_bytes >= HUGE_FROM_BYTES
+/// Whether an arena of this size uses huge pages.
+pub(super) fn uses_huge_pages(arena_bytes: usize) -> bool {
+    arena_bytes >= MIN_HUGE_ARENA_BYTES
 }
 
-/// How far the pages of a large arena are populated.
-pub(super) struct Pages {
-    ready_bytes: usize,
-    /// How far it had been written to at the last check.
+/// Tracks how much of a large arena has been pre-faulted.
+pub(super) struct PopulateProgress {
+    populated_bytes: usize,
+    /// The arena's high-water mark at the last check.
     written_bytes: usize,
 }
 
-impl Pages {
-    /// `None` where pages are small.
-    pub(super) fn of(memory: &Memory) -> Option<Self> {
-        are_huge(memory.arena_region().1).then_some(Self {
-            ready_bytes: 0,
+impl PopulateProgress {
+    /// Returns `None` if the arena does not use huge pages.
+    pub(super) fn new(memory: &Memory) -> Option<Self> {
+        uses_huge_pages(memory.arena_region().1).then_some(Self {
+            populated_bytes: 0,
             written_bytes: 0,
         })
     }
 
-    /// What to populate now, in bytes from the start of the arena: twice as much as was needed since the last time.
-    /// Called once each [`LOOKS_APART`].
-    fn due(&mut self, memory: &Memory) -> Range<usize> {
+    /// Returns the arena offsets to populate next: twice as far ahead as was written since the last call. Called once per
+    /// [`POPULATE_INTERVAL`].
+    fn next_range(&mut self, memory: &Memory) -> Range<usize> {
         let bytes = memory.arena_region().1;
         let written = memory.arena_written();
         let ahead = 2 * (written - self.written_bytes);
-        let until = bytes.min(written + ahead.max(AHEAD_LEAST_BYTES));
-        let from = self.ready_bytes.max(written);
-        self.ready_bytes = self.ready_bytes.max(until);
+        let until = bytes.min(written + ahead.max(MIN_LOOKAHEAD_BYTES));
+        let from = self.populated_bytes.max(written);
+        self.populated_bytes = self.populated_bytes.max(until);
         self.written_bytes = written;
         from..until
     }
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// The task that populates memory before it is written to.
-    pub(crate) async fn prepare_pages_forever(&self) {
-        let Some(mut pages) = Pages::of(&self.memory) else {
+    /// Pre-faults the arena ahead of writes until the store stops.
+    pub(crate) async fn populate_arena_forever(&self) {
+        let Some(mut progress) = PopulateProgress::new(&self.memory) else {
             return;
         };
         while !self.context.is_stopping() {
-            self.populate(Memory::arena_region, pages.due(&self.memory))
+            self.populate(Memory::arena_region, progress.next_range(&self.memory))
                 .await;
-            self.context.sleep(LOOKS_APART).await;
+            self.context.sleep(POPULATE_INTERVAL).await;
         }
     }
 
     pub(crate) fn has_huge_pages(&self) -> bool {
-        are_huge(self.memory.arena_region().1)
+        uses_huge_pages(self.memory.arena_region().1)
     }
 
-    /// Populates the hash table, of which a few thousand keys touch every huge page.
+    /// Pre-faults the whole hash table, since a few thousand keys touch all of its huge pages.
     pub(crate) async fn populate_hash_table(&self) {
         let bytes = self.memory.table_region().1;
         self.populate(Memory::table_region, 0..bytes).await;
     }
 
-    async fn populate(&self, region: fn(&Memory) -> (*const u8, usize), part: Range<usize>) {
-        for from in part.clone().step_by(STEP_BYTES) {
+    async fn populate(&self, region: fn(&Memory) -> (*const u8, usize), range: Range<usize>) {
+        for from in range.clone().step_by(POPULATE_BATCH_BYTES) {
             if self.context.is_stopping() {
                 return;
             }
             let start = region(&self.memory).0.wrapping_add(from);
-            (self.context.runtime).populate(start, STEP_BYTES.min(part.end - from));
+            (self.context.runtime).populate(start, POPULATE_BATCH_BYTES.min(range.end - from));
             self.context.runtime.breathe().await;
         }
     }
@@ -102,9 +101,9 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[test]
-    fn what_is_written_next_is_ready_and_no_page_twice() {
+    fn pages_are_populated_ahead_of_writes_and_only_once() {
         let memory = Memory::new(MIB, 64 * MIB, |_, _| ()).unwrap();
-        let mut pages = Pages::of(&memory).unwrap();
+        let mut progress = PopulateProgress::new(&memory).unwrap();
         let mut set = memory.chunk_set();
         let value = vec![7; MIB / 2 + 1];
         let mut write_chunks = |chunks: u64| {
@@ -119,14 +118,14 @@ mod tests {
                 set.write(&record).unwrap();
             }
         };
-        let mut due = || {
-            let due = pages.due(&memory);
-            (due.start / MIB, due.len() / MIB)
+        let mut next_range = || {
+            let range = progress.next_range(&memory);
+            (range.start / MIB, range.len() / MIB)
         };
-        assert_eq!([due(), due()], [(0, 8), (8, 0)]);
+        assert_eq!([next_range(), next_range()], [(0, 8), (8, 0)]);
         write_chunks(10);
-        assert_eq!(due(), (10, 20));
+        assert_eq!(next_range(), (10, 20));
         write_chunks(30);
-        assert_eq!(due(), (40, 24));
+        assert_eq!(next_range(), (40, 24));
     }
 }

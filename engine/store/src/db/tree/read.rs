@@ -1,10 +1,10 @@
-//! The path of a read: hash table, then memtables, then tables; each layer is asked only if the one above has no
-//! answer.
+//! The point read path: the hash table, then the memtables, then the SSTables. Each is consulted only if the previous one
+//! is inconclusive.
 
-mod absent;
-mod found;
 pub(super) mod liveness;
-mod now;
+mod miss_streak;
+mod nonblocking;
+mod result;
 mod search;
 
 use std::sync::Arc;
@@ -17,87 +17,96 @@ use super::explain::DbTrace;
 use super::snapshot::ScopedPin;
 use super::view::View;
 use super::writer::IN_MEMTABLE;
-use crate::lsm::directory::Listed;
+use crate::lsm::directory::DirectoryEntry;
 use crate::lsm::values::ValueRef;
-use crate::memory::{Probe, ValueOut};
-use crate::record::{Kind, SEQ_MAX, hash_key};
+use crate::memory::{Probe, ValueSink};
+use crate::record::{Kind, MAX_SEQ, hash_key};
 use crate::{Result, Runtime, Storage};
 
-pub(super) use absent::MissStreaks;
-pub use found::Meta;
-use found::ValueAt;
-pub(crate) use found::{Found, Known};
+pub(super) use miss_streak::MissStreaks;
+pub use result::Meta;
+use result::ValueLocation;
+pub(crate) use result::{KeyVersion, MemoryLookup};
 use search::Search;
 
-/// What the hash table has for a reader.
-enum Visible {
+/// The result of a hash table probe, after range deletes are taken into account.
+enum VisibleProbe {
     Hit {
         kind: Kind,
         deadline_ms: u64,
     },
-    /// A version that a range delete hides.
+    /// The version is covered by a range delete.
     Hidden,
-    /// A version that is newer than the reader's snapshot.
+    /// The version is newer than the reader's snapshot.
     Newer,
     Missing,
 }
 
-/// A large value that no table refers to yet; `None` if it has been flushed since.
+/// Returns a large value from its memtable, or `None` if that memtable has since been flushed.
 fn large_in_memtable<S: Storage>(view: &View<S>, reference: &ValueRef) -> Option<Bytes> {
-    let (memtable, place) = (
+    let (memtable, index) = (
         reference.offset >> 32,
         reference.offset & u64::from(u32::MAX),
     );
     let mut memtables = view.memtables();
-    let holder = memtables.find(|candidate| candidate.id == memtable)?;
-    holder.large(place)
+    let owner = memtables.find(|candidate| candidate.id == memtable)?;
+    owner.large_value(index)
 }
 
-/// How often a reader checks again a key of an entry that is just being applied before it takes a pin. Most
-/// entries take less time than one check.
-const LOOKS_AT_UNFINISHED_ENTRY: usize = 100;
+/// How many times a reader re-probes a key whose entry is still being applied, before it takes a pin. Most entries are
+/// applied faster than one probe.
+const MAX_SPIN_PROBES: usize = 100;
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// Asks the hash table. Takes about as long as two cache misses; never waits.
+    /// Looks up `key` in the hash table. Costs about two CPU cache misses, and never blocks.
     #[inline]
-    fn known(&self, hash: u64, key: &[u8], seq_max: u64, out: &mut Vec<u8>) -> Result<Known> {
+    fn lookup_memory(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+        out: &mut Vec<u8>,
+    ) -> Result<MemoryLookup> {
         let start = out.len();
         let (kind, deadline_ms) = match self.probe_visible(hash, key, seq_max, out) {
-            Visible::Hit { kind, deadline_ms } => (kind, deadline_ms),
-            Visible::Hidden => (Kind::Delete, 0),
-            Visible::Newer => return Ok(Known::Older),
-            Visible::Missing => return Ok(Known::Cold),
+            VisibleProbe::Hit { kind, deadline_ms } => (kind, deadline_ms),
+            VisibleProbe::Hidden => (Kind::Delete, 0),
+            VisibleProbe::Newer => return Ok(MemoryLookup::TooNew),
+            VisibleProbe::Missing => return Ok(MemoryLookup::Miss),
         };
         match kind {
-            Kind::Put(of) => Ok(Known::Here { of, deadline_ms }),
-            Kind::PutSeparated(of) => {
+            Kind::Put(value_type) => Ok(MemoryLookup::Inline {
+                value_type,
+                deadline_ms,
+            }),
+            Kind::PutSeparated(value_type) => {
                 let reference = ValueRef::decode_in(&out[start..], IN_MEMTABLE);
                 out.truncate(start);
-                Ok(Known::Separated {
-                    of,
+                Ok(MemoryLookup::Separated {
+                    value_type,
                     deadline_ms,
                     reference: reference?,
                 })
             }
             Kind::Delete => {
                 out.truncate(start);
-                Ok(Known::Absent)
+                Ok(MemoryLookup::Absent)
             }
         }
     }
 
-    /// Asks the hash table, and whether a range delete hides what it knows.
+    /// Probes the hash table, and checks whether a range delete covers the result.
     #[inline]
     fn probe_visible(
         &self,
         hash: u64,
         key: &[u8],
         seq_max: u64,
-        out: &mut impl ValueOut,
-    ) -> Visible {
+        out: &mut impl ValueSink,
+    ) -> VisibleProbe {
         let start = out.len();
         loop {
-            let before = self.unflushed_ranges.before();
+            let stamp = self.unflushed_deletes.stamp();
             let (seq, kind, deadline_ms) = match self.memory.probe(hash, key, seq_max, out) {
                 Probe::Hit {
                     seq,
@@ -105,27 +114,27 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                     deadline_ms,
                     ..
                 } => (seq, kind, deadline_ms),
-                Probe::Newer => return Visible::Newer,
-                Probe::Missing => return Visible::Missing,
+                Probe::Newer => return VisibleProbe::Newer,
+                Probe::Missing => return VisibleProbe::Missing,
             };
-            match self.unflushed_ranges.hide(before, key, seq, seq_max) {
-                Some(false) => return Visible::Hit { kind, deadline_ms },
-                Some(true) => return Visible::Hidden,
+            match self.unflushed_deletes.covers(stamp, key, seq, seq_max) {
+                Some(false) => return VisibleProbe::Hit { kind, deadline_ms },
+                Some(true) => return VisibleProbe::Hidden,
                 None => out.truncate(start),
             }
         }
     }
 
-    /// Asks the hash table for several keys at once, so that their cache misses overlap. Calls `each` with a key's
-    /// number, value and deadline where it is there and memory alone can tell, with `None` where it surely is not, and
-    /// not at all for a key that must be looked up by itself.
-    pub(crate) fn known_of_batch(
+    /// Probes the hash table for several keys at once, so that their CPU cache misses overlap. Calls `on_result` with a
+    /// key's index and either its value and deadline, or `None` if it is known to be absent. Skips keys that need a full
+    /// lookup.
+    pub(crate) fn lookup_memory_batch(
         &self,
         keys: &[(u64, &[u8])],
-        mut each: impl FnMut(usize, Option<(Bytes, u64)>),
+        mut on_result: impl FnMut(usize, Option<(Bytes, u64)>),
     ) {
         let seq_max = self.visible.load(Acquire);
-        let before = self.unflushed_ranges.before();
+        let stamp = self.unflushed_deletes.stamp();
         self.memory.probe_batch(keys, seq_max, |i, probe, value| {
             let Probe::Hit {
                 seq,
@@ -136,36 +145,39 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             else {
                 return;
             };
-            match self.unflushed_ranges.hide(before, keys[i].1, seq, seq_max) {
+            match self
+                .unflushed_deletes
+                .covers(stamp, keys[i].1, seq, seq_max)
+            {
                 Some(false) if matches!(kind, Kind::Put(_)) => {
-                    each(i, Some((std::mem::take(value).into(), deadline_ms)));
+                    on_result(i, Some((std::mem::take(value).into(), deadline_ms)));
                 }
                 Some(false) if kind.is_separated() => {}
-                Some(_) => each(i, None),
+                Some(_) => on_result(i, None),
                 None => {}
             }
         });
     }
 
-    /// The newest version of `key` that a reader at `seq_max` sees. The reader must hold that sequence number, or there
-    /// must be no newer one: otherwise the version may be gone.
+    /// Returns the newest version of `key` that is visible at `seq_max`. Unless `seq_max` is the latest sequence number,
+    /// the reader must pin it, or the version may have been dropped.
     pub(crate) async fn find<T: DbTrace>(
         &self,
         key: &[u8],
         seq_max: u64,
         trace: &mut T,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<KeyVersion>> {
         let hash = hash_key(key);
         let mut value = Vec::new();
-        let known = self.known(hash, key, seq_max, &mut value)?;
-        trace.memory_asked(&known);
-        let memtables = match known {
-            Known::Older => true,
-            Known::Cold => false,
-            known => return Ok(known.into_found(value)),
+        let lookup = self.lookup_memory(hash, key, seq_max, &mut value)?;
+        trace.on_hash_lookup(&lookup);
+        let search_memtables = match lookup {
+            MemoryLookup::TooNew => true,
+            MemoryLookup::Miss => false,
+            lookup => return Ok(lookup.into_version(value)),
         };
         let search = Search::begin(self, hash, key, seq_max);
-        self.find_below(search, memtables, trace).await
+        self.find_in_lsm(search, search_memtables, trace).await
     }
 
     /// The newest visible version of `key`.
@@ -173,81 +185,81 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         &self,
         key: &[u8],
         trace: &mut T,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<KeyVersion>> {
         let hash = hash_key(key);
         let mut value = Vec::new();
-        for _ in 0..LOOKS_AT_UNFINISHED_ENTRY {
+        for _ in 0..MAX_SPIN_PROBES {
             let visible = self.visible.load(Acquire);
-            let known = self.known(hash, key, visible, &mut value)?;
-            match known {
-                // The entry that wrote it is being applied at this moment.
-                Known::Older => std::hint::spin_loop(),
-                Known::Cold => {
-                    trace.memory_asked(&known);
-                    // What is in a table is visible; what is newer than this moment is as good an answer.
+            let lookup = self.lookup_memory(hash, key, visible, &mut value)?;
+            match lookup {
+                // The entry that wrote this version is still being applied.
+                MemoryLookup::TooNew => std::hint::spin_loop(),
+                MemoryLookup::Miss => {
+                    trace.on_hash_lookup(&lookup);
+                    // Everything in SSTables is visible, and a version newer than this moment is an equally valid result.
                     let search = Search::latest(self, hash, key, visible);
-                    return self.find_below(search, false, trace).await;
+                    return self.find_in_lsm(search, false, trace).await;
                 }
-                known => {
-                    trace.memory_asked(&known);
-                    return Ok(known.into_found(value));
+                lookup => {
+                    trace.on_hash_lookup(&lookup);
+                    return Ok(lookup.into_version(value));
                 }
             }
         }
-        let held = ScopedPin::hold(self);
-        self.find(key, held.seq(), trace).await
+        let pin = ScopedPin::new(self);
+        self.find(key, pin.seq(), trace).await
     }
 
-    /// Asks memtables (if the hash table said that they know more) and tables.
-    async fn find_below<T: DbTrace>(
+    /// Continues a lookup in the SSTables, after the memtables if `search_memtables` is set.
+    async fn find_in_lsm<T: DbTrace>(
         &self,
         mut search: Search<'_>,
-        memtables: bool,
+        search_memtables: bool,
         trace: &mut T,
-    ) -> Result<Option<Found>> {
-        self.context.counters.cold_reads.count();
+    ) -> Result<Option<KeyVersion>> {
+        self.context.counters.cold_reads.increment();
         let view = self.view();
-        if let Some(found) = search.ask_memtables(&view, memtables, trace)? {
+        if let Some(found) = search.search_memtables(&view, search_memtables, trace)? {
             return Ok(found);
         }
         self.find_in_tables(&view, &mut search, trace).await
     }
 
-    /// The version of `key` that the tables have for a reader at `seq_max`, whatever the memtables say. Fills
-    /// nothing into the hash table.
+    /// Returns the version of `key` in the SSTables that is visible at `seq_max`, ignoring the memtables. Does not cache it
+    /// in the hash table.
     pub(crate) async fn find_flushed(
         &self,
         view: &View<S>,
         key: &[u8],
         seq_max: u64,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<KeyVersion>> {
         let mut search = Search {
-            read_seq: SEQ_MAX,
-            ranges: false,
+            read_seq: MAX_SEQ,
+            has_range_deletes: false,
             ..Search::begin(self, hash_key(key), key, seq_max)
         };
         self.find_in_tables(view, &mut search, &mut ()).await
     }
 
-    /// Reads the newest version of a key into the hash table, as a read of it would, if it is there and has not
-    /// expired. False if nothing was read in. `value` is overwritten.
-    pub(crate) async fn read_ahead(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool> {
+    /// Loads the newest version of `key` into the hash table, as a read would, if it exists and has not expired. Returns
+    /// `false` if nothing was loaded. Overwrites `value`.
+    pub(crate) async fn preload(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool> {
         let hash = hash_key(key);
         value.clear();
         let visible = self.visible.load(Acquire);
-        if self.memory.probe(hash, key, SEQ_MAX, value) != Probe::Missing {
+        if self.memory.probe(hash, key, MAX_SEQ, value) != Probe::Missing {
             return Ok(false);
         }
         let mut search = Search::latest(self, hash, key, visible);
-        search.fill_alive_ms = self.context.runtime.wall_ms();
+        search.expiry_cutoff_ms = self.context.runtime.wall_ms();
         let view = self.view();
-        if search.ask_memtables(&view, false, &mut ())?.is_some() {
+        if search.search_memtables(&view, false, &mut ())?.is_some() {
             return Ok(false);
         }
         self.find_in_tables(&view, &mut search, &mut ()).await?;
-        // This marks it as used, as it was before.
+        // The probe marks the record as recently used, as it was before.
         value.clear();
-        let probe = self.memory.probe(hash, key, SEQ_MAX, value);
+        let probe = self.memory.probe(hash, key, MAX_SEQ, value);
         Ok(probe != Probe::Missing)
     }
 
@@ -256,34 +268,37 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         view: &View<S>,
         search: &mut Search<'_>,
         trace: &mut T,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<KeyVersion>> {
         let (hash, key, seq_max) = (search.hash, search.key, search.seq_max);
-        for Listed {
+        for DirectoryEntry {
             level, meta, table, ..
-        } in view.tables.directory.holding(hash, key)
+        } in view.tables.directory.covering(hash, key)
         {
-            if !search.enter(table, meta, *level, trace) {
+            if !search.enter_table(table, meta, *level, trace) {
                 break;
             }
             if let Some(found) = table.get(hash, key, seq_max, trace).await? {
-                return search.end(self, found, meta.id);
+                return search.finish(self, found, meta.id);
             }
         }
         Ok(None)
     }
 
-    /// The same version with its value, which is fetched if it is separated; `None` if it has moved since.
-    pub(crate) async fn whole(&self, found: Found) -> Result<Option<Found>> {
-        let Meta { of, deadline_ms } = found.meta();
-        let value = self.value(found).await?;
-        Ok(value.map(|(value, _)| Found {
-            of,
+    /// Returns `found` with its value inline, fetching it if it is separated, or `None` if the value has since moved.
+    pub(crate) async fn with_inline_value(&self, found: KeyVersion) -> Result<Option<KeyVersion>> {
+        let Meta {
+            value_type,
             deadline_ms,
-            at: ValueAt::Inline(value),
+        } = found.meta();
+        let value = self.value(found).await?;
+        Ok(value.map(|(value, _)| KeyVersion {
+            value_type,
+            deadline_ms,
+            location: ValueLocation::Inline(value),
         }))
     }
 
-    /// The value and the deadline of `key` as a reader that holds `seq_max` sees it. It may have expired.
+    /// Returns the value and deadline of `key` at the pinned sequence number `seq_max`. The value may have expired.
     pub(crate) async fn get<T: DbTrace>(
         &self,
         key: &[u8],
@@ -300,7 +315,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
     }
 
-    /// The newest visible value and the deadline of `key`. It may have expired.
+    /// Returns the newest visible value and deadline of `key`. The value may have expired.
     pub(crate) async fn get_latest<T: DbTrace>(
         &self,
         key: &[u8],
@@ -316,12 +331,12 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
     }
 
-    /// The value of a version that was found; `None` if it has moved since (by a flush or a compaction): then its
-    /// reference has changed, too, and the key must be looked up again.
-    async fn value(&self, found: Found) -> Result<Option<(Bytes, u64)>> {
-        let value = match found.at {
-            ValueAt::Inline(value) => Some(value),
-            ValueAt::Separated(reference) => self.fetch(&self.view(), &reference).await?,
+    /// Returns the value of `found`, or `None` if a flush or compaction has since moved it. Its reference has then changed,
+    /// and the key must be looked up again.
+    async fn value(&self, found: KeyVersion) -> Result<Option<(Bytes, u64)>> {
+        let value = match found.location {
+            ValueLocation::Inline(value) => Some(value),
+            ValueLocation::Separated(reference) => self.fetch(&self.view(), &reference).await?,
         };
         if value.is_none() {
             self.context.runtime.breathe().await;
@@ -329,7 +344,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         Ok(value.map(|value| (value, found.deadline_ms)))
     }
 
-    /// Fetches a large value; `None` if it is not in this view (any more).
+    /// Fetches a separated value. Returns `None` if `view` does not contain it.
     pub(super) async fn fetch(
         &self,
         view: &Arc<View<S>>,

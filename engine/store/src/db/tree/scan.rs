@@ -1,4 +1,4 @@
-//! Walking keys in order.
+//! Ordered range scans.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -12,14 +12,13 @@ use super::writer::IN_MEMTABLE;
 use crate::lsm::cursor::{Direction, Position};
 use crate::lsm::merge::MergeCursor;
 use crate::lsm::values::ValueRef;
-use crate::lsm::visible::{self, Visible};
+use crate::lsm::visible::{self, VisibleCursor};
 use crate::record::{Record, ValueType};
 use crate::task::yield_now;
 use crate::{Result, Runtime, Storage};
 
-/// After so many records a scan checks whether its view of the store is out of date: holding on to one would keep
-/// memory and files from being reused.
-const RECORDS_BETWEEN_LOOKS: u32 = 1024;
+/// A scan checks for a newer view this often, because a stale view keeps memory and files from being freed.
+const RECORDS_PER_VIEW_REFRESH: u32 = 1024;
 
 /// The bounds and direction of a scan. Keys are compared bytewise.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,7 +67,7 @@ impl Range {
     /// assert_eq!(Range::prefix(b"\xff").end, None);
     /// ```
     pub fn prefix(prefix: &[u8]) -> Self {
-        // The first key behind all that have this prefix: the last byte that can be raised is raised.
+        // The first key after all keys with this prefix: increment the last byte that is not 0xff.
         let end = prefix.iter().rposition(|&byte| byte != 0xff).map(|at| {
             let mut end = prefix[..=at].to_vec();
             end[at] += 1;
@@ -98,11 +97,11 @@ pub struct Scan<S: Storage, R: Runtime, L = ()> {
     pin: Pin<S, R>,
     range: Range,
     view: Arc<View<S>>,
-    visible: Visible<MergeCursor<Source<S::Reader>>>,
-    until_look: u32,
-    /// The last key, for going on from in a new view.
+    cursor: VisibleCursor<MergeCursor<Source<S::Reader>>>,
+    until_refresh: u32,
+    /// The last key returned, after which the scan resumes in a new view.
     last_key: Vec<u8>,
-    /// A large value, fetched.
+    /// The current value, if it is separated and has been fetched.
     fetched: Bytes,
     layer: PhantomData<fn() -> L>,
 }
@@ -110,13 +109,13 @@ pub struct Scan<S: Storage, R: Runtime, L = ()> {
 impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
     pub(crate) fn new(pin: Pin<S, R>, range: Range) -> Result<Self> {
         let view = pin.tree().view();
-        let visible = open(&view, &range, &pin)?;
+        let cursor = open_cursor(&view, &range, &pin)?;
         Ok(Self {
             pin,
             range,
             view,
-            visible,
-            until_look: RECORDS_BETWEEN_LOOKS,
+            cursor,
+            until_refresh: RECORDS_PER_VIEW_REFRESH,
             last_key: Vec::new(),
             fetched: Bytes::new(),
             layer: PhantomData,
@@ -143,11 +142,11 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
         if !self.advance(false).await? {
             return Ok(None);
         }
-        if self.visible.record().kind.is_separated() {
+        if self.cursor.record().kind.is_separated() {
             self.fetched = self.fetch().await?;
             let Record {
                 key, deadline_ms, ..
-            } = self.visible.record();
+            } = self.cursor.record();
             return Ok(Some((key, &self.fetched, deadline_ms)));
         }
         let Record {
@@ -155,98 +154,98 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
             value,
             deadline_ms,
             ..
-        } = self.visible.record();
+        } = self.cursor.record();
         Ok(Some((key, value, deadline_ms)))
     }
 
-    /// The next key and whether it is alive, without fetching its value. Unlike [`Scan::next`], one call never passes an
-    /// unbounded number of deleted keys, and a long series of calls lets other tasks run.
+    /// Returns the next key and whether it is live, without fetching its value. Unlike [`Scan::next`], one call never skips
+    /// an unbounded number of deleted keys, and a long series of calls yields to other tasks.
     #[doc(hidden)]
     pub async fn next_key(&mut self) -> Result<Option<(&[u8], bool)>> {
-        if self.until_look == 0 {
+        if self.until_refresh == 0 {
             yield_now(self.pin.tree().context.runtime()).await;
         }
-        let is_alive = self.advance(true).await?.then(|| self.visible.is_alive());
-        Ok(is_alive.map(|is_alive| (self.visible.record().key, is_alive)))
+        let is_alive = self.advance(true).await?.then(|| self.cursor.is_alive());
+        Ok(is_alive.map(|is_alive| (self.cursor.record().key, is_alive)))
     }
 
-    /// As [`Scan::next_key`], for the next key that is alive.
+    /// Like [`Scan::next_key`], but skips keys that are not live.
     #[doc(hidden)]
     pub async fn next_live_key(&mut self) -> Result<Option<&[u8]>> {
         while let Some((_, is_alive)) = self.next_key().await? {
             if is_alive {
-                return Ok(Some(self.visible.record().key));
+                return Ok(Some(self.cursor.record().key));
             }
         }
         Ok(None)
     }
 
-    /// The value of the key that was returned last, unless it would have to be fetched.
+    /// Returns the current value if it is stored inline.
     #[doc(hidden)]
     pub fn inline_value(&self) -> Option<&[u8]> {
-        let record = self.visible.record();
+        let record = self.cursor.record();
         (!record.kind.is_separated()).then_some(record.value)
     }
 
-    /// False at the end.
+    /// Moves to the next record. Returns `false` at the end of the range.
     #[inline]
     async fn advance(&mut self, stops_at_dead: bool) -> Result<bool> {
         self.pin.tree().readable()?;
-        if self.until_look == 0 {
-            self.look_for_newer_view()?;
+        if self.until_refresh == 0 {
+            self.refresh_view()?;
         }
-        self.until_look -= 1;
-        self.visible.stops_at_dead = stops_at_dead;
-        let mut position = self.visible.advance_now()?;
+        self.until_refresh -= 1;
+        self.cursor.include_dead = stops_at_dead;
+        let mut position = self.cursor.advance_now()?;
         if position == Position::Refill {
-            position = self.visible.refill().await?;
+            position = self.cursor.refill().await?;
         }
         if position == Position::End {
             return Ok(false);
         }
-        if self.until_look == 0 {
+        if self.until_refresh == 0 {
             self.last_key.clear();
-            self.last_key.extend_from_slice(self.visible.record().key);
+            self.last_key.extend_from_slice(self.cursor.record().key);
         }
         Ok(true)
     }
 
-    /// The key and the value that were returned last.
+    /// Returns the current key and value.
     #[doc(hidden)]
     pub fn current(&self) -> (&[u8], &[u8]) {
-        let record = self.visible.record();
+        let record = self.cursor.record();
         match record.kind.is_separated() {
             true => (record.key, &self.fetched),
             false => (record.key, record.value),
         }
     }
 
-    /// When the record that was returned last expires, in milliseconds since the Unix epoch; 0 for never.
+    /// The current record's expiry time in milliseconds since the Unix epoch, or 0 for no TTL.
     #[doc(hidden)]
     pub fn deadline_ms(&self) -> u64 {
-        self.visible.record().deadline_ms
+        self.cursor.record().deadline_ms
     }
 
-    /// The length of the value of the key that was returned last, which does not have to be fetched for this.
+    /// Returns the length of the current value, without fetching it.
     #[doc(hidden)]
     pub fn value_len(&self) -> Result<u64> {
-        let record = self.visible.record();
+        let record = self.cursor.record();
         Ok(match record.kind.is_separated() {
             true => ValueRef::decode_in(record.value, IN_MEMTABLE)?.len,
             false => record.value.len() as u64,
         })
     }
 
-    /// The type of the value that was returned last.
+    /// The type of the current value.
     #[doc(hidden)]
     pub fn value_type(&self) -> ValueType {
-        let kind = self.visible.record().kind;
+        let kind = self.cursor.record().kind;
         kind.value_type().unwrap_or_default()
     }
 
     async fn fetch(&self) -> Result<Bytes> {
-        let reference = ValueRef::decode_in(self.visible.record().value, IN_MEMTABLE)?;
-        // The view that the record came from holds what it refers to.
+        let reference = ValueRef::decode_in(self.cursor.record().value, IN_MEMTABLE)?;
+        // The view that the record came from keeps its value readable.
         let value = self.pin.tree().fetch(&self.view, &reference).await?;
         value.ok_or_else(|| {
             crate::Error::corrupt(
@@ -256,49 +255,48 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
         })
     }
 
-    /// Goes on in the present view, behind the last key. Nothing is lost: the pinned sequence number keeps every
-    /// version that this scan sees.
-    fn look_for_newer_view(&mut self) -> Result<()> {
-        self.until_look = RECORDS_BETWEEN_LOOKS;
+    /// Switches to the current view, and resumes after the last key. The pin keeps every version that this scan can see.
+    fn refresh_view(&mut self) -> Result<()> {
+        self.until_refresh = RECORDS_PER_VIEW_REFRESH;
         let view = self.pin.tree().view();
         if view.generation == self.view.generation {
             return Ok(());
         }
-        let mut rest = self.range.clone();
-        if rest.reverse {
-            rest.end = Some(Bytes::copy_from_slice(&self.last_key));
+        let mut remaining = self.range.clone();
+        if remaining.reverse {
+            remaining.end = Some(Bytes::copy_from_slice(&self.last_key));
         } else {
             let mut after = std::mem::take(&mut self.last_key);
             after.push(0);
-            rest.start = Some(after.into());
+            remaining.start = Some(after.into());
         }
-        self.visible = open(&view, &rest, &self.pin)?;
+        self.cursor = open_cursor(&view, &remaining, &self.pin)?;
         self.view = view;
         Ok(())
     }
 }
 
-fn open<S: Storage, R: Runtime>(
+fn open_cursor<S: Storage, R: Runtime>(
     view: &View<S>,
     range: &Range,
     pin: &Pin<S, R>,
-) -> Result<Visible<MergeCursor<Source<S::Reader>>>> {
+) -> Result<VisibleCursor<MergeCursor<Source<S::Reader>>>> {
     let direction = if range.reverse {
         Direction::Backward
     } else {
         Direction::Forward
     };
     let (start, end) = (range.start.as_deref(), range.end.as_deref());
-    let found = view.sources(start, end, direction, pin.seq())?;
-    let reader = visible::View {
+    let inputs = view.sources(start, end, direction, pin.seq())?;
+    let reader = visible::ReadView {
         seq: pin.seq(),
         now_ms: pin.now_ms(),
         start: start.map(Into::into),
         end: end.map(Into::into),
-        deletes: found.deletes,
+        deletes: inputs.deletes,
     };
-    Ok(Visible::new(
-        MergeCursor::new(found.sources, direction),
+    Ok(VisibleCursor::new(
+        MergeCursor::new(inputs.sources, direction),
         direction,
         reader,
     ))

@@ -1,4 +1,4 @@
-//! Reading a store as it was.
+//! Snapshots and pins, for point-in-time reads.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -12,45 +12,45 @@ use super::scan::{Range, Scan};
 use crate::sorted::SortedMap;
 use crate::{Result, Runtime, Storage};
 
-/// The sequence numbers that readers hold: how many hold each, and the oldest of their clocks.
+/// The pinned sequence numbers, each with its reference count and its readers' oldest clock.
 #[derive(Default)]
 pub(super) struct Snapshots(Mutex<SortedMap<u64, (usize, u64)>>);
 
-/// Keeps readers from pinning a state while it exists.
-pub(super) struct PinsPaused<'a>(MutexGuard<'a, SortedMap<u64, (usize, u64)>>);
+/// A guard that blocks new pins.
+pub(super) struct PinPauseGuard<'a>(MutexGuard<'a, SortedMap<u64, (usize, u64)>>);
 
-impl PinsPaused<'_> {
-    /// The newest sequence number that is pinned; 0 for none.
+impl PinPauseGuard<'_> {
+    /// The highest pinned sequence number, or 0 if there is none.
     pub(super) fn newest(&self) -> u64 {
         self.0.keys().next_back().copied().unwrap_or(0)
     }
 }
 
 impl Snapshots {
-    /// Makes new pins wait. For a few hundred writes to memory at most.
-    pub(super) fn pause(&self) -> PinsPaused<'_> {
-        PinsPaused(self.0.lock())
+    /// Blocks new pins. Hold the guard for at most a few hundred in-memory writes.
+    pub(super) fn pause(&self) -> PinPauseGuard<'_> {
+        PinPauseGuard(self.0.lock())
     }
 
-    /// Holds what is visible now.
-    fn hold(&self, visible: &AtomicU64, now_ms: u64) -> u64 {
-        let mut held = self.0.lock();
-        // Read under the lock: a flush or compaction that does not see the hold began before it.
+    /// Pins the currently visible sequence number, and returns it.
+    fn pin(&self, visible: &AtomicU64, now_ms: u64) -> u64 {
+        let mut pins = self.0.lock();
+        // Read under the lock, so that any flush or compaction that misses this pin started before it.
         let seq = visible.load(Acquire);
-        held.entry(seq).or_insert((0, now_ms)).0 += 1;
+        pins.entry(seq).or_insert((0, now_ms)).0 += 1;
         seq
     }
 
-    fn hold_again(&self, seq: u64, now_ms: u64) {
+    fn add_ref(&self, seq: u64, now_ms: u64) {
         self.0.lock().entry(seq).or_insert((0, now_ms)).0 += 1;
     }
 
     fn release(&self, seq: u64) {
-        let mut held = self.0.lock();
-        if let Some((count, _)) = held.get_mut(&seq) {
+        let mut pins = self.0.lock();
+        if let Some((count, _)) = pins.get_mut(&seq) {
             *count -= 1;
             if *count == 0 {
-                held.remove(&seq);
+                pins.remove(&seq);
             }
         }
     }
@@ -59,13 +59,13 @@ impl Snapshots {
         self.0.lock().keys().copied().collect()
     }
 
-    /// The oldest sequence number held (or the largest there is), and the oldest clock (or `now_ms`).
+    /// Returns the oldest pinned sequence number (or `u64::MAX`), and the oldest reader's clock (or `now_ms`).
     pub(crate) fn oldest(&self, now_ms: u64) -> (u64, u64) {
-        let held = self.0.lock();
-        let seq = held.keys().next().copied().unwrap_or(u64::MAX);
+        let pins = self.0.lock();
+        let seq = pins.keys().next().copied().unwrap_or(u64::MAX);
         (
             seq,
-            held.values()
+            pins.values()
                 .map(|&(_, clock_ms)| clock_ms)
                 .fold(now_ms, u64::min),
         )
@@ -79,31 +79,31 @@ pub struct ScopedPin<'a, S: Storage, R: Runtime> {
 }
 
 impl<'a, S: Storage, R: Runtime> ScopedPin<'a, S, R> {
-    /// Holds what is visible now.
-    pub(crate) fn hold(tree: &'a Tree<S, R>) -> Self {
+    /// Pins the currently visible state.
+    pub(crate) fn new(tree: &'a Tree<S, R>) -> Self {
         // The time only matters to a compaction that drops expired records.
         let now_ms = match tree.context.policy.drops_expired {
             true => tree.context.runtime.wall_ms(),
             false => 0,
         };
-        let seq = tree.snapshots.hold(&tree.visible, now_ms);
+        let seq = tree.snapshots.pin(&tree.visible, now_ms);
         Self { tree, seq }
     }
 
-    /// Holds what a pin of the same tree holds.
+    /// Pins the same sequence number as `pin`, which must belong to `tree`.
     pub(crate) fn share(tree: &'a Tree<S, R>, pin: &Pin<S, R>) -> Self {
-        tree.snapshots.hold_again(pin.seq, pin.now_ms);
+        tree.snapshots.add_ref(pin.seq, pin.now_ms);
         Self { tree, seq: pin.seq }
     }
 
-    /// The sequence number.
+    /// The pinned sequence number.
     pub fn seq(&self) -> u64 {
         self.seq
     }
 
-    /// Holds the same sequence number for longer.
-    pub(crate) fn keep(&self, tree: &Arc<Tree<S, R>>) -> Pin<S, R> {
-        tree.snapshots.hold_again(self.seq, 0);
+    /// Returns an owned pin on the same sequence number.
+    pub(crate) fn to_pin(&self, tree: &Arc<Tree<S, R>>) -> Pin<S, R> {
+        tree.snapshots.add_ref(self.seq, 0);
         Pin {
             tree: Arc::clone(tree),
             seq: self.seq,
@@ -118,7 +118,7 @@ impl<S: Storage, R: Runtime> Drop for ScopedPin<'_, S, R> {
     }
 }
 
-/// Keeps every version that is visible at a sequence number, until it is dropped.
+/// Keeps the state at one sequence number readable until it is dropped.
 pub struct Pin<S: Storage, R: Runtime> {
     tree: Arc<Tree<S, R>>,
     seq: u64,
@@ -126,10 +126,10 @@ pub struct Pin<S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> Pin<S, R> {
-    /// Pins what is visible now.
+    /// Pins the currently visible state.
     pub(crate) fn new(tree: &Arc<Tree<S, R>>) -> Self {
         let now_ms = tree.context.runtime.wall_ms();
-        let seq = tree.snapshots.hold(&tree.visible, now_ms);
+        let seq = tree.snapshots.pin(&tree.visible, now_ms);
         Self {
             tree: Arc::clone(tree),
             seq,
@@ -137,9 +137,9 @@ impl<S: Storage, R: Runtime> Pin<S, R> {
         }
     }
 
-    /// As [`Pin::new`], for a reader that still sees expired records.
-    pub(crate) fn unexpired(tree: &Arc<Tree<S, R>>) -> Self {
-        let seq = tree.snapshots.hold(&tree.visible, 0);
+    /// Like [`Pin::new`], but expired records remain visible.
+    pub(crate) fn including_expired(tree: &Arc<Tree<S, R>>) -> Self {
+        let seq = tree.snapshots.pin(&tree.visible, 0);
         Self {
             tree: Arc::clone(tree),
             seq,
@@ -147,7 +147,7 @@ impl<S: Storage, R: Runtime> Pin<S, R> {
         }
     }
 
-    /// The sequence number.
+    /// The pinned sequence number.
     pub fn seq(&self) -> u64 {
         self.seq
     }
@@ -168,7 +168,7 @@ impl<S: Storage, R: Runtime> Pin<S, R> {
 
 impl<S: Storage, R: Runtime> Clone for Pin<S, R> {
     fn clone(&self) -> Self {
-        self.tree.snapshots.hold_again(self.seq, self.now_ms);
+        self.tree.snapshots.add_ref(self.seq, self.now_ms);
         Self {
             tree: Arc::clone(&self.tree),
             seq: self.seq,

@@ -1,4 +1,4 @@
-//! The cursors under a scan or a compaction: runs of memtables, tables of level 0, whole levels.
+//! The input cursors of a scan or compaction: memtable runs, level 0 SSTables and whole levels.
 
 use super::view::View;
 use crate::Storage;
@@ -9,10 +9,10 @@ use crate::lsm::memtable::RunCursor;
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::lsm::skip::SkipDeleted;
 use crate::lsm::sstable::{CursorOptions, TableCursor};
-use crate::record::{RangeDelete, Record, SEQ_MAX};
+use crate::record::{MAX_SEQ, RangeDelete, Record};
 use crate::{Reader, Result};
 
-/// Any one source of records.
+/// A cursor over one memtable run, SSTable or level.
 pub enum Source<R: Reader> {
     Run(RunCursor),
     Table(SkipDeleted<TableCursor<R>>),
@@ -49,14 +49,14 @@ impl<R: Reader> Cursor for Source<R> {
     }
 }
 
-/// What a scan needs of a view.
+/// The cursors and range deletes that a scan merges.
 pub(crate) struct ScanSources<R: Reader> {
     pub sources: Vec<Source<R>>,
     pub deletes: RangeDeletes,
 }
 
 impl<S: Storage> View<S> {
-    /// Everything that may hold a key from `start` on and before `end`, for a reader at `seq`.
+    /// Returns all sources that may contain a key in `start..end`, for a reader at `seq`.
     pub(crate) fn sources(
         &self,
         start: Option<&[u8]>,
@@ -79,39 +79,39 @@ impl<S: Storage> View<S> {
         let level_0 = self.levels.tables(0).iter();
         for meta in level_0.filter(|meta| meta.span().overlaps(span)) {
             let cursor = self.tables.get(meta.id)?.cursor(direction, options);
-            let skipping =
+            let filtered =
                 SkipDeleted::new(cursor, direction, deletes.clone(), seq, meta.largest_seq);
-            sources.push(Source::Table(skipping));
+            sources.push(Source::Table(filtered));
         }
         for run in (1..LEVELS).filter_map(|level| self.levels.shared_run(level, span)) {
-            // Finding the newest record visits every table, and serves only to skip what range deletes hide.
+            // Finding the highest sequence number visits every SSTable, and is needed only to skip range-deleted records.
             let newest = match deletes.is_empty() {
-                true => SEQ_MAX,
+                true => MAX_SEQ,
                 false => run.iter().map(|meta| meta.largest_seq).fold(0, u64::max),
             };
             let cursor = LevelCursor::new(run, &self.tables, direction, options);
-            let skipping = SkipDeleted::new(cursor, direction, deletes.clone(), seq, newest);
-            sources.push(Source::Level(skipping));
+            let filtered = SkipDeleted::new(cursor, direction, deletes.clone(), seq, newest);
+            sources.push(Source::Level(filtered));
         }
         Ok(ScanSources { sources, deletes })
     }
 
-    /// The range deletes from `start` on and before `end` that a reader at `seq` sees. Of those in a memtable that
-    /// cover the same keys only the newest is used: a store that was emptied often has thousands.
+    /// Returns the range deletes that overlap `start..end` and are visible at `seq`. Of a memtable's deletes over the same
+    /// keys, only the newest is used: a store that is cleared often has thousands.
     fn range_deletes(&self, start: &[u8], end: Option<&[u8]>, seq: u64) -> RangeDeletes {
         let mut deletes = RangeDeletes::default();
         for memtable in self.memtables() {
             deletes.extend(memtable.range_deletes().clip_with(start, end, |_, seqs| {
-                let seen = seqs.iter().find(|&&delete| delete <= seq);
-                seen.copied().into_iter().collect()
+                let newest_visible = seqs.iter().find(|&&delete| delete <= seq);
+                newest_visible.copied().into_iter().collect()
             }));
         }
-        let is_met = |range: &&RangeDelete| {
-            let begins = end.is_none_or(|end| *range.start < *end);
-            let goes_on = range.end.as_ref().is_none_or(|end| **end > *start);
-            range.seq <= seq && begins && goes_on
+        let is_relevant = |range: &&RangeDelete| {
+            let starts_before_end = end.is_none_or(|end| *range.start < *end);
+            let ends_after_start = range.end.as_ref().is_none_or(|end| **end > *start);
+            range.seq <= seq && starts_before_end && ends_after_start
         };
-        deletes.extend(self.tables.range_deletes().filter(is_met).cloned());
+        deletes.extend(self.tables.range_deletes().filter(is_relevant).cloned());
         deletes
     }
 }
@@ -122,27 +122,27 @@ mod tests {
     use crate::{Db, MemoryStorage, Options};
 
     #[test]
-    fn a_scan_meets_the_newest_deletes_of_its_part_alone() {
+    fn a_scan_gets_only_the_newest_range_deletes_in_its_bounds() {
         let runtime = TestRuntime::new(1);
         let opening = Db::open(MemoryStorage::new(), runtime.clone(), Options::default());
         let db = runtime.block_on(opening).unwrap();
         for _ in 0..20 {
-            for part in 0..50 {
-                let (start, end) = ([part], [part + 1]);
-                let emptied = db.delete_range(&start, Some(&end));
-                runtime.block_on(emptied).unwrap();
+            for byte in 0..50 {
+                let (start, end) = ([byte], [byte + 1]);
+                let deletion = db.delete_range(&start, Some(&end));
+                runtime.block_on(deletion).unwrap();
             }
         }
         let view = db.core().tree.view();
-        let met = |start: &[u8], end: Option<&[u8]>, seq| {
+        let deletes_in = |start: &[u8], end: Option<&[u8]>, seq| {
             view.range_deletes(start, end, seq).clip(&[], None)
         };
-        let seqs: Vec<u64> = (met(&[7], Some(&[9]), u64::MAX).iter())
+        let seqs: Vec<u64> = (deletes_in(&[7], Some(&[9]), u64::MAX).iter())
             .map(|delete| delete.seq)
             .collect();
         assert_eq!(seqs, [19 * 50 + 8, 19 * 50 + 9]);
-        assert_eq!(met(&[7], Some(&[8]), 8)[0].seq, 8);
-        assert_eq!(met(&[], None, u64::MAX).len(), 50);
-        assert_eq!(met(&[50], None, u64::MAX), []);
+        assert_eq!(deletes_in(&[7], Some(&[8]), 8)[0].seq, 8);
+        assert_eq!(deletes_in(&[], None, u64::MAX).len(), 50);
+        assert_eq!(deletes_in(&[50], None, u64::MAX), []);
     }
 }

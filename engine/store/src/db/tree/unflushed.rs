@@ -1,4 +1,4 @@
-//! Range deletes that are in no table yet, for readers that have found a record in memory.
+//! Unflushed range deletes, against which readers check the records that they find in the hash table.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,51 +8,64 @@ use parking_lot::RwLock;
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::record::RangeDelete;
 
-/// See the module. A check costs two loads while there are none newer than the record.
+/// The range deletes that are only in memtables. A check costs two atomic loads unless one is newer than the record.
 #[derive(Default)]
-pub(crate) struct UnflushedRanges {
+pub(crate) struct UnflushedRangeDeletes {
     newest: AtomicU64,
-    /// Counts how often range deletes were taken out.
+    /// Incremented whenever range deletes are removed.
     generation: AtomicU64,
     ranges: RwLock<Arc<RangeDeletes>>,
 }
 
-/// What there was before a reader probed the hash table.
+/// The state of the unflushed range deletes, captured before a hash table probe.
 #[derive(Clone, Copy)]
-pub(crate) struct Before {
+pub(crate) struct RangeDeleteStamp {
     newest: u64,
     generation: u64,
 }
 
-impl UnflushedRanges {
-    /// To be called before the hash table is probed.
+impl UnflushedRangeDeletes {
+    /// Captures the current state. Must be called before the hash table is probed.
     #[inline]
-    pub(crate) fn before(&self) -> Before {
-        Before {
+    pub(crate) fn stamp(&self) -> RangeDeleteStamp {
+        RangeDeleteStamp {
             generation: self.generation.load(Ordering::Acquire),
             newest: self.newest.load(Ordering::Acquire),
         }
     }
 
-    /// Whether a reader at `seq_max` must not see the version `seq` of `key` that it has found since `before`. `None`
-    /// if range deletes were taken out meanwhile: the records that they hid have left the hash table, so probe again.
+    /// Whether a range delete visible at `seq_max` covers version `seq` of `key`, which was found after `stamp` was taken.
+    /// Returns `None` if range deletes were removed meanwhile: the records that they covered have left the hash table, so
+    /// probe again.
     #[inline]
-    pub(crate) fn hide(&self, before: Before, key: &[u8], seq: u64, seq_max: u64) -> Option<bool> {
-        if seq >= before.newest {
+    pub(crate) fn covers(
+        &self,
+        stamp: RangeDeleteStamp,
+        key: &[u8],
+        seq: u64,
+        seq_max: u64,
+    ) -> Option<bool> {
+        if seq >= stamp.newest {
             return Some(false);
         }
-        self.hide_slowly(before, key, seq, seq_max)
+        self.covers_slow(stamp, key, seq, seq_max)
     }
 
     #[cold]
-    fn hide_slowly(&self, before: Before, key: &[u8], seq: u64, seq_max: u64) -> Option<bool> {
+    fn covers_slow(
+        &self,
+        stamp: RangeDeleteStamp,
+        key: &[u8],
+        seq: u64,
+        seq_max: u64,
+    ) -> Option<bool> {
         let ranges = self.ranges.read();
-        let same = self.generation.load(Ordering::Acquire) == before.generation;
-        same.then(|| ranges.covering_seq(key, seq_max) > seq)
+        let is_unchanged = self.generation.load(Ordering::Acquire) == stamp.generation;
+        is_unchanged.then(|| ranges.covering_seq(key, seq_max) > seq)
     }
 
-    /// Whether there may be any. To be called before a view is taken: then those that have been taken out here are in
-    /// the view's tables.
+    /// Whether there may be unflushed range deletes. Call this before taking a view, so that any removed from this set are
+    /// in the view's SSTables.
     pub(crate) fn any(&self) -> bool {
         self.newest.load(Ordering::Acquire) > 0
     }
@@ -63,10 +76,9 @@ impl UnflushedRanges {
         self.newest.store(range.seq, Ordering::Release);
     }
 
-    /// Removes those that a flush has written to a table, and all before them: memtables are flushed in order. Those
-    /// that stay are determined from this list alone, under its lock: one that is being added at this moment may be in
-    /// no memtable yet.
-    pub(crate) fn forget_upto(&self, flushed_upto: u64) {
+    /// Removes the range deletes up to `flushed_upto`; memtables are flushed in order. The remainder is computed from this
+    /// set only, under its lock, because a delete that is being added may not be in a memtable yet.
+    pub(crate) fn remove_upto(&self, flushed_upto: u64) {
         let mut ranges = self.ranges.write();
         let mut kept = RangeDeletes::default();
         for range in ranges.clip(&[], None) {
@@ -75,7 +87,7 @@ impl UnflushedRanges {
             }
         }
         self.generation.fetch_add(1, Ordering::Release);
-        self.newest.store(kept.newest(), Ordering::Release);
+        self.newest.store(kept.newest_seq(), Ordering::Release);
         *ranges = Arc::new(kept);
     }
 }

@@ -1,4 +1,4 @@
-//! What a read reads: the memtables and the tables as they were at one moment.
+//! Views: the set of memtables and SSTables at one point in time.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,49 +12,49 @@ use crate::lsm::memtable::Memtable;
 use crate::lsm::open_tables::{IdMap, OpenTables};
 use crate::lsm::values::ValuesReader;
 
-/// One consistent set of everything that holds records. Immutable; a change makes a new one.
+/// An immutable, consistent set of memtables, SSTables and value files. Each change creates a new view.
 pub(crate) struct View<S: Storage> {
-    /// Counts the views of a store, so that a long scan notices that its own is old.
+    /// Incremented with each new view, so that a long scan can detect that its view is stale.
     pub generation: u64,
-    /// Being written to.
+    /// The memtable that receives writes.
     pub active: Arc<Memtable>,
-    /// Being flushed, the newest first.
+    /// The memtables waiting to be flushed, newest first.
     pub frozen: Vec<Arc<Memtable>>,
     pub levels: Arc<Levels>,
-    /// Every table of `levels`, open.
+    /// Open handles for all SSTables in `levels`.
     pub tables: Arc<OpenTables<S::Reader>>,
-    /// Every file of large values of `levels`, open.
+    /// Open readers for all value files in `levels`.
     pub values: Arc<IdMap<ValuesReader<S::Reader>>>,
 }
 
-/// The present view: readers take it without a lock, changes are made one after the other.
-pub(crate) struct Present<S: Storage> {
+/// The tree's current view. Reads are lock-free, and updates are serialised.
+pub(crate) struct CurrentView<S: Storage> {
     view: ArcSwap<View<S>>,
-    changing: Mutex<()>,
+    update_lock: Mutex<()>,
 }
 
-impl<S: Storage> Present<S> {
+impl<S: Storage> CurrentView<S> {
     pub(crate) fn new(view: View<S>) -> Self {
         Self {
             view: ArcSwap::from_pointee(view),
-            changing: Mutex::new(()),
+            update_lock: Mutex::new(()),
         }
     }
 
-    /// The view, for as long as the caller needs it.
+    /// Returns an owned reference to the current view.
     pub(crate) fn get(&self) -> Arc<View<S>> {
         self.view.load_full()
     }
 
-    /// The view for a short time, without a reference count.
+    /// Borrows the current view briefly, without changing its reference count.
     #[inline]
     pub(crate) fn borrow(&self) -> impl Deref<Target = Arc<View<S>>> {
         self.view.load()
     }
 
-    /// Replaces the view by a changed copy.
-    pub(crate) fn change(&self, change: impl FnOnce(&mut View<S>)) {
-        let _changing = self.changing.lock();
+    /// Replaces the view with a modified copy.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut View<S>)) {
+        let _guard = self.update_lock.lock();
         let mut next = View::clone(&self.view.load());
         next.generation += 1;
         change(&mut next);
@@ -76,7 +76,7 @@ impl<S: Storage> Clone for View<S> {
 }
 
 impl<S: Storage> View<S> {
-    /// The memtables, the newest first.
+    /// Returns all memtables, newest first.
     pub(crate) fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
         std::iter::once(&self.active).chain(&self.frozen)
     }

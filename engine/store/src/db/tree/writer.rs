@@ -1,12 +1,12 @@
-//! The single writer of memtables and hash table.
+//! The single writer of the memtables and the hash table.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};
 
 use bytes::Bytes;
 
-use super::snapshot::PinsPaused;
-use super::{Frozen, Meta, Tree};
+use super::snapshot::PinPauseGuard;
+use super::{FrozenMemtable, Meta, Tree};
 use crate::db::context::Policy;
 use crate::lsm::memtable::Memtable;
 use crate::lsm::values::ValueRef;
@@ -14,15 +14,15 @@ use crate::memory::{ChunkSet, Memory, Overwrite};
 use crate::record::{Kind, RangeDelete, Record, hash_key};
 use crate::{Runtime, Storage};
 
-/// The file number of a large value that is still in a memtable. The offset then holds the memtable's number (upper
-/// half) and the value's index in it (lower half).
+/// The file ID of a large value that is still in a memtable. Its offset then encodes the memtable's ID (upper 32 bits) and
+/// the value's index in that memtable (lower 32 bits).
 pub(super) const IN_MEMTABLE: u64 = 0;
 
-/// See the module. Readers do not see its writes before [`Self::publish`].
+/// Writes records to the active memtable and the hash table. They are invisible to readers until [`Self::publish`].
 pub(crate) struct MemtableWriter {
     /// The last sequence number assigned.
     seq: u64,
-    /// The first of two unused sequence numbers between the active memtable and those before it.
+    /// The first of two unused sequence numbers between the active memtable and its predecessors.
     gap: u64,
     active: Arc<Memtable>,
     chunks: ChunkSet,
@@ -56,13 +56,13 @@ impl MemtableWriter {
         &self.active
     }
 
-    /// The first of two sequence numbers for ingested tables with keys that the active memtable does not have.
+    /// The first of two sequence numbers reserved for ingested SSTables whose keys are not in the active memtable.
     pub(crate) fn gap(&self) -> u64 {
         self.gap
     }
 
-    /// Leaves that gap before the first write to a memtable, where tables are ingested. Returns the sequence number up
-    /// to which no more tables can come.
+    /// Reserves the gap before a memtable's first write, if the store ingests SSTables. Returns the sequence number up to
+    /// which no more SSTables can be ingested.
     pub(super) fn leave_gap(&mut self, policy: Policy) -> u64 {
         if !policy.ingests_tables {
             return u64::MAX;
@@ -87,7 +87,7 @@ impl MemtableWriter {
         tree.visible.store(self.seq, Release);
     }
 
-    /// Sets a key. `shared` is called for a large value, which is kept without a copy.
+    /// Sets a key. A large value is obtained from `shared`, and stored without copying.
     #[inline]
     pub(crate) fn put<S: Storage, R>(
         &mut self,
@@ -103,7 +103,7 @@ impl MemtableWriter {
         self.write(
             &tree.memory,
             key,
-            Kind::Put(meta.of),
+            Kind::Put(meta.value_type),
             meta.deadline_ms,
             value,
         );
@@ -126,7 +126,7 @@ impl MemtableWriter {
             seq: self.seq,
         };
         self.active.push_range_delete(range.clone());
-        tree.unflushed_ranges.add(&range);
+        tree.unflushed_deletes.add(&range);
     }
 
     fn put_large(&mut self, memory: &Memory, key: &[u8], value: Bytes, meta: Meta) {
@@ -143,7 +143,7 @@ impl MemtableWriter {
         self.write(
             memory,
             key,
-            Kind::PutSeparated(meta.of),
+            Kind::PutSeparated(meta.value_type),
             meta.deadline_ms,
             &encoded,
         );
@@ -169,21 +169,22 @@ impl MemtableWriter {
                 memory.publish(hash, addr);
                 addr
             }
-            // The entry is committed, so it cannot be rejected any more.
+            // The entry is committed, so it can no longer be rejected.
             None => self.chunks.spill(hash, record),
         };
         let bytes = record.key.len() + record.value.len() + usize::from(slack_bytes);
         self.active.push(addr, bytes + 32);
     }
 
-    /// Begins a group of writes that overwrite records in place where they can. Records up to `floor` are kept.
+    /// Begins a group of writes that overwrite records in place where possible. Records with sequence numbers up to `floor`
+    /// are preserved.
     pub(crate) fn in_place<'a, S: Storage, R>(
         &'a mut self,
         tree: &'a Tree<S, R>,
         floor: u64,
-    ) -> InPlace<'a, S, R> {
+    ) -> InPlaceWriter<'a, S, R> {
         let pins = tree.snapshots.pause();
-        InPlace {
+        InPlaceWriter {
             writer: self,
             tree,
             floor: floor.max(pins.newest()),
@@ -191,8 +192,8 @@ impl MemtableWriter {
         }
     }
 
-    /// Hands the active memtable to the flush and starts another. It holds the entries up to `index`, whose time is
-    /// `time_ms`, and stands for the log up to `position`.
+    /// Freezes the active memtable for flushing, and starts a new one. `index` and `time_ms` identify its last entry, and
+    /// it covers the WAL up to `position`.
     pub(crate) fn freeze<S: Storage, R: Runtime>(
         &mut self,
         tree: &Tree<S, R>,
@@ -203,13 +204,13 @@ impl MemtableWriter {
         let (next, chunks) = new_memtable(&tree.memory, self.active.id + 1);
         let memtable = std::mem::replace(&mut self.active, Arc::clone(&next));
         self.chunks = chunks;
-        tree.view.change(|view| {
+        tree.view.update(|view| {
             view.frozen.insert(0, Arc::clone(&memtable));
             view.active = next;
         });
         let mut frozen = tree.frozen.lock();
         debug_assert!(frozen.back().is_none_or(|last| last.seq <= self.seq));
-        frozen.push_back(Frozen {
+        frozen.push_back(FrozenMemtable {
             memtable,
             seq: self.seq,
             index,
@@ -221,24 +222,23 @@ impl MemtableWriter {
         tree.complete_upto.store(complete_upto, Release);
         self.publish(tree);
         tree.update_pressure();
-        tree.flush_wanted.notify();
+        tree.flush_signal.notify();
     }
 }
 
 /// A group of writes that becomes visible when it is dropped.
 ///
-/// The state before the group is lost as soon as a record is overwritten. So no pin is granted until the group is
-/// visible, and records that an existing pin sees are kept. A reader without a pin that meets a record of the group
-/// takes one, and thereby waits.
-pub(crate) struct InPlace<'a, S: Storage, R> {
+/// Overwriting a record destroys the previous state, so new pins block until the group is visible, and records visible to
+/// an existing pin are preserved. An unpinned reader that encounters a record of the group takes a pin, and so waits.
+pub(crate) struct InPlaceWriter<'a, S: Storage, R> {
     writer: &'a mut MemtableWriter,
     tree: &'a Tree<S, R>,
     floor: u64,
-    _pins: PinsPaused<'a>,
+    _pins: PinPauseGuard<'a>,
 }
 
-impl<S: Storage, R> InPlace<'_, S, R> {
-    /// Sets a key with this hash, or deletes it. Returns the sequence number of the write.
+impl<S: Storage, R> InPlaceWriter<'_, S, R> {
+    /// Sets `key`, or deletes it if `new` is `None`. Returns the sequence number of the write.
     #[inline]
     pub(crate) fn write(&mut self, hash: u64, key: &[u8], new: Option<(&Bytes, Meta)>) -> u64 {
         let (writer, memory) = (&mut *self.writer, &*self.tree.memory);
@@ -247,7 +247,7 @@ impl<S: Storage, R> InPlace<'_, S, R> {
                 writer.put_large(memory, key, value.clone(), meta);
                 return writer.seq;
             }
-            Some((value, meta)) => (Kind::Put(meta.of), meta.deadline_ms, &value[..]),
+            Some((value, meta)) => (Kind::Put(meta.value_type), meta.deadline_ms, &value[..]),
             None => (Kind::Delete, 0, &[][..]),
         };
         writer.seq += 1;
@@ -258,8 +258,8 @@ impl<S: Storage, R> InPlace<'_, S, R> {
             deadline_ms,
             value,
         };
-        // SAFETY: values are only borrowed up to a pinned sequence number, and by this writer for a copy. No pin is
-        // newer than the floor, and the next one is granted under the lock that is held here.
+        // SAFETY: values are borrowed only up to a pinned sequence number, or by this writer to copy them. No pin is newer
+        // than `floor`, and a new pin needs the lock that is held here.
         match unsafe { writer.chunks.overwrite(hash, &record, self.floor) } {
             Overwrite::Done => {}
             Overwrite::Declined => writer.append(memory, hash, &record, 0),
@@ -269,13 +269,13 @@ impl<S: Storage, R> InPlace<'_, S, R> {
     }
 }
 
-impl<S: Storage, R> Drop for InPlace<'_, S, R> {
+impl<S: Storage, R> Drop for InPlaceWriter<'_, S, R> {
     fn drop(&mut self) {
         self.writer.publish(self.tree);
     }
 }
 
-/// Room to grow, in bytes. In proportion to the value, so that a growing one is moved a logarithmic number of times.
+/// Returns the spare bytes to allocate. They are proportional to the value, so a growing value moves O(log n) times.
 fn slack_for(value: &[u8]) -> u16 {
     u16::try_from(value.len() / 4 + 16).unwrap_or(u16::MAX) * u16::from(!value.is_empty())
 }

@@ -10,27 +10,27 @@ use crate::db::context::OnFull;
 use crate::log::LogRecord;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
-/// The position of a record that the log lacks because it has failed.
+/// The position assigned to a record that is missing from the WAL because of a failure.
 pub(crate) const NOT_LOGGED: u64 = u64::MAX;
 
-/// Records are handed to the writer in groups of about this many bytes of payload.
+/// Records are passed to the writer in groups of about this many payload bytes.
 const MAX_STAGED_BYTES: usize = 256 << 10;
 
-/// An entry that is logged and not yet applied. No other node votes on it, so it is committed once it is durable.
+/// An entry that is logged but not yet applied. It needs no quorum, so it is committed once it is durable.
 pub struct Pending<T> {
     pub(crate) range: u32,
     pub(crate) entry: Entry,
-    /// Where its reply goes.
+    /// The receiver of the entry's result.
     pub(crate) waiter: Option<T>,
-    /// Whether it takes effect atomically with the next one.
+    /// Whether the entry is atomic with the next one.
     pub(crate) continues: bool,
-    /// The positions before and after its record.
+    /// The WAL positions before and after the entry's record.
     pub(crate) start: u64,
     pub(crate) position: u64,
 }
 
 impl<T> Pending<T> {
-    /// An entry that is yet to be appended.
+    /// Creates an entry that has not been appended yet.
     pub(crate) fn new(range: u32, entry: Entry, waiter: Option<T>) -> Self {
         Self {
             range,
@@ -47,24 +47,24 @@ impl<T> Pending<T> {
     }
 }
 
-/// The outcome of an append, and the background work that it has made due.
-pub struct Appended {
-    /// The end of the log.
+/// The result of an append, including any background work that the caller must start.
+pub struct AppendResult {
+    /// The end of the WAL after the append.
     pub(crate) ticket: Ticket,
-    /// The entry was not logged and has been rolled back.
+    /// Set if the entry was not logged and has been rolled back.
     pub(crate) rejection: Option<Error>,
-    /// The log has failed with this error, and the caller has to run the repair.
+    /// Set if the WAL has failed, in which case the caller must run the repair.
     pub(crate) repair: Option<Error>,
-    /// The segment is full, and the caller has to run the rotation.
-    pub(crate) rotates: bool,
-    /// The segment that is appended to, and how many there are.
+    /// Whether the segment is full, in which case the caller must run the rotation.
+    pub(crate) needs_rotation: bool,
+    /// The current segment's ID, and the number of live segments.
     pub(crate) segment: u64,
     pub(crate) segments: usize,
 }
 
 impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
-    /// The next entry of a store with a single sequence of entries. Its time is the host's even after a step back, as
-    /// reads use that clock too.
+    /// Creates the next entry of a store with a single sequence of entries. The timestamp follows the host's clock even
+    /// after a backward step, because reads use that clock too.
     pub(crate) fn next_entry(&mut self, now_ms: u64, seed: u64, payload: Bytes) -> Entry {
         let index = self.tail.next_index;
         self.tail.next_index += 1;
@@ -77,10 +77,10 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         }
     }
 
-    /// Logs entries and queues them. Entries that are atomic share one record.
+    /// Logs entries and queues them. Atomic entries share one record.
     pub(crate) fn append(&mut self, entries: impl Iterator<Item = Pending<T>>) {
         let mut entries = entries.peekable();
-        // The first entry in the queue that is not staged, and the first that is not with the writer.
+        // Queue indexes of the first entry not yet staged, and of the first not yet passed to the writer.
         let mut unstaged = self.tail.pending.len();
         let (mut unwritten, mut bytes) = (unstaged, 0);
         while let Some(mut pending) = entries.next() {
@@ -103,17 +103,17 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         }
     }
 
-    /// Encodes the queue's entries from `first` on as one record, unless the log has failed.
+    /// Encodes the queued entries from index `first` as one record, unless the WAL has failed.
     #[inline]
     fn stage(&mut self, first: usize) {
         let tail = &mut *self.tail;
         let start = tail.log.end();
         let head = &tail.pending[first];
-        let position = if !tail.takes_records() {
+        let position = if !tail.accepts_records() {
             NOT_LOGGED
         } else if head.continues {
-            let payload = atomic::payload_of(tail.pending.range(first..));
-            tail.log.stage(&atomic::record_of(head, &payload))
+            let payload = atomic::encode_payload(tail.pending.range(first..));
+            tail.log.stage(&atomic::build_record(head, &payload))
         } else {
             tail.log.stage(&head.entry.record(head.range))
         };
@@ -122,14 +122,14 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         }
     }
 
-    /// Hands the records of the queue's entries from `first` on to the writer. [`Self::finish`] handles a failure.
+    /// Passes the staged records of the entries from index `first` to the writer. [`Self::finish`] handles a failure.
     #[inline]
     fn write_staged(&mut self, first: usize) {
         let tail = &mut *self.tail;
-        if tail.takes_records() {
+        if tail.accepts_records() {
             tail.append_error = tail.log.write_staged().err();
         }
-        if !tail.takes_records() {
+        if !tail.accepts_records() {
             for pending in tail.pending.range_mut(first..) {
                 (pending.start, pending.position) = (tail.log.end(), NOT_LOGGED);
                 tail.unlogged_ranges.insert(pending.range);
@@ -144,7 +144,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         let (mut written, mut written_upto) = (0, tail.log.end());
         for entry in entries {
             tail.last_time_ms = entry.time_ms;
-            if !tail.takes_records() {
+            if !tail.accepts_records() {
                 continue;
             }
             let position = tail.log.stage(&entry.record(range));
@@ -169,7 +169,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     /// Logs a record and returns the position after it, or [`NOT_LOGGED`]. [`Self::finish`] handles the failure.
     pub(crate) fn log_record(&mut self, record: &LogRecord<'_>) -> u64 {
         let tail = &mut *self.tail;
-        if tail.takes_records() {
+        if tail.accepts_records() {
             match tail.log.append(record) {
                 Ok(position) => return position,
                 Err(error) => tail.append_error = Some(error),
@@ -182,43 +182,44 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     /// Logs a copy of an earlier record, so that the segment of the original can be removed.
     ///
     /// # Errors
-    /// The log has failed: call [`Self::begin_repair`] before releasing the lock.
-    pub(crate) fn log_again(&mut self, record: &LogRecord<'_>) -> Result<u64> {
+    /// The WAL has failed: call [`Self::begin_repair`] before releasing the lock.
+    pub(crate) fn log_copy(&mut self, record: &LogRecord<'_>) -> Result<u64> {
         self.tail.log.append(record)
     }
 
-    /// Ends an append. A repair begins under the same lock, so that nothing is logged after a record that is missing.
+    /// Completes an append. Any repair begins under the same lock, so that nothing is logged after a missing record.
     #[inline]
-    pub(crate) fn finish(mut self) -> Appended {
+    pub(crate) fn finish(mut self) -> AppendResult {
         let (rejection, repair) = match self.tail.append_error.take() {
-            Some(error) => self.append_failed(error),
+            Some(error) => self.on_append_error(error),
             None => (None, None),
         };
         let context = &self.wal.context;
         let is_full = self.tail.log.bytes() >= context.options.segment_bytes;
-        let rotates = is_full && self.begin_rotation();
+        let needs_rotation = is_full && self.begin_rotation();
         let tail = &*self.tail;
         let logged = tail.log.end() - tail.opened_at;
         context.counters.log_bytes.store(logged, Relaxed);
         tail.debug_check();
-        Appended {
+        AppendResult {
             ticket: tail.end(),
             rejection,
             repair,
-            rotates,
+            needs_rotation,
             segment: tail.log.segment(),
             segments: tail.segments.len(),
         }
     }
 
-    /// Returns the error for the writer if its entry is rejected, and the error to repair the log for.
+    /// Handles a failed append. Returns the error for the writer if its entry is rejected, and the cause if a repair
+    /// begins.
     #[cold]
-    fn append_failed(&mut self, error: Error) -> (Option<Error>, Option<Error>) {
+    fn on_append_error(&mut self, error: Error) -> (Option<Error>, Option<Error>) {
         let mut rejection = None;
         if self.wal.context.policy.on_full == OnFull::Reject
             && let Some(last) = self.tail.pending.pop_back()
         {
-            // Nothing of it has reached the storage.
+            // No part of the entry has reached the storage.
             self.wal.release(last.payload_len());
             self.tail.next_index -= 1;
             rejection = Some(match error.kind() {

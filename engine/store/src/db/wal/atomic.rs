@@ -1,20 +1,20 @@
-//! Atomic cross-range batches: entries of several ranges in one record of the log. One checksum is over all of them, so
-//! that a crash leaves them all or none.
+//! Atomic cross-range batches: entries of several ranges in one WAL record. A single checksum covers them, so either all or
+//! none survive a crash.
 //!
 //! ```text
 //! payload   (range · term · index · time · seed · payload)*
 //! ```
 //!
-//! The numbers are varints; the payload has its length in front.
+//! The numbers are varints, and each entry's payload is length-prefixed.
 
 use bytes::Bytes;
 
 use super::{Entry, Pending};
 use crate::codec::{Decoder, put_bytes, put_varint};
-use crate::log::{LogKind, LogRecord, Replayed};
+use crate::log::{LogKind, LogRecord, ReplayedRecord};
 use crate::{Error, Result};
 
-fn put(out: &mut Vec<u8>, range: u32, entry: &Entry) {
+fn encode_entry(out: &mut Vec<u8>, range: u32, entry: &Entry) {
     for number in [
         u64::from(range),
         entry.term,
@@ -27,44 +27,44 @@ fn put(out: &mut Vec<u8>, range: u32, entry: &Entry) {
     put_bytes(out, entry.payload());
 }
 
-fn take(from: &mut Decoder<'_>, position: u64) -> Option<Replayed> {
-    Some(Replayed {
+fn decode_entry(decoder: &mut Decoder<'_>, position: u64) -> Option<ReplayedRecord> {
+    Some(ReplayedRecord {
         kind: LogKind::Entry,
-        range: u32::try_from(from.varint()?).ok()?,
-        term: from.varint()?,
-        index: from.varint()?,
-        time_ms: from.varint()?,
-        seed: from.varint()?,
-        payload: from.bytes().map(Bytes::copy_from_slice)?,
+        range: u32::try_from(decoder.varint()?).ok()?,
+        term: decoder.varint()?,
+        index: decoder.varint()?,
+        time_ms: decoder.varint()?,
+        seed: decoder.varint()?,
+        payload: decoder.bytes().map(Bytes::copy_from_slice)?,
         position,
     })
 }
 
-/// The entries that a record holds, as if each had one of its own.
-pub(crate) fn entries_of(record: &Replayed) -> Result<Vec<Replayed>> {
-    let mut from = Decoder::new(&record.payload);
+/// Splits an atomic record into one record per entry.
+pub(crate) fn split_atomic_record(record: &ReplayedRecord) -> Result<Vec<ReplayedRecord>> {
+    let mut decoder = Decoder::new(&record.payload);
     let mut entries = Vec::new();
-    while !from.is_empty() {
-        let damaged = || Error::corrupt("replaying the WAL", "malformed cross-range batch");
-        entries.push(take(&mut from, record.position).ok_or_else(damaged)?);
+    while !decoder.is_empty() {
+        let malformed = || Error::corrupt("replaying the WAL", "malformed cross-range batch");
+        entries.push(decode_entry(&mut decoder, record.position).ok_or_else(malformed)?);
     }
     Ok(entries)
 }
 
-pub(super) fn payload_of<'a, T: 'a>(
+pub(super) fn encode_payload<'a, T: 'a>(
     entries: impl Iterator<Item = &'a Pending<T>> + Clone,
 ) -> Vec<u8> {
-    // Growing the buffer would leave copies of a large batch with the allocator.
+    // Preallocate: growing the buffer would leave the allocator holding freed copies of a large batch.
     let lengths = entries.clone().map(|pending| pending.payload_len() + 64);
     let mut payload = Vec::with_capacity(lengths.sum());
     for pending in entries {
-        put(&mut payload, pending.range, &pending.entry);
+        encode_entry(&mut payload, pending.range, &pending.entry);
     }
     payload
 }
 
-/// The record of a batch that begins with `first`.
-pub(super) fn record_of<'a, T>(first: &'a Pending<T>, payload: &'a [u8]) -> LogRecord<'a> {
+/// Builds the WAL record of an atomic batch that begins with `first`.
+pub(super) fn build_record<'a, T>(first: &'a Pending<T>, payload: &'a [u8]) -> LogRecord<'a> {
     LogRecord {
         kind: LogKind::Atomic,
         seed: 0,

@@ -1,15 +1,15 @@
 //! Waits until entries are durable.
 //!
-//! When the log fails, its entries become durable with the log that replaces it. To a waiting task this looks like a
-//! slow disk.
+//! When the WAL fails, its entries become durable in the WAL that replaces it. To a waiting task, this looks like a slow
+//! disk.
 
 use super::{Tail, Ticket, Wal};
 use crate::db::context::Sync;
 use crate::storage::Durability;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
-/// Where the records up to a ticket are.
-enum Status {
+/// The durability status of the records up to a ticket.
+enum TicketStatus {
     Durable,
     /// In the current segment, up to this ticket.
     InLog(Ticket),
@@ -20,12 +20,12 @@ enum Status {
     Repairing,
 }
 
-/// How waiting for a ticket has ended.
-pub(crate) enum Reached {
+/// The result of waiting for a ticket to become durable.
+pub(crate) enum DurabilityResult {
     Durable,
-    /// The log is being repaired.
+    /// The WAL is being repaired.
     Repairing,
-    /// The log of this epoch has failed, and the caller has to start a repair.
+    /// The WAL has failed in this epoch, and the caller must start a repair.
     Failed {
         error: Error,
         epoch: u64,
@@ -34,50 +34,55 @@ pub(crate) enum Reached {
 
 impl<S: Storage, T> Tail<S, T> {
     /// # Errors
-    /// The entry was rolled back, or the log is broken.
-    fn status(&self, mut ticket: Ticket) -> Result<Status> {
+    /// The entry was rolled back, or the WAL has failed permanently.
+    fn status(&self, mut ticket: Ticket) -> Result<TicketStatus> {
         if let Some(status) = self.status_after_rollback(ticket) {
             return status;
         }
         if ticket.epoch < self.repaired.epoch {
             ticket = self.repaired;
         }
-        if let Some(error) = &self.broken {
+        if let Some(error) = &self.fatal_error {
             return Err(error.clone().into_kind(ErrorKind::Unknown));
         }
         if self.is_repairing {
-            return Ok(Status::Repairing);
+            return Ok(TicketStatus::Repairing);
         }
         if ticket.position <= self.log.start() {
-            // A segment is synced completely before its successor takes over.
+            // A segment is fully synced before its successor takes over.
             let previous = self.previous.as_ref();
-            return Ok(previous.map_or(Status::Durable, |_| Status::InPrevious(ticket)));
+            return Ok(previous.map_or(TicketStatus::Durable, |_| TicketStatus::InPrevious(ticket)));
         }
         match self.log.is_held() {
-            true => Ok(Status::Held),
-            false => Ok(Status::InLog(ticket)),
+            true => Ok(TicketStatus::Held),
+            false => Ok(TicketStatus::InLog(ticket)),
         }
     }
 
-    /// `None` unless entries were rolled back in the ticket's epoch or since.
-    fn status_after_rollback(&self, ticket: Ticket) -> Option<Result<Status>> {
-        let rolled_back = self.rolled_back.as_ref()?;
-        if ticket.epoch > rolled_back.epoch {
+    /// Returns `None` unless entries were rolled back in the ticket's epoch or a later one.
+    fn status_after_rollback(&self, ticket: Ticket) -> Option<Result<TicketStatus>> {
+        let rollback = self.rollback.as_ref()?;
+        if ticket.epoch > rollback.epoch {
             return None;
         }
-        if ticket.epoch < rolled_back.epoch {
+        if ticket.epoch < rollback.epoch {
             let detail = "the WAL was repaired more than once during this write";
             return Some(Err(Error::new(ErrorKind::Unknown, "writing", detail)));
         }
-        if ticket.position <= rolled_back.kept_upto {
-            return Some(Ok(Status::Durable));
+        if ticket.position <= rollback.kept_upto {
+            return Some(Ok(TicketStatus::Durable));
         }
-        Some(rolled_back.error.clone().map_or(Ok(Status::Repairing), Err))
+        Some(
+            rollback
+                .error
+                .clone()
+                .map_or(Ok(TicketStatus::Repairing), Err),
+        )
     }
 }
 
 impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
-    /// How durable entries have to be before they are applied and answered.
+    /// The durability that entries must reach before they are applied and acknowledged.
     #[inline]
     pub(crate) fn durability(&self) -> Durability {
         match self.context.options.sync {
@@ -86,71 +91,80 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         }
     }
 
-    /// Waits until everything up to the ticket has reached `to`, or the log has failed.
+    /// Waits until everything up to `ticket` has the durability `level`, or the WAL has failed.
     ///
     /// # Errors
     /// `Full` if the entry was rolled back; `Unknown` if it may or may not survive.
-    pub(crate) async fn reach(&self, ticket: Ticket, to: Durability) -> Result<Reached> {
-        // A write includes what other tasks have appended since the ticket, and that is then applied in the same steps. In a
-        // browser it may be in a later transaction, whose lack of space must not undo this ticket's entries.
-        let includes_later = to == Durability::Written && !self.context.storage.keeps_reserve();
+    pub(crate) async fn wait_durable(
+        &self,
+        ticket: Ticket,
+        level: Durability,
+    ) -> Result<DurabilityResult> {
+        // The write also covers entries that other tasks appended after the ticket, so they are applied in the same
+        // batches. In a browser they may be in a later transaction, whose running out of space must not roll back this
+        // ticket's entries.
+        let includes_later = level == Durability::Written && !self.context.storage.keeps_reserve();
         loop {
             let wait = {
                 let tail = self.tail.lock();
                 match (tail.status(ticket)?, &tail.previous) {
-                    (Status::Repairing, _) => return Ok(Reached::Repairing),
-                    (Status::Held, _) => None,
-                    (Status::InLog(at), _) if includes_later => {
-                        debug_assert!(at.position <= tail.log.end());
-                        if at.position <= tail.durable_upto {
-                            return Ok(Reached::Durable);
+                    (TicketStatus::Repairing, _) => return Ok(DurabilityResult::Repairing),
+                    (TicketStatus::Held, _) => None,
+                    (TicketStatus::InLog(target), _) if includes_later => {
+                        debug_assert!(target.position <= tail.log.end());
+                        if target.position <= tail.durable_upto {
+                            return Ok(DurabilityResult::Durable);
                         }
-                        Some((tail.end(), true, tail.log.settle(tail.log.end(), to)))
+                        Some((tail.end(), true, tail.log.persist(tail.log.end(), level)))
                     }
-                    (Status::InLog(at), _) => Some((at, true, tail.log.settle(at.position, to))),
-                    (Status::InPrevious(at), Some(previous)) => {
-                        Some((at, false, previous.settle(at.position, to)))
+                    (TicketStatus::InLog(target), _) => {
+                        Some((target, true, tail.log.persist(target.position, level)))
                     }
-                    (Status::Durable | Status::InPrevious(_), _) => return Ok(Reached::Durable),
+                    (TicketStatus::InPrevious(target), Some(previous)) => {
+                        Some((target, false, previous.persist(target.position, level)))
+                    }
+                    (TicketStatus::Durable | TicketStatus::InPrevious(_), _) => {
+                        return Ok(DurabilityResult::Durable);
+                    }
                 }
             };
-            let Some((at, is_current, durable)) = wait else {
-                self.wait_while(ticket, |status| matches!(status, Status::Held))
+            let Some((target, is_current, write)) = wait else {
+                self.wait_while(ticket, |status| matches!(status, TicketStatus::Held))
                     .await;
                 continue;
             };
-            let durable = durable.await;
+            let result = write.await;
             let mut tail = self.tail.lock();
-            if tail.epoch != at.epoch || tail.is_repairing {
+            if tail.epoch != target.epoch || tail.is_repairing {
                 // The repair decides the outcome.
                 continue;
             }
-            if let Err(error) = durable {
-                let epoch = at.epoch;
-                return Ok(Reached::Failed { error, epoch });
+            if let Err(error) = result {
+                let epoch = target.epoch;
+                return Ok(DurabilityResult::Failed { error, epoch });
             }
-            if to >= self.durability() {
-                tail.durable_upto = tail.durable_upto.max(at.position);
+            if level >= self.durability() {
+                tail.durable_upto = tail.durable_upto.max(target.position);
             }
-            if to == Durability::Synced && is_current {
-                tail.log.note_synced(at.position);
+            if level == Durability::Synced && is_current {
+                tail.log.mark_synced(target.position);
             }
-            return Ok(Reached::Durable);
+            return Ok(DurabilityResult::Durable);
         }
     }
 
     /// Waits until the ticket no longer depends on a running repair.
     pub(crate) async fn await_repair(&self, ticket: Ticket) {
-        self.wait_while(ticket, |status| matches!(status, Status::Repairing))
+        self.wait_while(ticket, |status| matches!(status, TicketStatus::Repairing))
             .await;
     }
 
-    async fn wait_while(&self, ticket: Ticket, waits: fn(Status) -> bool) {
-        let is_over = || (!self.tail.lock().status(ticket).is_ok_and(waits)).then_some(());
-        self.context.wait_until(is_over).await;
+    async fn wait_while(&self, ticket: Ticket, should_wait: fn(TicketStatus) -> bool) {
+        let is_done = || (!self.tail.lock().status(ticket).is_ok_and(should_wait)).then_some(());
+        self.context.wait_until(is_done).await;
     }
 
-    /// The end of the log, unless everything is synced.
+    /// Returns the end of the WAL, or `None` if everything is synced.
     pub(crate) fn unsynced(&self) -> Option<Ticket> {
         let tail = self.tail.lock();
         (tail.log.synced_upto() < tail.log.end() || tail.is_repairing).then(|| tail.end())
@@ -159,6 +173,6 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
     /// Whether entries of the ticket's epoch were rolled back.
     pub(crate) fn was_rolled_back(&self, ticket: Ticket) -> bool {
         let tail = self.tail.lock();
-        (tail.rolled_back.as_ref()).is_some_and(|rolled_back| rolled_back.epoch == ticket.epoch)
+        (tail.rollback.as_ref()).is_some_and(|rollback| rollback.epoch == ticket.epoch)
     }
 }

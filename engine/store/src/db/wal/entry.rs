@@ -1,37 +1,37 @@
-//! An entry of a range's log: the same type from the connection to the replay.
+//! The entry type of a range's log, used everywhere from the connection to replay.
 
 use bytes::Bytes;
 
-use crate::log::{LogKind, LogRecord, Replayed};
+use crate::log::{LogKind, LogRecord, ReplayedRecord};
 
-/// What an entry is for.
+/// The kind and payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// The beginning of a term, or a tick of the log's clock.
+    /// A no-op that begins a term, or advances the log's clock.
     Empty,
-    /// A command or a batch, never empty.
+    /// A command or a batch. The payload is never empty.
     Command(Bytes),
-    /// New members or quorums, as the ring encodes them. It does not change the state.
+    /// A change of members or quorums, encoded by the ring. It does not change the stored data.
     Configuration(Bytes),
 }
 
 /// An entry of a range's log. An embedded store is one range, whose term is always 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The term it was appended in.
+    /// The term in which the entry was appended.
     pub term: u64,
-    /// Its place in the range's log; the first is 1.
+    /// The entry's index in the range's log, starting at 1.
     pub index: u64,
-    /// Its time, in milliseconds since the Unix epoch; never before that of the entry before it.
+    /// The timestamp in milliseconds since the Unix epoch. It is never earlier than the previous entry's.
     pub time_ms: u64,
-    /// Its randomness.
+    /// The random seed for applying the entry.
     pub seed: u64,
-    /// What it carries.
+    /// The entry's kind and payload.
     pub content: Content,
 }
 
 impl Entry {
-    /// What it carries, as the log has it.
+    /// Returns the payload as stored in the WAL.
     pub fn payload(&self) -> &Bytes {
         static NONE: Bytes = Bytes::new();
         match &self.content {
@@ -40,7 +40,7 @@ impl Entry {
         }
     }
 
-    /// Its record in the log.
+    /// Returns the entry's WAL record.
     pub(crate) fn record(&self, range: u32) -> LogRecord<'_> {
         LogRecord {
             kind: match self.content {
@@ -56,8 +56,8 @@ impl Entry {
         }
     }
 
-    /// The entry that a record holds, if it is one of an entry.
-    pub(crate) fn of_record(record: &Replayed) -> Self {
+    /// Converts a replayed record, which must contain an entry.
+    pub(crate) fn from_record(record: &ReplayedRecord) -> Self {
         let payload = &record.payload;
         Self {
             term: record.term,

@@ -1,7 +1,7 @@
 //! The write-ahead log of an open store: its segments, and the queue of entries that are logged but not yet applied.
 //!
-//! [`Wal`] never starts a task. Where a rotation or a repair is due it says so, and its caller runs it. A position is
-//! an offset in the concatenation of all segments, and has a meaning within one epoch only: a repair begins a new one.
+//! [`Wal`] never spawns a task: it reports when a rotation or repair is due, and its caller runs it. A position is an
+//! offset in the concatenation of all segments, and is valid only within one epoch. Each repair begins a new epoch.
 
 mod append;
 mod atomic;
@@ -20,21 +20,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::context::Context;
-use crate::log::{Cut, Log};
+use crate::log::{Cut, SegmentWriter};
 use crate::sorted::SortedSet;
 use crate::{Error, Runtime, Storage};
 
 pub(crate) use append::NOT_LOGGED;
-pub use append::{Appended, Pending};
-pub(crate) use atomic::entries_of;
-pub(crate) use durable::Reached;
+pub use append::{AppendResult, Pending};
+pub(crate) use atomic::split_atomic_record;
+pub(crate) use durable::DurabilityResult;
 pub use entry::{Content, Entry};
 pub(crate) use reader::WalReader;
 
-/// The queue keeps the memory for this many entries.
-const KEPT_QUEUE_LEN: usize = 16 << 10;
+/// The capacity, in entries, to which the apply queue shrinks after a burst.
+const RETAINED_QUEUE_CAPACITY: usize = 16 << 10;
 
-/// Where an append has ended. Everything before it is durable when it is.
+/// The WAL position at the end of an append. Once it is durable, so is everything before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[must_use = "what was appended is not durable until it has been awaited"]
 pub struct Ticket {
@@ -42,59 +42,59 @@ pub struct Ticket {
     pub(crate) position: u64,
 }
 
-/// A segment that has not been removed.
+/// A WAL segment that still exists.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Segment {
     pub id: u64,
-    /// The position at which it begins.
+    /// The WAL position of the segment's first byte.
     pub start: u64,
 }
 
-/// See the module. `T` is where the reply to an entry goes.
+/// The write-ahead log and its queue of unapplied entries. `T` receives an entry's result.
 pub(crate) struct Wal<S: Storage, R, T> {
     context: Arc<Context<S, R>>,
     tail: Mutex<Tail<S, T>>,
     /// The position after the last applied entry.
     applied: AtomicU64,
-    /// The length of the payloads of pending entries.
+    /// The total payload size of the pending entries.
     pending_bytes: AtomicUsize,
     is_replaying: AtomicBool,
-    /// Torn tails that replay has cut off.
-    cuts: Mutex<Vec<Cut>>,
+    /// Torn tails that replay has truncated.
+    truncations: Mutex<Vec<Cut>>,
 }
 
-/// The end of the log. Its lock is held for the time of a copy, never for I/O.
+/// The mutable state at the end of the WAL. Its lock is held only for in-memory copies, never during I/O.
 struct Tail<S: Storage, T> {
-    log: Log<S::Writer>,
-    /// The segment before, while a rotation syncs it.
-    previous: Option<Log<S::Writer>>,
-    /// Oldest first; the last is that of `log`.
+    log: SegmentWriter<S::Writer>,
+    /// The previous segment, while a rotation syncs it.
+    previous: Option<SegmentWriter<S::Writer>>,
+    /// The live segments, oldest first. The last is the one that `log` writes.
     segments: VecDeque<Segment>,
-    /// Those before `segments` that replay does not need, and that are kept for other nodes. Oldest first.
+    /// Older segments that replay no longer needs but that are kept for other nodes, oldest first.
     retained: VecDeque<Segment>,
     pending: VecDeque<Pending<T>>,
     /// The index that [`WalGuard::next_entry`] assigns.
     next_index: u64,
     last_time_ms: u64,
-    /// Everything up to here is as durable as replies require.
+    /// The position up to which the WAL is durable enough to acknowledge writes.
     durable_upto: u64,
-    /// The end of the log when the store was opened.
+    /// The WAL's end position when the store was opened.
     opened_at: u64,
     epoch: u64,
-    /// Everything that was appended in earlier epochs lies before this.
+    /// The end of the last repair. It covers all entries appended in earlier epochs.
     repaired: Ticket,
-    rolled_back: Option<repair::RolledBack>,
+    rollback: Option<repair::Rollback>,
     is_rotating: bool,
     is_repairing: bool,
-    /// Why a record could not be appended, until the repair begins.
+    /// The error of a failed append, kept until the repair begins.
     append_error: Option<Error>,
-    /// Ranges with records that the log lacks because it has failed.
+    /// Ranges that have records missing from the WAL because of a failure.
     unlogged_ranges: SortedSet<u32>,
-    /// Why the log could not be repaired. This is final, as entries may be missing from it.
-    broken: Option<Error>,
+    /// The error of a failed repair. It is permanent, because entries may be missing from the WAL.
+    fatal_error: Option<Error>,
 }
 
-/// Exclusive access to the end of the log.
+/// Exclusive access to the WAL's tail.
 pub(crate) struct WalGuard<'a, S: Storage, R, T> {
     wal: &'a Wal<S, R, T>,
     tail: MutexGuard<'a, Tail<S, T>>,
@@ -108,13 +108,13 @@ impl<S: Storage, T> Tail<S, T> {
         }
     }
 
-    /// False once the log has failed, until it is repaired.
+    /// Whether records can be appended: `false` from a failure until its repair.
     #[inline]
-    fn takes_records(&self) -> bool {
+    fn accepts_records(&self) -> bool {
         !self.is_repairing && self.append_error.is_none()
     }
 
-    /// Takes constant time, so that it can follow every append.
+    /// Checks invariants in constant time, so that it can run after every append.
     fn debug_check(&self) {
         debug_assert!(self.repaired.epoch <= self.epoch);
         debug_assert!(self.durable_upto <= self.log.end());
@@ -132,10 +132,10 @@ impl<S: Storage, T> Tail<S, T> {
 }
 
 impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
-    /// A log that is yet to be replayed.
+    /// Creates a WAL that has not been replayed yet.
     pub(crate) fn new(context: Arc<Context<S, R>>, last_segment: u64) -> Self {
         let tail = Tail {
-            log: Log::unopened(last_segment),
+            log: SegmentWriter::unopened(last_segment),
             previous: None,
             segments: VecDeque::new(),
             retained: VecDeque::new(),
@@ -146,12 +146,12 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             opened_at: 0,
             epoch: 0,
             repaired: Ticket::default(),
-            rolled_back: None,
+            rollback: None,
             is_rotating: false,
             is_repairing: false,
             append_error: None,
             unlogged_ranges: SortedSet::new(),
-            broken: None,
+            fatal_error: None,
         };
         Self {
             context,
@@ -159,7 +159,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             applied: AtomicU64::new(0),
             pending_bytes: AtomicUsize::new(0),
             is_replaying: AtomicBool::new(true),
-            cuts: Mutex::default(),
+            truncations: Mutex::default(),
         }
     }
 
@@ -171,7 +171,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         }
     }
 
-    /// Queues entries that were read from the log. Returns the position up to which they have to be applied.
+    /// Queues replayed entries. Returns the position up to which they must be applied.
     pub(crate) fn queue_replayed(&self, entries: &mut VecDeque<Pending<T>>) -> u64 {
         let bytes = entries.iter().map(Pending::payload_len).sum();
         self.pending_bytes.fetch_add(bytes, Relaxed);
@@ -185,11 +185,11 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         tail.durable_upto
     }
 
-    /// Continues with `log` after all segments were read. Unless it `is_sound`, it has to be repaired first.
+    /// Resumes appending to `log` after replay. Unless `is_writable`, it must be repaired first.
     pub(crate) fn resume(
         &self,
-        log: Log<S::Writer>,
-        is_sound: bool,
+        log: SegmentWriter<S::Writer>,
+        is_writable: bool,
         next_index: u64,
         time_ms: u64,
     ) {
@@ -202,7 +202,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         }
         (tail.durable_upto, tail.opened_at) = (log.end(), log.end());
         (tail.next_index, tail.last_time_ms) = (next_index, time_ms);
-        tail.is_repairing = !is_sound;
+        tail.is_repairing = !is_writable;
         let applied = tail.pending.front().map_or(log.end(), |first| first.start);
         self.applied.store(applied, Release);
         tail.log = log;
@@ -219,8 +219,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         self.is_replaying.load(SeqCst)
     }
 
-    pub(crate) fn cuts(&self) -> Vec<Cut> {
-        self.cuts.lock().clone()
+    pub(crate) fn truncations(&self) -> Vec<Cut> {
+        self.truncations.lock().clone()
     }
 
     /// The position after the last applied entry.
@@ -229,17 +229,17 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         self.applied.load(Acquire)
     }
 
-    /// Whether the pending entries leave room for more within the memory budget.
+    /// Whether the pending entries are below their memory budget.
     #[inline]
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.pending_bytes.load(Relaxed) < self.context.budget.pending_bytes()
     }
 
-    /// Moves the durable entries from the queue to `taken`, which is empty. The caller holds the right to apply.
+    /// Moves the durable entries from the queue to `taken`, which must be empty. The caller holds the apply lock.
     #[inline]
     pub(crate) fn take_durable(&self, taken: &mut VecDeque<Pending<T>>) {
-        // Replay and bursts leave a long queue's memory behind.
-        taken.shrink_to(KEPT_QUEUE_LEN);
+        // Free the excess capacity left by replay or a burst of writes.
+        taken.shrink_to(RETAINED_QUEUE_CAPACITY);
         let mut tail = self.tail.lock();
         let durable_upto = tail.durable_upto;
         let is_durable = |pending: &Pending<T>| pending.position <= durable_upto;
@@ -255,7 +255,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         }
     }
 
-    /// Returns entries that were taken and not applied to the front of the queue.
+    /// Puts taken but unapplied entries back at the front of the queue.
     pub(crate) fn return_unapplied(&self, taken: &mut VecDeque<Pending<T>>) {
         if !taken.is_empty() {
             let mut tail = self.tail.lock();
@@ -264,14 +264,14 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         }
     }
 
-    /// Releases the memory that entries with so many bytes of payload were charged.
+    /// Releases `bytes` of payload from the pending entries' memory budget.
     #[inline]
     pub(crate) fn release(&self, bytes: usize) {
         let before = self.pending_bytes.fetch_sub(bytes, Relaxed);
         debug_assert!(before >= bytes);
     }
 
-    /// Records that all entries up to a position are applied.
+    /// Records that all entries up to `position` are applied.
     #[inline]
     pub(crate) fn set_applied(&self, position: u64) {
         self.applied.store(position, Release);
@@ -279,17 +279,17 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
 }
 
 impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
-    /// The ticket of everything that was appended so far.
+    /// Returns a ticket that covers everything appended so far.
     pub(crate) fn end(&self) -> Ticket {
         self.tail.end()
     }
 
-    /// The entries that are yet to be applied, oldest first, without those that the applier has taken.
+    /// The unapplied entries, oldest first, excluding those that the applier has taken.
     pub(crate) fn pending(&self) -> &VecDeque<Pending<T>> {
         &self.tail.pending
     }
 
-    /// The time of the last entry.
+    /// The timestamp of the last entry.
     pub(crate) fn last_time_ms(&self) -> u64 {
         self.tail.last_time_ms
     }
@@ -303,8 +303,8 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         self.tail.epoch == ticket.epoch && !self.tail.is_repairing
     }
 
-    /// Fails if the log could not be repaired.
+    /// Fails if a WAL repair has failed permanently.
     pub(crate) fn check_not_broken(&self) -> crate::Result<()> {
-        self.tail.broken.clone().map_or(Ok(()), Err)
+        self.tail.fatal_error.clone().map_or(Ok(()), Err)
     }
 }

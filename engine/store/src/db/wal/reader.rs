@@ -1,67 +1,67 @@
-//! The log as it is read when a store is opened: its segments, one after the other, as one run of records.
+//! Reads all WAL segments as one sequence of records when a store is opened.
 
 use super::{Segment, Wal};
-use crate::log::{Expected, Replayed, SegmentEnd, SegmentReader};
+use crate::log::{ExpectedSegment, ReplayedRecord, SegmentEnd, SegmentReader};
 use crate::lsm::manifest::LogPosition;
 use crate::{Object, Result, Runtime, Storage};
 
-/// The records of all segments, in order. Each segment is checked against what the one before says.
+/// Iterates over the records of all segments in order, validating each segment against its predecessor.
 pub(crate) struct WalReader<'a, S: Storage, R: Runtime, T> {
     wal: &'a Wal<S, R, T>,
-    /// Those not opened yet.
-    left: &'a [u64],
-    /// What is known to be synced.
+    /// The segments that have not been opened yet.
+    remaining: &'a [u64],
+    /// The position up to which the WAL is known to be synced.
     watermark: LogPosition,
-    open: Option<(u64, SegmentReader<S::Reader>)>,
-    before: Option<(u64, SegmentEnd)>,
+    current: Option<(u64, SegmentReader<S::Reader>)>,
+    previous: Option<(u64, SegmentEnd)>,
 }
 
 impl<'a, S: Storage, R: Runtime, T> WalReader<'a, S, R, T> {
     pub(crate) fn new(wal: &'a Wal<S, R, T>, segments: &'a [u64], watermark: LogPosition) -> Self {
         Self {
             wal,
-            left: segments,
+            remaining: segments,
             watermark,
-            open: None,
-            before: None,
+            current: None,
+            previous: None,
         }
     }
 
-    /// The next record and the segment that it lies in.
-    pub(crate) async fn next(&mut self) -> Result<Option<(u64, Replayed)>> {
+    /// Returns the next record, with its segment's ID.
+    pub(crate) async fn next(&mut self) -> Result<Option<(u64, ReplayedRecord)>> {
         loop {
-            if let Some((segment, reader)) = &mut self.open
+            if let Some((segment, reader)) = &mut self.current
                 && let Some(replayed) = reader.next().await?
             {
                 return Ok(Some((*segment, replayed)));
             }
             self.end_segment();
-            let Some((&segment, left)) = self.left.split_first() else {
+            let Some((&segment, remaining)) = self.remaining.split_first() else {
                 return Ok(None);
             };
-            self.left = left;
+            self.remaining = remaining;
             self.open_segment(segment).await?;
         }
     }
 
-    /// The last segment and how it ended, if there is any.
+    /// Returns the ID and end state of the last segment, if there is one.
     pub(crate) fn end(self) -> Option<(u64, SegmentEnd)> {
-        self.before
+        self.previous
     }
 
     async fn open_segment(&mut self, segment: u64) -> Result<()> {
-        let before = self.before.as_ref().map(|(_, end)| end);
-        let expected = Expected {
+        let previous = self.previous.as_ref().map(|(_, end)| end);
+        let expected = ExpectedSegment {
             segment,
-            store: self.wal.context.store_id,
-            start: before.map(|end| end.position),
-            synced_upto: before.map_or(0, |end| end.synced_upto),
+            store_id: self.wal.context.store_id,
+            start: previous.map(|end| end.position),
+            synced_upto: previous.map_or(0, |end| end.synced_upto),
             synced_offset: if self.watermark.segment == segment {
                 self.watermark.offset
             } else {
                 0
             },
-            last: self.left.is_empty(),
+            is_last: self.remaining.is_empty(),
         };
         let reader = self
             .wal
@@ -74,26 +74,26 @@ impl<'a, S: Storage, R: Runtime, T> WalReader<'a, S, R, T> {
             id: segment,
             start: reader.start(),
         });
-        self.open = Some((segment, reader));
+        self.current = Some((segment, reader));
         Ok(())
     }
 
     fn end_segment(&mut self) {
-        let Some((segment, reader)) = self.open.take() else {
+        let Some((segment, reader)) = self.current.take() else {
             return;
         };
         let end = reader.finish();
-        if let Some(cut) = &end.cut {
-            let (offset, discarded_bytes, why) = (cut.offset, cut.bytes, &cut.why);
+        if let Some(cut) = &end.torn_tail {
+            let (offset, discarded_bytes, reason) = (cut.offset, cut.bytes, &cut.why);
             tracing::warn!(
                 segment,
                 offset,
                 discarded_bytes,
-                why,
+                why = reason,
                 "truncated a torn WAL tail; any writes after this offset are lost"
             );
-            self.wal.cuts.lock().push(cut.clone());
+            self.wal.truncations.lock().push(cut.clone());
         }
-        self.before = Some((segment, end));
+        self.previous = Some((segment, end));
     }
 }

@@ -1,51 +1,50 @@
-//! The log's side of a repair: rolling entries back, cutting a segment, and switching to a rewritten log.
+//! The WAL's part of a repair: rolling entries back, truncating a segment, and switching to a rewritten WAL.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use super::{Segment, Tail, Ticket, Wal, WalGuard};
 use crate::db::context::OnFull;
-use crate::log::{HEADER_BYTES, Log};
+use crate::log::{HEADER_BYTES, SegmentWriter};
 use crate::sorted::SortedSet;
 use crate::storage::{Durability, Writer as _};
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage};
 
-/// The time between two attempts to cut a segment.
-const CUT_RETRY: Duration = Duration::from_secs(1);
-/// After this many attempts the writers of rolled back entries are told that the outcome is unknown.
-const CUT_ATTEMPTS: u32 = 5;
+const TRUNCATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// After this many failed attempts, the writers of rolled-back entries get an unknown-outcome error.
+const MAX_ATTEMPTS_BEFORE_UNKNOWN: u32 = 5;
 
-/// The last entries of an epoch, for which there was no space.
-pub(super) struct RolledBack {
+/// A rollback of an epoch's last entries, which did not fit in the storage.
+pub(super) struct Rollback {
     pub epoch: u64,
-    /// Entries up to here were durable, and stay.
+    /// Entries up to this position were durable, and are kept.
     pub kept_upto: u64,
-    /// What their writers get, once the log no longer has them.
+    /// The error for the writers of the rolled-back entries, set once the WAL no longer contains them.
     pub error: Option<Error>,
 }
 
 impl<S: Storage, T> Tail<S, T> {
     /// The length of the durable part of a segment, which includes its header.
-    fn durable_bytes_of(&self, log: &Log<S::Writer>) -> u64 {
+    fn durable_bytes_of(&self, log: &SegmentWriter<S::Writer>) -> u64 {
         let header_end = log.start() + HEADER_BYTES as u64;
         self.durable_upto.max(header_end) - log.start()
     }
 }
 
 impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
-    /// Stops appends and durability. Returns whether the caller has to run the repair: not if one is running, or if
-    /// the log is broken.
+    /// Suspends appends and acknowledgements. Returns whether the caller must run the repair: `false` if one is running, or
+    /// if the WAL has failed permanently.
     pub(crate) fn begin_repair(&mut self, error: &Error) -> bool {
-        if self.tail.is_repairing || self.tail.broken.is_some() {
+        if self.tail.is_repairing || self.tail.fatal_error.is_some() {
             return false;
         }
         let context = &self.wal.context;
         if context.health.is_closed() {
-            // The log of a closing store is not repaired; waiting tasks get the error.
-            self.tail.broken = Some(error.clone());
+            // The WAL of a closing store is not repaired; waiting tasks get the error.
+            self.tail.fatal_error = Some(error.clone());
         } else {
             self.tail.is_repairing = true;
-            context.health.refuse_writes(error.clone());
+            context.health.set_read_only(error.clone());
             if context.policy.on_full == OnFull::Reject && error.kind() == ErrorKind::Full {
                 self.roll_back();
             }
@@ -63,20 +62,20 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
             self.wal.release(last.payload_len());
             tail.next_index -= 1;
         }
-        tail.rolled_back = Some(RolledBack {
+        tail.rollback = Some(Rollback {
             epoch: tail.epoch,
             kept_upto,
             error: None,
         });
     }
 
-    /// The ranges with records that were not logged since the last call.
+    /// Returns and clears the set of ranges that have unlogged records.
     pub(crate) fn take_unlogged_ranges(&mut self) -> SortedSet<u32> {
         std::mem::take(&mut self.tail.unlogged_ranges)
     }
 
-    /// Ends a repair with a log that holds all pending entries. Returns the old segments for removal.
-    pub(crate) fn switch_to(mut self, log: Log<S::Writer>) -> Vec<Object> {
+    /// Completes a repair by switching to `log`, which contains all pending entries. Returns the old segments for removal.
+    pub(crate) fn switch_to(mut self, log: SegmentWriter<S::Writer>) -> Vec<Object> {
         let (wal, tail) = (self.wal, &mut *self.tail);
         debug_assert!(tail.is_repairing && !tail.is_rotating);
         let old = tail.retained.drain(..).chain(tail.segments.drain(..));
@@ -100,8 +99,8 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         (tail.log, tail.previous) = (log, None);
         (tail.is_repairing, tail.append_error) = (false, None);
         tail.debug_check();
-        // Before another task can find that the log has failed again.
-        wal.context.health.recover();
+        // Do this under the lock, before another task can detect a new WAL failure.
+        wal.context.health.clear_read_only();
         drop(self);
         wal.context.notify();
         old
@@ -109,88 +108,93 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
 }
 
 impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
-    /// Begins the segment `id` of a rewritten log in `object`, at the position where the failed log ends.
-    pub(crate) async fn begin_rewrite(&self, id: u64, object: Object) -> Result<Log<S::Writer>> {
+    /// Begins segment `id` of a rewritten WAL in `object`, at the position where the failed WAL ends.
+    pub(crate) async fn begin_rewrite(
+        &self,
+        id: u64,
+        object: Object,
+    ) -> Result<SegmentWriter<S::Writer>> {
         let writer = self.context.storage.create(object).await?;
         let tail = self.tail.lock();
-        let mut log = Log::begin(
+        let mut log = SegmentWriter::begin(
             writer,
-            self.beginning(id, tail.log.end(), tail.last_time_ms),
+            self.segment_start(id, tail.log.end(), tail.last_time_ms),
         )?;
         log.release()?;
         Ok(log)
     }
 
-    /// Sets the error for the writers of rolled back entries, unless they have one.
+    /// Sets the error for the writers of rolled-back entries, unless one is already set.
     pub(crate) fn report_rollback(&self, error: Error) {
-        if let Some(rolled_back) = &mut self.tail.lock().rolled_back {
-            rolled_back.error.get_or_insert(error);
+        if let Some(rollback) = &mut self.tail.lock().rollback {
+            rollback.error.get_or_insert(error);
         }
         self.context.notify();
     }
 
-    /// Gives a repair up.
+    /// Abandons a repair, and marks the WAL as permanently failed.
     pub(crate) fn set_broken(&self, error: Error) {
         self.report_rollback(error.clone().into_kind(ErrorKind::Unknown));
-        self.tail.lock().broken = Some(error);
+        self.tail.lock().fatal_error = Some(error);
         self.context.notify();
     }
 
-    /// Ends a repair that has [cut](Self::cut_back) the log.
+    /// Completes a repair that has [truncated](Self::truncate) the WAL.
     pub(crate) fn end_repair(&self) {
         self.tail.lock().is_repairing = false;
-        self.context.health.recover();
+        self.context.health.clear_read_only();
         self.context.notify();
     }
 
-    /// Removes rolled back entries from their segment, which needs no space. False if there is no segment.
-    pub(crate) async fn cut_back(&self, cause: &Error) -> Result<bool> {
+    /// Truncates rolled-back entries from their segment, which needs no free space. Returns `false` if there is no segment.
+    pub(crate) async fn truncate(&self, cause: &Error) -> Result<bool> {
         self.await_rotation().await;
         let (has_segment, has_rotation_failed) = {
             let tail = self.tail.lock();
             (tail.log.bytes() > 0, tail.log.is_held())
         };
         if has_segment && has_rotation_failed {
-            let end = self.cut_previous_segment(cause).await?;
+            let end = self.truncate_previous_segment(cause).await?;
             self.report_rollback(cause.clone());
-            self.restart_segment(end).await?;
+            self.recreate_segment(end).await?;
         } else if has_segment {
-            self.cut_current_segment().await?;
+            self.truncate_current_segment().await?;
             self.report_rollback(cause.clone());
         }
         Ok(has_segment)
     }
 
-    /// Repeats `attempt` until it succeeds or the store stops. Writers of rolled back entries do not wait that long:
-    /// the program may be waiting for them before it frees space or closes the store.
+    /// Retries `attempt` until it succeeds or the store stops. Writers of rolled-back entries get an error sooner, because
+    /// the program may wait for them before it frees space or closes the store.
     async fn retry<V, F: Future<Output = Result<V>>>(&self, attempt: impl Fn() -> F) -> Result<V> {
         let mut attempts = 0;
         loop {
             let error = match attempt().await {
                 Err(error) if !self.context.is_stopping() => error,
-                done => return done,
+                result => return result,
             };
             attempts += 1;
-            if attempts == CUT_ATTEMPTS {
+            if attempts == MAX_ATTEMPTS_BEFORE_UNKNOWN {
                 self.report_rollback(error.into_kind(ErrorKind::Unknown));
             }
-            self.context.sleep(CUT_RETRY).await;
+            self.context.sleep(TRUNCATE_RETRY_INTERVAL).await;
         }
     }
 
-    async fn cut_current_segment(&self) -> Result<()> {
+    async fn truncate_current_segment(&self) -> Result<()> {
         let (id, len) = {
             let tail = self.tail.lock();
             (tail.log.segment(), tail.durable_bytes_of(&tail.log))
         };
         let resume = || self.context.storage.resume(Object::Segment(id), len);
         let writer = self.retry(resume).await?;
-        self.tail.lock().log.cut_back(writer, len);
+        self.tail.lock().log.reset_writer(writer, len);
         Ok(())
     }
 
-    /// Cuts and syncs the previous segment of a failed rotation, unless it was synced completely. Returns its end.
-    async fn cut_previous_segment(&self, cause: &Error) -> Result<u64> {
+    /// Truncates and syncs the previous segment after a failed rotation, unless it is fully synced. Returns its end
+    /// position.
+    async fn truncate_previous_segment(&self, cause: &Error) -> Result<u64> {
         let (id, start, len) = {
             let tail = self.tail.lock();
             let Some(previous) = &tail.previous else {
@@ -202,25 +206,25 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
                 tail.durable_bytes_of(previous),
             )
         };
-        let cut = || async move {
+        let truncate = || async move {
             match self.context.storage.resume(Object::Segment(id), len).await {
-                // A flush has removed it, so all its entries are in tables.
+                // A flush has removed the segment, so all its entries are in SSTables.
                 Err(error) if error.kind() == ErrorKind::Missing => Ok(()),
                 resumed => {
                     let writer = resumed?;
-                    // The entries are gone, and the sync may have to wait for space.
+                    // Report now: the entries are gone, and the sync may have to wait for space.
                     self.report_rollback(cause.clone());
                     let synced = writer.settle(len, Durability::Synced);
                     synced.await
                 }
             }
         };
-        self.retry(cut).await?;
+        self.retry(truncate).await?;
         Ok(start + len)
     }
 
-    /// Creates the segment of a failed rotation again, at `start`. No record has reached it.
-    async fn restart_segment(&self, start: u64) -> Result<()> {
+    /// Recreates the new segment of a failed rotation at `start`. No record was written to it.
+    async fn recreate_segment(&self, start: u64) -> Result<()> {
         let (id, time_ms) = {
             let tail = self.tail.lock();
             (tail.log.segment(), tail.last_time_ms)

@@ -1,24 +1,23 @@
-//! Creates, rotates and drops the segments of the log.
+//! Creates, rotates and drops WAL segments.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::{Segment, Ticket, Wal, WalGuard};
-use crate::log::{Beginning, HEADER_BYTES, Log, SegmentEnd};
+use crate::log::{HEADER_BYTES, SegmentEnd, SegmentStart, SegmentWriter};
 use crate::lsm::manifest::LogPosition;
 use crate::storage::Durability;
 use crate::{MaybeSend, Object, Result, Runtime, Storage};
 
-/// How long to wait after a segment could not be created.
-const ROTATION_RETRY: Duration = Duration::from_secs(1);
+/// The delay after a failure to create a segment.
+const ROTATION_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
-    /// Oldest first.
+    /// Returns the live segments, oldest first.
     pub(crate) fn segments(&self) -> &VecDeque<Segment> {
         &self.tail.segments
     }
 
-    /// The segment that is appended to.
     pub(crate) fn current_segment(&self) -> Segment {
         Segment {
             id: self.tail.log.segment(),
@@ -26,12 +25,12 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         }
     }
 
-    /// The oldest segment with anything after `position`. This holds during a repair too: until the last memtable is
-    /// flushed, the acknowledged entries of the newer ones are in these segments only.
+    /// Returns the oldest segment with data after `position`. This also applies during a repair: until the last memtable is
+    /// flushed, the newer memtables' acknowledged entries exist only in these segments.
     pub(crate) fn segment_after(&self, position: u64) -> u64 {
         let mut newest_first = self.tail.segments.iter().rev();
-        let holding = newest_first.find(|segment| segment.start <= position);
-        holding.map_or(self.tail.log.segment(), |segment| segment.id)
+        let containing = newest_first.find(|segment| segment.start <= position);
+        containing.map_or(self.tail.log.segment(), |segment| segment.id)
     }
 
     /// Whether the current segment has any record.
@@ -44,14 +43,14 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         self.tail.pending.is_empty() && !self.tail.is_rotating && !self.tail.is_repairing
     }
 
-    /// Returns whether the caller has to run [`Wal::rotate`] and [`Wal::end_rotation`]: not during a rotation or repair.
+    /// Returns whether the caller must run [`Wal::rotate`] and [`Wal::end_rotation`]: `false` during a rotation or repair.
     pub(crate) fn begin_rotation(&mut self) -> bool {
-        let begins = !self.tail.is_rotating && !self.tail.is_repairing;
-        self.tail.is_rotating |= begins;
-        begins
+        let can_begin = !self.tail.is_rotating && !self.tail.is_repairing;
+        self.tail.is_rotating |= can_begin;
+        can_begin
     }
 
-    /// How far the current segment is known to be synced, for the manifest.
+    /// The synced offset in the current segment, for recording in the manifest.
     pub(crate) fn watermark(&self) -> Option<LogPosition> {
         let log = &self.tail.log;
         (log.synced_upto() > log.start()).then(|| LogPosition {
@@ -60,7 +59,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         })
     }
 
-    /// The ticket up to which the log is durable.
+    /// The ticket up to which the WAL is durable.
     pub(crate) fn durable(&self) -> Ticket {
         Ticket {
             epoch: self.tail.epoch,
@@ -68,12 +67,12 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         }
     }
 
-    /// The position up to which the log is synced.
+    /// The position up to which the WAL is synced.
     pub(crate) fn synced_upto(&self) -> u64 {
         self.tail.log.synced_upto()
     }
 
-    /// The position at which the oldest segment begins, retained ones included.
+    /// The start position of the oldest segment, including retained ones.
     pub(crate) fn oldest_position(&self) -> u64 {
         let oldest = self.tail.retained.front().or(self.tail.segments.front());
         oldest.map_or(0, |oldest| oldest.start)
@@ -85,7 +84,8 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         end.saturating_sub(self.oldest_position())
     }
 
-    /// The segment, retained or not, that has the durable record at a position, and where its durable part ends.
+    /// Returns the live or retained segment that contains the durable record at `position`, and the end of its durable
+    /// part.
     pub(crate) fn segment_at(&self, position: u64) -> Option<(Segment, u64)> {
         let mut end = self.tail.durable_upto;
         for segment in self.tail.retained.iter().chain(&self.tail.segments).rev() {
@@ -97,7 +97,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         None
     }
 
-    /// Each segment with the position at which it ends, but at most `limit`.
+    /// Returns each segment with its end position, capped at `limit`.
     pub(crate) fn segments_upto(&self, limit: u64) -> Vec<(Segment, u64)> {
         let segments = self.tail.segments.iter().copied();
         let ends = segments.clone().skip(1).map(|next| next.start.min(limit));
@@ -107,13 +107,17 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
 
 impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
     /// Reopens the last segment after replay.
-    pub(crate) async fn reopen_segment(&self, id: u64, end: &SegmentEnd) -> Result<Log<S::Writer>> {
+    pub(crate) async fn reopen_segment(
+        &self,
+        id: u64,
+        end: &SegmentEnd,
+    ) -> Result<SegmentWriter<S::Writer>> {
         let storage = &self.context.storage;
         let writer = storage.resume(Object::Segment(id), end.bytes).await?;
-        let mut log = Log::resume(writer, id, end);
-        // Entries that were only written before the restart are served from now on.
-        log.settle(log.end(), Durability::Synced).await?;
-        log.note_synced(log.end());
+        let mut log = SegmentWriter::resume(writer, id, end);
+        // Sync entries that were only written before the restart, since they become visible now.
+        log.persist(log.end(), Durability::Synced).await?;
+        log.mark_synced(log.end());
         Ok(log)
     }
 
@@ -123,38 +127,43 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         id: u64,
         start: u64,
         time_ms: u64,
-    ) -> Result<Log<S::Writer>> {
+    ) -> Result<SegmentWriter<S::Writer>> {
         let writer = self.context.storage.create(Object::Segment(id)).await?;
-        let mut log = Log::begin(writer, self.beginning(id, start, time_ms))?;
-        log.settle(log.end(), Durability::Synced).await?;
-        log.note_synced(log.end());
+        let mut log = SegmentWriter::begin(writer, self.segment_start(id, start, time_ms))?;
+        log.persist(log.end(), Durability::Synced).await?;
+        log.mark_synced(log.end());
         log.release()?;
         Ok(log)
     }
 
-    pub(super) fn beginning(&self, segment: u64, start: u64, base_time_ms: u64) -> Beginning {
-        Beginning {
+    pub(super) fn segment_start(
+        &self,
+        segment: u64,
+        start: u64,
+        base_time_ms: u64,
+    ) -> SegmentStart {
+        SegmentStart {
             segment,
             start,
             base_time_ms,
-            store: self.context.store_id,
+            store_id: self.context.store_id,
             synced_upto: start,
         }
     }
 
-    /// Switches to a new segment, unless the log has failed since `epoch`. Writers wait for the sync of the old one, so
-    /// the caller has synced most of it before.
+    /// Switches to a new segment, unless the WAL has failed since `epoch`. Writers wait for the old segment's sync, so the
+    /// caller syncs most of it beforehand.
     ///
     /// # Errors
-    /// The log has failed, and the caller has to start a repair.
-    pub(crate) async fn rotate(&self, epoch: u64, cuts_full_log: bool) -> Result<()> {
+    /// The WAL has failed, and the caller must start a repair.
+    pub(crate) async fn rotate(&self, epoch: u64, truncates_full_log: bool) -> Result<()> {
         let (id, storage) = (self.context.new_id(), &self.context.storage);
         let writer = match storage.create(Object::Segment(id)).await {
             Ok(writer) => writer,
             Err(error) => {
-                // The current segment is sound, and grows until this succeeds.
+                // The current segment is intact, and keeps growing until a rotation succeeds.
                 tracing::warn!(%error, "cannot create a WAL segment");
-                self.context.sleep(ROTATION_RETRY).await;
+                self.context.sleep(ROTATION_RETRY_DELAY).await;
                 return Ok(());
             }
         };
@@ -164,18 +173,18 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         previous_synced.await?;
         let header_synced = {
             let mut tail = self.tail.lock();
-            // After a rollback the repair cuts the previous segment, and finishes the rotation itself.
-            let may_be_cut = cuts_full_log && tail.epoch != epoch;
-            if tail.log.segment() != id || may_be_cut {
+            // After a rollback, the repair truncates the previous segment and completes the rotation itself.
+            let may_be_truncated = truncates_full_log && tail.epoch != epoch;
+            if tail.log.segment() != id || may_be_truncated {
                 return Ok(());
             }
-            tail.log.note_synced(start);
-            // Even if their writers have not noticed yet, a later rollback must keep the previous segment's entries.
+            tail.log.mark_synced(start);
+            // A later rollback must keep the previous segment's entries, even if their writers have not been woken yet.
             tail.durable_upto = tail.durable_upto.max(start);
             tail.previous = None;
             tail.log.write_header()?;
             tail.log
-                .settle(start + HEADER_BYTES as u64, Durability::Synced)
+                .persist(start + HEADER_BYTES as u64, Durability::Synced)
         };
         self.context.notify();
         header_synced.await?;
@@ -186,7 +195,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         }
     }
 
-    /// Makes a segment the current one. Returns its start and the sync of the previous one; `None` in another epoch.
+    /// Makes segment `id` current. Returns its start and a future that syncs the previous one, or `None` if the epoch has
+    /// changed.
     fn switch_segment(
         &self,
         id: u64,
@@ -201,13 +211,14 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             return None;
         }
         let start = tail.log.end();
-        let beginning = Beginning {
+        let segment_start = SegmentStart {
             synced_upto: tail.log.synced_upto(),
-            ..self.beginning(id, start, tail.last_time_ms)
+            ..self.segment_start(id, start, tail.last_time_ms)
         };
-        let previous = std::mem::replace(&mut tail.log, Log::prepare(writer, beginning));
+        let previous =
+            std::mem::replace(&mut tail.log, SegmentWriter::prepare(writer, segment_start));
         tail.segments.push_back(Segment { id, start });
-        let synced = previous.settle(start, Durability::Synced);
+        let synced = previous.persist(start, Durability::Synced);
         tail.previous = Some(previous);
         tail.debug_check();
         Some((start, synced))
@@ -218,26 +229,31 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         self.context.notify();
     }
 
-    /// Waits for a running rotation, which ends by itself whether it succeeds or not.
+    /// Waits for any running rotation to end, successfully or not.
     pub(crate) async fn await_rotation(&self) {
         let has_ended = || (!self.tail.lock().is_rotating).then_some(());
         self.context.wait_until(has_ended).await;
     }
 
-    /// Waits until all segments can be copied: a new one cannot before its header is synced.
+    /// Waits until all segments can be copied, which requires a new segment's header to be synced.
     pub(crate) async fn await_copyable(&self) -> Result<()> {
         let check = || {
             let tail = self.tail.lock();
             if !tail.log.is_held() {
                 return Some(Ok(()));
             }
-            let repairing = || self.context.health.stopped().filter(|_| tail.is_repairing);
-            tail.broken.clone().or_else(repairing).map(Err)
+            let repairing = || {
+                self.context
+                    .health
+                    .read_only_error()
+                    .filter(|_| tail.is_repairing)
+            };
+            tail.fatal_error.clone().or_else(repairing).map(Err)
         };
         self.context.wait_until(check).await
     }
 
-    /// Ends the use of the segments before `first`. Retains about `max_bytes` of them, and returns the rest for removal.
+    /// Retires the segments before `first`. Retains about `max_bytes` of them, and returns the rest for removal.
     pub(crate) fn drop_segments_before(&self, first: u64, max_bytes: u64) -> Vec<Object> {
         let tail = &mut *self.tail.lock();
         let first = first.min(tail.log.segment());
@@ -245,8 +261,9 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             tail.retained.push_back(oldest);
         }
         let end = tail.segments.front().map_or(0, |first| first.start);
-        let is_beyond = |oldest: &mut Segment| end.saturating_sub(oldest.start) >= max_bytes;
-        std::iter::from_fn(|| tail.retained.pop_front_if(is_beyond))
+        let exceeds_retention =
+            |oldest: &mut Segment| end.saturating_sub(oldest.start) >= max_bytes;
+        std::iter::from_fn(|| tail.retained.pop_front_if(exceeds_retention))
             .map(|oldest| Object::Segment(oldest.id))
             .collect()
     }

@@ -1,19 +1,19 @@
-//! Continues a node's log after it was [cut back](super::Wal::cut_back). Positions after the cut are used again.
+//! Resumes a node's WAL after it was [truncated](super::Wal::truncate). Positions after the truncation point are reused.
 
 use super::{Content, Ticket, WalGuard};
 use crate::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
-    /// The index in the queue of the first entry that is not durable.
-    fn first_undurable(&self) -> usize {
+    /// The queue index of the first entry that is not durable.
+    fn first_non_durable(&self) -> usize {
         let tail = &*self.tail;
         tail.pending
             .partition_point(|pending| pending.position <= tail.durable_upto)
     }
 
-    /// Empties the entries that are not durable, and returns their waiters.
-    pub(crate) fn void_undurable(&mut self) -> Vec<T> {
-        let (first, mut waiters) = (self.first_undurable(), Vec::new());
+    /// Replaces the non-durable entries with no-ops, and returns their waiters.
+    pub(crate) fn void_non_durable(&mut self) -> Vec<T> {
+        let (first, mut waiters) = (self.first_non_durable(), Vec::new());
         for pending in self.tail.pending.range_mut(first..) {
             self.wal.release(pending.payload_len());
             (pending.entry.content, pending.continues) = (Content::Empty, false);
@@ -22,29 +22,29 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         waiters
     }
 
-    /// Ends the repair: logs the layer's records, and then the entries that were cut off. [`Self::finish`] has to follow.
-    pub(crate) fn resume_after_cut(&mut self, log_records: impl FnOnce(&mut Self)) {
-        let first = self.first_undurable();
+    /// Completes the repair: logs the layer's records, then the truncated entries. Must be followed by [`Self::finish`].
+    pub(crate) fn resume_after_truncation(&mut self, log_records: impl FnOnce(&mut Self)) {
+        let first = self.first_non_durable();
         let entries = self.tail.pending.split_off(first);
         (self.tail.is_repairing, self.tail.append_error) = (false, None);
         log_records(self);
         self.append(entries.into_iter());
         self.tail.epoch += 1;
         self.tail.repaired = self.tail.end();
-        self.wal.context.health.recover();
+        self.wal.context.health.clear_read_only();
     }
 
-    /// Whether everything that the last repair has logged became durable.
+    /// Whether everything that the last repair logged is durable.
     pub(crate) fn is_last_repair_durable(&self) -> bool {
         self.tail.durable_upto >= self.tail.repaired.position
     }
 
-    /// A position that is not before any entry of the ticket; `None` during a repair, which may move them.
+    /// Returns a position at or after all entries that `ticket` covers, or `None` during a repair, which may move them.
     pub(crate) fn position_of(&self, ticket: Ticket) -> Option<u64> {
         (!self.tail.is_repairing).then(|| ticket.max(self.tail.repaired).position)
     }
 
-    /// The same for a ticket that is durable.
+    /// Like [`Self::position_of`], for a ticket that is durable.
     pub(crate) fn durable_position_of(&self, ticket: Ticket) -> u64 {
         match ticket.epoch == self.tail.epoch {
             true => ticket.position,

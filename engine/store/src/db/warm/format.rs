@@ -1,5 +1,5 @@
-//! The file of keys in use, `warm/hot.keys`: keys in order, without the prefix that each shares with the one before, in
-//! sections that are checked one by one, so that a reader holds one at a time.
+//! The hot-key file, `warm/hot.keys`: sorted, prefix-compressed keys in separately checksummed sections, so that a reader
+//! needs only one section in memory.
 //!
 //! ```text
 //! file    = magic "TRLHOTKY" | version u32 = 1 | sections, the last of kind 2
@@ -11,7 +11,7 @@
 
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::crc32;
-use crate::record::KEY_BYTES_MAX;
+use crate::record::MAX_KEY_BYTES;
 use crate::storage::{Object, Reader};
 use crate::{Error, ErrorKind, Result};
 
@@ -19,72 +19,71 @@ const MAGIC: &[u8; 8] = b"TRLHOTKY";
 const VERSION: u32 = 1;
 
 const HEADER_BYTES: usize = 12;
-/// In front of a section's body.
-const FRAME_BYTES: usize = 9;
-/// A section ends with the key that makes it as long as this.
+/// The size of the header before a section's body.
+const SECTION_HEADER_BYTES: usize = 9;
+/// A section ends with the key that brings it to this size.
 const SECTION_BYTES: usize = 64 << 10;
-/// No section is longer: the last key, its lengths, and what was there before it.
-const SECTION_BYTES_MAX: usize = SECTION_BYTES + KEY_BYTES_MAX + 16;
+/// The target size, plus one maximal key and its length fields.
+const MAX_SECTION_BYTES: usize = SECTION_BYTES + MAX_KEY_BYTES + 16;
 
-const KEYS: u8 = 1;
-const END: u8 = 2;
+const KIND_KEYS: u8 = 1;
+const KIND_END: u8 = 2;
 
-const READING: &str = "reading the hot-key list";
+const ERROR_CONTEXT: &str = "reading the hot-key list";
 
-/// The name of the file.
-pub(super) const NAME: &str = "warm/hot.keys";
+pub(super) const FILE_NAME: &str = "warm/hot.keys";
 
-/// The file.
+/// Returns the storage object of the hot-key file.
 pub(crate) fn object() -> Object {
-    Object::Archive(NAME.into())
+    Object::Archive(FILE_NAME.into())
 }
 
-/// Encodes keys, which come in order, as pieces of a file.
+/// Incrementally encodes sorted keys as a hot-key file.
 pub(crate) struct KeysWriter {
-    /// The section that is being filled, with room for its frame.
+    /// The section being filled, including space for its header.
     section: Vec<u8>,
-    last: Vec<u8>,
+    last_key: Vec<u8>,
     keys: u64,
     offset: u64,
 }
 
 impl KeysWriter {
-    /// Begins an empty file; its first bytes go to `out`.
+    /// Starts a file, and writes its header to `out`.
     pub(crate) fn begin(out: &mut Vec<u8>) -> Self {
         out.extend_from_slice(MAGIC);
         out.extend_from_slice(&VERSION.to_le_bytes());
         Self {
-            section: vec![0; FRAME_BYTES],
-            last: Vec::new(),
+            section: vec![0; SECTION_HEADER_BYTES],
+            last_key: Vec::new(),
             keys: 0,
             offset: HEADER_BYTES as u64,
         }
     }
 
-    /// Adds a key, greater than the one before; a section that it completes goes to `out`.
+    /// Adds a key, which must be greater than the previous one. A completed section is written to `out`.
     pub(crate) fn add(&mut self, key: &[u8], out: &mut Vec<u8>) {
-        let pairs = self.last.iter().zip(key);
+        let pairs = self.last_key.iter().zip(key);
         let shared = pairs.take_while(|(a, b)| a == b).count();
         put_varint(&mut self.section, shared as u64);
         put_bytes(&mut self.section, &key[shared..]);
-        self.last.truncate(shared);
-        self.last.extend_from_slice(&key[shared..]);
+        self.last_key.truncate(shared);
+        self.last_key.extend_from_slice(&key[shared..]);
         self.keys += 1;
-        if self.section.len() >= FRAME_BYTES + SECTION_BYTES {
-            self.seal(KEYS, out);
+        if self.section.len() >= SECTION_HEADER_BYTES + SECTION_BYTES {
+            self.seal(KIND_KEYS, out);
         }
     }
 
-    /// Writes the end of the file to `out`.
+    /// Writes the remaining keys and the end section to `out`.
     pub(crate) fn finish(mut self, out: &mut Vec<u8>) {
-        if self.section.len() > FRAME_BYTES {
-            self.seal(KEYS, out);
+        if self.section.len() > SECTION_HEADER_BYTES {
+            self.seal(KIND_KEYS, out);
         }
         self.section.extend_from_slice(&self.keys.to_le_bytes());
-        self.seal(END, out);
+        self.seal(KIND_END, out);
     }
 
-    /// Adds a section of any kind and content, so that tests can make invalid ones.
+    /// Adds a section with arbitrary kind and body, so that tests can create invalid ones.
     pub(super) fn push_section(&mut self, kind: u8, body: &[u8], out: &mut Vec<u8>) {
         self.section.extend_from_slice(body);
         self.seal(kind, out);
@@ -92,15 +91,15 @@ impl KeysWriter {
 
     fn seal(&mut self, kind: u8, out: &mut Vec<u8>) {
         // A section is far shorter than 4 GiB.
-        let length = (self.section.len() - FRAME_BYTES) as u32;
+        let length = (self.section.len() - SECTION_HEADER_BYTES) as u32;
         self.section[4] = kind;
-        self.section[5..FRAME_BYTES].copy_from_slice(&length.to_le_bytes());
+        self.section[5..SECTION_HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
         let crc = checksum(&self.section[4..], self.offset);
         self.section[..4].copy_from_slice(&crc.to_le_bytes());
         out.extend_from_slice(&self.section);
         self.offset += self.section.len() as u64;
-        self.section.truncate(FRAME_BYTES);
-        self.last.clear();
+        self.section.truncate(SECTION_HEADER_BYTES);
+        self.last_key.clear();
     }
 }
 
@@ -111,30 +110,29 @@ fn checksum(section: &[u8], offset: u64) -> u32 {
     hasher.finalize()
 }
 
-/// Reads a file of keys, whatever its content, a section at a time.
+/// Reads an untrusted hot-key file, one section at a time.
 pub(crate) struct KeysReader<R> {
     reader: R,
     offset: u64,
     keys: u64,
 }
 
-/// The next part of a file.
-pub(crate) enum Next {
-    /// Keys.
+/// A decoded section of a hot-key file.
+pub(crate) enum FilePart {
     Keys(Section),
-    /// The end: the file has so many keys.
+    /// The end marker, with the total number of keys.
     End(u64),
 }
 
 impl<R: Reader> KeysReader<R> {
-    /// Fails with `Newer` if a later version wrote it, and with `Corrupt` if it is not a file of keys.
+    /// Reads the header. Fails with `Newer` for a later format version, and with `Corrupt` if this is not a hot-key file.
     pub(crate) async fn open(reader: R) -> Result<Self> {
         let mut this = Self {
             reader,
             offset: 0,
             keys: 0,
         };
-        let header = this.take(HEADER_BYTES).await?;
+        let header = this.read_exact(HEADER_BYTES).await?;
         let (magic, version) = header.split_at(MAGIC.len());
         if magic != MAGIC {
             return Err(corrupt("bad magic number", 0));
@@ -146,67 +144,69 @@ impl<R: Reader> KeysReader<R> {
                 0 => ErrorKind::Corrupt,
                 _ => ErrorKind::Newer,
             };
-            return Err(Error::new(kind, READING, detail).on(object()));
+            return Err(Error::new(kind, ERROR_CONTEXT, detail).on(object()));
         }
         Ok(this)
     }
 
-    /// The next part. Not to be called again after the end.
-    pub(crate) async fn next(&mut self) -> Result<Next> {
+    /// Reads the next section. Must not be called after the end marker.
+    pub(crate) async fn next(&mut self) -> Result<FilePart> {
         let start = self.offset;
-        let frame = self.take(FRAME_BYTES).await?;
-        let mut fields = Decoder::new(&frame);
+        let header = self.read_exact(SECTION_HEADER_BYTES).await?;
+        let mut fields = Decoder::new(&header);
         let (Some(crc), Some(kind), Some(length)) = (fields.u32(), fields.u8(), fields.u32())
         else {
             return Err(corrupt("truncated section", start));
         };
         let length = usize::try_from(length).unwrap_or(usize::MAX);
-        if length > SECTION_BYTES_MAX {
+        if length > MAX_SECTION_BYTES {
             return Err(corrupt("section too long", start));
         }
-        let body = self.take(length).await?;
-        let section = [&frame[4..], &body].concat();
+        let body = self.read_exact(length).await?;
+        let section = [&header[4..], &body].concat();
         if checksum(&section, start) != crc {
             return Err(corrupt("checksum mismatch", start));
         }
         match kind {
-            KEYS => {
+            KIND_KEYS => {
                 let section = Section::new(body);
                 self.keys += section.count().map_err(|detail| corrupt(detail, start))?;
-                Ok(Next::Keys(section))
+                Ok(FilePart::Keys(section))
             }
-            END if Decoder::new(&body).u64() == Some(self.keys) && length == 8 => {
-                Ok(Next::End(self.keys))
+            KIND_END if Decoder::new(&body).u64() == Some(self.keys) && length == 8 => {
+                Ok(FilePart::End(self.keys))
             }
             _ => Err(corrupt("malformed section", start)),
         }
     }
 
-    /// Reads `len` bytes; fails if there are fewer.
-    async fn take(&mut self, len: usize) -> Result<bytes::Bytes> {
-        let left = self.reader.len().saturating_sub(self.offset);
-        if left < len as u64 {
+    /// Reads exactly `len` bytes.
+    async fn read_exact(&mut self, len: usize) -> Result<bytes::Bytes> {
+        let remaining = self.reader.len().saturating_sub(self.offset);
+        if remaining < len as u64 {
             return Err(corrupt("unexpected end of file", self.offset));
         }
         if len == 0 {
             return Ok(bytes::Bytes::new());
         }
-        // Less than 4 GiB: a section or a header.
-        let taken = self.reader.read_at(self.offset, len as u32).await?;
+        // A section or header is smaller than 4 GiB.
+        let data = self.reader.read_at(self.offset, len as u32).await?;
         self.offset += len as u64;
-        Ok(taken)
+        Ok(data)
     }
 }
 
 fn corrupt(detail: &'static str, offset: u64) -> Error {
-    Error::corrupt(READING, detail).on(object()).at(offset)
+    Error::corrupt(ERROR_CONTEXT, detail)
+        .on(object())
+        .at(offset)
 }
 
-/// Keys in order.
+/// An iterator over the sorted keys of one section.
 pub(crate) struct Section {
     body: bytes::Bytes,
-    /// The end of the keys that have been returned.
-    at: usize,
+    /// The offset of the next key in `body`.
+    offset: usize,
     key: Vec<u8>,
 }
 
@@ -214,12 +214,12 @@ impl Section {
     fn new(body: bytes::Bytes) -> Self {
         Self {
             body,
-            at: 0,
+            offset: 0,
             key: Vec::new(),
         }
     }
 
-    /// How many keys there are, or why the section is invalid.
+    /// Validates the section and counts its keys. The error describes what is invalid.
     fn count(&self) -> Result<u64, &'static str> {
         let mut keys = Self::new(self.body.clone());
         let mut count = 0;
@@ -229,32 +229,31 @@ impl Section {
         Ok(count)
     }
 
-    /// The next key.
     pub(crate) fn next(&mut self) -> Option<&[u8]> {
-        // All of them were checked before.
-        let is_there = self.advance().unwrap_or(false);
-        is_there.then_some(&self.key)
+        // `count` has already validated all keys.
+        let has_key = self.advance().unwrap_or(false);
+        has_key.then_some(&self.key)
     }
 
     fn advance(&mut self) -> Result<bool, &'static str> {
-        let mut rest = Decoder::new(self.body.get(self.at..).unwrap_or_default());
-        if rest.is_empty() {
+        let mut decoder = Decoder::new(self.body.get(self.offset..).unwrap_or_default());
+        if decoder.is_empty() {
             return Ok(false);
         }
-        let is_first = self.at == 0;
-        let (Some(shared), Some(own)) = (rest.varint(), rest.bytes()) else {
+        let is_first = self.offset == 0;
+        let (Some(shared), Some(suffix)) = (decoder.varint(), decoder.bytes()) else {
             return Err("truncated key");
         };
         let shared = usize::try_from(shared).unwrap_or(usize::MAX);
-        if shared > self.key.len() || shared.saturating_add(own.len()) > KEY_BYTES_MAX {
+        if shared > self.key.len() || shared.saturating_add(suffix.len()) > MAX_KEY_BYTES {
             return Err("invalid key length");
         }
-        if !is_first && own <= &self.key[shared..] {
+        if !is_first && suffix <= &self.key[shared..] {
             return Err("keys out of order");
         }
         self.key.truncate(shared);
-        self.key.extend_from_slice(own);
-        self.at = self.body.len() - rest.rest().len();
+        self.key.extend_from_slice(suffix);
+        self.offset = self.body.len() - decoder.rest().len();
         Ok(true)
     }
 }

@@ -1,37 +1,37 @@
-//! Entry points for the fuzzers: no input may cause a panic or take memory out of proportion.
+//! Fuzzing entry points. No input may cause a panic or disproportionate memory use.
 
-use super::format::{self, KeysReader, KeysWriter, Next};
+use super::format::{self, FilePart, KeysReader, KeysWriter};
 use crate::Result;
 use crate::storage::{Durability, MemoryStorage, Reader, Storage, Writer};
 
-/// Reads a whole file of keys in use to its end.
+/// Reads a hot-key file to its end.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The file is invalid.
 pub async fn keys<R: Reader>(reader: R) -> Result<()> {
     let mut file = KeysReader::open(reader).await?;
     let mut last = Vec::new();
     loop {
         match file.next().await? {
-            Next::Keys(mut section) => {
+            FilePart::Keys(mut section) => {
                 last.clear();
                 let mut is_first = true;
                 while let Some(key) = section.next() {
-                    assert!(is_first || key > &last[..], "keys come in order");
+                    assert!(is_first || key > &last[..], "keys must be sorted");
                     last.clear();
                     last.extend_from_slice(key);
                     is_first = false;
                 }
             }
-            Next::End(_) => return Ok(()),
+            FilePart::End(_) => return Ok(()),
         }
     }
 }
 
-/// The same for a file of one section, of any kind and content, with the right checksum.
+/// Like [`keys`], for a file of one arbitrary section with a valid checksum.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The file is invalid.
 pub async fn section(kind: u8, body: &[u8]) -> Result<()> {
     let mut file = Vec::new();
     let mut writer = KeysWriter::begin(&mut file);
@@ -44,7 +44,7 @@ pub async fn section(kind: u8, body: &[u8]) -> Result<()> {
     keys(storage.open(format::object()).await?).await
 }
 
-/// A file of these keys, which come in order: a seed for a corpus.
+/// Encodes sorted `keys` as a hot-key file, to seed a corpus.
 pub fn write<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut out = Vec::new();
     let mut file = KeysWriter::begin(&mut out);

@@ -1,18 +1,18 @@
-//! Warm restarts: when a store is opened again, the keys that were in use are read back into memory.
+//! Warm restarts: reloads the hot keys into memory when a store is reopened.
 //!
-//! From time to time, and when the store is closed, one task records which keys the hash table would spare at eviction
-//! (`note`): keys without values, in order, in one small file (`format`). After the store has been opened the same task
-//! reads them in that order, as cold reads do, until all are there or a quarter of memory is left (`load`).
+//! Periodically and on close, one task saves the keys that the hash table would keep at eviction (`save`), sorted and
+//! without values, in one small file (`format`). After the store is opened, the same task loads them in that order, as cold
+//! reads do, until all are loaded or only a quarter of the memory is free (`load`).
 //!
-//! The file is a hint. It is never waited for, never synced, and changes no answer: its keys are looked up in the
-//! tables as if a client had asked. If it is missing or damaged, the store warms up as its clients read. While keys are
-//! being read back none are recorded, so that a load that is cut short leaves the older, better file.
+//! The file is only a hint. It is never waited for or synced, and cannot affect results: its keys are looked up in the
+//! SSTables like any client's. If it is missing or corrupt, the cache warms up through normal reads. Nothing is saved while
+//! keys are loading, so an interrupted load leaves the older, more complete file.
 
 mod format;
 pub mod fuzz;
 mod gather;
 mod load;
-mod note;
+mod save;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,68 +28,71 @@ use crate::storage::Contents;
 use crate::task::{stall_timer, with_timeout};
 use crate::{Runtime, Storage, Work};
 
-/// About how long a close waits for the keys to be recorded; after that the older file stays.
-const CLOSE_MOST: Duration = Duration::from_millis(500);
+/// Roughly how long closing waits for the keys to be saved. After that, the older file is kept.
+const SAVE_ON_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// See the [module](self).
+/// The progress of saving and loading hot keys, shared between the store and its warm-restart task.
 #[derive(Default)]
-pub(crate) struct Warm {
-    /// The fingerprint of the keys in the file, if it is known.
-    noted: Mutex<Option<u64>>,
-    /// When the task first saw that it is to end.
-    ending_since: Mutex<Option<Duration>>,
-    keys_noted: AtomicU64,
+pub(crate) struct WarmState {
+    /// The fingerprint of the keys in the file, if known.
+    saved_fingerprint: Mutex<Option<u64>>,
+    /// The time at which the task first observed the shutdown request.
+    stopping_since: Mutex<Option<Duration>>,
+    keys_saved: AtomicU64,
     keys_loaded: AtomicU64,
     is_loading: AtomicBool,
 }
 
-/// The state of warm restarts.
+/// Statistics of warm restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WarmStats {
-    /// Keys that were recorded last.
+    /// Number of keys in the most recently saved list of hot keys.
     pub keys_noted: u64,
-    /// Keys that were read back into memory since the store was opened.
+    /// Number of keys loaded into memory since the store was opened.
     pub keys_loaded: u64,
-    /// Keys are being read back.
+    /// Whether hot keys are currently being loaded.
     pub is_loading: bool,
 }
 
-impl Warm {
+impl WarmState {
     pub(super) fn stats(&self) -> WarmStats {
         WarmStats {
-            keys_noted: self.keys_noted.load(Relaxed),
+            keys_noted: self.keys_saved.load(Relaxed),
             keys_loaded: self.keys_loaded.load(Relaxed),
             is_loading: self.is_loading.load(Relaxed),
         }
     }
 }
 
-/// The task that reads back the keys that were in use, and records those that are.
-struct Task<S: Storage, R> {
-    warm: Arc<Warm>,
+/// The background task that loads the saved hot keys, and then saves the current ones periodically.
+struct WarmTask<S: Storage, R> {
+    warm: Arc<WarmState>,
     context: Arc<Context<S, R>>,
     tree: Arc<Tree<S, R>>,
 }
 
-/// Starts the task, if the options ask for it.
+/// Spawns the warm-restart task, if the options enable it.
 pub(super) fn start<S: Storage, R: Runtime>(
-    warm: &Arc<Warm>,
+    warm: &Arc<WarmState>,
     context: &Arc<Context<S, R>>,
     tree: &Arc<Tree<S, R>>,
     contents: &Contents,
 ) {
-    let Some(every) = context.options.warm_restart_every else {
+    let Some(interval) = context.options.warm_restart_every else {
         return;
     };
-    let has = |object| contents.objects.iter().any(|(other, _)| *other == object);
-    let (has_note, has_draft) = (has(format::object()), has(draft_of(format::NAME)));
-    if has_note {
+    let exists = |object| contents.objects.iter().any(|(other, _)| *other == object);
+    let (has_list, has_draft) = (
+        exists(format::object()),
+        exists(draft_of(format::FILE_NAME)),
+    );
+    if has_list {
         warm.is_loading.store(true, Relaxed);
     } else {
-        // No file stands for no keys, and is right as long as none are in use.
-        *warm.noted.lock() = Some(0);
+        // A missing file is equivalent to an empty list, whose fingerprint is 0.
+        *warm.saved_fingerprint.lock() = Some(0);
     }
-    let task = Task {
+    let task = WarmTask {
         warm: Arc::clone(warm),
         context: Arc::clone(context),
         tree: Arc::clone(tree),
@@ -97,10 +100,12 @@ pub(super) fn start<S: Storage, R: Runtime>(
     context.spawn(Work::Warm, async move {
         let work = pin!(async {
             if has_draft {
-                task.context.discard(vec![draft_of(format::NAME)]).await;
+                task.context
+                    .discard(vec![draft_of(format::FILE_NAME)])
+                    .await;
             }
-            if !has_note || task.load_hot_keys().await {
-                task.note_forever(every).await;
+            if !has_list || task.load_hot_keys().await {
+                task.save_forever(interval).await;
             }
         });
         let timer = pin!(task.close_timer());
@@ -110,9 +115,9 @@ pub(super) fn start<S: Storage, R: Runtime>(
     });
 }
 
-impl<S: Storage, R: Runtime> Task<S, R> {
-    /// Completes when a close has waited long enough for a stalled file. That is half of the stall timeout, because the
-    /// close may have waited for the AOF already.
+impl<S: Storage, R: Runtime> WarmTask<S, R> {
+    /// Completes when closing should stop waiting for stalled I/O. That is after half the stall timeout, because closing
+    /// may already have waited for the AOF.
     async fn close_timer(&self) {
         let timeout = self.context.options.archive.stall_timeout;
         if timeout.is_some() {
@@ -122,16 +127,16 @@ impl<S: Storage, R: Runtime> Task<S, R> {
         stall_timer(runtime, timeout.map(|timeout| timeout / 2)).await;
     }
 
-    /// Records the keys in use from time to time, and when the store is closed.
-    async fn note_forever(&self, every: Duration) {
+    /// Saves the hot keys periodically, and when the store is closed.
+    async fn save_forever(&self, interval: Duration) {
         loop {
-            self.context.sleep(every).await;
+            self.context.sleep(interval).await;
             let is_last = self.context.is_stopping();
-            // A store that is dropped must be released at once.
+            // A store that is dropped without closing must be released immediately.
             if is_last && !self.context.health.is_closed() {
                 return;
             }
-            if let Err(error) = self.note_hot_keys().await {
+            if let Err(error) = self.save_hot_keys().await {
                 tracing::warn!(%error, "cannot save the hot-key list");
             }
             if is_last {
@@ -140,14 +145,14 @@ impl<S: Storage, R: Runtime> Task<S, R> {
         }
     }
 
-    /// Whether there is time to go on recording keys.
-    fn may_go_on_noting(&self) -> bool {
+    /// Whether saving may continue: the store is running, or is closing and the timeout has not expired.
+    fn may_continue_saving(&self) -> bool {
         if !self.context.is_stopping() {
             return true;
         }
         let now = self.context.runtime.monotonic();
-        let since = *self.warm.ending_since.lock().get_or_insert(now);
-        self.context.health.is_closed() && now < since + CLOSE_MOST
+        let since = *self.warm.stopping_since.lock().get_or_insert(now);
+        self.context.health.is_closed() && now < since + SAVE_ON_CLOSE_TIMEOUT
     }
 }
 

@@ -1,27 +1,26 @@
-//! Whether anything below a merge's outputs may hold a key. Where nothing does, tombstones are no longer needed.
+//! Checks whether a key may exist below a merge's output level. If it cannot, its tombstones can be dropped.
 
 use std::sync::Arc;
 
 use super::Merge;
 use crate::lsm::levels::{LEVELS, Levels, Span, TableMeta};
 
-/// The tables below a merge, level by level, for keys in ascending order.
+/// The tables below a merge's output level, queried with keys in ascending order.
 #[derive(Clone, Debug)]
-pub struct Below {
-    /// Of each level the tables in the merge's span, by key, and how many lie before the last key.
+pub struct TablesBelow {
+    /// For each level, the tables that overlap the merge in key order, and the number that end before the last queried key.
     levels: Vec<(Vec<Arc<TableMeta>>, usize)>,
 }
 
-impl Below {
-    /// What lies below the outputs of `merge` in `levels`, the version that it was chosen from. Stays
-    /// right while later versions come about: they can only bring tables above, or the same records
-    /// further down.
+impl TablesBelow {
+    /// Collects the tables below the outputs of `merge` from `levels`, the version that the merge was chosen from. The
+    /// result stays valid in later versions, which can only add tables above or move the same records further down.
     pub fn new(levels: &Levels, merge: &Merge) -> Self {
         let span = merge.span();
         let mut below = Vec::new();
         if merge.to == 0 {
-            // Level 0 is sorted newest first, so what follows the inputs is older. One list a table: they
-            // overlap each other.
+            // Level 0 is sorted newest first, so the tables after the inputs are older. They may overlap each other, so
+            // each gets its own list.
             let is_input =
                 |table: &Arc<TableMeta>| merge.inputs.iter().any(|(_, input)| input.id == table.id);
             let tables = levels.tables(0);
@@ -40,9 +39,9 @@ impl Below {
         Self { levels: below }
     }
 
-    /// Whether a table below may hold `key`. Keys must not descend from call to call.
+    /// Whether a lower table may contain `key`. Successive calls must pass keys in ascending order.
     #[inline]
-    pub fn may_hold(&mut self, key: &[u8]) -> bool {
+    pub fn may_contain(&mut self, key: &[u8]) -> bool {
         self.levels.iter_mut().any(|(tables, at)| {
             while tables
                 .get(*at)
@@ -54,8 +53,8 @@ impl Below {
         })
     }
 
-    /// Whether a table below may hold a key of `span`; in any order.
-    pub fn may_hold_any(&self, span: Span<'_>) -> bool {
+    /// Whether a lower table may contain a key in `span`. Spans may be queried in any order.
+    pub fn may_overlap(&self, span: Span<'_>) -> bool {
         self.levels.iter().any(|(tables, _)| {
             let at = tables.partition_point(|table| table.span().ends_before(span.start));
             tables
@@ -84,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_older_counts() {
+    fn only_older_tables_count_as_below() {
         let levels = tree(vec![
             (0, table(1, "a", "c", 90..=99)),
             (0, table(2, "a", "z", 80..=89)),
@@ -92,20 +91,20 @@ mod tests {
             (1, table(4, "k", "m", 60..=69)),
             (3, table(5, "m", "q", 50..=59)),
         ]);
-        let mut below = Below::new(&levels, &merge(&levels, 2, 0));
-        let held = |below: &mut Below, key: &str| below.may_hold(key.as_bytes());
+        let mut below = TablesBelow::new(&levels, &merge(&levels, 2, 0));
+        let may_contain = |below: &mut TablesBelow, key: &str| below.may_contain(key.as_bytes());
         assert!(
-            !held(&mut below, "b"),
+            !may_contain(&mut below, "b"),
             "a newer table of level 0 is not below"
         );
-        assert!(held(&mut below, "e"));
-        assert!(held(&mut below, "k"));
-        assert!(held(&mut below, "n"));
-        assert!(!held(&mut below, "x"));
-        let mut below = Below::new(&levels, &merge(&levels, 2, 1));
-        assert!(!held(&mut below, "k"));
-        assert!(held(&mut below, "m"));
-        assert!(below.may_hold_any(Span::between(b"a", Some(b"n"))));
-        assert!(!below.may_hold_any(Span::between(b"a", Some(b"m"))));
+        assert!(may_contain(&mut below, "e"));
+        assert!(may_contain(&mut below, "k"));
+        assert!(may_contain(&mut below, "n"));
+        assert!(!may_contain(&mut below, "x"));
+        let mut below = TablesBelow::new(&levels, &merge(&levels, 2, 1));
+        assert!(!may_contain(&mut below, "k"));
+        assert!(may_contain(&mut below, "m"));
+        assert!(below.may_overlap(Span::between(b"a", Some(b"n"))));
+        assert!(!below.may_overlap(Span::between(b"a", Some(b"m"))));
     }
 }

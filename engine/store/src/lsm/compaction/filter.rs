@@ -1,67 +1,66 @@
-//! Which records survive a merge.
+//! The compaction filter, which decides which records survive a merge.
 //!
-//! Snapshots divide time into stripes. Of each key, readers can distinguish only the newest version in each stripe; the
-//! others are dropped. A tombstone is dropped once nothing that it hides is left: it lies in the oldest stripe and
-//! nothing below the merge may hold its key. An expired record is treated as a tombstone. Every reader must see the
-//! same as before in what remains, with what lies above and below.
+//! Snapshots divide the sequence numbers into stripes. Readers can see only the newest version of a key in each stripe, so
+//! the others are dropped. A tombstone is dropped once it hides nothing: it is in the oldest stripe, and no table below the
+//! merge may contain its key. An expired record is treated as a tombstone. Together with the tables above and below, the
+//! output must give every reader the same results as before.
 
 use crate::lsm::levels::Span;
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::record::{Kind, RangeDelete, Record};
 use crate::sorted::sort_cold;
 
-/// What a merge does with a record.
+/// The filter's decision for one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// It stays as it is.
+pub enum Decision {
+    /// Keep the record unchanged.
     Keep,
-    /// It stays with sequence number 0, which takes less room: no reader can tell its age any more.
+    /// Keep the record with sequence number 0, which is more compact. No reader depends on its sequence number any more.
     KeepZeroed,
-    /// It stays as a tombstone of the same sequence number, without deadline or value.
+    /// Replace the record with a tombstone that has the same sequence number, and no deadline or value.
     Tombstone,
-    /// It is dropped.
+    /// Drop the record.
     Drop,
 }
 
-/// Decides about the records of one merge.
+/// Decides which records of one merge are kept.
 #[derive(Clone, Debug)]
-pub struct Retain {
+pub struct RecordFilter {
     snapshots: Vec<u64>,
-    /// As in [`Rules`].
+    /// See [`FilterRules::expire_at_ms`].
     expire_at_ms: u64,
-    zero: bool,
+    zero_seqs: bool,
     deletes: RangeDeletes,
     key: Vec<u8>,
-    /// The stripe of the last record of `key`.
+    /// The snapshot stripe of the previous version of `key`.
     stripe: Option<usize>,
     hint: usize,
 }
 
-/// The rules of one merge.
+/// The parameters of a [`RecordFilter`].
 #[derive(Clone, Debug, Default)]
-pub struct Rules {
-    /// The sequence numbers that readers hold, in any order. Later readers see at least everything that was in a table
+pub struct FilterRules {
+    /// The sequence numbers of the live snapshots, in any order. Later readers see at least everything that was in a table
     /// when the merge began.
     pub snapshots: Vec<u64>,
-    /// Records that expire at or before this are dropped; 0 to keep all. No reader's clock may show less.
+    /// Records that expire at or before this time are dropped; 0 keeps them all. Must not be later than any reader's clock.
     pub expire_at_ms: u64,
-    /// Whether sequence numbers may become 0: only for merges into the last level.
-    pub zero: bool,
-    /// The range deletes of the inputs. Those of other tables may be among them: they then take effect
-    /// early.
+    /// Whether sequence numbers may be zeroed. Allowed only for merges into the last level.
+    pub zero_seqs: bool,
+    /// The range deletes of the inputs. Range deletes of other tables may be included, and then take effect early.
     pub deletes: RangeDeletes,
 }
 
-impl Retain {
-    /// For one merge, or for a part of it that begins at a new key.
-    pub fn new(rules: Rules) -> Self {
+impl RecordFilter {
+    /// Creates a filter for one merge, or for a part of a merge that starts at a new key.
+    pub fn new(rules: FilterRules) -> Self {
         let mut snapshots = rules.snapshots;
         sort_cold(&mut snapshots, Ord::cmp);
         snapshots.dedup();
         Self {
             snapshots,
             expire_at_ms: rules.expire_at_ms,
-            zero: rules.zero,
+            zero_seqs: rules.zero_seqs,
             deletes: rules.deletes,
             key: Vec::new(),
             stripe: None,
@@ -69,9 +68,13 @@ impl Retain {
         }
     }
 
-    /// Decides about `record`. To be called for every record of the merge, in order. `below` tells whether anything
-    /// below the merge may hold the key.
-    pub fn judge(&mut self, record: Record<'_>, mut below: impl FnMut(&[u8]) -> bool) -> Verdict {
+    /// Decides whether to keep `record`. Must be called for every record of the merge, in order. `exists_below` returns
+    /// whether a table below the merge may contain the key.
+    pub fn decide(
+        &mut self,
+        record: Record<'_>,
+        mut exists_below: impl FnMut(&[u8]) -> bool,
+    ) -> Decision {
         let stripe = self.stripe_of(record.seq);
         if self.key != record.key {
             self.key.clear();
@@ -79,56 +82,56 @@ impl Retain {
             self.stripe = None;
         }
         if self.stripe.replace(stripe) == Some(stripe) {
-            return Verdict::Drop;
+            return Decision::Drop;
         }
-        let seen_at = self.snapshots.get(stripe).copied().unwrap_or(u64::MAX);
-        let cover = self
+        let snapshot_seq = self.snapshots.get(stripe).copied().unwrap_or(u64::MAX);
+        let covering_seq = self
             .deletes
-            .covering_seq_near(&mut self.hint, record.key, seen_at);
-        if cover > record.seq {
-            return Verdict::Drop;
+            .covering_seq_near(&mut self.hint, record.key, snapshot_seq);
+        if covering_seq > record.seq {
+            return Decision::Drop;
         }
         let expired = record.deadline_ms != 0 && record.deadline_ms <= self.expire_at_ms;
         match record.kind {
-            // Newer stripes cannot drop theirs: an older version may follow that a snapshot still needs.
-            Kind::Delete if stripe == 0 && !below(record.key) => Verdict::Drop,
-            Kind::Delete => Verdict::Keep,
+            // Tombstones in newer stripes must stay: a snapshot may still need an older version that follows.
+            Kind::Delete if stripe == 0 && !exists_below(record.key) => Decision::Drop,
+            Kind::Delete => Decision::Keep,
             Kind::Put(_) | Kind::PutSeparated(_) if expired => {
-                if stripe == 0 && !below(record.key) {
-                    Verdict::Drop
+                if stripe == 0 && !exists_below(record.key) {
+                    Decision::Drop
                 } else {
-                    Verdict::Tombstone
+                    Decision::Tombstone
                 }
             }
-            // An older range delete that covers the key would hide it if it became older still.
+            // A record with a zeroed sequence number would be hidden by an older range delete that covers its key.
             Kind::Put(_) | Kind::PutSeparated(_) => {
-                let zeroes = self.zero && stripe == 0 && cover == 0 && record.seq != 0;
-                if zeroes && !below(record.key) {
-                    Verdict::KeepZeroed
+                let can_zero =
+                    self.zero_seqs && stripe == 0 && covering_seq == 0 && record.seq != 0;
+                if can_zero && !exists_below(record.key) {
+                    Decision::KeepZeroed
                 } else {
-                    Verdict::Keep
+                    Decision::Keep
                 }
             }
         }
     }
 
-    /// The range deletes of the inputs that remain for the output which holds the keys of `start..end`: the newest of
-    /// each stripe, and none of the oldest stripe where nothing lies below. The outputs' ranges must add up to the
-    /// whole span of the merge.
+    /// Returns the range deletes of the inputs to keep in the output for `start..end`: the newest in each stripe, except in
+    /// the oldest stripe if nothing exists below. Together, the outputs' key ranges must cover the merge's whole span.
     pub fn range_deletes(
         &self,
-        own: &RangeDeletes,
+        input_deletes: &RangeDeletes,
         start: &[u8],
         end: Option<&[u8]>,
-        mut below: impl FnMut(Span<'_>) -> bool,
+        mut exists_below: impl FnMut(Span<'_>) -> bool,
     ) -> Vec<RangeDelete> {
-        own.clip_with(start, end, |span, seqs| {
+        input_deletes.clip_with(start, end, |span, seqs| {
             let mut kept: Vec<u64> = Vec::new();
             let mut last = None;
             for &seq in seqs {
                 let stripe = self.stripe_of(seq);
                 let newest = last.replace(stripe) != Some(stripe);
-                if newest && (stripe > 0 || below(span)) {
+                if newest && (stripe > 0 || exists_below(span)) {
                     kept.push(seq);
                 }
             }
@@ -136,7 +139,7 @@ impl Retain {
         })
     }
 
-    /// How many snapshots are older than `seq`.
+    /// Returns the snapshot stripe of `seq`: the number of snapshots older than it.
     #[inline]
     fn stripe_of(&self, seq: u64) -> usize {
         self.snapshots.partition_point(|&snapshot| snapshot < seq)
@@ -150,146 +153,166 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::lsm::vec_cursor::Owned;
+    use crate::lsm::vec_cursor::OwnedRecord;
 
     const NOW_MS: u64 = 1000;
 
     /// Records and range deletes of one part of a tree.
     #[derive(Clone, Debug, Default)]
     struct Part {
-        records: Vec<Owned>,
+        records: Vec<OwnedRecord>,
         deletes: RangeDeletes,
     }
 
-    /// What a reader sees of `key`, over several parts.
+    /// Returns the value of `key` that a reader at `seq` and `now_ms` sees across `parts`.
     fn read(parts: &[&Part], key: &[u8], seq: u64, now_ms: u64) -> Option<Vec<u8>> {
         let versions = parts
             .iter()
             .flat_map(|part| &part.records)
             .filter(|r| r.key == key && r.seq <= seq);
         let newest = versions.max_by_key(|r| r.seq)?;
-        let cover = parts
+        let covering_seq = parts
             .iter()
             .map(|part| part.deletes.covering_seq(key, seq))
             .max()
             .unwrap_or(0);
-        (cover <= newest.seq && newest.record().is_alive(now_ms)).then(|| newest.value.clone())
+        (covering_seq <= newest.seq && newest.record().is_alive(now_ms))
+            .then(|| newest.value.clone())
     }
 
-    fn filter(part: &Part, rules: Rules, below: impl Fn(&[u8]) -> bool, cut: u8) -> Part {
+    fn filter(
+        part: &Part,
+        rules: FilterRules,
+        below: impl Fn(&[u8]) -> bool,
+        split_key: u8,
+    ) -> Part {
         let mut records = part.records.clone();
         records.sort_by_key(|r| (r.key.clone(), Reverse(r.seq)));
-        let mut retain = Retain::new(rules);
+        let mut record_filter = RecordFilter::new(rules);
         let mut out = Part::default();
         for mut record in records {
-            match retain.judge(record.record(), &below) {
-                Verdict::Drop => continue,
-                Verdict::Keep => {}
-                Verdict::KeepZeroed => record.seq = 0,
-                Verdict::Tombstone => record = Owned::new(&record.key, record.seq, Kind::Delete),
+            match record_filter.decide(record.record(), &below) {
+                Decision::Drop => continue,
+                Decision::Keep => {}
+                Decision::KeepZeroed => record.seq = 0,
+                Decision::Tombstone => {
+                    record = OwnedRecord::new(&record.key, record.seq, Kind::Delete)
+                }
             }
             out.records.push(record);
         }
-        // A fragment never holds part of a one-byte key here, so asking for its first keys is enough.
+        // A fragment never covers part of a one-byte key here, so checking the one-byte keys is enough.
         let any_below =
             |span: Span<'_>| (0..=u8::MAX).any(|key| span.contains(&[key]) && below(&[key]));
-        out.deletes
-            .extend(retain.range_deletes(&part.deletes, b"", Some(&[cut]), any_below));
-        out.deletes
-            .extend(retain.range_deletes(&part.deletes, &[cut], None, any_below));
+        out.deletes.extend(record_filter.range_deletes(
+            &part.deletes,
+            b"",
+            Some(&[split_key]),
+            any_below,
+        ));
+        out.deletes.extend(record_filter.range_deletes(
+            &part.deletes,
+            &[split_key],
+            None,
+            any_below,
+        ));
         out
     }
 
-    fn put(key: &[u8], seq: u64) -> Owned {
-        Owned::new(key, seq, Kind::PUT)
+    fn put(key: &[u8], seq: u64) -> OwnedRecord {
+        OwnedRecord::new(key, seq, Kind::PUT)
     }
 
-    fn rules(snapshots: &[u64]) -> Rules {
-        Rules {
+    fn rules(snapshots: &[u64]) -> FilterRules {
+        FilterRules {
             snapshots: snapshots.to_vec(),
             expire_at_ms: NOW_MS,
-            zero: true,
+            zero_seqs: true,
             deletes: RangeDeletes::default(),
         }
     }
 
-    fn judge_all(records: &[Owned], rules: Rules, below: bool) -> Vec<Verdict> {
-        let mut retain = Retain::new(rules);
+    fn decide_all(
+        records: &[OwnedRecord],
+        rules: FilterRules,
+        exists_below: bool,
+    ) -> Vec<Decision> {
+        let mut record_filter = RecordFilter::new(rules);
         records
             .iter()
-            .map(|r| retain.judge(r.record(), |_| below))
+            .map(|r| record_filter.decide(r.record(), |_| exists_below))
             .collect()
     }
 
     #[test]
-    fn without_snapshots_only_the_newest_stays() {
+    fn without_snapshots_only_the_newest_version_is_kept() {
         let records = [put(b"a", 9), put(b"a", 5), put(b"b", 7)];
-        use Verdict::{Drop, Keep, KeepZeroed};
-        assert_eq!(judge_all(&records, rules(&[]), true), [Keep, Drop, Keep]);
+        use Decision::{Drop, Keep, KeepZeroed};
+        assert_eq!(decide_all(&records, rules(&[]), true), [Keep, Drop, Keep]);
         assert_eq!(
-            judge_all(&records, rules(&[]), false),
+            decide_all(&records, rules(&[]), false),
             [KeepZeroed, Drop, KeepZeroed]
         );
     }
 
     #[test]
-    fn a_snapshot_keeps_what_it_sees() {
+    fn versions_visible_to_a_snapshot_are_kept() {
         let records = [put(b"a", 9), put(b"a", 5), put(b"a", 3)];
-        use Verdict::{Drop, Keep, KeepZeroed};
+        use Decision::{Drop, Keep, KeepZeroed};
         assert_eq!(
-            judge_all(&records, rules(&[6]), false),
+            decide_all(&records, rules(&[6]), false),
             [Keep, KeepZeroed, Drop]
         );
         assert_eq!(
-            judge_all(&records, rules(&[4]), false),
+            decide_all(&records, rules(&[4]), false),
             [Keep, Drop, KeepZeroed]
         );
         assert_eq!(
-            judge_all(&records, rules(&[9, 5, 3]), true),
+            decide_all(&records, rules(&[9, 5, 3]), true),
             [Keep, Keep, Keep]
         );
     }
 
     #[test]
-    fn a_tombstone_goes_when_it_hides_nothing() {
-        let gone = [Owned::new(b"a", 5, Kind::Delete)];
-        use Verdict::{Drop, Keep};
-        assert_eq!(judge_all(&gone, rules(&[]), false), [Drop]);
-        assert_eq!(judge_all(&gone, rules(&[]), true), [Keep]);
-        assert_eq!(judge_all(&gone, rules(&[4]), false), [Keep]);
-        assert_eq!(judge_all(&gone, rules(&[5]), false), [Drop]);
+    fn a_tombstone_is_dropped_when_it_hides_nothing() {
+        let tombstone = [OwnedRecord::new(b"a", 5, Kind::Delete)];
+        use Decision::{Drop, Keep};
+        assert_eq!(decide_all(&tombstone, rules(&[]), false), [Drop]);
+        assert_eq!(decide_all(&tombstone, rules(&[]), true), [Keep]);
+        assert_eq!(decide_all(&tombstone, rules(&[4]), false), [Keep]);
+        assert_eq!(decide_all(&tombstone, rules(&[5]), false), [Drop]);
     }
 
     #[test]
-    fn what_has_expired_is_a_tombstone_or_nothing() {
+    fn an_expired_record_becomes_a_tombstone_or_is_dropped() {
         let mut expired = put(b"a", 5);
         expired.deadline_ms = NOW_MS;
         let mut alive = put(b"b", 5);
         alive.deadline_ms = NOW_MS + 1;
         let records = [expired, alive];
         assert_eq!(
-            judge_all(&records, rules(&[]), true),
-            [Verdict::Tombstone, Verdict::Keep]
+            decide_all(&records, rules(&[]), true),
+            [Decision::Tombstone, Decision::Keep]
         );
         assert_eq!(
-            judge_all(&records, rules(&[]), false),
-            [Verdict::Drop, Verdict::KeepZeroed]
+            decide_all(&records, rules(&[]), false),
+            [Decision::Drop, Decision::KeepZeroed]
         );
-        let mut keep = rules(&[]);
-        keep.expire_at_ms = 0;
+        let mut no_expiry = rules(&[]);
+        no_expiry.expire_at_ms = 0;
         assert_eq!(
-            judge_all(&records, keep, true),
-            [Verdict::Keep, Verdict::Keep]
+            decide_all(&records, no_expiry, true),
+            [Decision::Keep, Decision::Keep]
         );
     }
 
     #[test]
-    fn a_record_over_an_older_range_delete_keeps_its_age() {
+    fn a_record_above_an_older_range_delete_keeps_its_seq() {
         let mut rules = rules(&[]);
         rules.deletes.add(b"a", Some(b"b"), 3);
         assert_eq!(
-            judge_all(&[put(b"a", 5), put(b"c", 5)], rules, false),
-            [Verdict::Keep, Verdict::KeepZeroed]
+            decide_all(&[put(b"a", 5), put(b"c", 5)], rules, false),
+            [Decision::Keep, Decision::KeepZeroed]
         );
     }
 
@@ -297,7 +320,7 @@ mod tests {
         let mut part = Part::default();
         let mut seq = first_seq;
         for (i, &(key, kind, deadline)) in versions.iter().enumerate() {
-            let mut record = Owned::new(
+            let mut record = OwnedRecord::new(
                 &[key],
                 seq,
                 if kind == 0 { Kind::Delete } else { Kind::PUT },
@@ -305,7 +328,7 @@ mod tests {
             record.deadline_ms = if kind == 0 { 0 } else { deadline * 900 };
             part.records.push(record);
             seq += 1;
-            // Range deletes fall between the writes.
+            // Interleave the range deletes with the writes.
             if let Some(&(start, end)) = ranges.get(i / 3).filter(|_| i % 3 == 2) {
                 part.deletes.add(
                     &[start],
@@ -330,15 +353,15 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(1500))]
 
         #[test]
-        fn every_reader_sees_what_it_saw(
+        fn filtering_preserves_every_snapshots_view(
             lower in (versions(), ranges()),
             merged in (versions(), ranges()),
             above in ranges(),
             snapshots in proptest::collection::vec(0u64..120, 0..4),
-            cautious: bool,
-            early: bool,
-            zero: bool,
-            cut in 0u8..7,
+            always_below: bool,
+            upper_deletes_early: bool,
+            zero_seqs: bool,
+            split_key in 0u8..7,
         ) {
             let lower = part(&lower.0, &lower.1, 1);
             let merged = part(&merged.0, &merged.1, 50);
@@ -348,16 +371,16 @@ mod tests {
                 upper.deletes.add(&[start], end.as_ref().map(|end| &end[..]), 100 + i as u64);
             }
             let below = |key: &[u8]| {
-                cautious
+                always_below
                     || lower.records.iter().any(|r| r.key == key)
                     || lower.deletes.covering_seq(key, u64::MAX) > 0
             };
             let mut deletes = merged.deletes.clone();
-            if early {
+            if upper_deletes_early {
                 deletes.extend(upper.deletes.clip(b"", None));
             }
-            let rules = Rules { snapshots: snapshots.clone(), expire_at_ms: NOW_MS, zero, deletes };
-            let out = filter(&merged, rules, below, cut);
+            let rules = FilterRules { snapshots: snapshots.clone(), expire_at_ms: NOW_MS, zero_seqs, deletes };
+            let out = filter(&merged, rules, below, split_key);
 
             for &seq in snapshots.iter().chain(&[u64::MAX]) {
                 for key in 0..7 {
@@ -368,8 +391,8 @@ mod tests {
                     }
                 }
             }
-            if snapshots.is_empty() && !cautious && lower.records.is_empty() {
-                let dead = |r: &&Owned| r.kind == Kind::Delete || !r.record().is_alive(NOW_MS);
+            if snapshots.is_empty() && !always_below && lower.records.is_empty() {
+                let dead = |r: &&OwnedRecord| r.kind == Kind::Delete || !r.record().is_alive(NOW_MS);
                 prop_assert_eq!(out.records.iter().find(dead), None);
                 prop_assert!(out.deletes.is_empty());
                 let keys: std::collections::BTreeSet<_> = out.records.iter().map(|r| &r.key).collect();

@@ -1,54 +1,56 @@
-//! Leveled compaction: level 0 overlaps itself, each further level is one sorted run and ten times as
-//! large as the one above.
+//! Leveled compaction. Tables in level 0 may overlap; each further level is one sorted run, ten times as large as the level
+//! above.
 //!
-//! Sizes are set from the bottom up, so that nine tenths of the data lie in the last level whatever its size, and level
-//! 0 is merged into the first level that has a target at all (the base). The cost is how often a record is rewritten,
-//! so the table that overlaps the least below is merged first.
+//! Target sizes are set from the bottom up, so that the last level holds 90% of the data at any size. Level 0 is merged
+//! into the first level with a non-zero target (the base). To minimise write amplification, the table with the least
+//! overlap in the next level is merged first.
 
 mod level_0;
 pub mod reclaim;
 
 use std::sync::Arc;
 
-use super::{Choice, CompactionOptions, Merge, Reason, State, Targets, garbage_files, targets};
-use crate::lsm::levels::{LAST, LEVELS, Levels, Span, TableMeta};
+use super::{
+    Choice, CompactionOptions, Merge, Reason, StoreState, Targets, garbage_files, targets,
+};
+use crate::lsm::levels::{LAST_LEVEL, LEVELS, Levels, Span, TableMeta};
 use crate::sorted::{SortedSet, sort_cold_by_key, sort_short};
 
-/// The next step, given the tables that other work holds.
+/// Picks the next compaction, avoiding the `busy` tables.
 pub fn choose(
     levels: &Levels,
     options: &CompactionOptions,
     busy: &SortedSet<u64>,
-    state: &State<'_>,
+    state: &StoreState<'_>,
 ) -> Choice {
-    let strategy = Strategy::new(levels, options, busy, state);
-    let found = strategy.drop_deleted().or_else(|| strategy.by_size());
-    found
-        .or_else(|| strategy.dead_records())
-        .or_else(|| strategy.rotten_values())
+    let picker = Picker::new(levels, options, busy, state);
+    let choice = picker.drop_deleted().or_else(|| picker.pick_by_size());
+    choice
+        .or_else(|| picker.pick_by_dead_records())
+        .or_else(|| picker.pick_by_values_garbage())
         .unwrap_or(Choice::Nothing)
 }
 
-/// Orders candidates: the one with the least overlap first, then the oldest.
+/// The sort key of a candidate table: least overlap first, then oldest.
 type Rank = (u128, u64, u64);
 
-struct Strategy<'a> {
+struct Picker<'a> {
     levels: &'a Levels,
     options: &'a CompactionOptions,
     busy: &'a SortedSet<u64>,
-    state: &'a State<'a>,
+    state: &'a StoreState<'a>,
     targets: Targets,
 }
 
-/// Scores are thousandths: a level with more is due.
-const DUE: u128 = 1000;
+/// The score, in thousandths, at which a level is due for compaction.
+const DUE_SCORE: u128 = 1000;
 
-impl<'a> Strategy<'a> {
+impl<'a> Picker<'a> {
     fn new(
         levels: &'a Levels,
         options: &'a CompactionOptions,
         busy: &'a SortedSet<u64>,
-        state: &'a State<'a>,
+        state: &'a StoreState<'a>,
     ) -> Self {
         Self {
             levels,
@@ -67,8 +69,7 @@ impl<'a> Strategy<'a> {
         tables.into_iter().any(|table| self.is_busy(table))
     }
 
-    /// Tables of which no reader sees anything: a range delete that every reader sees is newer than all that is in
-    /// them.
+    /// Drops the tables that are entirely covered by a newer range delete which is visible to every reader.
     fn drop_deleted(&self) -> Option<Choice> {
         let deletes = self.state.deletes;
         if deletes.is_empty() {
@@ -87,30 +88,30 @@ impl<'a> Strategy<'a> {
         (!tables.is_empty()).then_some(Choice::Drop { tables })
     }
 
-    /// The level that is furthest above its target, if a merge is possible there.
-    fn by_size(&self) -> Option<Choice> {
+    /// Picks a compaction for the level that is furthest above its target and can be compacted now.
+    fn pick_by_size(&self) -> Option<Choice> {
         if let Some(choice) = self.move_level_0() {
             return Some(choice);
         }
-        let mut due: Vec<(u128, usize)> = (0..LAST)
+        let mut due: Vec<(u128, usize)> = (0..LAST_LEVEL)
             .map(|level| (self.score(level), level))
-            .filter(|&(score, _)| score >= DUE)
+            .filter(|&(score, _)| score >= DUE_SCORE)
             .collect();
         sort_short(&mut due, |&(score, level)| {
             (std::cmp::Reverse(score), level)
         });
-        let mut base_is_wanted = false;
+        let mut level_0_is_waiting = false;
         for (_, level) in due {
             let choice = match level {
                 0 => self.pick_level_0(),
-                // Another merge out of the base would only keep level 0 waiting longer.
-                _ if base_is_wanted && level == self.targets.base => None,
+                // Another merge out of the base level would delay level 0 further.
+                _ if level_0_is_waiting && level == self.targets.base => None,
                 _ => self.pick_table(level),
             };
             if choice.is_some() {
                 return choice;
             }
-            base_is_wanted |= level == 0;
+            level_0_is_waiting |= level == 0;
         }
         None
     }
@@ -118,28 +119,28 @@ impl<'a> Strategy<'a> {
     fn score(&self, level: usize) -> u128 {
         if level == 0 {
             let runs = self.levels.level_0_runs() as u128;
-            return runs * DUE / self.options.l0_tables.max(1) as u128;
+            return runs * DUE_SCORE / self.options.l0_tables.max(1) as u128;
         }
         let tables = self.levels.tables(level).iter();
-        let idle: u64 = tables
+        let idle_bytes: u64 = tables
             .filter(|table| !self.is_busy(table))
             .map(|table| table.bytes)
             .sum();
         match self.targets.bytes[level] {
             0 => 0,
-            // Exactly on target is not due.
-            target => (u128::from(idle) * DUE).saturating_sub(1) / u128::from(target),
+            // A level exactly at its target is not due.
+            target => (u128::from(idle_bytes) * DUE_SCORE).saturating_sub(1) / u128::from(target),
         }
     }
 
-    /// Whether a table can be put into level `to` as it is.
-    fn moves_freely(&self, table: &TableMeta, to: usize) -> bool {
+    /// Whether `table` can move to level `to` without being rewritten.
+    fn is_trivial_move(&self, table: &TableMeta, to: usize) -> bool {
         self.levels.run(to, table.span()).is_empty()
             && overlap_bytes(self.levels, to + 1, table.span())
                 <= self.options.grandparent_bytes_max
     }
 
-    /// The table of `level` that overlaps the least below.
+    /// Picks a compaction for the table in `level` with the least overlap in the next level.
     fn pick_table(&self, level: usize) -> Option<Choice> {
         let mut best: Option<(Rank, &Arc<TableMeta>)> = None;
         for table in self.levels.tables(level) {
@@ -148,50 +149,50 @@ impl<'a> Strategy<'a> {
                 continue;
             }
             let overlap: u64 = below.iter().map(|table| table.bytes).sum();
-            // Dead records free room further down: worth up to four times their size.
-            let dead = self.dead_share(table);
-            let weight = u128::from(table.bytes.max(1)) * (100 + 3 * u128::from(dead));
+            // Compacting dead records frees space in lower levels, so they weigh up to four times their size.
+            let dead_percent = self.dead_percent(table);
+            let weight = u128::from(table.bytes.max(1)) * (100 + 3 * u128::from(dead_percent));
             let cost = (u128::from(overlap) << 32) / weight;
             let rank = (cost, table.largest_seq, table.id);
-            if best.as_ref().is_none_or(|(least, _)| rank < *least) {
+            if best.as_ref().is_none_or(|(best_rank, _)| rank < *best_rank) {
                 best = Some((rank, table));
             }
         }
         let (_, table) = best?;
-        if self.moves_freely(table, level + 1) {
+        if self.is_trivial_move(table, level + 1) {
             let tables = vec![(level, Arc::clone(table))];
             return Some(Choice::Move {
                 tables,
                 to: level + 1,
             });
         }
-        let upper = self.widen(level, table);
+        let upper = self.expand_inputs(level, table);
         self.merge(level, upper, level + 1, Reason::Size)
     }
 
-    /// More tables of the level that can be merged at no extra cost: they lie over the same tables below.
-    fn widen(&self, level: usize, table: &Arc<TableMeta>) -> Vec<Arc<TableMeta>> {
-        let alone = vec![Arc::clone(table)];
+    /// Expands the inputs to further tables of `level`, provided that this adds no tables from the next level.
+    fn expand_inputs(&self, level: usize, table: &Arc<TableMeta>) -> Vec<Arc<TableMeta>> {
+        let unexpanded = vec![Arc::clone(table)];
         let lower = self.levels.run(level + 1, table.span());
-        let Some(below) = span_of(lower) else {
-            return alone;
+        let Some(lower_span) = span_of(lower) else {
+            return unexpanded;
         };
-        let upper = self.levels.run(level, below.join(table.span()));
+        let upper = self.levels.run(level, lower_span.join(table.span()));
         let Some(span) = span_of(upper) else {
-            return alone;
+            return unexpanded;
         };
-        let wider = self.levels.run(level + 1, span);
-        let bytes = total(upper) + total(lower);
-        if wider.len() != lower.len()
+        let expanded_lower = self.levels.run(level + 1, span);
+        let bytes = total_bytes(upper) + total_bytes(lower);
+        if expanded_lower.len() != lower.len()
             || bytes > self.options.merge_bytes_max
             || self.any_busy(upper)
         {
-            return alone;
+            return unexpanded;
         }
         upper.to_vec()
     }
 
-    /// A merge of tables of one level with all that they overlap in level `to`.
+    /// Builds a merge of `upper` with all tables that it overlaps in level `to`. Returns `None` if an input is busy.
     fn merge(
         &self,
         level: usize,
@@ -210,28 +211,28 @@ impl<'a> Strategy<'a> {
         if self.any_busy(inputs.iter().map(|(_, table)| table)) {
             return None;
         }
-        let mut merge = build(self.levels, self.options, inputs, to, reason);
+        let mut merge = build_merge(self.levels, self.options, inputs, to, reason);
         if level == to {
-            // Rewritten in its place, a table stays one.
+            // A table that is rewritten in place is not split at grandparent boundaries.
             merge.grandparents.clear();
         }
         Some(Choice::Merge(merge))
     }
 
-    /// Tables that are mostly tombstones or expired records go down, or are rewritten where they are if
-    /// nothing lies below. While a snapshot still needs what they hide, neither would free anything.
-    fn dead_records(&self) -> Option<Choice> {
+    /// Picks a table that consists mostly of tombstones or expired records, and pushes it down, or rewrites it in place if
+    /// nothing is below it. Skips tables that are newer than the oldest snapshot, since neither would free any space.
+    fn pick_by_dead_records(&self) -> Option<Choice> {
         for (level, table) in self.levels.all() {
-            let dead = self.dead_share(table) >= self.options.dead_percent;
-            let held = table.largest_seq > self.state.oldest_snapshot;
-            if level == 0 || !dead || held || self.is_busy(table) {
+            let is_mostly_dead = self.dead_percent(table) >= self.options.dead_percent;
+            let needed_by_snapshot = table.largest_seq > self.state.oldest_snapshot;
+            if level == 0 || !is_mostly_dead || needed_by_snapshot || self.is_busy(table) {
                 continue;
             }
             let mut deeper = level + 1..LEVELS;
             let choice = if deeper.any(|lower| !self.levels.run(lower, table.span()).is_empty()) {
                 self.push_down(level, table)
             } else {
-                self.merge(level, vec![Arc::clone(table)], level, Reason::Dead)
+                self.merge(level, vec![Arc::clone(table)], level, Reason::DeadRecords)
             };
             if choice.is_some() {
                 return choice;
@@ -241,56 +242,62 @@ impl<'a> Strategy<'a> {
     }
 
     fn push_down(&self, level: usize, table: &Arc<TableMeta>) -> Option<Choice> {
-        if self.moves_freely(table, level + 1) {
+        if self.is_trivial_move(table, level + 1) {
             let tables = vec![(level, Arc::clone(table))];
             return Some(Choice::Move {
                 tables,
                 to: level + 1,
             });
         }
-        self.merge(level, vec![Arc::clone(table)], level + 1, Reason::Dead)
+        self.merge(
+            level,
+            vec![Arc::clone(table)],
+            level + 1,
+            Reason::DeadRecords,
+        )
     }
 
-    /// How many of a hundred records are dead.
-    fn dead_share(&self, table: &TableMeta) -> u64 {
+    /// Returns the percentage of the table's records that are dead.
+    fn dead_percent(&self, table: &TableMeta) -> u64 {
         let expired = match self.options.expire {
             true => table.deadlines.expired(self.state.now_ms),
             false => 0,
         };
-        // A range delete is a tombstone that takes no part in the count of records.
+        // Range deletes count as tombstones, but are not included in `entries`.
         let dead =
             u128::from(table.deletes) + u128::from(expired) + u128::from(table.range_deletes);
-        let all = u128::from(table.entries) + u128::from(table.range_deletes);
-        u64::try_from(dead * 100 / all.max(1))
+        let total = u128::from(table.entries) + u128::from(table.range_deletes);
+        u64::try_from(dead * 100 / total.max(1))
             .unwrap_or(100)
             .min(100)
     }
 
-    /// One table that refers to a values file which is mostly garbage, to be rewritten where it is.
-    fn rotten_values(&self) -> Option<Choice> {
+    /// Picks a table that references a values file above the garbage threshold, and rewrites the table in place.
+    fn pick_by_values_garbage(&self) -> Option<Choice> {
         let files = garbage_files(self.levels, self.options);
         if files.is_empty() {
             return None;
         }
-        let refers = |table: &TableMeta| table.values.iter().any(|used| files.contains(&used.id));
+        let references_garbage =
+            |table: &TableMeta| table.values.iter().any(|used| files.contains(&used.id));
         let mut referrers = self
             .levels
             .all()
-            .filter(|(_, table)| !self.is_busy(table) && refers(table));
+            .filter(|(_, table)| !self.is_busy(table) && references_garbage(table));
         let (level, table) = referrers.next()?;
-        self.merge(level, vec![Arc::clone(table)], level, Reason::Values)
+        self.merge(level, vec![Arc::clone(table)], level, Reason::ValuesGarbage)
     }
 }
 
-/// Completes a merge of `inputs`.
-pub(super) fn build(
+/// Builds a [`Merge`] of `inputs`, adding its grandparents and the values files to rewrite.
+pub(super) fn build_merge(
     levels: &Levels,
     options: &CompactionOptions,
     mut inputs: Vec<(usize, Arc<TableMeta>)>,
     to: usize,
     reason: Reason,
 ) -> Merge {
-    // Groups of level 0 are by key; the worker wants them newest first.
+    // Level 0 groups are in key order, but the worker needs them newest first.
     sort_cold_by_key(&mut inputs, |(level, table)| {
         (
             *level,
@@ -308,26 +315,26 @@ pub(super) fn build(
         rewrite_values: garbage_files(levels, options),
         reason,
     };
-    if to < LAST && to > 0 {
+    if to < LAST_LEVEL && to > 0 {
         merge.grandparents = levels.run(to + 1, merge.span()).to_vec();
     }
     merge
 }
 
-/// The keys that the tables lie in; `None` if there are no tables.
+/// Returns the key range that covers `tables`, or `None` if there are none.
 fn span_of(tables: &[Arc<TableMeta>]) -> Option<Span<'_>> {
     Span::join_all(tables.iter().map(|table| table.span()))
 }
 
-fn total(tables: &[Arc<TableMeta>]) -> u64 {
+fn total_bytes(tables: &[Arc<TableMeta>]) -> u64 {
     tables.iter().map(|table| table.bytes).sum()
 }
 
 fn overlap_bytes(levels: &Levels, level: usize, span: Span<'_>) -> u64 {
-    if level > LAST {
+    if level > LAST_LEVEL {
         0
     } else {
-        total(levels.run(level, span))
+        total_bytes(levels.run(level, span))
     }
 }
 
@@ -336,7 +343,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::lsm::compaction::{Debt, debt};
     use crate::lsm::levels::tests::{table, tree};
-    use crate::lsm::levels::{Applied, Deadlines, Edit, ValuesFile, ValuesRef};
+    use crate::lsm::levels::{Deadlines, Edit, EditResult, ValuesFile, ValuesRef};
     use crate::lsm::range_deletes::RangeDeletes;
 
     pub(crate) fn options() -> CompactionOptions {
@@ -351,7 +358,7 @@ pub(crate) mod tests {
         oldest_snapshot: u64,
         deletes: &RangeDeletes,
     ) -> Choice {
-        let state = State {
+        let state = StoreState {
             oldest_snapshot,
             now_ms: 1000,
             deletes,
@@ -364,8 +371,8 @@ pub(crate) mod tests {
         choose_with(levels, &[], u64::MAX, &RangeDeletes::default())
     }
 
-    /// The ids of the tables concerned, and the level they go to.
-    pub(super) fn outline(choice: &Choice) -> (&'static str, Vec<u64>, usize) {
+    /// Returns the kind of compaction, the ids of its input tables and its output level.
+    pub(super) fn summary(choice: &Choice) -> (&'static str, Vec<u64>, usize) {
         let ids = choice.tables().iter().map(|(_, table)| table.id).collect();
         match choice {
             Choice::Nothing => ("nothing", ids, 0),
@@ -381,9 +388,9 @@ pub(crate) mod tests {
             .collect()
     }
 
-    /// `count` tables of `level` over "k00", "k01" and so on.
+    /// Builds a sorted run of `count` tables in `level`, starting at the keys "k00", "k01" and so on.
     pub(crate) fn run(level: usize, first_id: u64, count: u64) -> Vec<(usize, TableMeta)> {
-        let one = |i| {
+        let nth_table = |i| {
             table(
                 first_id + i,
                 &format!("k{i:02}"),
@@ -391,48 +398,48 @@ pub(crate) mod tests {
                 1..=9,
             )
         };
-        (0..count).map(|i| (level, one(i))).collect()
+        (0..count).map(|i| (level, nth_table(i))).collect()
     }
 
     #[test]
-    fn an_empty_tree_rests() {
-        assert_eq!(outline(&choice(&Levels::default())).0, "nothing");
+    fn an_empty_tree_needs_no_compaction() {
+        assert_eq!(summary(&choice(&Levels::default())).0, "nothing");
         assert_eq!(debt(&Levels::default(), &options()), Debt::default());
     }
 
     #[test]
-    fn four_tables_of_level_0_are_merged_into_the_base_at_once() {
-        assert_eq!(outline(&choice(&tree(level_0(3)))).0, "nothing");
+    fn four_level_0_tables_are_merged_into_the_base_together() {
+        assert_eq!(summary(&choice(&tree(level_0(3)))).0, "nothing");
         let mut tables = level_0(4);
         assert_eq!(
-            outline(&choice(&tree(tables.clone()))),
+            summary(&choice(&tree(tables.clone()))),
             ("merge", vec![4, 3, 2, 1], 6)
         );
         tables.extend(run(6, 50, 2));
         let levels = tree(tables);
         assert_eq!(
-            outline(&choice(&levels)),
+            summary(&choice(&levels)),
             ("merge", vec![4, 3, 2, 1, 50, 51], 6)
         );
         assert_eq!(debt(&levels, &options()).bytes, 600);
         let blocked = choose_with(&levels, &[51], u64::MAX, &RangeDeletes::default());
-        assert_eq!(outline(&blocked).0, "nothing");
+        assert_eq!(summary(&blocked).0, "nothing");
     }
 
     #[test]
-    fn what_was_written_in_order_just_moves() {
+    fn sequential_writes_use_trivial_moves() {
         let mut tables = run(0, 1, 5);
         for (i, (_, table)) in tables.iter_mut().enumerate() {
             (table.smallest_seq, table.largest_seq) = (i as u64 * 10, i as u64 * 10 + 9);
         }
         assert_eq!(
-            outline(&choice(&tree(tables))),
+            summary(&choice(&tree(tables))),
             ("move", vec![1, 2, 3, 4, 5], 6)
         );
     }
 
     #[test]
-    fn tables_of_level_0_that_share_no_key_are_not_merged_together() {
+    fn disjoint_level_0_tables_are_not_merged_together() {
         let tables = vec![
             (0, table(1, "a", "c", 10..=19)),
             (0, table(2, "b", "d", 20..=29)),
@@ -443,25 +450,25 @@ pub(crate) mod tests {
             (6, table(6, "x", "z", 1..=9)),
         ];
         assert_eq!(
-            outline(&choice(&tree(tables))),
+            summary(&choice(&tree(tables))),
             ("merge", vec![7, 4, 2, 1, 5], 6)
         );
     }
 
     #[test]
-    fn the_table_with_the_least_below_goes_first() {
+    fn the_table_with_the_least_overlap_is_picked_first() {
         let mut tables = run(6, 1, 30);
         tables.push((5, table(40, "k00", "k09", 20..=29)));
         tables.push((5, table(41, "k10", "k12", 20..=29)));
         tables.push((5, table(42, "k13", "k29", 20..=29)));
         tables.push((5, table(43, "k30", "k31", 20..=29)));
         let levels = tree(tables);
-        assert_eq!(outline(&choice(&levels)), ("move", vec![43], 6));
+        assert_eq!(summary(&choice(&levels)), ("move", vec![43], 6));
         let next = choose_with(&levels, &[43], u64::MAX, &RangeDeletes::default());
         assert_eq!(
-            outline(&next).0,
+            summary(&next).0,
             "nothing",
-            "what is under way counts as done"
+            "busy tables do not count towards the score"
         );
         let mut tables: Vec<_> = levels
             .all()
@@ -477,11 +484,11 @@ pub(crate) mod tests {
         tables.push((6, table(98, "k31", "k33", 1..=9)));
         tables.push((6, table(97, "k34", "k35", 1..=9)));
         let levels = tree(tables);
-        assert_eq!(outline(&choice(&levels)), ("merge", vec![43, 98, 97], 6));
+        assert_eq!(summary(&choice(&levels)), ("merge", vec![43, 98, 97], 6));
     }
 
     #[test]
-    fn neighbours_come_along_when_that_is_free() {
+    fn inputs_expand_to_neighbours_that_add_no_overlap() {
         let mut tables = run(6, 1, 30);
         tables.push((6, table(60, "m", "p", 1..=9)));
         for (id, start, end) in [
@@ -493,23 +500,27 @@ pub(crate) mod tests {
             tables.push((5, table(id, start, end, 20..=29)));
         }
         assert_eq!(
-            outline(&choice(&tree(tables))),
+            summary(&choice(&tree(tables))),
             ("merge", vec![42, 43, 60], 6)
         );
     }
 
     #[test]
-    fn tombstones_are_rewritten_where_they_die_and_pushed_where_they_do_not() {
+    fn tombstones_are_pushed_down_or_dropped_in_place_at_the_bottom() {
         let mut dense = table(1, "a", "c", 10..=19);
         dense.deletes = 6;
-        let last = tree(vec![(6, dense.clone())]);
-        assert_eq!(outline(&choice(&last)), ("merge", vec![1], 6));
-        let held = choose_with(&last, &[], 15, &RangeDeletes::default());
-        assert_eq!(outline(&held).0, "nothing", "a snapshot still needs them");
-        let over = tree(vec![(4, dense.clone()), (6, table(2, "b", "d", 1..=9))]);
-        assert_eq!(outline(&choice(&over)), ("move", vec![1], 5));
-        let over = tree(vec![(5, dense), (6, table(2, "b", "d", 1..=9))]);
-        assert_eq!(outline(&choice(&over)), ("merge", vec![1, 2], 6));
+        let bottommost = tree(vec![(6, dense.clone())]);
+        assert_eq!(summary(&choice(&bottommost)), ("merge", vec![1], 6));
+        let with_snapshot = choose_with(&bottommost, &[], 15, &RangeDeletes::default());
+        assert_eq!(
+            summary(&with_snapshot).0,
+            "nothing",
+            "a snapshot still needs the tombstones"
+        );
+        let levels = tree(vec![(4, dense.clone()), (6, table(2, "b", "d", 1..=9))]);
+        assert_eq!(summary(&choice(&levels)), ("move", vec![1], 5));
+        let levels = tree(vec![(5, dense), (6, table(2, "b", "d", 1..=9))]);
+        assert_eq!(summary(&choice(&levels)), ("merge", vec![1, 2], 6));
     }
 
     #[test]
@@ -521,11 +532,11 @@ pub(crate) mod tests {
             max_ms: 900,
         };
         assert_eq!(
-            outline(&choice(&tree(vec![(6, expired.clone())]))),
+            summary(&choice(&tree(vec![(6, expired.clone())]))),
             ("merge", vec![1], 6)
         );
         expired.deadlines.max_ms = 100_000;
-        assert_eq!(outline(&choice(&tree(vec![(6, expired)]))).0, "nothing");
+        assert_eq!(summary(&choice(&tree(vec![(6, expired)]))).0, "nothing");
     }
 
     #[test]
@@ -538,15 +549,15 @@ pub(crate) mod tests {
         let mut deletes = RangeDeletes::default();
         deletes.add(b"a", Some(b"e"), 30);
         let found = choose_with(&levels, &[], u64::MAX, &deletes);
-        assert_eq!(outline(&found), ("drop", vec![1], 0));
+        assert_eq!(summary(&found), ("drop", vec![1], 0));
         deletes.add(b"e", None, 31);
         let found = choose_with(&levels, &[2], u64::MAX, &deletes);
-        assert_eq!(outline(&found), ("drop", vec![1, 3], 0));
-        assert_ne!(outline(&choose_with(&levels, &[], 29, &deletes)).0, "drop");
+        assert_eq!(summary(&found), ("drop", vec![1, 3], 0));
+        assert_ne!(summary(&choose_with(&levels, &[], 29, &deletes)).0, "drop");
     }
 
     #[test]
-    fn referrers_of_rotten_values_are_rewritten_in_place() {
+    fn tables_referencing_garbage_values_files_are_rewritten_in_place() {
         let mut first = table(1, "a", "c", 10..=19);
         first.values = vec![ValuesRef { id: 9, bytes: 20 }];
         let edit = Edit {
@@ -557,15 +568,15 @@ pub(crate) mod tests {
             values: vec![ValuesFile { id: 9, bytes: 50 }],
             ..Edit::default()
         };
-        let Applied { levels, .. } = Levels::default().apply(&edit).unwrap();
+        let EditResult { levels, .. } = Levels::default().apply(&edit).unwrap();
         let found = choice(&levels);
-        assert_eq!(outline(&found), ("merge", vec![1], 6));
+        assert_eq!(summary(&found), ("merge", vec![1], 6));
         let Choice::Merge(merge) = found else {
             unreachable!()
         };
         assert_eq!(
             (merge.reason, merge.rewrite_values),
-            (Reason::Values, SortedSet::from([9]))
+            (Reason::ValuesGarbage, SortedSet::from([9]))
         );
     }
 }

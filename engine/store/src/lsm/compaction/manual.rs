@@ -1,28 +1,27 @@
-//! Compaction on request: everything into the last level, each record written once.
+//! Manual compaction: moves all data to the last level, writing each record once.
 
 use std::sync::Arc;
 
-use super::leveled::build;
-use super::{Choice, CompactionOptions, Reason, State};
-use crate::lsm::levels::{LAST, LEVELS, Levels, Span, TableMeta};
+use super::leveled::build_merge;
+use super::{Choice, CompactionOptions, Reason, StoreState};
+use crate::lsm::levels::{LAST_LEVEL, LEVELS, Levels, Span, TableMeta};
 use crate::sorted::{SortedSet, sort_cold};
 
-/// The next step towards a tree in which all that was in tables by `upto_seq` lies in the last level
-/// without a needless tombstone. `Nothing` while `busy` is empty means that it is done. To be sure that it
-/// ends, keep `upto_seq` and `state.now_ms` the same from step to step.
+/// Picks the next compaction towards a tree in which all table data up to `upto_seq` is in the last level, without obsolete
+/// tombstones. `Nothing` with an empty `busy` set means that the manual compaction is complete. To guarantee termination,
+/// pass the same `upto_seq` and `state.now_ms` in every call.
 ///
-/// A step takes all tables that overlap each other, of all levels, in one merge. It needs as much room
-/// again as they take.
+/// Each compaction merges a set of overlapping tables from all levels, and needs free space equal to their size.
 pub fn manual(
     levels: &Levels,
     options: &CompactionOptions,
     busy: &SortedSet<u64>,
-    state: &State<'_>,
+    state: &StoreState<'_>,
     upto_seq: u64,
 ) -> Choice {
     let mut seeds: Vec<&Arc<TableMeta>> = levels
         .all()
-        .filter(|(level, table)| *level < LAST && table.smallest_seq <= upto_seq)
+        .filter(|(level, table)| *level < LAST_LEVEL && table.smallest_seq <= upto_seq)
         .map(|(_, table)| table)
         .collect();
     sort_cold(&mut seeds, |a, b| {
@@ -32,37 +31,50 @@ pub fn manual(
         !inputs.iter().any(|(_, table)| busy.contains(&table.id))
     };
     for seed in seeds {
-        let inputs = connected(levels, seed.span(), upto_seq);
+        let inputs = overlap_closure(levels, seed.span(), upto_seq);
         if !idle(&inputs) {
             continue;
         }
         return match &inputs[..] {
-            [(_, table)] if !is_dirty(table, options, state) => Choice::Move {
+            [(_, table)] if !has_droppable_records(table, options, state) => Choice::Move {
                 tables: inputs,
-                to: LAST,
+                to: LAST_LEVEL,
             },
-            _ => Choice::Merge(build(levels, options, inputs, LAST, Reason::Manual)),
+            _ => Choice::Merge(build_merge(
+                levels,
+                options,
+                inputs,
+                LAST_LEVEL,
+                Reason::Manual,
+            )),
         };
     }
-    let dirty =
-        |table: &&Arc<TableMeta>| !busy.contains(&table.id) && is_dirty(table, options, state);
-    match levels.tables(LAST).iter().find(dirty) {
+    let needs_rewrite = |table: &&Arc<TableMeta>| {
+        !busy.contains(&table.id) && has_droppable_records(table, options, state)
+    };
+    match levels.tables(LAST_LEVEL).iter().find(needs_rewrite) {
         Some(table) => {
-            let inputs = vec![(LAST, Arc::clone(table))];
-            Choice::Merge(build(levels, options, inputs, LAST, Reason::Manual))
+            let inputs = vec![(LAST_LEVEL, Arc::clone(table))];
+            Choice::Merge(build_merge(
+                levels,
+                options,
+                inputs,
+                LAST_LEVEL,
+                Reason::Manual,
+            ))
         }
         None => Choice::Nothing,
     }
 }
 
-/// All tables that must be merged at once if one over `span` is to go to the last level.
-fn connected(levels: &Levels, span: Span<'_>, upto_seq: u64) -> Vec<(usize, Arc<TableMeta>)> {
+/// Returns all tables that must be merged together to move a table covering `span` to the last level.
+fn overlap_closure(levels: &Levels, span: Span<'_>, upto_seq: u64) -> Vec<(usize, Arc<TableMeta>)> {
     let mut inputs: Vec<(usize, Arc<TableMeta>)> = Vec::new();
     loop {
         let spans = inputs.iter().map(|(_, table)| table.span());
         let joined = Span::join_all(spans).map_or(span, |inputs| inputs.join(span));
         let mut next = Vec::new();
-        // Newer tables of level 0 may stay behind, older ones not: they have smaller numbers.
+        // Newer level 0 tables may be left out, but older ones, with lower sequence numbers, must be included.
         let level_0 = levels.overlapping(0, joined).into_iter();
         next.extend(
             level_0
@@ -85,7 +97,11 @@ fn connected(levels: &Levels, span: Span<'_>, upto_seq: u64) -> Vec<(usize, Arc<
 }
 
 /// Whether rewriting a table of the last level would remove dead records from it.
-fn is_dirty(table: &TableMeta, options: &CompactionOptions, state: &State<'_>) -> bool {
+fn has_droppable_records(
+    table: &TableMeta,
+    options: &CompactionOptions,
+    state: &StoreState<'_>,
+) -> bool {
     let deadlines = table.deadlines;
     let expired = options.expire && deadlines.count > 0 && deadlines.min_ms <= state.now_ms;
     let deleted = table.deletes > 0 || table.range_deletes > 0;
@@ -98,9 +114,9 @@ mod tests {
     use crate::lsm::levels::tests::{table, tree};
     use crate::lsm::range_deletes::RangeDeletes;
 
-    fn step(levels: &Levels, busy: &[u64], upto_seq: u64) -> (usize, Vec<u64>) {
+    fn pick(levels: &Levels, busy: &[u64], upto_seq: u64) -> (usize, Vec<u64>) {
         let deletes = RangeDeletes::default();
-        let state = State {
+        let state = StoreState {
             oldest_snapshot: u64::MAX,
             now_ms: 0,
             deletes: &deletes,
@@ -127,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_hangs_together_is_merged_at_once_and_the_rest_moves() {
+    fn overlapping_tables_are_merged_together_and_others_moved() {
         let mut dead = table(6, "x", "z", 1..=2);
         dead.deletes = 1;
         let levels = tree(vec![
@@ -138,11 +154,11 @@ mod tests {
             (6, table(5, "f", "g", 1..=9)),
             (6, dead),
         ]);
-        assert_eq!(step(&levels, &[], 60), (2, vec![1, 3, 5]));
-        assert_eq!(step(&levels, &[], 99), (2, vec![2, 1, 3, 5]));
-        assert_eq!(step(&levels, &[5], 99), (1, vec![4]));
-        assert_eq!(step(&levels, &[5, 4], 99), (2, vec![6]));
-        assert_eq!(step(&levels, &[5, 4, 6], 99), (0, vec![]));
-        assert_eq!(step(&Levels::default(), &[], 99), (0, vec![]));
+        assert_eq!(pick(&levels, &[], 60), (2, vec![1, 3, 5]));
+        assert_eq!(pick(&levels, &[], 99), (2, vec![2, 1, 3, 5]));
+        assert_eq!(pick(&levels, &[5], 99), (1, vec![4]));
+        assert_eq!(pick(&levels, &[5, 4], 99), (2, vec![6]));
+        assert_eq!(pick(&levels, &[5, 4, 6], 99), (0, vec![]));
+        assert_eq!(pick(&Levels::default(), &[], 99), (0, vec![]));
     }
 }

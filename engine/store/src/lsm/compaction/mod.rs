@@ -1,13 +1,13 @@
-//! Compaction: which tables to merge, and which records survive it. Policy only: a worker carries a [`Choice`] out.
-//! Nothing here opens a table, reads a clock or does I/O.
+//! Compaction policy: which tables to merge, and which records survive. A worker executes the resulting [`Choice`]; this
+//! module opens no tables, reads no clocks and does no I/O.
 
 pub mod below;
-pub mod cut;
 pub mod filter;
 pub mod leveled;
 mod manual;
 #[cfg(test)]
 mod simulation;
+pub mod split;
 mod targets;
 
 use std::sync::Arc;
@@ -22,32 +22,32 @@ pub use targets::{Debt, Targets, debt, targets};
 const MIN_TABLE_BYTES: u64 = 1 << 20;
 const MIN_BASE_BYTES: u64 = 8 << 20;
 
-/// The parameters of a strategy.
+/// Tuning parameters of the compaction policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactionOptions {
-    /// So many tables of level 0 over one key start a compaction.
+    /// The number of level 0 tables overlapping one key that triggers a compaction.
     pub l0_tables: usize,
-    /// Where an output is cut.
+    /// The target size of an output table.
     pub table_bytes: u64,
-    /// The level that level 0 is merged into is at most about this large; a larger one gets another
-    /// level above it.
+    /// The approximate maximum size of the base level, which level 0 is merged into. Beyond this size, the level above
+    /// becomes the base.
     pub base_bytes: u64,
-    /// How many times larger each further level is.
+    /// The size ratio between adjacent levels.
     pub level_ratio: u64,
-    /// A merge is not widened beyond this many bytes of input.
+    /// A merge's inputs are not expanded beyond this size.
     pub merge_bytes_max: u64,
-    /// An output overlaps at most this much of the level below its own.
+    /// The maximum overlap of an output table with the level below the output level.
     pub grandparent_bytes_max: u64,
-    /// A table with at least this share of dead records (tombstones, expired) is compacted for that alone.
+    /// The percentage of dead records (tombstones and expired records) that triggers a table's compaction.
     pub dead_percent: u64,
-    /// A values file with more than this share of garbage is emptied.
+    /// A values file is garbage-collected once its garbage exceeds this percentage.
     pub garbage_percent: u64,
-    /// The same in a full compaction.
+    /// Replaces `garbage_percent` during a full compaction.
     pub full_garbage_percent: u64,
-    /// One merge empties values files with about this many live bytes at most.
+    /// The approximate limit on the live bytes of the values files that one merge garbage-collects.
     pub max_rewritten_bytes: u64,
-    /// Whether compaction removes what has expired: then the worker gives [`filter::Rules::expire_at_ms`] the
-    /// clock of the [`State`] that the merge was chosen by, or a later one.
+    /// Whether compaction removes expired records. If so, the worker sets [`filter::FilterRules::expire_at_ms`] to the time
+    /// in the [`StoreState`] that the merge was chosen with, or to a later time.
     pub expire: bool,
 }
 
@@ -58,9 +58,9 @@ impl Default for CompactionOptions {
 }
 
 impl CompactionOptions {
-    /// All sizes in proportion to the largest flush. The factors come from the survey of `simulation.rs`: with tables
-    /// of half a memtable each merge overlaps less at its edges, and a base of sixteen memtables saves a level that
-    /// would be rewritten with every merge of level 0.
+    /// Scales all sizes to the largest flush. The factors come from the parameter sweep in `simulation.rs`: tables of half
+    /// a memtable reduce the overlap at the boundaries of each merge, and a base of sixteen memtables saves a level that
+    /// every level 0 merge would rewrite.
     pub fn for_memtables_of(bytes: u64) -> Self {
         let table_bytes = (bytes / 2).max(1);
         Self {
@@ -78,8 +78,8 @@ impl CompactionOptions {
         }
     }
 
-    /// These options for a small memory budget. Each output costs an fsync, and with tiny tables a merge of level 0 has so many
-    /// that writers wait seconds for it.
+    /// Applies minimum sizes, for small memory budgets. Each output costs an fsync, and with tiny tables a level 0 merge
+    /// has so many outputs that writers stall for seconds.
     #[must_use]
     pub fn with_min_sizes(self) -> Self {
         Self {
@@ -88,8 +88,8 @@ impl CompactionOptions {
         }
     }
 
-    /// These options for a store that has about `live_bytes`, and must not need much more space. The inputs and outputs of a merge
-    /// are on disk together, so no merge may cover more than a fraction of it.
+    /// Adapts the options to a store of about `live_bytes` that must not use much more disk space. A merge's inputs and
+    /// outputs coexist on disk, so each merge may cover only a fraction of the store.
     #[must_use]
     pub fn within(&self, live_bytes: u64) -> Self {
         let scaled = Self::for_memtables_of((live_bytes / 96).min(2 * self.table_bytes));
@@ -102,8 +102,8 @@ impl CompactionOptions {
         }
     }
 
-    /// These options for a store whose storage is full. Files of large values are rewritten for little garbage, and one at
-    /// a time, as only the released reserve is free.
+    /// Adapts the options to a full disk. Values files are rewritten at a low garbage threshold, and one at a time, because
+    /// the released reserve is the only free space.
     #[must_use]
     pub fn when_full(self) -> Self {
         Self {
@@ -114,79 +114,80 @@ impl CompactionOptions {
     }
 }
 
-/// The state of the store that a strategy needs besides the levels.
+/// The store's state that the compaction policy needs in addition to the levels.
 #[derive(Clone, Copy, Debug)]
-pub struct State<'a> {
-    /// The oldest sequence number that a reader holds; `u64::MAX` without readers.
+pub struct StoreState<'a> {
+    /// The sequence number of the oldest snapshot; `u64::MAX` if there are no readers.
     pub oldest_snapshot: u64,
-    /// The clock by which records expire. No reader's clock may show less.
+    /// The time used for expiry. Must not be later than any reader's clock.
     pub now_ms: u64,
-    /// The range deletes in tables, and only those: the reason for dropping a table must not be undone by the loss of
-    /// an unsynced log.
+    /// The range deletes in tables. Unflushed ones are excluded: losing an unsynced WAL must not undo the reason for which
+    /// a table was dropped.
     pub deletes: &'a RangeDeletes,
-    /// Everything up to this sequence number is in the levels, or is yet to come from a memtable: no table that is
-    /// being written elsewhere belongs among these. `u64::MAX` where there are no such tables.
+    /// Records up to this sequence number are in the levels or will be flushed from a memtable: no table that is being
+    /// written elsewhere can sort among them. `u64::MAX` if there are no such tables.
     pub complete_upto: u64,
 }
 
-/// Why tables are merged.
+/// The trigger of a merge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// Level 0 has too many tables.
     Level0,
-    /// A level has outgrown its target.
+    /// A level exceeds its target size.
     Size,
     /// Many records are tombstones or have expired.
-    Dead,
-    /// A file of large values is mostly garbage.
-    Values,
-    /// A caller requested it.
+    DeadRecords,
+    /// A values file is mostly garbage.
+    ValuesGarbage,
+    /// A caller requested the compaction.
     Manual,
 }
 
-/// Tables to merge into others.
+/// A compaction that merges input tables into new output tables.
 #[derive(Clone, Debug)]
 pub struct Merge {
-    /// The tables and their levels, in the order of [`Levels::all`].
+    /// The input tables with their levels, in the order of [`Levels::all`].
     pub inputs: Vec<(usize, Arc<TableMeta>)>,
-    /// The level of the outputs.
+    /// The output level.
     pub to: usize,
-    /// The tables of the level below that the outputs may overlap, by key: see [`cut::Cutter`].
+    /// The tables in the level below the output level that the outputs may overlap, in key order. See
+    /// [`split::OutputSplitter`].
     pub grandparents: Vec<Arc<TableMeta>>,
-    /// Values in these files are to be copied to a new one.
+    /// The values files whose live values are copied to a new file.
     pub rewrite_values: SortedSet<u64>,
-    /// Why.
+    /// The trigger of this merge.
     pub reason: Reason,
 }
 
 impl Merge {
-    /// The keys that inputs and outputs lie in.
+    /// Returns the key range that covers the inputs and outputs.
     pub fn span(&self) -> Span<'_> {
         let spans = self.inputs.iter().map(|(_, table)| table.span());
         Span::join_all(spans).unwrap_or(Span::between(b"", Some(b"")))
     }
 
-    /// Bytes to be read.
+    /// Returns the total size of the inputs.
     pub fn bytes(&self) -> u64 {
         self.inputs.iter().map(|(_, table)| table.bytes).sum()
     }
 }
 
-/// What to do next.
+/// The next compaction, as chosen by the policy.
 #[derive(Clone, Debug)]
 pub enum Choice {
-    /// Nothing is due, or it waits for tables that are busy.
+    /// No compaction is due, or the tables that it needs are busy.
     Nothing,
-    /// Put tables into another level as they are.
+    /// A trivial move: tables change level without being rewritten.
     Move {
         /// The tables and their levels.
         tables: Vec<(usize, Arc<TableMeta>)>,
-        /// Where to.
+        /// The destination level.
         to: usize,
     },
-    /// Merge tables.
+    /// Merges tables into new ones.
     Merge(Merge),
-    /// Remove tables: range deletes hide all that is in them from every reader.
+    /// Drops tables whose contents are hidden from every reader by range deletes.
     Drop {
         /// The tables and their levels.
         tables: Vec<(usize, Arc<TableMeta>)>,
@@ -194,7 +195,7 @@ pub enum Choice {
 }
 
 impl Choice {
-    /// The tables it concerns: busy until it is done.
+    /// Returns the input tables, which are busy until the compaction finishes.
     pub fn tables(&self) -> &[(usize, Arc<TableMeta>)] {
         match self {
             Self::Nothing => &[],
@@ -204,23 +205,26 @@ impl Choice {
     }
 }
 
-/// Files of large values that are mostly garbage; the worst of them, if they are too many for one merge.
+/// Returns the values files above the garbage threshold. If they are too many for one merge, selects those with the most
+/// garbage.
 fn garbage_files(levels: &Levels, options: &CompactionOptions) -> SortedSet<u64> {
     let files = levels.values().iter();
-    let rotten = files.filter(|(_, file)| {
+    let candidates = files.filter(|(_, file)| {
         u128::from(file.garbage()) * 100
             > u128::from(file.bytes) * u128::from(options.garbage_percent)
     });
-    let mut rotten: Vec<_> = rotten
+    let mut candidates: Vec<_> = candidates
         .map(|(&id, file)| (id, file.bytes.saturating_sub(file.garbage()), file.bytes))
         .collect();
     if options.max_rewritten_bytes != u64::MAX {
-        sort_short(&mut rotten, |&(_, live, all)| live / (all / 100).max(1));
+        sort_short(&mut candidates, |&(_, live, total)| {
+            live / (total / 100).max(1)
+        });
     }
     let mut bytes = 0;
-    rotten.retain(|&(_, live, _)| {
+    candidates.retain(|&(_, live, _)| {
         bytes += live;
         bytes - live < options.max_rewritten_bytes
     });
-    rotten.into_iter().map(|(id, ..)| id).collect()
+    candidates.into_iter().map(|(id, ..)| id).collect()
 }

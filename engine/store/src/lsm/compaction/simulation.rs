@@ -1,24 +1,24 @@
-//! Trees of abstract tables: no I/O, only keys and sequence numbers, carried through the real policy,
-//! filter and cutter to see what they cost, that they end and that no key gets lost.
+//! Simulates compaction on abstract tables of keys and sequence numbers, without I/O. Runs the real policy, filter and
+//! output splitter to measure write amplification, and to check that compaction terminates and loses no keys.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::below::Below;
-use super::cut::Cutter;
-use super::filter::{Retain, Rules, Verdict};
+use super::below::TablesBelow;
+use super::filter::{Decision, FilterRules, RecordFilter};
 use super::leveled::choose;
-use super::{Choice, CompactionOptions, Merge, State, debt, manual};
-use crate::lsm::levels::{Deadlines, Edit, LAST, LEVELS, Levels, TableMeta};
+use super::split::OutputSplitter;
+use super::{Choice, CompactionOptions, Merge, StoreState, debt, manual};
+use crate::lsm::levels::{Deadlines, Edit, LAST_LEVEL, LEVELS, Levels, TableMeta};
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::record::{Kind, Record};
 use crate::sorted::{SortedMap, SortedSet};
 
-/// A record is one byte long here: a key and its newest write (`true`: a put).
+/// A record, which counts as one byte: its key, its sequence number, and whether it is a put.
 type Entry = (u32, u64, bool);
 
-/// Records in a full memtable.
-const MEMTABLE: usize = 128;
+/// The number of records in a full memtable.
+const MEMTABLE_RECORDS: usize = 128;
 
 struct Tree {
     levels: Levels,
@@ -28,10 +28,10 @@ struct Tree {
     deletes: RangeDeletes,
     next_id: u64,
     seq: u64,
-    dice: u64,
+    rng: u64,
     written: u64,
-    merged: u64,
-    deepest_l0: usize,
+    table_bytes_written: u64,
+    max_l0_tables: usize,
 }
 
 impl Tree {
@@ -44,27 +44,27 @@ impl Tree {
             deletes: RangeDeletes::default(),
             next_id: 1,
             seq: 0,
-            dice: 0x9e37_79b9_7f4a_7c15,
+            rng: 0x9e37_79b9_7f4a_7c15,
             written: 0,
-            merged: 0,
-            deepest_l0: 0,
+            table_bytes_written: 0,
+            max_l0_tables: 0,
         }
     }
 
-    fn roll(&mut self, below: u32) -> u32 {
-        self.dice ^= self.dice << 13;
-        self.dice ^= self.dice >> 7;
-        self.dice ^= self.dice << 17;
-        (((self.dice >> 32) * u64::from(below)) >> 32) as u32
+    fn random_below(&mut self, bound: u32) -> u32 {
+        self.rng ^= self.rng << 13;
+        self.rng ^= self.rng >> 7;
+        self.rng ^= self.rng << 17;
+        (((self.rng >> 32) * u64::from(bound)) >> 32) as u32
     }
 
     fn write(&mut self, key: u32, put: bool) {
         self.seq += 1;
         self.written += 1;
         self.memtable.insert(key, (self.seq, put));
-        if self.memtable.len() == MEMTABLE {
+        if self.memtable.len() == MEMTABLE_RECORDS {
             self.flush();
-            self.settle();
+            self.quiesce();
         }
     }
 
@@ -74,15 +74,15 @@ impl Tree {
             .map(|(key, (seq, put))| (key, seq, put))
             .collect();
         let mut edit = Edit::default();
-        self.store(0, entries, &mut edit);
+        self.write_table(0, entries, &mut edit);
         self.levels = self.levels.apply(&edit).unwrap().levels;
-        self.deepest_l0 = self.deepest_l0.max(self.levels.tables(0).len());
+        self.max_l0_tables = self.max_l0_tables.max(self.levels.tables(0).len());
     }
 
-    fn store(&mut self, level: usize, entries: Vec<Entry>, edit: &mut Edit) {
+    fn write_table(&mut self, level: usize, entries: Vec<Entry>, edit: &mut Edit) {
         let (first, last) = (entries[0], entries[entries.len() - 1]);
         let seqs = || entries.iter().map(|entry| entry.1);
-        self.merged += entries.len() as u64;
+        self.table_bytes_written += entries.len() as u64;
         let table = TableMeta {
             id: self.next_id,
             bytes: entries.len() as u64,
@@ -102,7 +102,7 @@ impl Tree {
     }
 
     fn choice(&self) -> Choice {
-        let state = State {
+        let state = StoreState {
             oldest_snapshot: u64::MAX,
             now_ms: 0,
             deletes: &self.deletes,
@@ -112,17 +112,17 @@ impl Tree {
     }
 
     /// Compacts until nothing is due.
-    fn settle(&mut self) {
+    fn quiesce(&mut self) {
         for _ in 0..1000 {
             match self.choice() {
                 Choice::Nothing => return,
-                choice => self.carry_out(choice),
+                choice => self.execute(choice),
             }
         }
-        panic!("compaction does not end: {:?}", self.shape());
+        panic!("compaction does not terminate: {:?}", self.shape());
     }
 
-    fn carry_out(&mut self, choice: Choice) {
+    fn execute(&mut self, choice: Choice) {
         let mut edit = Edit::default();
         let tables = choice.tables().to_vec();
         edit.remove.extend(tables.iter().map(|(_, table)| table.id));
@@ -137,8 +137,8 @@ impl Tree {
         }
         let applied = self.levels.apply(&edit).unwrap();
         self.levels = applied.levels;
-        let kept: SortedSet<u64> = self.levels.all().map(|(_, table)| table.id).collect();
-        self.contents.retain(|id, _| kept.contains(id));
+        let live_ids: SortedSet<u64> = self.levels.all().map(|(_, table)| table.id).collect();
+        self.contents.retain(|id, _| live_ids.contains(id));
     }
 
     fn merge(&mut self, merge: &Merge, edit: &mut Edit) {
@@ -148,11 +148,11 @@ impl Tree {
             .map(|(_, table)| &self.contents[&table.id]);
         let mut entries: Vec<Entry> = inputs.flatten().copied().collect();
         entries.sort_by_key(|&(key, seq, _)| (key, std::cmp::Reverse(seq)));
-        let mut below = Below::new(&self.levels, merge);
-        let mut cutter = Cutter::new(merge, &self.options);
-        let mut retain = Retain::new(Rules {
-            zero: merge.to == LAST,
-            ..Rules::default()
+        let mut below = TablesBelow::new(&self.levels, merge);
+        let mut splitter = OutputSplitter::new(merge, &self.options);
+        let mut filter = RecordFilter::new(FilterRules {
+            zero_seqs: merge.to == LAST_LEVEL,
+            ..FilterRules::default()
         });
         let mut out: Vec<Entry> = Vec::new();
         for (key, seq, put) in entries {
@@ -164,18 +164,18 @@ impl Tree {
                 deadline_ms: 0,
                 value: b"",
             };
-            let seq = match retain.judge(record, |key| below.may_hold(key)) {
-                Verdict::Drop => continue,
-                Verdict::KeepZeroed => 0,
-                Verdict::Keep | Verdict::Tombstone => seq,
+            let seq = match filter.decide(record, |key| below.may_contain(key)) {
+                Decision::Drop => continue,
+                Decision::KeepZeroed => 0,
+                Decision::Keep | Decision::Tombstone => seq,
             };
-            if cutter.cuts_before(&bytes, out.len() as u64) {
-                self.store(merge.to, std::mem::take(&mut out), edit);
+            if splitter.should_split_before(&bytes, out.len() as u64) {
+                self.write_table(merge.to, std::mem::take(&mut out), edit);
             }
             out.push((key, seq, put));
         }
         if !out.is_empty() {
-            self.store(merge.to, out, edit);
+            self.write_table(merge.to, out, edit);
         }
     }
 
@@ -184,7 +184,7 @@ impl Tree {
             return *put;
         }
         let bytes = key.to_be_bytes();
-        let mut versions = self.levels.holding(&bytes).filter_map(|(_, table)| {
+        let mut versions = self.levels.covering(&bytes).filter_map(|(_, table)| {
             let entries = &self.contents[&table.id];
             entries
                 .binary_search_by_key(&key, |entry| entry.0)
@@ -200,26 +200,27 @@ impl Tree {
             .collect()
     }
 
-    /// Bytes written to tables for each byte that was written to the store.
+    /// Returns the write amplification: bytes written to tables per byte written to the store.
     fn amplification(&self) -> f64 {
-        self.merged as f64 / self.written as f64
+        self.table_bytes_written as f64 / self.written as f64
     }
 }
 
 fn options() -> CompactionOptions {
-    CompactionOptions::for_memtables_of(MEMTABLE as u64)
+    CompactionOptions::for_memtables_of(MEMTABLE_RECORDS as u64)
 }
 
-/// Fills a tree of `keys` at random, then overwrites it: the write amplification of each.
-fn random(options: CompactionOptions, keys: u32) -> (f64, f64, Tree) {
+/// Fills a tree with `keys` random keys, then overwrites them. Returns the write amplification of both phases, and the
+/// tree.
+fn run_random_writes(options: CompactionOptions, keys: u32) -> (f64, f64, Tree) {
     let mut tree = Tree::new(options);
     let write = |tree: &mut Tree, count: u32| {
         for _ in 0..count {
-            let key = tree.roll(keys);
+            let key = tree.random_below(keys);
             tree.write(key, true);
         }
         let amplification = tree.amplification();
-        (tree.written, tree.merged) = (0, 0);
+        (tree.written, tree.table_bytes_written) = (0, 0);
         amplification
     };
     let fill = write(&mut tree, keys);
@@ -228,42 +229,42 @@ fn random(options: CompactionOptions, keys: u32) -> (f64, f64, Tree) {
     (fill, overwrite, tree)
 }
 
-/// This policy with the sizes that RocksDB has by default: tables as large as a memtable, and another level
-/// as soon as the base outgrows four of them. A comparison of sizes, not with RocksDB itself.
-fn usual_options() -> CompactionOptions {
+/// Returns options with RocksDB's default sizes: tables as large as a memtable, and a base level of at most four. This
+/// compares sizes under our policy, not against RocksDB itself.
+fn rocksdb_sizes() -> CompactionOptions {
     CompactionOptions {
-        table_bytes: MEMTABLE as u64,
-        base_bytes: 4 * MEMTABLE as u64,
+        table_bytes: MEMTABLE_RECORDS as u64,
+        base_bytes: 4 * MEMTABLE_RECORDS as u64,
         ..options()
     }
 }
 
 #[test]
-fn random_overwrites_cost_less_than_the_usual_sizes_do() {
-    for (memtables, fill_max, overwrite_max) in [(10, 2.0, 3.0), (60, 4.8, 7.4), (200, 7.6, 10.5)] {
-        let keys = memtables * MEMTABLE as u32;
-        let (fill, overwrite, tree) = random(options(), keys);
-        assert!(fill < fill_max, "filling {memtables}: {fill}");
+fn write_amplification_is_no_higher_than_with_rocksdb_sizes() {
+    for (memtables, max_fill, max_overwrite) in [(10, 2.0, 3.0), (60, 4.8, 7.4), (200, 7.6, 10.5)] {
+        let keys = memtables * MEMTABLE_RECORDS as u32;
+        let (fill, overwrite, tree) = run_random_writes(options(), keys);
+        assert!(fill < max_fill, "filling {memtables}: {fill}");
         assert!(
-            overwrite < overwrite_max,
+            overwrite < max_overwrite,
             "overwriting {memtables}: {overwrite}"
         );
-        assert!(tree.deepest_l0 <= 4);
+        assert!(tree.max_l0_tables <= 4);
         let total: u64 = (0..LEVELS).map(|level| tree.levels.bytes(level)).sum();
         assert!(
             total < u64::from(keys) * 5 / 4 + 1000,
             "space: {:?}",
             tree.shape()
         );
-        let (_, usual, _) = random(usual_options(), keys);
-        assert!(overwrite <= usual, "{overwrite} against {usual}");
+        let (_, baseline, _) = run_random_writes(rocksdb_sizes(), keys);
+        assert!(overwrite <= baseline, "{overwrite} against {baseline}");
     }
 }
 
 #[test]
-fn what_is_written_in_order_is_written_once() {
+fn sequential_writes_are_never_rewritten() {
     let mut tree = Tree::new(options());
-    for key in 0..300 * MEMTABLE as u32 {
+    for key in 0..300 * MEMTABLE_RECORDS as u32 {
         tree.write(key, true);
     }
     assert_eq!(tree.amplification(), 1.0);
@@ -272,76 +273,76 @@ fn what_is_written_in_order_is_written_once() {
 }
 
 #[test]
-fn no_key_is_lost_and_no_deleted_key_returns() {
+fn no_key_is_lost_and_no_deleted_key_reappears() {
     let mut tree = Tree::new(options());
-    let keys = 40 * MEMTABLE as u32;
+    let keys = 40 * MEMTABLE_RECORDS as u32;
     let mut model = vec![false; keys as usize];
-    for round in 0..300 * MEMTABLE as u32 {
-        // Stretches of deletes among the puts, some of them dense.
-        let stretch = round / 5000 % 4;
-        let (key, put) = match stretch {
-            0 => (tree.roll(keys), true),
-            1 => (tree.roll(keys / 4), tree.roll(10) == 0),
-            2 => (round % keys, tree.roll(2) == 0),
-            _ => (keys - 1 - tree.roll(keys / 9), false),
+    for round in 0..300 * MEMTABLE_RECORDS as u32 {
+        // Alternate between phases of puts and phases with deletes, some of them dense.
+        let phase = round / 5000 % 4;
+        let (key, put) = match phase {
+            0 => (tree.random_below(keys), true),
+            1 => (tree.random_below(keys / 4), tree.random_below(10) == 0),
+            2 => (round % keys, tree.random_below(2) == 0),
+            _ => (keys - 1 - tree.random_below(keys / 9), false),
         };
         tree.write(key, put);
         model[key as usize] = put;
         if round % 20_011 == 0 {
-            let wrong = (0..keys).find(|&key| tree.get(key) != model[key as usize]);
-            assert_eq!(wrong, None, "in round {round}");
+            let mismatch = (0..keys).find(|&key| tree.get(key) != model[key as usize]);
+            assert_eq!(mismatch, None, "in round {round}");
         }
     }
-    // Deleting all leaves next to nothing behind.
+    // Deleting every key leaves almost no data behind.
     for key in 0..keys {
         tree.write(key, false);
     }
     assert!((0..keys).all(|key| !tree.get(key)));
-    let left: u64 = (1..LEVELS).map(|level| tree.levels.bytes(level)).sum();
-    assert!(left < u64::from(keys) / 2, "{:?}", tree.shape());
+    let remaining_bytes: u64 = (1..LEVELS).map(|level| tree.levels.bytes(level)).sum();
+    assert!(remaining_bytes < u64::from(keys) / 2, "{:?}", tree.shape());
 }
 
 #[test]
-fn a_backlog_is_worked_off_and_counted_down() {
+fn debt_estimates_the_backlog_and_drops_to_zero() {
     let mut tree = Tree::new(options());
     for _ in 0..40 {
-        for _ in 0..MEMTABLE {
-            let key = tree.roll(1_000_000);
+        for _ in 0..MEMTABLE_RECORDS {
+            let key = tree.random_below(1_000_000);
             tree.seq += 1;
             tree.memtable.insert(key, (tree.seq, true));
         }
         tree.flush();
     }
-    let owed = debt(&tree.levels, &tree.options);
+    let initial_debt = debt(&tree.levels, &tree.options);
     assert!(
-        owed.l0_runs == 40 && owed.bytes >= tree.levels.bytes(0),
-        "{owed:?}"
+        initial_debt.l0_runs == 40 && initial_debt.bytes >= tree.levels.bytes(0),
+        "{initial_debt:?}"
     );
-    let before = tree.merged;
-    tree.settle();
+    let before = tree.table_bytes_written;
+    tree.quiesce();
     assert!(
-        tree.merged - before <= 2 * owed.bytes,
-        "{} of {owed:?}",
-        tree.merged - before
+        tree.table_bytes_written - before <= 2 * initial_debt.bytes,
+        "{} of {initial_debt:?}",
+        tree.table_bytes_written - before
     );
     assert_eq!(debt(&tree.levels, &tree.options).bytes, 0);
 }
 
 #[test]
-fn compacting_everything_ends_with_everything_in_the_last_level() {
-    let (_, _, mut tree) = random(options(), 80 * MEMTABLE as u32);
+fn manual_compaction_moves_all_data_to_the_last_level() {
+    let (_, _, mut tree) = run_random_writes(options(), 80 * MEMTABLE_RECORDS as u32);
     for key in 0..1000 {
         tree.write(key * 3, false);
     }
     let upto_seq = tree.seq;
     let deletes = RangeDeletes::default();
-    let state = State {
+    let state = StoreState {
         oldest_snapshot: u64::MAX,
         now_ms: 0,
         deletes: &deletes,
         complete_upto: u64::MAX,
     };
-    let mut steps = 0;
+    let mut compactions = 0;
     loop {
         let choice = manual(
             &tree.levels,
@@ -353,40 +354,41 @@ fn compacting_everything_ends_with_everything_in_the_last_level() {
         if matches!(choice, Choice::Nothing) {
             break;
         }
-        tree.carry_out(choice);
-        // Writes go on meanwhile.
-        for _ in 0..MEMTABLE {
-            let key = tree.roll(1_000_000);
+        tree.execute(choice);
+        // Writes continue during the manual compaction.
+        for _ in 0..MEMTABLE_RECORDS {
+            let key = tree.random_below(1_000_000);
             tree.write(key, true);
         }
-        steps += 1;
-        assert!(steps < 50);
+        compactions += 1;
+        assert!(compactions < 50);
     }
     let old = tree
         .levels
         .all()
-        .filter(|(level, table)| *level < LAST && table.smallest_seq <= upto_seq);
+        .filter(|(level, table)| *level < LAST_LEVEL && table.smallest_seq <= upto_seq);
     assert_eq!(old.count(), 0);
     assert!(
         tree.levels
-            .tables(LAST)
+            .tables(LAST_LEVEL)
             .iter()
             .all(|table| table.deletes == 0)
     );
 }
 
 #[test]
-#[ignore = "takes a minute: prints what the options are set by"]
-fn survey() {
+#[ignore = "takes a minute: prints the measurements behind the default options"]
+fn parameter_sweep() {
     for memtables in [10u32, 60, 200, 600] {
         for base in [4, 8, 16, 32] {
-            for share in [1, 2, 4] {
-                let mut options = CompactionOptions::for_memtables_of(MEMTABLE as u64);
-                options.table_bytes = MEMTABLE as u64 / share;
-                options.base_bytes = base * MEMTABLE as u64;
-                let (fill, overwrite, tree) = random(options, memtables * MEMTABLE as u32);
+            for tables_per_memtable in [1, 2, 4] {
+                let mut options = CompactionOptions::for_memtables_of(MEMTABLE_RECORDS as u64);
+                options.table_bytes = MEMTABLE_RECORDS as u64 / tables_per_memtable;
+                options.base_bytes = base * MEMTABLE_RECORDS as u64;
+                let (fill, overwrite, tree) =
+                    run_random_writes(options, memtables * MEMTABLE_RECORDS as u32);
                 println!(
-                    "{memtables:4} memtables, base {base:2}, tables 1/{share}: \
+                    "{memtables:4} memtables, base {base:2}, tables 1/{tables_per_memtable}: \
                      fill {fill:5.2}, overwrite {overwrite:5.2} {:?}",
                     tree.shape()
                 );

@@ -1,11 +1,11 @@
-//! Tests of the levels, and builders of trees that the tests of compaction share.
+//! Tests of `Levels`, and tree builders that are shared with the compaction tests.
 
 use std::ops::Bound;
 
 use super::*;
 use crate::ErrorKind;
 
-/// A table over `start..=end` with the sequence numbers `seqs`.
+/// Builds a table covering `start..=end` with the sequence numbers `seqs`.
 pub(crate) fn table(
     id: u64,
     start: &str,
@@ -27,7 +27,7 @@ pub(crate) fn table(
     }
 }
 
-/// A tree of these tables.
+/// Builds a tree from `(level, table)` pairs.
 pub(crate) fn tree(tables: Vec<(usize, TableMeta)>) -> Levels {
     try_tree(tables).unwrap()
 }
@@ -59,17 +59,17 @@ fn sample() -> Levels {
 }
 
 #[test]
-fn a_key_is_asked_of_the_newest_first() {
+fn lookups_check_the_newest_table_first() {
     let levels = sample();
-    let asked = |key: &str| ids(levels.holding(key.as_bytes()).map(|(_, table)| table));
-    assert_eq!(asked("l"), [2, 1]);
-    assert_eq!(asked("c"), [1, 3, 5]);
-    assert_eq!(asked("cc"), [1, 5]);
-    assert_eq!(asked("zz"), [] as [u64; 0]);
+    let lookup = |key: &str| ids(levels.covering(key.as_bytes()).map(|(_, table)| table));
+    assert_eq!(lookup("l"), [2, 1]);
+    assert_eq!(lookup("c"), [1, 3, 5]);
+    assert_eq!(lookup("cc"), [1, 5]);
+    assert_eq!(lookup("zz"), [] as [u64; 0]);
 }
 
 #[test]
-fn overlapping_tables_are_found_at_every_edge() {
+fn overlap_search_respects_every_kind_of_bound() {
     let levels = sample();
     let run = |start: &str, end| {
         ids(levels.run(
@@ -107,49 +107,49 @@ fn a_moved_table_keeps_its_id() {
 }
 
 #[test]
-fn tables_that_overlap_below_level_0_are_refused() {
+fn overlapping_tables_below_level_0_are_rejected() {
     let overlap = try_tree(vec![
         (1, table(1, "a", "c", 1..=2)),
         (1, table(2, "c", "d", 3..=4)),
     ]);
     assert_eq!(overlap.unwrap_err().kind(), ErrorKind::Corrupt);
-    let mut ends_there = table(1, "a", "c", 1..=2);
-    ends_there.largest = Bound::Excluded(b"c".as_slice().into());
-    try_tree(vec![(1, ends_there), (1, table(2, "c", "d", 3..=4))]).unwrap();
-    let mut endless = table(1, "a", "c", 1..=2);
-    endless.largest = Bound::Unbounded;
-    assert!(try_tree(vec![(1, endless), (1, table(2, "x", "z", 3..=4))]).is_err());
+    let mut exclusive_end = table(1, "a", "c", 1..=2);
+    exclusive_end.largest = Bound::Excluded(b"c".as_slice().into());
+    try_tree(vec![(1, exclusive_end), (1, table(2, "c", "d", 3..=4))]).unwrap();
+    let mut unbounded = table(1, "a", "c", 1..=2);
+    unbounded.largest = Bound::Unbounded;
+    assert!(try_tree(vec![(1, unbounded), (1, table(2, "x", "z", 3..=4))]).is_err());
 }
 
 #[test]
-fn tables_of_level_0_beside_each_other_make_one_run() {
+fn disjoint_level_0_tables_count_as_one_run() {
     let wide = (0, table(1, "a", "z", 1..=5));
-    let beside = |from: u64| {
-        let number = move |n| format!("k{n:02}");
+    let disjoint = |from: u64| {
+        let key_for = move |n| format!("k{n:02}");
         (from..from + 9).map(move |n| {
-            let key = number(n);
+            let key = key_for(n);
             (0, table(n, &key, &key, 10..=10))
         })
     };
     let runs = |tables: Vec<_>| tree(tables).level_0_runs();
     assert_eq!(runs(vec![]), 0);
     assert_eq!(runs(vec![wide.clone()]), 1);
-    assert_eq!(runs(beside(10).collect()), 1);
-    assert_eq!(runs(beside(10).chain([wide.clone()]).collect()), 2);
+    assert_eq!(runs(disjoint(10).collect()), 1);
+    assert_eq!(runs(disjoint(10).chain([wide.clone()]).collect()), 2);
     assert_eq!(
-        runs((0..3).flat_map(|n| beside(10 + 9 * n)).collect()),
+        runs((0..3).flat_map(|n| disjoint(10 + 9 * n)).collect()),
         3,
-        "so many are a run for every eight"
+        "every eight disjoint tables count as a run"
     );
-    let two = [
+    let overlapping = [
         (0, table(1, "a", "c", 1..=5)),
         (0, table(2, "c", "d", 6..=9)),
     ];
-    assert_eq!(runs(two.to_vec()), 2);
+    assert_eq!(runs(overlapping.to_vec()), 2);
 }
 
 #[test]
-fn level_0_must_tell_newer_from_older() {
+fn overlapping_level_0_tables_need_disjoint_sequence_numbers() {
     assert!(
         try_tree(vec![
             (0, table(1, "a", "c", 1..=5)),
@@ -165,7 +165,7 @@ fn level_0_must_tell_newer_from_older() {
 }
 
 #[test]
-fn edits_that_make_no_sense_are_refused() {
+fn invalid_edits_are_rejected() {
     let levels = sample();
     let mut edit = Edit {
         remove: vec![99],
@@ -174,7 +174,7 @@ fn edits_that_make_no_sense_are_refused() {
     assert!(levels.apply(&edit).is_err());
     edit.remove.clear();
     edit.add = vec![(2, Arc::new(table(5, "q", "r", 1..=2)))];
-    assert!(levels.apply(&edit).is_err(), "an id twice");
+    assert!(levels.apply(&edit).is_err(), "duplicate id");
     edit.add = vec![(7, Arc::new(table(9, "q", "r", 1..=2)))];
     assert!(levels.apply(&edit).is_err(), "no such level");
     edit.add = vec![(2, Arc::new(table(9, "r", "q", 1..=2)))];
@@ -216,6 +216,6 @@ fn a_values_file_lives_as_long_as_a_table_refers_to_it() {
     first.values[0].id = 7;
     assert!(
         try_tree(vec![(0, first)]).is_err(),
-        "refers to a file that is not there"
+        "references a missing values file"
     );
 }

@@ -1,9 +1,9 @@
-//! Encodes the tables and files of large values that a manifest names.
+//! Encodes and decodes the manifest's lists of tables and values files.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::{READING, Staged, need, number, small_number, sum, take_bytes};
+use super::{READ_CONTEXT, StagedSnapshot, require, take_bytes, take_delta, take_u32, take_u64};
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::lsm::levels::{Deadlines, Edit, LEVELS, Levels, TableMeta, ValuesFile, ValuesRef};
 use crate::storage::Object;
@@ -29,36 +29,38 @@ pub(super) fn take_levels(input: &mut Decoder<'_>) -> Result<Levels> {
         values: take_values_files(input)?,
         ..Edit::default()
     };
-    if number(input, "number of levels")? != LEVELS as u64 {
+    if take_u64(input, "number of levels")? != LEVELS as u64 {
         let detail = format!("expected {LEVELS} levels");
-        return Err(Error::corrupt(READING, detail));
+        return Err(Error::corrupt(READ_CONTEXT, detail));
     }
     for level in 0..LEVELS {
-        for _ in 0..number(input, "number of tables")? {
+        for _ in 0..take_u64(input, "number of tables")? {
             edit.add.push((level, Arc::new(take_table(input)?)));
         }
     }
     let applied = Levels::default().apply(&edit)?;
     match applied.dead_values.first() {
         None => Ok(applied.levels),
-        Some(&id) => Err(Error::corrupt(READING, "unreferenced values file").on(Object::Table(id))),
+        Some(&id) => {
+            Err(Error::corrupt(READ_CONTEXT, "unreferenced values file").on(Object::Table(id)))
+        }
     }
 }
 
 fn take_values_files(input: &mut Decoder<'_>) -> Result<Vec<ValuesFile>> {
     let mut files = Vec::new();
-    for _ in 0..number(input, "number of values files")? {
+    for _ in 0..take_u64(input, "number of values files")? {
         files.push(ValuesFile {
-            id: number(input, "values file id")?,
-            bytes: number(input, "values file length")?,
+            id: take_u64(input, "values file id")?,
+            bytes: take_u64(input, "values file length")?,
         });
     }
     Ok(files)
 }
 
-pub(super) fn put_staged(out: &mut Vec<u8>, all: &[Staged]) {
-    put_varint(out, all.len() as u64);
-    for staged in all {
+pub(super) fn put_staged(out: &mut Vec<u8>, snapshots: &[StagedSnapshot]) {
+    put_varint(out, snapshots.len() as u64);
+    for staged in snapshots {
         put_varint(out, u64::from(staged.range));
         put_bytes(out, &staged.progress);
         put_varint(out, staged.values.len() as u64);
@@ -73,14 +75,14 @@ pub(super) fn put_staged(out: &mut Vec<u8>, all: &[Staged]) {
     }
 }
 
-pub(super) fn take_staged(input: &mut Decoder<'_>) -> Result<Staged> {
-    let mut staged = Staged {
-        range: small_number(input, "staged range")?,
+pub(super) fn take_staged(input: &mut Decoder<'_>) -> Result<StagedSnapshot> {
+    let mut staged = StagedSnapshot {
+        range: take_u32(input, "staged range")?,
         progress: take_bytes(input, "staged progress")?,
         values: take_values_files(input)?,
         tables: Vec::new(),
     };
-    for _ in 0..number(input, "number of staged tables")? {
+    for _ in 0..take_u64(input, "number of staged tables")? {
         let table = take_table(input)?;
         table.check()?;
         staged.tables.push(Arc::new(table));
@@ -115,32 +117,32 @@ fn put_table(out: &mut Vec<u8>, table: &TableMeta) {
         put_varint(out, deadlines.max_ms.saturating_sub(deadlines.min_ms));
     }
     put_varint(out, table.values.len() as u64);
-    for used in &table.values {
-        put_varint(out, used.id);
-        put_varint(out, used.bytes);
+    for values_ref in &table.values {
+        put_varint(out, values_ref.id);
+        put_varint(out, values_ref.bytes);
     }
 }
 
 fn take_table(input: &mut Decoder<'_>) -> Result<TableMeta> {
-    let id = number(input, "table id")?;
-    let bytes = number(input, "table length")?;
-    let smallest = need(input.bytes(), "smallest key")?.into();
-    let largest = match need(input.u8(), "kind of largest key")? {
-        0 => Bound::Included(need(input.bytes(), "largest key")?.into()),
-        1 => Bound::Excluded(need(input.bytes(), "end of keys")?.into()),
+    let id = take_u64(input, "table id")?;
+    let bytes = take_u64(input, "table length")?;
+    let smallest = require(input.bytes(), "smallest key")?.into();
+    let largest = match require(input.u8(), "kind of largest key")? {
+        0 => Bound::Included(require(input.bytes(), "largest key")?.into()),
+        1 => Bound::Excluded(require(input.bytes(), "end of keys")?.into()),
         2 => Bound::Unbounded,
-        _ => return Err(Error::corrupt(READING, "invalid kind of largest key")),
+        _ => return Err(Error::corrupt(READ_CONTEXT, "invalid kind of largest key")),
     };
-    let smallest_seq = number(input, "smallest sequence number")?;
-    let largest_seq = sum(smallest_seq, input, "largest sequence number")?;
-    let entries = number(input, "number of records")?;
-    let deletes = number(input, "number of tombstones")?;
-    let range_deletes = number(input, "number of range deletes")?;
-    let deadlines = match number(input, "number of deadlines")? {
+    let smallest_seq = take_u64(input, "smallest sequence number")?;
+    let largest_seq = take_delta(smallest_seq, input, "largest sequence number")?;
+    let entries = take_u64(input, "number of records")?;
+    let deletes = take_u64(input, "number of tombstones")?;
+    let range_deletes = take_u64(input, "number of range deletes")?;
+    let deadlines = match take_u64(input, "number of deadlines")? {
         0 => Deadlines::default(),
         count => {
-            let min_ms = number(input, "earliest deadline")?;
-            let max_ms = sum(min_ms, input, "latest deadline")?;
+            let min_ms = take_u64(input, "earliest deadline")?;
+            let max_ms = take_delta(min_ms, input, "latest deadline")?;
             Deadlines {
                 count,
                 min_ms,
@@ -149,10 +151,10 @@ fn take_table(input: &mut Decoder<'_>) -> Result<TableMeta> {
         }
     };
     let mut values = Vec::new();
-    for _ in 0..number(input, "number of values references")? {
+    for _ in 0..take_u64(input, "number of values references")? {
         values.push(ValuesRef {
-            id: number(input, "values reference")?,
-            bytes: number(input, "values reference")?,
+            id: take_u64(input, "values reference")?,
+            bytes: take_u64(input, "values reference")?,
         });
     }
     Ok(TableMeta {

@@ -1,4 +1,4 @@
-//! Encoding and decoding the manifest, and damage to it.
+//! Tests of manifest encoding, decoding and corruption detection.
 
 use std::ops::Bound;
 
@@ -9,8 +9,8 @@ use super::super::levels::{Deadlines, Edit, LEVELS, ValuesRef};
 use super::*;
 use crate::crc32;
 
-fn staged(number: u64) -> Staged {
-    Staged {
+fn staged(number: u64) -> StagedSnapshot {
+    StagedSnapshot {
         range: number as u32,
         progress: Bytes::from_static(b"progress"),
         tables: vec![Arc::new(table(900 + number, "a", "b", 1..=2))],
@@ -55,7 +55,7 @@ fn levels(tables: Vec<(u8, u8, u64, u64)>) -> Levels {
     };
     for (i, (level, shape, bytes, deadline)) in tables.into_iter().enumerate() {
         let id = i as u64 + 1;
-        // Disjoint in keys and sequence numbers, so that every level takes it.
+        // Keys and sequence numbers are disjoint, so the table is valid in any level.
         let mut table = table(
             id,
             &format!("k{i:03}"),
@@ -120,9 +120,9 @@ fn manifest() -> impl Strategy<Value = Manifest> {
     })
 }
 
-fn sealed(mut blob: Vec<u8>) -> Vec<u8> {
-    let crc = crc32::hash(&blob[VERSION_AT..]);
-    blob[CRC_AT..VERSION_AT].copy_from_slice(&crc.to_le_bytes());
+fn with_checksum(mut blob: Vec<u8>) -> Vec<u8> {
+    let crc = crc32::hash(&blob[VERSION_OFFSET..]);
+    blob[CRC_OFFSET..VERSION_OFFSET].copy_from_slice(&crc.to_le_bytes());
     blob
 }
 
@@ -133,43 +133,46 @@ fn a_new_store_round_trips() {
 }
 
 #[test]
-fn only_a_store_with_types_has_the_newest_version() {
+fn only_typed_stores_use_the_newest_format_version() {
     for (typed, version) in [(false, 1), (true, 4)] {
         let manifest = Manifest {
             typed,
             ..Manifest::default()
         };
-        assert_eq!(manifest.encode()[VERSION_AT..BODY_AT], [version, 0, 0, 0]);
+        assert_eq!(
+            manifest.encode()[VERSION_OFFSET..BODY_OFFSET],
+            [version, 0, 0, 0]
+        );
     }
 }
 
 #[test]
-fn an_endless_table_round_trips() {
-    let mut endless = table(3, "a", "b", 1..=5);
-    endless.largest = Bound::Unbounded;
+fn an_unbounded_table_round_trips() {
+    let mut unbounded = table(3, "a", "b", 1..=5);
+    unbounded.largest = Bound::Unbounded;
     let manifest = Manifest {
         next_object: 4,
-        levels: super::super::levels::tests::tree(vec![(6, endless)]),
+        levels: super::super::levels::tests::tree(vec![(6, unbounded)]),
         ..Manifest::default()
     };
     assert_eq!(Manifest::decode(&manifest.encode()).unwrap(), manifest);
 }
 
 #[test]
-fn a_newer_version_is_told_from_damage_and_both_are_named() {
+fn a_newer_version_is_distinguished_from_corruption_and_reported() {
     let mut blob = Manifest::default().encode().to_vec();
-    blob[VERSION_AT] = 9;
+    blob[VERSION_OFFSET] = 9;
     assert_eq!(
         Manifest::decode(&blob).unwrap_err().kind(),
         ErrorKind::Corrupt
     );
-    let error = Manifest::decode(&sealed(blob)).unwrap_err();
+    let error = Manifest::decode(&with_checksum(blob)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Newer);
     assert!(error.to_string().contains("version 9") && error.to_string().contains("version 4"));
 }
 
 #[test]
-fn ids_that_are_still_to_be_given_out_are_refused() {
+fn unallocated_file_ids_are_rejected() {
     let manifest = Manifest {
         next_object: 3,
         levels: super::super::levels::tests::tree(vec![(1, table(3, "a", "b", 1..=5))]),
@@ -190,7 +193,7 @@ proptest! {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_noticed(manifest in manifest(), bit in 0u8..8) {
+    fn every_bit_flip_and_truncation_is_detected(manifest in manifest(), bit in 0u8..8) {
         let blob = manifest.encode();
         for at in 0..blob.len() {
             let mut flipped = blob.to_vec();
@@ -201,15 +204,15 @@ proptest! {
     }
 
     #[test]
-    fn bytes_with_a_valid_checksum_never_panic(manifest in manifest(), changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8), cut: prop::sample::Index) {
+    fn bytes_with_a_valid_checksum_never_panic(manifest in manifest(), changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8), truncate_at: prop::sample::Index) {
         let mut blob = manifest.encode().to_vec();
         for (at, byte) in changes {
-            let at = BODY_AT + at.index(blob.len() - BODY_AT);
+            let at = BODY_OFFSET + at.index(blob.len() - BODY_OFFSET);
             blob[at] = byte;
         }
-        let _ = Manifest::decode(&sealed(blob.clone()));
-        blob.truncate(BODY_AT + cut.index(blob.len() - BODY_AT));
-        let _ = Manifest::decode(&sealed(blob));
+        let _ = Manifest::decode(&with_checksum(blob.clone()));
+        blob.truncate(BODY_OFFSET + truncate_at.index(blob.len() - BODY_OFFSET));
+        let _ = Manifest::decode(&with_checksum(blob));
     }
 
     #[test]
@@ -219,6 +222,6 @@ proptest! {
         blob.extend_from_slice(&[0; 4]);
         blob.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
         blob.extend_from_slice(&body);
-        let _ = Manifest::decode(&sealed(blob));
+        let _ = Manifest::decode(&with_checksum(blob));
     }
 }

@@ -1,29 +1,30 @@
 //! Sorts a memtable's records by key, and the versions of a key from the newest to the oldest.
 //!
-//! A comparison that reads two records misses the processor's caches twice, and the keys of a store tend to begin
-//! alike. So only numbers are compared: entries are sorted by a digit of their keys, and each group of equal digits by
-//! the digit at which its keys begin to differ.
+//! Comparing two records causes two CPU cache misses, and keys tend to share prefixes. So, as in an MSD radix sort, only
+//! integers are compared: entries are sorted by the first digit (7 bytes) of their keys, and each group of ties by the
+//! digit at which its keys start to differ.
 
 use std::ops::Range;
 
 use crate::lsm::sstable::block::common_prefix;
-use crate::memory::{Addr, Chunks};
+use crate::memory::{Addr, SharedChunks};
 
-/// Bytes of a key in one digit.
+/// The number of key bytes in one radix digit.
 const DIGIT_BYTES: usize = 7;
 
-/// How many entries ahead of a walk records are prefetched.
-pub(super) const AHEAD: usize = 8;
+/// The number of entries by which prefetching runs ahead of an iteration.
+pub(super) const PREFETCH_DISTANCE: usize = 8;
 
-/// A record's place in a run.
+/// A reference to a record in a sorted run.
 #[derive(Clone, Copy)]
 pub(super) struct Entry {
-    /// The first digit of the key, which saves most comparisons from reading the record.
+    /// The key's first radix digit, which lets most comparisons avoid reading the record.
     pub digit: u64,
     pub addr: Addr,
 }
 
-/// The first bytes of a key, followed by its length up to one more: digits that differ order as their keys do.
+/// Returns the key's first radix digit: its first 7 bytes, followed by its length capped at 8. If two digits differ, they
+/// order like their keys.
 #[inline]
 pub(super) fn digit_of(key: &[u8]) -> u64 {
     match key.first_chunk::<8>() {
@@ -37,9 +38,9 @@ pub(super) fn digit_of(key: &[u8]) -> u64 {
 }
 
 /// Sorts the entries of records in `chunks`.
-pub(super) fn sort(chunks: &Chunks, entries: &mut [Entry]) {
+pub(super) fn sort(chunks: &SharedChunks, entries: &mut [Entry]) {
     sort_by_digit(entries);
-    // A stack in place of recursion, whose depth the keys would decide.
+    // Use an explicit stack, because the recursion depth would depend on the keys.
     let mut ties = Vec::new();
     for group in entries.chunk_by_mut(is_tie).filter(|group| group.len() > 1) {
         let first_digit = group[0].digit;
@@ -51,10 +52,10 @@ pub(super) fn sort(chunks: &Chunks, entries: &mut [Entry]) {
     }
 }
 
-/// Sorts the entries of a tie, whose keys agree in their first `equal_bytes`, by one more digit. Adds the ties that
-/// remain to `ties`.
+/// Sorts tied entries, whose keys share their first `equal_bytes`, by the next digit. Pushes the remaining ties onto
+/// `ties`.
 fn break_tie(
-    chunks: &Chunks,
+    chunks: &SharedChunks,
     entries: &mut [Entry],
     tie: Range<usize>,
     equal_bytes: usize,
@@ -78,12 +79,12 @@ fn break_tie(
     }
 }
 
-/// The length of the prefix that all keys share, which is at least `from`; `None` if they are all one key.
-fn first_difference(chunks: &Chunks, entries: &[Entry], from: usize) -> Option<usize> {
+/// Returns the length of the keys' common prefix, which is at least `from`, or `None` if all keys are equal.
+fn first_difference(chunks: &SharedChunks, entries: &[Entry], from: usize) -> Option<usize> {
     let mut shared = &chunks.record(entries.first()?.addr, 0).key[from..];
     let mut longest = 0;
     for (at, entry) in entries.iter().enumerate() {
-        if let Some(ahead) = entries.get(at + AHEAD) {
+        if let Some(ahead) = entries.get(at + PREFETCH_DISTANCE) {
             chunks.prefetch_key(ahead.addr);
         }
         let key = &chunks.record(entry.addr, 0).key[from..];

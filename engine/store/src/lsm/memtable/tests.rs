@@ -30,8 +30,8 @@ impl Writer {
         self.memtable.push(addr, key.len());
     }
 
-    fn flushed(&self, held_seq: u64) -> Vec<Version> {
-        let mut cursor = self.memtable.sort(held_seq);
+    fn flushed_versions(&self, snapshot_seq: u64) -> Vec<Version> {
+        let mut cursor = self.memtable.sort(snapshot_seq);
         let mut versions = Vec::new();
         while cursor.position() == Position::Record {
             versions.push((cursor.record().key.to_vec(), Reverse(cursor.record().seq)));
@@ -46,7 +46,7 @@ fn memory() -> Arc<Memory> {
 }
 
 #[test]
-fn keys_that_begin_alike_or_end_in_zeroes_are_sorted_and_found() {
+fn keys_with_common_prefixes_or_trailing_zeros_are_sorted_and_found() {
     const PARTS: [&[u8]; 6] = [
         b"\0",
         b"\x08",
@@ -69,10 +69,10 @@ fn keys_that_begin_alike_or_end_in_zeroes_are_sorted_and_found() {
             expected.push((key, Reverse(seq)));
         }
         expected.sort();
-        assert_eq!(writer.flushed(u64::MAX), expected);
+        assert_eq!(writer.flushed_versions(u64::MAX), expected);
         let mut newest = expected.clone();
         newest.dedup_by(|older, newer| older.0 == newer.0);
-        assert_eq!(writer.flushed(0), newest);
+        assert_eq!(writer.flushed_versions(0), newest);
         for (key, Reverse(seq)) in expected {
             assert_eq!(writer.memtable.get(&key, seq).unwrap().seq, seq);
         }
@@ -80,11 +80,15 @@ fn keys_that_begin_alike_or_end_in_zeroes_are_sorted_and_found() {
 }
 
 #[test]
-fn a_flush_gets_the_versions_that_a_snapshot_sees_or_that_only_a_later_memtable_replaces() {
+fn flush_keeps_snapshot_versions_and_the_memtables_newest_version() {
     let memory = memory();
     let mut writer = Writer::new(&memory);
     (1..=5).for_each(|seq| writer.put(b"key", seq));
     Writer::new(&memory).put(b"key", 6);
-    let seqs: Vec<u64> = writer.flushed(2).iter().map(|(_, seq)| seq.0).collect();
+    let seqs: Vec<u64> = writer
+        .flushed_versions(2)
+        .iter()
+        .map(|(_, seq)| seq.0)
+        .collect();
     assert_eq!(seqs, [5, 2, 1]);
 }

@@ -1,4 +1,4 @@
-//! A block of entries: what data blocks and both levels of the index are made of.
+//! The entry block format, shared by data blocks and both index levels.
 //!
 //! ```text
 //! block = entries | restart offset u32 (each) | number of restarts u32
@@ -10,47 +10,48 @@
 //!             follows; bit 6 is 0
 //! ```
 //!
-//! Entries lie in order of (key ascending, seq descending). Every sixteenth entry of a data block is a restart: it
-//! holds its whole key, so a search bisects the restarts and reads at most one interval. A block with no entries has no
-//! restarts. Invalid bytes cause neither a panic nor an allocation in proportion to what they claim.
+//! Entries are sorted by key ascending, then sequence number descending. Every sixteenth entry of a data block is a restart
+//! point, which stores its full key, so a lookup binary-searches the restart points and scans at most one interval. An
+//! empty block has no restart points. Invalid input causes neither a panic nor an allocation proportional to a length that
+//! it claims.
 
 use std::cmp::Ordering;
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::Damage;
+use super::FormatError;
 use crate::codec::{Decoder, put_varint};
 use crate::prefetch::prefetch_all;
-use crate::record::{KEY_BYTES_MAX, Kind, Record, SEQ_MAX};
+use crate::record::{Kind, MAX_KEY_BYTES, MAX_SEQ, Record};
 
-/// The largest head of an entry: four varints of at most ten bytes, one of three and the flags.
-pub(crate) const ENTRY_HEAD_BYTES_MAX: usize = 48;
+/// The maximum size of an entry header: four varints of up to ten bytes, one of three bytes, and the flags.
+pub(crate) const MAX_ENTRY_HEADER_BYTES: usize = 48;
 
 const KIND_MASK: u8 = 0b11_1111;
 const HAS_DEADLINE: u8 = 0x80;
 
-const OUT_OF_BOUNDS: Damage = Damage("entry extends past its block");
+const OUT_OF_BOUNDS: FormatError = FormatError("entry extends past its block");
 
-/// Where blocks end.
+/// The target size of a block.
 #[derive(Clone, Copy)]
 pub(crate) struct BlockSize {
     pub(crate) bytes: usize,
-    /// A block with this many entries aims at half the size.
-    pub(crate) halved_from: Option<usize>,
+    /// The entry count from which a block's target size is halved.
+    pub(crate) halve_at_entries: Option<usize>,
 }
 
 impl BlockSize {
     #[inline]
     pub(crate) fn target(self, block: &BlockBuilder) -> usize {
-        match self.halved_from {
+        match self.halve_at_entries {
             Some(entries) if block.entries() >= entries => self.bytes / 2,
             _ => self.bytes,
         }
     }
 }
 
-/// Builds one block after another in the same buffers.
+/// Builds successive blocks, reusing its buffers.
 pub(crate) struct BlockBuilder {
     bytes: Vec<u8>,
     restarts: Vec<u32>,
@@ -79,18 +80,18 @@ impl BlockBuilder {
             - (self.interval - self.since_restart) as usize
     }
 
-    /// Bytes of the block if it were finished now.
+    /// Returns the size that the block would have if it were finished now.
     pub(crate) fn len(&self) -> usize {
         self.bytes.len() + 4 * self.restarts.len() + 4
     }
 
-    /// The key of the last entry, of this block or, when it is empty, of the one before.
+    /// Returns the last key added, which is from the previous block if this one is empty.
     pub(crate) fn last_key(&self) -> &[u8] {
         &self.last_key
     }
 
-    /// Adds an entry whose key has `common` leading bytes in common with [`Self::last_key`]. The
-    /// caller keeps the order and the limits.
+    /// Appends an entry whose key shares its first `common` bytes with [`Self::last_key`]. The caller is responsible for
+    /// key order and size limits.
     pub(crate) fn push(&mut self, record: &Record<'_>, common: usize) {
         let shared = if self.since_restart == self.interval {
             self.restarts.push(self.bytes.len() as u32);
@@ -102,7 +103,7 @@ impl BlockBuilder {
         self.since_restart += 1;
         let suffix = &record.key[shared..];
         let out = &mut self.bytes;
-        out.reserve(ENTRY_HEAD_BYTES_MAX + suffix.len() + record.value.len());
+        out.reserve(MAX_ENTRY_HEADER_BYTES + suffix.len() + record.value.len());
         put_varint(out, shared as u64);
         put_varint(out, suffix.len() as u64);
         let has_deadline = record.deadline_ms != 0;
@@ -118,7 +119,7 @@ impl BlockBuilder {
         self.last_key.extend_from_slice(&record.key[common..]);
     }
 
-    /// Completes the block. The next [`Self::clear`] begins another.
+    /// Finishes the block and returns its bytes. Call [`Self::clear`] to start the next one.
     pub(crate) fn finish(&mut self) -> &mut Vec<u8> {
         for restart in &self.restarts {
             self.bytes.extend_from_slice(&restart.to_le_bytes());
@@ -135,7 +136,7 @@ impl BlockBuilder {
     }
 }
 
-/// How many leading bytes two keys have in common.
+/// Returns the length of the common prefix of two keys.
 #[inline]
 pub(crate) fn common_prefix(a: &[u8], b: &[u8]) -> usize {
     let mut common = 0;
@@ -151,8 +152,8 @@ pub(crate) fn common_prefix(a: &[u8], b: &[u8]) -> usize {
     common + rest.take_while(|(x, y)| x == y).count()
 }
 
-/// The varint at `at`, which moves behind it. Up to eight bytes are gathered from one word, without a loop:
-/// sequence numbers take three to five, and every step of a search decodes one.
+/// Decodes the varint at offset `at`, and advances `at` past it. Varints of up to eight bytes are decoded from one word
+/// without a loop: sequence numbers take three to five bytes, and a search decodes one per entry.
 #[inline(always)]
 fn varint_at(bytes: &[u8], at: &mut usize) -> Option<u64> {
     let rest = bytes.get(*at..)?;
@@ -165,13 +166,13 @@ fn varint_at(bytes: &[u8], at: &mut usize) -> Option<u64> {
         return long_varint_at(rest, at);
     };
     let word = u64::from_le_bytes(*word);
-    let last = !word & 0x8080_8080_8080_8080;
-    if last == 0 {
+    let terminators = !word & 0x8080_8080_8080_8080;
+    if terminators == 0 {
         return long_varint_at(rest, at);
     }
-    *at += (last.trailing_zeros() / 8 + 1) as usize;
-    // Drops what comes after the last byte, then closes the gaps of one bit, two bits and four.
-    let word = word & (last ^ (last - 1)) & 0x7f7f_7f7f_7f7f_7f7f;
+    *at += (terminators.trailing_zeros() / 8 + 1) as usize;
+    // Mask off the bytes after the terminator, then compact the gaps of one, two and four bits.
+    let word = word & (terminators ^ (terminators - 1)) & 0x7f7f_7f7f_7f7f_7f7f;
     let word = (word & 0x007f_007f_007f_007f) | ((word & 0x7f00_7f00_7f00_7f00) >> 1);
     let word = (word & 0x0000_3fff_0000_3fff) | ((word & 0x3fff_0000_3fff_0000) >> 2);
     Some((word & 0x0fff_ffff) | ((word & 0x0fff_ffff_0000_0000) >> 4))
@@ -206,8 +207,8 @@ impl Entry {
         self.suffix_end..self.value_end
     }
 
-    /// Where the next entry begins.
-    pub(crate) fn next(&self) -> usize {
+    /// Returns the offset of the next entry.
+    pub(crate) fn next_offset(&self) -> usize {
         self.value_end
     }
 
@@ -216,7 +217,7 @@ impl Entry {
     }
 }
 
-/// The result of a search.
+/// The entry found by [`Block::search`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hit {
     pub(crate) entry: Entry,
@@ -224,10 +225,10 @@ pub(crate) struct Hit {
     pub(crate) same_key: bool,
 }
 
-/// A longer block is mostly one value, which a search skips.
+/// Larger blocks are not prefetched: they consist mostly of one value, which a search skips.
 const MAX_PREFETCHED_BYTES: usize = 8 << 10;
 
-/// A block that was read: its bytes, and where its restarts begin.
+/// A verified, decompressed block: its bytes, and the offset at which its restart array starts.
 #[derive(Clone, Debug)]
 pub(crate) struct Block {
     bytes: Bytes,
@@ -235,17 +236,17 @@ pub(crate) struct Block {
 }
 
 impl Block {
-    pub(crate) fn new(bytes: Bytes) -> Result<Self, Damage> {
+    pub(crate) fn new(bytes: Bytes) -> Result<Self, FormatError> {
         let (rest, count) = bytes
             .split_last_chunk::<4>()
-            .ok_or(Damage("block has no restart count"))?;
+            .ok_or(FormatError("block has no restart count"))?;
         let count = u32::from_le_bytes(*count) as usize;
         let entries_end = count
             .checked_mul(4)
             .and_then(|restarts| rest.len().checked_sub(restarts))
-            .ok_or(Damage("block too short for its restart array"))?;
+            .ok_or(FormatError("block too short for its restart array"))?;
         if (count == 0) != (entries_end == 0) {
-            return Err(Damage("restart count does not match the entries"));
+            return Err(FormatError("restart count does not match the entries"));
         }
         Ok(Self { bytes, entries_end })
     }
@@ -254,23 +255,23 @@ impl Block {
         &self.bytes
     }
 
-    /// Prefetches a block that is about to be searched. Each entry says where the next begins, so the search
-    /// would otherwise wait for one cache line after another.
+    /// Prefetches the block before a search. Each entry's offset depends on the previous entry, so the search would
+    /// otherwise stall on one cache line after another.
     pub(crate) fn prefetch(&self) {
         if self.bytes.len() <= MAX_PREFETCHED_BYTES {
             prefetch_all(&self.bytes);
         }
     }
 
-    /// The same block, in a buffer that nothing else shares.
-    pub(crate) fn in_own_buffer(&self) -> Self {
+    /// Copies the block into an unshared buffer.
+    pub(crate) fn deep_copy(&self) -> Self {
         Self {
             bytes: Bytes::copy_from_slice(&self.bytes),
             entries_end: self.entries_end,
         }
     }
 
-    pub(crate) fn restarts(&self) -> usize {
+    pub(crate) fn restart_count(&self) -> usize {
         (self.bytes.len() - 4 - self.entries_end) / 4
     }
 
@@ -278,22 +279,22 @@ impl Block {
         self.entries_end
     }
 
-    /// Where the entry of restart `index` begins.
+    /// Returns the offset of the entry at restart point `index`.
     #[inline]
-    pub(crate) fn restart(&self, index: usize) -> Result<usize, Damage> {
+    pub(crate) fn restart(&self, index: usize) -> Result<usize, FormatError> {
         let at = self.entries_end + 4 * index;
         let offset = self.bytes[at..].first_chunk::<4>().ok_or(OUT_OF_BOUNDS)?;
         let offset = u32::from_le_bytes(*offset) as usize;
         if offset >= self.entries_end {
-            return Err(Damage("restart point out of bounds"));
+            return Err(FormatError("restart point out of bounds"));
         }
         Ok(offset)
     }
 
-    /// The entry that begins at `at`. All its ranges lie within the block, and its key (if what it shares
-    /// is there) is not too long.
+    /// Decodes the entry at offset `at`. Checks that its ranges lie within the block and that its key is not too long, but
+    /// not that the shared prefix exists.
     #[inline(always)]
-    pub(crate) fn entry(&self, at: usize) -> Result<Entry, Damage> {
+    pub(crate) fn entry(&self, at: usize) -> Result<Entry, FormatError> {
         self.try_entry(at).ok_or(OUT_OF_BOUNDS)
     }
 
@@ -313,9 +314,9 @@ impl Block {
         let value_len = usize::try_from(varint_at(entries, &mut at)?).ok()?;
         let kind = Kind::from_u8(flags & KIND_MASK)?;
         let well_formed = flags & !(KIND_MASK | HAS_DEADLINE) == 0
-            && seq <= SEQ_MAX
-            && shared <= KEY_BYTES_MAX
-            && unshared <= KEY_BYTES_MAX - shared;
+            && seq <= MAX_SEQ
+            && shared <= MAX_KEY_BYTES
+            && unshared <= MAX_KEY_BYTES - shared;
         if !well_formed {
             return None;
         }
@@ -332,10 +333,10 @@ impl Block {
         })
     }
 
-    /// The last restart that lies before (key, seq), or the first if none does. The block is not empty.
-    pub(crate) fn restart_before(&self, key: &[u8], seq: u64) -> Result<usize, Damage> {
-        let (mut low, mut high) = (0, self.restarts());
-        // Every restart below `low` lies before the target, none from `high` on does.
+    /// Returns the last restart point before (`key`, `seq`), or the first if there is none. The block must not be empty.
+    pub(crate) fn restart_before(&self, key: &[u8], seq: u64) -> Result<usize, FormatError> {
+        let (mut low, mut high) = (0, self.restart_count());
+        // Invariant: restart points below `low` precede the target, and those from `high` on do not.
         while low < high {
             let middle = low + (high - low) / 2;
             let entry = self.entry(self.restart(middle)?)?;
@@ -351,27 +352,29 @@ impl Block {
         Ok(low.saturating_sub(1))
     }
 
-    /// The first entry at or after (key, seq): the newest version of `key` not newer than `seq`, or what
-    /// follows where it would be. Compares the compressed keys as they lie, without a copy.
-    pub(crate) fn search(&self, key: &[u8], seq: u64) -> Result<Option<Hit>, Damage> {
+    /// Finds the first entry at or after (`key`, `seq`): the newest version of `key` up to `seq`, or else its successor.
+    /// Compares the prefix-compressed keys in place, without copying.
+    pub(crate) fn search(&self, key: &[u8], seq: u64) -> Result<Option<Hit>, FormatError> {
         if self.entries_end == 0 {
             return Ok(None);
         }
         let mut at = self.restart(self.restart_before(key, seq)?)?;
         let mut key_len = 0;
-        // How many leading bytes of `key` the entry before has; it is known to lie before the target.
+        // The length of the prefix that `key` shares with the previous entry, which precedes the target.
         let mut matched = 0;
         while at < self.entries_end {
             let entry = self.entry(at)?;
             if entry.shared > key_len {
-                return Err(Damage("invalid shared key length"));
+                return Err(FormatError("invalid shared key length"));
             }
-            // Sharing past the first difference means differing there likewise: still before.
+            // An entry that shares more than `matched` bytes has the same mismatch, so it also precedes the target.
             if entry.shared <= matched {
                 let suffix = &self.bytes[entry.suffix()];
-                let wanted = &key[entry.shared..];
-                let common = common_prefix(suffix, wanted);
-                let order = suffix[common..].first().cmp(&wanted[common..].first());
+                let target_suffix = &key[entry.shared..];
+                let common = common_prefix(suffix, target_suffix);
+                let order = suffix[common..]
+                    .first()
+                    .cmp(&target_suffix[common..].first());
                 if order.then(seq.cmp(&entry.seq)) != Ordering::Less {
                     let same_key = order == Ordering::Equal;
                     return Ok(Some(Hit { entry, same_key }));
@@ -379,7 +382,7 @@ impl Block {
                 matched = entry.shared + common;
             }
             key_len = entry.key_len();
-            at = entry.next();
+            at = entry.next_offset();
         }
         Ok(None)
     }
@@ -401,7 +404,7 @@ mod tests {
         }
     }
 
-    fn built(records: &[(Vec<u8>, u64)], interval: u32) -> Block {
+    fn build_block(records: &[(Vec<u8>, u64)], interval: u32) -> Block {
         let mut builder = BlockBuilder::new(interval);
         for (key, seq) in records {
             let common = if builder.is_empty() {
@@ -415,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn common_prefixes_are_counted_to_the_byte() {
+    fn common_prefix_length_is_exact() {
         let a: Vec<u8> = (0..40).collect();
         for len in 0..40 {
             let mut b = a.clone();
@@ -426,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn varints_are_read_as_the_codec_writes_them() {
+    fn varint_decoding_matches_the_encoder() {
         for shift in 0..64 {
             for value in [1u64 << shift, (1 << shift) - 1, u64::MAX >> shift] {
                 for padding in [0, 1, 20] {
@@ -446,14 +449,14 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_block_holds_nothing() {
-        let block = built(&[], 16);
+    fn searching_an_empty_block_finds_nothing() {
+        let block = build_block(&[], 16);
         assert!(block.search(b"a", 1).unwrap().is_none());
     }
 
     proptest! {
         #[test]
-        fn a_search_finds_what_a_sorted_list_finds(
+        fn search_matches_a_sorted_list(
             keys in prop::collection::btree_set(
                 (prop::collection::vec(0u8..3, 0..6), (0u64..20).prop_map(std::cmp::Reverse)), 1..80),
             interval in 1u32..20,
@@ -461,7 +464,7 @@ mod tests {
             seq in 0u64..22,
         ) {
             let sorted: Vec<_> = keys.into_iter().map(|(key, seq)| (key, seq.0)).collect();
-            let block = built(&sorted, interval);
+            let block = build_block(&sorted, interval);
             let wanted = (&target, std::cmp::Reverse(seq));
             let expected = sorted.iter().find(|(k, s)| (k, std::cmp::Reverse(*s)) >= wanted);
             let hit = block.search(&target, seq).unwrap();
@@ -475,7 +478,7 @@ mod tests {
         }
 
         #[test]
-        fn bytes_that_are_no_block_are_refused_or_searched_without_panic(
+        fn arbitrary_bytes_are_rejected_or_searched_without_panic(
             bytes in prop::collection::vec(any::<u8>(), 0..200),
             restarts in 0u32..6,
             key in prop::collection::vec(any::<u8>(), 0..4),

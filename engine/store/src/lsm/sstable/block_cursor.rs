@@ -1,31 +1,31 @@
-//! A cursor over the entries of one block in either direction, with whole keys.
+//! A forward or backward cursor over one block, which reconstructs the full keys.
 //!
-//! Forward it keeps one key buffer and rewrites its end. Backward it decodes one restart interval at a time and then
-//! goes through that list from its end. It allocates nothing once its buffers have grown.
+//! Moving forward, it rewrites the suffix of a single key buffer. Moving backward, it decodes one restart interval at a
+//! time and iterates over it in reverse. It stops allocating once its buffers have grown.
 
 use std::cmp::{Ordering, Reverse};
 
 use bytes::Bytes;
 
-use super::Damage;
+use super::FormatError;
 use super::block::{Block, Entry};
 use crate::lsm::cursor::Direction;
 use crate::record::Record;
 
-/// The most entries from one whole key to the next: bounds what decoding an interval can take.
-pub(crate) const RESTART_INTERVAL_MAX: u32 = 64;
+/// The maximum number of entries between restart points, which bounds the cost of decoding an interval.
+pub(crate) const MAX_RESTART_INTERVAL: u32 = 64;
 
-/// Iterates over one block after another; begin with [`BlockCursor::reset`].
+/// A reusable cursor over a block's entries. Call [`BlockCursor::reset`] to give it a block.
 pub(crate) struct BlockCursor {
     direction: Direction,
     block: Option<Block>,
-    /// Forward: the key of `entry`. Backward: the keys of `interval`, one behind the other.
+    /// Forward: the key of `entry`. Backward: the concatenated keys of `interval`.
     keys: Vec<u8>,
-    /// Where the current entry's key begins in `keys`.
+    /// The offset of the current entry's key in `keys`.
     key_start: usize,
     entry: Option<Entry>,
-    /// Backward only: the interval's number, and its entries before the current one, with where their
-    /// keys begin.
+    /// Backward only: the index of the current restart interval, and its entries before the current one, with their key
+    /// offsets.
     restart: usize,
     interval: Vec<(usize, Entry)>,
 }
@@ -43,13 +43,13 @@ impl BlockCursor {
         }
     }
 
-    /// Takes up another block; stands on no entry yet.
+    /// Switches to `block`, leaving the cursor unpositioned.
     pub(crate) fn reset(&mut self, block: Block) {
         self.block = Some(block);
         self.entry = None;
     }
 
-    /// The record it stands on.
+    /// Returns the current record, if the cursor is positioned.
     #[inline]
     pub(crate) fn record(&self) -> Option<Record<'_>> {
         let (entry, block) = (self.entry.as_ref()?, self.block.as_ref()?);
@@ -62,7 +62,7 @@ impl BlockCursor {
         })
     }
 
-    /// The value of the record it stands on, sharing the block; empty on none.
+    /// Returns the current value as a slice of the block, or an empty value if the cursor is unpositioned.
     pub(crate) fn value(&self) -> Bytes {
         match (&self.entry, &self.block) {
             (Some(entry), Some(block)) => block.bytes().slice(entry.value()),
@@ -70,14 +70,14 @@ impl BlockCursor {
         }
     }
 
-    /// Moves to the first entry in its direction; whether there is one.
-    pub(crate) fn first(&mut self) -> Result<bool, Damage> {
+    /// Moves to the first entry in the cursor's direction. Returns whether there is one.
+    pub(crate) fn first(&mut self) -> Result<bool, FormatError> {
         self.entry = None;
-        let Some(last) = self.restarts().checked_sub(1) else {
+        let Some(last) = self.restart_count().checked_sub(1) else {
             return Ok(false);
         };
         match self.direction {
-            Direction::Forward => self.begin_at(0),
+            Direction::Forward => self.seek_to_restart(0),
             Direction::Backward => {
                 self.load_interval(last)?;
                 Ok(self.pop())
@@ -85,16 +85,16 @@ impl BlockCursor {
         }
     }
 
-    /// Forward: moves to the first entry at or after (key, seq). Backward: to the last entry before it.
-    /// Whether there is one.
-    pub(crate) fn seek(&mut self, key: &[u8], seq: u64) -> Result<bool, Damage> {
+    /// Moves to the first entry at or after (`key`, `seq`) if forward, or to the last entry before it if backward. Returns
+    /// whether there is one.
+    pub(crate) fn seek(&mut self, key: &[u8], seq: u64) -> Result<bool, FormatError> {
         let Some(restart) = self.restart_before(key, seq)? else {
             return Ok(false);
         };
         match self.direction {
             Direction::Forward => {
-                let mut found = self.begin_at(restart)?;
-                while found && self.order(key, seq) == Ordering::Less {
+                let mut found = self.seek_to_restart(restart)?;
+                while found && self.compare(key, seq) == Ordering::Less {
                     found = self.advance()?;
                 }
                 Ok(found)
@@ -102,7 +102,7 @@ impl BlockCursor {
             Direction::Backward => {
                 self.load_interval(restart)?;
                 let mut found = self.pop();
-                while found && self.order(key, seq) != Ordering::Less {
+                while found && self.compare(key, seq) != Ordering::Less {
                     found = self.pop();
                 }
                 Ok(found)
@@ -110,9 +110,9 @@ impl BlockCursor {
         }
     }
 
-    /// Moves to the first entry at or after (key, seq), in either direction; backward, to the very last
-    /// entry if there is none. This is how an index is sought: that entry's block has what is wanted.
-    pub(crate) fn seek_block_of(&mut self, key: &[u8], seq: u64) -> Result<bool, Damage> {
+    /// Seeks in an index block: moves to the first entry at or after (`key`, `seq`) in either direction, since that entry's
+    /// block contains the target. A backward cursor moves to the last entry if there is none.
+    pub(crate) fn seek_index(&mut self, key: &[u8], seq: u64) -> Result<bool, FormatError> {
         if self.direction == Direction::Forward {
             return self.seek(key, seq);
         }
@@ -129,7 +129,7 @@ impl BlockCursor {
         });
         match first_after {
             Some(index) => self.interval.truncate(index + 1),
-            None if restart + 1 < self.restarts() => {
+            None if restart + 1 < self.restart_count() => {
                 self.load_interval(restart + 1)?;
                 self.interval.truncate(1);
             }
@@ -138,9 +138,9 @@ impl BlockCursor {
         Ok(self.pop())
     }
 
-    /// Moves one entry on in its direction; whether there is one.
+    /// Moves to the next entry in the cursor's direction. Returns whether there is one.
     #[inline]
-    pub(crate) fn advance(&mut self) -> Result<bool, Damage> {
+    pub(crate) fn advance(&mut self) -> Result<bool, FormatError> {
         if self.direction == Direction::Backward {
             if self.pop() {
                 return Ok(true);
@@ -152,32 +152,32 @@ impl BlockCursor {
             return Ok(self.pop());
         }
         match self.entry {
-            Some(entry) => self.decode(entry.next()),
+            Some(entry) => self.decode(entry.next_offset()),
             None => Ok(false),
         }
     }
 
-    fn restarts(&self) -> usize {
-        self.block.as_ref().map_or(0, Block::restarts)
+    fn restart_count(&self) -> usize {
+        self.block.as_ref().map_or(0, Block::restart_count)
     }
 
-    fn restart_before(&mut self, key: &[u8], seq: u64) -> Result<Option<usize>, Damage> {
+    fn restart_before(&mut self, key: &[u8], seq: u64) -> Result<Option<usize>, FormatError> {
         self.entry = None;
         match &self.block {
-            Some(block) if block.restarts() > 0 => block.restart_before(key, seq).map(Some),
+            Some(block) if block.restart_count() > 0 => block.restart_before(key, seq).map(Some),
             _ => Ok(None),
         }
     }
 
     /// Compares the current entry with (key, seq).
-    fn order(&self, key: &[u8], seq: u64) -> Ordering {
+    fn compare(&self, key: &[u8], seq: u64) -> Ordering {
         self.record().map_or(Ordering::Less, |record| {
-            record.position().cmp(&(key, Reverse(seq)))
+            record.sort_key().cmp(&(key, Reverse(seq)))
         })
     }
 
-    /// Forward: the entry of a restart.
-    fn begin_at(&mut self, restart: usize) -> Result<bool, Damage> {
+    /// Forward only: moves to the entry at a restart point.
+    fn seek_to_restart(&mut self, restart: usize) -> Result<bool, FormatError> {
         self.keys.clear();
         self.key_start = 0;
         match &self.block {
@@ -189,9 +189,9 @@ impl BlockCursor {
         }
     }
 
-    /// Forward: the entry at `at`, whose predecessor's key is in the buffer.
+    /// Forward only: decodes the entry at offset `at`. The previous entry's key must be in `keys`.
     #[inline]
-    fn decode(&mut self, at: usize) -> Result<bool, Damage> {
+    fn decode(&mut self, at: usize) -> Result<bool, FormatError> {
         self.entry = None;
         let Some(block) = &self.block else {
             return Ok(false);
@@ -201,7 +201,7 @@ impl BlockCursor {
         }
         let entry = block.entry(at)?;
         if entry.shared > self.keys.len() {
-            return Err(Damage("invalid shared key length"));
+            return Err(FormatError("invalid shared key length"));
         }
         self.keys.truncate(entry.shared);
         self.keys.extend_from_slice(&block.bytes()[entry.suffix()]);
@@ -209,8 +209,8 @@ impl BlockCursor {
         Ok(true)
     }
 
-    /// Backward: decodes one restart interval.
-    fn load_interval(&mut self, restart: usize) -> Result<(), Damage> {
+    /// Backward only: decodes one restart interval.
+    fn load_interval(&mut self, restart: usize) -> Result<(), FormatError> {
         self.entry = None;
         self.restart = restart;
         self.interval.clear();
@@ -219,7 +219,7 @@ impl BlockCursor {
             return Ok(());
         };
         let mut at = block.restart(restart)?;
-        let end = if restart + 1 < block.restarts() {
+        let end = if restart + 1 < block.restart_count() {
             block.restart(restart + 1)?
         } else {
             block.entries_end()
@@ -227,8 +227,8 @@ impl BlockCursor {
         let (mut start, mut len) = (0, 0);
         while at < end {
             let entry = block.entry(at)?;
-            if entry.shared > len || self.interval.len() == RESTART_INTERVAL_MAX as usize {
-                return Err(Damage("invalid shared key length or restart interval"));
+            if entry.shared > len || self.interval.len() == MAX_RESTART_INTERVAL as usize {
+                return Err(FormatError("invalid shared key length or restart interval"));
             }
             let shared = start..start + entry.shared;
             start = self.keys.len();
@@ -236,15 +236,15 @@ impl BlockCursor {
             self.keys.extend_from_within(shared);
             self.keys.extend_from_slice(&block.bytes()[entry.suffix()]);
             self.interval.push((start, entry));
-            at = entry.next();
+            at = entry.next_offset();
         }
         if at != end || self.interval.is_empty() {
-            return Err(Damage("misaligned restart point"));
+            return Err(FormatError("misaligned restart point"));
         }
         Ok(())
     }
 
-    /// Backward: the last entry of the interval that is left.
+    /// Backward only: moves to the last remaining entry of the decoded interval.
     #[inline]
     fn pop(&mut self) -> bool {
         self.entry = None;
@@ -284,16 +284,16 @@ mod tests {
         Block::new(std::mem::take(builder.finish()).into()).unwrap()
     }
 
-    fn rest(cursor: &mut BlockCursor, mut found: bool) -> Vec<Position> {
-        let mut seen = Vec::new();
+    fn collect_rest(cursor: &mut BlockCursor, mut found: bool) -> Vec<Position> {
+        let mut positions = Vec::new();
         while found {
             let record = cursor.record().unwrap();
             assert_eq!(record.key, record.value);
-            seen.push((record.key.to_vec(), Reverse(record.seq)));
+            positions.push((record.key.to_vec(), Reverse(record.seq)));
             found = cursor.advance().unwrap();
         }
         assert!(!cursor.advance().unwrap());
-        seen
+        positions
     }
 
     proptest! {
@@ -311,20 +311,20 @@ mod tests {
             let mut cursor = BlockCursor::new(Direction::Forward);
             cursor.reset(block.clone());
             let found = cursor.first().unwrap();
-            prop_assert_eq!(&rest(&mut cursor, found), &sorted);
+            prop_assert_eq!(&collect_rest(&mut cursor, found), &sorted);
             let found = cursor.seek(&target.0, target.1.0).unwrap();
-            prop_assert_eq!(&rest(&mut cursor, found), &sorted[split..]);
+            prop_assert_eq!(&collect_rest(&mut cursor, found), &sorted[split..]);
 
             let mut cursor = BlockCursor::new(Direction::Backward);
             cursor.reset(block);
             let reversed = |slice: &[Position]| slice.iter().rev().cloned().collect::<Vec<_>>();
             let found = cursor.first().unwrap();
-            prop_assert_eq!(rest(&mut cursor, found), reversed(&sorted));
+            prop_assert_eq!(collect_rest(&mut cursor, found), reversed(&sorted));
             let found = cursor.seek(&target.0, target.1.0).unwrap();
-            prop_assert_eq!(rest(&mut cursor, found), reversed(&sorted[..split]));
-            let found = cursor.seek_block_of(&target.0, target.1.0).unwrap();
-            let including = &sorted[..(split + 1).min(sorted.len())];
-            prop_assert_eq!(rest(&mut cursor, found), reversed(including));
+            prop_assert_eq!(collect_rest(&mut cursor, found), reversed(&sorted[..split]));
+            let found = cursor.seek_index(&target.0, target.1.0).unwrap();
+            let through_target = &sorted[..(split + 1).min(sorted.len())];
+            prop_assert_eq!(collect_rest(&mut cursor, found), reversed(through_target));
         }
     }
 }

@@ -1,16 +1,16 @@
-//! A cursor over a table: top index, index block, data block, each read by a block cursor.
+//! A cursor over an SSTable, with one block cursor each for the top index, an index block and a data block.
 //!
-//! Every move leads to a state: on a record, at the end, or waiting for a block. `drive` goes from one state to the
-//! next as long as the wanted blocks are in memory; `refill` waits for one and drives on. A state is only left once its
-//! block is there, so a dropped refill can be repeated.
+//! The cursor is a state machine: on a record, at the end, or waiting for a block. `drive` advances it while the required
+//! blocks are in memory; `refill` awaits one block and continues. A waiting state is left only once its block is loaded, so
+//! a cancelled refill can be retried.
 
 use bytes::Bytes;
 
 use super::block_cursor::BlockCursor;
-use super::index::Handle;
+use super::index::BlockHandle;
 use super::read_ahead::ReadAhead;
-use super::reader::{Inner, Table};
-use super::{Damage, block::Block};
+use super::reader::{Table, TableInner};
+use super::{FormatError, block::Block};
 use crate::Result;
 use crate::lsm::cache::CachedBlock;
 use crate::lsm::cursor::{Cursor, Direction, Position};
@@ -18,14 +18,14 @@ use crate::lsm::trace::BlockKind;
 use crate::record::Record;
 use crate::storage::Reader;
 
-/// How a cursor reads.
+/// Caching and read-ahead options for a table cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CursorOptions {
-    /// Whether blocks that it reads enter the block cache. Compaction reads each block once, and leaves the cache to
-    /// reads that come back.
+    /// Whether to insert the blocks read into the block cache. Compaction reads each block only once, so it leaves the
+    /// cache to other reads.
     pub fill_cache: bool,
-    /// Read so much at once from the start, for a scan known to be long; 0 to read one block at a time
-    /// until the scan has gone through a few. Grows up to 256 KiB either way.
+    /// The initial read-ahead size, for scans known to be long. With 0, the first few blocks are read one at a time. The
+    /// size grows to 256 KiB in either case.
     pub read_ahead_bytes: u32,
 }
 
@@ -39,7 +39,7 @@ impl Default for CursorOptions {
 }
 
 impl CursorOptions {
-    /// For reading a whole table once.
+    /// Returns the options for reading a whole table once.
     pub fn whole_table() -> Self {
         Self {
             fill_cache: false,
@@ -50,10 +50,10 @@ impl CursorOptions {
 
 #[derive(Clone, Copy)]
 enum State {
-    /// On a record of the data block, or before any move.
+    /// On a record of the current data block, or before any move.
     Record,
-    WantsIndex(Handle),
-    WantsData(Handle),
+    NeedsIndex(BlockHandle),
+    NeedsData(BlockHandle),
     End,
 }
 
@@ -64,24 +64,24 @@ pub struct TableCursor<R> {
     fill_cache: bool,
     top: BlockCursor,
     index: BlockCursor,
-    /// Where the current index block lies, for errors.
+    /// The file offset of the current index block, for error messages.
     index_offset: u64,
     data: BlockCursor,
     data_offset: u64,
-    ahead: ReadAhead,
-    /// The key being sought, until the data block it leads to has been entered.
+    read_ahead: ReadAhead,
+    /// The seek target, kept until its data block has been loaded.
     target: Option<Vec<u8>>,
-    spare: Vec<u8>,
+    spare_buffer: Vec<u8>,
     state: State,
 }
 
-/// Newer than any version: a seek comes to all of them.
-const NEWEST: u64 = u64::MAX;
+/// A sequence number above all others, so that a seek reaches every version of a key.
+const SEEK_SEQ: u64 = u64::MAX;
 
 impl<R: Reader> TableCursor<R> {
     pub(crate) fn new(table: Table<R>, direction: Direction, options: CursorOptions) -> Self {
         let mut top = BlockCursor::new(direction);
-        top.reset(table.inner().top.clone());
+        top.reset(table.inner().top_index.clone());
         Self {
             seq_offset: table.inner().seq_offset,
             table,
@@ -91,14 +91,14 @@ impl<R: Reader> TableCursor<R> {
             index_offset: 0,
             data: BlockCursor::new(direction),
             data_offset: 0,
-            ahead: ReadAhead::new(direction, u64::from(options.read_ahead_bytes)),
+            read_ahead: ReadAhead::new(direction, u64::from(options.read_ahead_bytes)),
             target: None,
-            spare: Vec::new(),
+            spare_buffer: Vec::new(),
             state: State::End,
         }
     }
 
-    /// The current value without a copy: it shares the block.
+    /// Returns the current value as a zero-copy slice of its block.
     pub fn value(&self) -> Bytes {
         self.data.value()
     }
@@ -107,114 +107,119 @@ impl<R: Reader> TableCursor<R> {
         let mut buffer = self
             .target
             .take()
-            .unwrap_or_else(|| std::mem::take(&mut self.spare));
+            .unwrap_or_else(|| std::mem::take(&mut self.spare_buffer));
         match key {
             Some(key) => {
                 buffer.clear();
                 buffer.extend_from_slice(key);
                 self.target = Some(buffer);
             }
-            None => self.spare = buffer,
+            None => self.spare_buffer = buffer,
         }
     }
 
-    /// Goes on from state to state until it is on a record, at the end, or has to wait.
+    /// Runs the state machine until the cursor is on a record, is at the end, or needs a block that is not in memory.
     fn drive(&mut self) -> Result<Position> {
         loop {
             let (kind, handle) = match self.state {
                 State::Record => return Ok(Position::Record),
                 State::End => return Ok(Position::End),
-                State::WantsIndex(handle) => (BlockKind::Index, handle),
-                State::WantsData(handle) => (BlockKind::Data, handle),
+                State::NeedsIndex(handle) => (BlockKind::Index, handle),
+                State::NeedsData(handle) => (BlockKind::Data, handle),
             };
             match self.load_now(kind, handle) {
-                Some(block) => self.enter(block?)?,
+                Some(block) => self.enter_block(block?)?,
                 None => return Ok(Position::Refill),
             }
         }
     }
 
-    /// Takes up the wanted block and comes to the next state.
-    fn enter(&mut self, block: Block) -> Result<()> {
+    /// Positions the cursor in the block that it was waiting for, and moves to the next state.
+    fn enter_block(&mut self, block: Block) -> Result<()> {
         match self.state {
-            State::WantsIndex(handle) => {
+            State::NeedsIndex(handle) => {
                 self.index_offset = handle.offset;
                 self.index.reset(block);
                 let found = match &self.target {
-                    Some(key) => self.index.seek_block_of(key, NEWEST),
+                    Some(key) => self.index.seek_index(key, SEEK_SEQ),
                     None => self.index.first(),
                 };
-                let found = self.at(found, handle.offset)?;
-                self.want_data(found)
+                let found = self.with_offset(found, handle.offset)?;
+                self.request_data(found)
             }
-            State::WantsData(handle) => {
+            State::NeedsData(handle) => {
                 self.data_offset = handle.offset;
                 block.prefetch();
                 self.data.reset(block);
                 let found = match &self.target {
-                    Some(key) => self.data.seek(key, NEWEST),
+                    Some(key) => self.data.seek(key, SEEK_SEQ),
                     None => self.data.first(),
                 };
-                let found = self.at(found, handle.offset)?;
-                // If this block does not have it, the next one begins with it.
+                let found = self.with_offset(found, handle.offset)?;
+                // If the target is not in this block, the scan continues at the start of the next one.
                 self.set_target(None);
                 if found {
                     self.state = State::Record;
                     return Ok(());
                 }
-                self.next_data()
+                self.next_data_block()
             }
             State::Record | State::End => Ok(()),
         }
     }
 
-    /// To the data block after this one.
-    fn next_data(&mut self) -> Result<()> {
+    /// Advances to the next data block.
+    fn next_data_block(&mut self) -> Result<()> {
         let found = self.index.advance();
-        let found = self.at(found, self.index_offset)?;
-        self.want_data(found)
+        let found = self.with_offset(found, self.index_offset)?;
+        self.request_data(found)
     }
 
-    /// To the data block of the index entry it stands on, or, if it stands on none, through the next
-    /// index block.
-    fn want_data(&mut self, found: bool) -> Result<()> {
+    /// Requests the data block of the current index entry or, if the index block is exhausted, the next index block.
+    fn request_data(&mut self, found: bool) -> Result<()> {
         if !found {
             self.set_target(None);
             let found = self.top.advance();
-            return self.want_index(found);
+            return self.request_index(found);
         }
         let handle = self.handle(&self.index, BlockKind::Data, self.index_offset)?;
-        self.ahead.visit(handle);
-        self.state = State::WantsData(handle);
+        self.read_ahead.visit(handle);
+        self.state = State::NeedsData(handle);
         Ok(())
     }
 
-    fn want_index(&mut self, found: Result<bool, Damage>) -> Result<()> {
-        let at = self.table.inner().footer.top.offset;
-        self.state = if self.at(found, at)? {
-            State::WantsIndex(self.handle(&self.top, BlockKind::Index, at)?)
+    fn request_index(&mut self, found: Result<bool, FormatError>) -> Result<()> {
+        let offset = self.table.inner().footer.top_index.offset;
+        self.state = if self.with_offset(found, offset)? {
+            State::NeedsIndex(self.handle(&self.top, BlockKind::Index, offset)?)
         } else {
             State::End
         };
         Ok(())
     }
 
-    fn handle(&self, index: &BlockCursor, kind: BlockKind, at: u64) -> Result<Handle> {
+    fn handle(&self, index: &BlockCursor, kind: BlockKind, offset: u64) -> Result<BlockHandle> {
         let value = index.record().map_or(&[][..], |record| record.value);
-        self.table.inner().handle(value, kind, at)
+        self.table.inner().decode_handle(value, kind, offset)
     }
 
-    fn at<T>(&self, result: Result<T, Damage>, offset: u64) -> Result<T> {
-        result.map_err(|damage| self.table.inner().corrupt(damage, offset))
+    fn with_offset<T>(&self, result: Result<T, FormatError>, offset: u64) -> Result<T> {
+        result.map_err(|error| self.table.inner().corrupt(error, offset))
     }
 
-    /// The block, if it was read ahead, is cached, or the storage has it in memory.
-    fn load_now(&mut self, kind: BlockKind, handle: Handle) -> Option<Result<Block>> {
+    /// Loads a block without waiting, if it was read ahead, is pinned or cached, or is in the storage's memory.
+    fn load_now(&mut self, kind: BlockKind, handle: BlockHandle) -> Option<Result<Block>> {
         let table = self.table.inner();
         if kind == BlockKind::Data
-            && let Some(stored) = self.ahead.get(handle)
+            && let Some(stored) = self.read_ahead.get(handle)
         {
-            return Some(take_in(table, kind, handle, &stored, self.fill_cache));
+            return Some(open_buffered_block(
+                table,
+                kind,
+                handle,
+                &stored,
+                self.fill_cache,
+            ));
         }
         if kind == BlockKind::Index
             && let Some(block) = table.pins.index(handle.offset)
@@ -222,80 +227,82 @@ impl<R: Reader> TableCursor<R> {
             return Some(Ok(block.clone()));
         }
         if let Some(block) = table.cache.get(table.id, handle.offset) {
-            if kind == BlockKind::Index && self.fill_cache && table.pins.keep(handle, &block) {
+            if kind == BlockKind::Index && self.fill_cache && table.pins.try_pin(handle, &block) {
                 table.cache.remove(table.id, handle.offset);
             }
-            return Some(entries(table, handle, block));
+            return Some(as_entries(table, handle, block));
         }
-        let plan = self.plan(kind, handle);
+        let plan = self.plan_read(kind, handle);
         let bytes = table.reader.read_now(plan.offset, plan.len)?;
-        let bytes = bytes.map_err(|error| table.failed(error, plan.offset));
-        Some(bytes.and_then(|bytes| self.take_read(kind, handle, plan, bytes)))
+        let bytes = bytes.map_err(|error| table.read_error(error, plan.offset));
+        Some(bytes.and_then(|bytes| self.complete_read(kind, handle, plan, bytes)))
     }
 
-    fn plan(&self, kind: BlockKind, handle: Handle) -> Handle {
+    fn plan_read(&self, kind: BlockKind, handle: BlockHandle) -> BlockHandle {
         match kind {
-            BlockKind::Data => self.ahead.plan(handle, &self.table.inner().footer.data()),
+            BlockKind::Data => self
+                .read_ahead
+                .plan(handle, &self.table.inner().footer.data()),
             BlockKind::Index | BlockKind::Filter => handle,
         }
     }
 
-    /// Takes up what was read by `plan` for the sake of the block at `handle`.
-    fn take_read(
+    /// Decodes the block at `handle` from `bytes`, the result of reading `plan`, and keeps any read-ahead data.
+    fn complete_read(
         &mut self,
         kind: BlockKind,
-        handle: Handle,
-        plan: Handle,
+        handle: BlockHandle,
+        plan: BlockHandle,
         bytes: Bytes,
     ) -> Result<Block> {
         let table = self.table.inner();
         if plan == handle {
             let block = if self.fill_cache {
-                table.take_in(kind, handle, &bytes)
+                table.open_and_cache(kind, handle, &bytes)
             } else {
                 table.open_block(kind, handle, &bytes)
             };
-            return entries(table, handle, block?);
+            return as_entries(table, handle, block?);
         }
-        self.ahead.fill(plan, bytes);
+        self.read_ahead.fill(plan, bytes);
         let stored = self
-            .ahead
+            .read_ahead
             .get(handle)
-            .ok_or_else(|| table.corrupt(Damage("short read"), handle.offset))?;
-        take_in(table, kind, handle, &stored, self.fill_cache)
+            .ok_or_else(|| table.corrupt(FormatError("short read"), handle.offset))?;
+        open_buffered_block(table, kind, handle, &stored, self.fill_cache)
     }
 }
 
-/// Opens a block that lies in a larger read.
-fn take_in<R: Reader>(
-    table: &Inner<R>,
+/// Decodes a block that is part of a read-ahead buffer, and caches it if `fill_cache` is set.
+fn open_buffered_block<R: Reader>(
+    table: &TableInner<R>,
     kind: BlockKind,
-    handle: Handle,
+    handle: BlockHandle,
     stored: &Bytes,
     fill_cache: bool,
 ) -> Result<Block> {
     if !fill_cache {
-        return entries(table, handle, table.open_block(kind, handle, stored)?);
+        return as_entries(table, handle, table.open_block(kind, handle, stored)?);
     }
     if let Some(block) = table.cache.get(table.id, handle.offset) {
-        return entries(table, handle, block);
+        return as_entries(table, handle, block);
     }
-    // The cache counts blocks, so it must not hold on to the read that this one came in.
-    let mut block = entries(table, handle, table.open_block(kind, handle, stored)?)?;
+    // The cache charges only for the block, so it must not keep the whole read-ahead buffer alive.
+    let mut block = as_entries(table, handle, table.open_block(kind, handle, stored)?)?;
     if !block.bytes().is_unique() {
-        block = block.in_own_buffer();
+        block = block.deep_copy();
     }
     let cached = CachedBlock::Entries(block.clone());
     table.cache.insert(table.id, handle.offset, cached);
     Ok(block)
 }
 
-fn entries<R>(table: &Inner<R>, handle: Handle, block: CachedBlock) -> Result<Block> {
+fn as_entries<R>(table: &TableInner<R>, handle: BlockHandle, block: CachedBlock) -> Result<Block> {
     match block {
         CachedBlock::Entries(block) => Ok(block),
         CachedBlock::Filter(_) => {
-            let damage = Damage("unexpected filter block");
-            Err(table.corrupt(damage, handle.offset))
+            let error = FormatError("unexpected filter block");
+            Err(table.corrupt(error, handle.offset))
         }
     }
 }
@@ -305,10 +312,10 @@ impl<R: Reader> Cursor for TableCursor<R> {
         self.state = State::End;
         self.set_target(key);
         let found = match key {
-            Some(key) => self.top.seek_block_of(key, NEWEST),
+            Some(key) => self.top.seek_index(key, SEEK_SEQ),
             None => self.top.first(),
         };
-        self.want_index(found)?;
+        self.request_index(found)?;
         self.drive()
     }
 
@@ -318,12 +325,12 @@ impl<R: Reader> Cursor for TableCursor<R> {
             Ok(true) => Ok(Position::Record),
             Ok(false) => {
                 self.state = State::End;
-                self.next_data()?;
+                self.next_data_block()?;
                 self.drive()
             }
-            Err(damage) => {
+            Err(error) => {
                 self.state = State::End;
-                Err(self.table.inner().corrupt(damage, self.data_offset))
+                Err(self.table.inner().corrupt(error, self.data_offset))
             }
         }
     }
@@ -331,21 +338,21 @@ impl<R: Reader> Cursor for TableCursor<R> {
     async fn refill(&mut self) -> Result<Position> {
         loop {
             let (kind, handle) = match self.state {
-                State::WantsIndex(handle) => (BlockKind::Index, handle),
-                State::WantsData(handle) => (BlockKind::Data, handle),
+                State::NeedsIndex(handle) => (BlockKind::Index, handle),
+                State::NeedsData(handle) => (BlockKind::Data, handle),
                 State::Record | State::End => return self.drive(),
             };
             let block = match self.load_now(kind, handle) {
                 Some(block) => block?,
                 None => {
-                    let plan = self.plan(kind, handle);
+                    let plan = self.plan_read(kind, handle);
                     let reader = &self.table.inner().reader;
                     let bytes = reader.read_at(plan.offset, plan.len).await;
-                    let bytes = bytes.map_err(|e| self.table.inner().failed(e, plan.offset))?;
-                    self.take_read(kind, handle, plan, bytes)?
+                    let bytes = bytes.map_err(|e| self.table.inner().read_error(e, plan.offset))?;
+                    self.complete_read(kind, handle, plan, bytes)?
                 }
             };
-            self.enter(block)?;
+            self.enter_block(block)?;
             match self.drive()? {
                 Position::Refill => {}
                 position => return Ok(position),
@@ -355,7 +362,7 @@ impl<R: Reader> Cursor for TableCursor<R> {
 
     #[inline]
     fn record(&self) -> Record<'_> {
-        let mut record = self.data.record().expect("the cursor stands on a record");
+        let mut record = self.data.record().expect("the cursor is on a record");
         record.seq += self.seq_offset;
         record
     }

@@ -1,4 +1,4 @@
-//! The footer: the last bytes of a table, from which everything else is found.
+//! The footer at the end of an SSTable, which locates all other sections.
 //!
 //! ```text
 //! offset from its start
@@ -14,38 +14,38 @@
 //!   80  magic: "TRLTABLE"
 //! ```
 //!
-//! Every version keeps the last twenty bytes where they are, so that an older engine can tell a newer table
-//! from a damaged one. Lengths include trailers. Data blocks fill the file from 0 to the filter, the filter
-//! goes up to the index, the index up to the top index block.
+//! The last twenty bytes have the same layout in every version, so that an older engine can distinguish a newer table from
+//! a corrupt one. Lengths include block trailers. The data blocks extend from offset 0 to the filter, the filter to the
+//! index, and the index to the top index block.
 
 use std::ops::Range;
 
-use super::Damage;
+use super::FormatError;
 use super::filter::FilterShape;
 use super::frame::TRAILER_BYTES;
-use super::index::Handle;
+use super::index::BlockHandle;
 use crate::codec::Decoder;
 use crate::crc32;
 use crate::{Error, ErrorKind, Object, Result};
 
-/// Bytes of a footer of this version.
+/// The footer's size in the current format version.
 pub(crate) const FOOTER_BYTES: usize = 88;
 const MAGIC: &[u8; 8] = b"TRLTABLE";
 const VERSION: u32 = 1;
-/// What every version has at its end: length, version, crc, magic.
-const ENDING_BYTES: usize = 20;
-const DOING: &str = "reading the footer";
+/// The size of the suffix that all versions share: length, version, CRC and magic.
+const SUFFIX_BYTES: usize = 20;
+const READ_CONTEXT: &str = "reading the footer";
 
-/// Where the parts of a table lie.
+/// The locations of an SSTable's sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Footer {
     pub(crate) table: u64,
     pub(crate) filter_offset: u64,
     pub(crate) filter: FilterShape,
     pub(crate) index_offset: u64,
-    pub(crate) top: Handle,
-    pub(crate) ranges: Handle,
-    pub(crate) properties: Handle,
+    pub(crate) top_index: BlockHandle,
+    pub(crate) range_deletes: BlockHandle,
+    pub(crate) properties: BlockHandle,
 }
 
 impl Footer {
@@ -56,7 +56,7 @@ impl Footer {
         out.extend_from_slice(&self.filter.blocks.to_le_bytes());
         out.extend_from_slice(&self.filter.lines.to_le_bytes());
         out.extend_from_slice(&self.index_offset.to_le_bytes());
-        for handle in [self.top, self.ranges, self.properties] {
+        for handle in [self.top_index, self.range_deletes, self.properties] {
             out.extend_from_slice(&handle.offset.to_le_bytes());
             out.extend_from_slice(&handle.len.to_le_bytes());
         }
@@ -68,23 +68,25 @@ impl Footer {
         out
     }
 
-    /// The footer at the end of `tail`, the last bytes of a file of `file_bytes`, which is table `id`.
+    /// Decodes the footer of table `id` from `tail`, the last bytes of a file whose size is `file_bytes`.
     pub(crate) fn decode(tail: &[u8], file_bytes: u64, id: u64) -> Result<Self> {
         let corrupt = |detail: &str| {
             let at = file_bytes.saturating_sub(FOOTER_BYTES as u64);
-            Error::corrupt(DOING, detail).on(Object::Table(id)).at(at)
+            Error::corrupt(READ_CONTEXT, detail)
+                .on(Object::Table(id))
+                .at(at)
         };
-        let bytes = checked(tail).map_err(|damage| corrupt(damage.0))?;
+        let bytes = verify_footer(tail).map_err(|error| corrupt(error.0))?;
         let version = Decoder::new(&bytes[bytes.len() - 16..]).u32().unwrap_or(0);
         if version > VERSION {
             let detail =
                 format!("unsupported format version {version} (supported: up to {VERSION})");
-            return Err(Error::new(ErrorKind::Newer, DOING, detail).on(Object::Table(id)));
+            return Err(Error::new(ErrorKind::Newer, READ_CONTEXT, detail).on(Object::Table(id)));
         }
         if version != VERSION || bytes.len() != FOOTER_BYTES {
             return Err(corrupt("invalid version or length"));
         }
-        let footer = Self::fields(bytes).ok_or_else(|| corrupt("malformed"))?;
+        let footer = Self::decode_fields(bytes).ok_or_else(|| corrupt("malformed"))?;
         if footer.table != id {
             return Err(corrupt(&format!(
                 "found the footer of table {}",
@@ -97,25 +99,25 @@ impl Footer {
         Ok(footer)
     }
 
-    fn fields(bytes: &[u8]) -> Option<Self> {
+    fn decode_fields(bytes: &[u8]) -> Option<Self> {
         let mut decoder = Decoder::new(bytes);
         let (table, filter_offset) = (decoder.u64()?, decoder.u64()?);
         let filter = FilterShape::new(decoder.u32()?, decoder.u32()?).ok()?;
         let index_offset = decoder.u64()?;
         let mut handle = || {
-            Some(Handle {
+            Some(BlockHandle {
                 offset: decoder.u64()?,
                 len: decoder.u32()?,
             })
         };
-        let (top, ranges, properties) = (handle()?, handle()?, handle()?);
+        let (top_index, range_deletes, properties) = (handle()?, handle()?, handle()?);
         Some(Self {
             table,
             filter_offset,
             filter,
             index_offset,
-            top,
-            ranges,
+            top_index,
+            range_deletes,
             properties,
         })
     }
@@ -123,9 +125,9 @@ impl Footer {
     fn is_consistent(&self, file_bytes: u64) -> bool {
         let filter_bytes = u64::from(self.filter.blocks) * self.stored_filter_block_bytes();
         self.filter_offset.checked_add(filter_bytes) == Some(self.index_offset)
-            && self.index_offset <= self.top.offset
-            && self.top.end() == self.ranges.offset
-            && self.ranges.end() == self.properties.offset
+            && self.index_offset <= self.top_index.offset
+            && self.top_index.end() == self.range_deletes.offset
+            && self.range_deletes.end() == self.properties.offset
             && self.properties.end().checked_add(FOOTER_BYTES as u64) == Some(file_bytes)
     }
 
@@ -133,45 +135,45 @@ impl Footer {
         (self.filter.block_bytes() + TRAILER_BYTES) as u64
     }
 
-    /// Where filter block `index` lies.
-    pub(crate) fn filter_block(&self, index: u32) -> Handle {
+    /// Returns the location of filter block `index`.
+    pub(crate) fn filter_block(&self, index: u32) -> BlockHandle {
         let len = self.stored_filter_block_bytes();
-        Handle {
+        BlockHandle {
             offset: self.filter_offset + u64::from(index) * len,
             len: len as u32,
         }
     }
 
-    /// Where data blocks lie.
+    /// Returns the byte range of the data blocks.
     pub(crate) fn data(&self) -> Range<u64> {
         0..self.filter_offset
     }
 
-    /// Where index blocks lie.
+    /// Returns the byte range of the index blocks.
     pub(crate) fn index(&self) -> Range<u64> {
-        self.index_offset..self.top.offset
+        self.index_offset..self.top_index.offset
     }
 }
 
-/// The bytes of the footer, of whatever version, with magic and checksum compared.
-fn checked(tail: &[u8]) -> Result<&[u8], Damage> {
+/// Verifies the magic number and checksum of a footer of any version, and returns its bytes.
+fn verify_footer(tail: &[u8]) -> Result<&[u8], FormatError> {
     let start = tail
         .len()
-        .checked_sub(ENDING_BYTES)
-        .ok_or(Damage("file too short for an SSTable"))?;
-    let mut ending = Decoder::new(&tail[start..]);
-    let (len, _version, crc) = (ending.u32(), ending.u32(), ending.u32());
-    if ending.rest() != MAGIC {
-        return Err(Damage("not an SSTable: bad magic number"));
+        .checked_sub(SUFFIX_BYTES)
+        .ok_or(FormatError("file too short for an SSTable"))?;
+    let mut suffix = Decoder::new(&tail[start..]);
+    let (len, _version, crc) = (suffix.u32(), suffix.u32(), suffix.u32());
+    if suffix.rest() != MAGIC {
+        return Err(FormatError("not an SSTable: bad magic number"));
     }
     let bytes = len
         .and_then(|len| usize::try_from(len).ok())
-        .filter(|&len| len >= ENDING_BYTES)
+        .filter(|&len| len >= SUFFIX_BYTES)
         .and_then(|len| tail.len().checked_sub(len))
         .map(|start| &tail[start..])
-        .ok_or(Damage("invalid length"))?;
+        .ok_or(FormatError("invalid length"))?;
     if Some(crc32::hash(&bytes[..bytes.len() - 12])) != crc {
-        return Err(Damage("checksum mismatch"));
+        return Err(FormatError("checksum mismatch"));
     }
     Ok(bytes)
 }
@@ -189,15 +191,15 @@ mod tests {
                 lines: 3,
             },
             index_offset: 1000 + 2 * 197,
-            top: Handle {
+            top_index: BlockHandle {
                 offset: 1400,
                 len: 100,
             },
-            ranges: Handle {
+            range_deletes: BlockHandle {
                 offset: 1500,
                 len: 0,
             },
-            properties: Handle {
+            properties: BlockHandle {
                 offset: 1500,
                 len: 80,
             },
@@ -205,7 +207,7 @@ mod tests {
     }
     const FILE_BYTES: u64 = 1580 + FOOTER_BYTES as u64;
 
-    fn resealed(mut bytes: Vec<u8>) -> Vec<u8> {
+    fn with_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
         let crc_at = bytes.len() - 12;
         let crc = crc32::hash(&bytes[..crc_at]);
         bytes[crc_at..crc_at + 4].copy_from_slice(&crc.to_le_bytes());
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_footer_comes_back_and_its_parts_fill_the_file() {
+    fn a_footer_round_trips_and_must_match_its_file() {
         let bytes = footer().encode();
         assert_eq!(bytes.len(), FOOTER_BYTES);
         assert_eq!(Footer::decode(&bytes, FILE_BYTES, 7).unwrap(), footer());
@@ -221,7 +223,7 @@ mod tests {
         assert!(Footer::decode(&bytes, FILE_BYTES, 8).is_err());
         assert_eq!(
             footer().filter_block(1),
-            Handle {
+            BlockHandle {
                 offset: 1197,
                 len: 197
             }
@@ -229,13 +231,13 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_table_is_named_as_such_and_not_as_damaged() {
+    fn a_newer_version_is_not_reported_as_corruption() {
         let mut bytes = vec![0xab; 30];
         bytes.extend_from_slice(&footer().encode());
         let at = bytes.len() - 20;
         bytes[at..at + 4].copy_from_slice(&(FOOTER_BYTES as u32 + 30).to_le_bytes());
         bytes[at + 4..at + 8].copy_from_slice(&9u32.to_le_bytes());
-        let error = Footer::decode(&resealed(bytes), FILE_BYTES, 7).unwrap_err();
+        let error = Footer::decode(&with_checksum(bytes), FILE_BYTES, 7).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Newer);
         assert!(error.to_string().contains("version 9"), "{error}");
     }

@@ -1,5 +1,5 @@
-//! The stored form of a block: compressed where that pays, followed by five bytes that hold the compression and a
-//! checksum.
+//! The stored form of a block: its body, compressed if that is worthwhile, and a five-byte trailer with the compression
+//! type and a checksum.
 //!
 //! ```text
 //! stored block = body | compression u8 | crc u32
@@ -8,45 +8,45 @@
 //!   crc          CRC-32 (IEEE) of body | compression u8 | table id u64 | offset of body in the file u64
 //! ```
 //!
-//! The table id and the offset are not stored: with them, a block that is served from a wrong place or a wrong file
-//! fails its checksum. A block is never trusted before its checksum was compared.
+//! The table id and offset are checksummed but not stored, so a block read from the wrong offset or file fails
+//! verification. A block is never trusted before its checksum is verified.
 
 use bytes::Bytes;
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 
-use super::Damage;
+use super::FormatError;
 use crate::crc32;
 
-/// Bytes behind the body of every stored block.
+/// The size of the trailer that follows every stored block's body.
 pub(crate) const TRAILER_BYTES: usize = 5;
 
-/// Larger blocks (of range deletes, if any) are stored plain, as readers limit what they decompress. Data blocks exceed
-/// their target only for a record larger than it.
-pub(crate) const BLOCK_BYTES_MAX: usize = 64 << 20;
+/// The limit on a block's decompressed size. Larger blocks (only possible for range deletes) are stored uncompressed. Data
+/// blocks exceed their target size only to fit a larger record.
+pub(crate) const MAX_BLOCK_BYTES: usize = 64 << 20;
 
-/// How the blocks of a table are compressed.
+/// The compression algorithm for a table's blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     None,
     /// LZ4, for each block where it saves an eighth or more.
     #[default]
     Lz4,
 }
 
-/// The body is the block.
+/// Compression type of an uncompressed body.
 pub(crate) const STORED_PLAIN: u8 = 0;
-/// The body is a length, then LZ4.
+/// Compression type of a body that consists of the uncompressed length and LZ4 data.
 pub(crate) const STORED_LZ4: u8 = 1;
 
-/// Compresses blocks where it pays; keeps the compressor's tables and buffer from one call to the next.
-pub(crate) struct Packer {
+/// Compresses blocks, reusing its hash table and buffer across calls.
+pub(crate) struct Compressor {
     compression: Compression,
     table: CompressTable,
     scratch: Vec<u8>,
 }
 
-impl Packer {
+impl Compressor {
     pub(crate) fn new(compression: Compression) -> Self {
         Self {
             compression,
@@ -55,9 +55,10 @@ impl Packer {
         }
     }
 
-    /// The compressed body, if compressing is wanted, possible, and saves an eighth or more.
-    pub(crate) fn pack(&mut self, block: &[u8], bytes_max: usize) -> Option<&mut Vec<u8>> {
-        if self.compression == Compression::None || block.len() > bytes_max {
+    /// Returns the compressed body, if compression is enabled, `block` is at most `max_bytes` long, and it shrinks by an
+    /// eighth or more.
+    pub(crate) fn compress(&mut self, block: &[u8], max_bytes: usize) -> Option<&mut Vec<u8>> {
+        if self.compression == Compression::None || block.len() > max_bytes {
             return None;
         }
         let len = u32::try_from(block.len()).ok()?;
@@ -71,19 +72,23 @@ impl Packer {
     }
 }
 
-/// Turns blocks into stored blocks.
-pub(crate) struct Sealer(Packer);
+/// Encodes blocks into their stored form.
+pub(crate) struct BlockFramer(Compressor);
 
-impl Sealer {
+impl BlockFramer {
     pub(crate) fn new(compression: Compression) -> Self {
-        Self(Packer::new(compression))
+        Self(Compressor::new(compression))
     }
 
-    /// The stored form of `block`, which is about to be written at `offset` of table `id`. May append
-    /// to `block`.
-    pub(crate) fn seal<'a>(&'a mut self, block: &'a mut Vec<u8>, id: u64, offset: u64) -> &'a [u8] {
-        let (body, compression) = match self.0.pack(block, BLOCK_BYTES_MAX) {
-            Some(packed) => (packed, STORED_LZ4),
+    /// Returns the stored form of `block`, for writing at `offset` in table `id`. May append to `block`.
+    pub(crate) fn frame<'a>(
+        &'a mut self,
+        block: &'a mut Vec<u8>,
+        id: u64,
+        offset: u64,
+    ) -> &'a [u8] {
+        let (body, compression) = match self.0.compress(block, MAX_BLOCK_BYTES) {
+            Some(compressed) => (compressed, STORED_LZ4),
             None => (block, STORED_PLAIN),
         };
         push_trailer(body, compression, id, offset);
@@ -98,48 +103,48 @@ fn push_trailer(body: &mut Vec<u8>, compression: u8, id: u64, offset: u64) {
 }
 
 pub(crate) fn checksum(body: &[u8], compression: u8, id: u64, offset: u64) -> u32 {
-    let mut place = [0; 17];
-    place[0] = compression;
-    place[1..9].copy_from_slice(&id.to_le_bytes());
-    place[9..].copy_from_slice(&offset.to_le_bytes());
+    let mut suffix = [0; 17];
+    suffix[0] = compression;
+    suffix[1..9].copy_from_slice(&id.to_le_bytes());
+    suffix[9..].copy_from_slice(&offset.to_le_bytes());
     let mut hasher = crc32::Hasher::new();
     hasher.update(body);
-    hasher.update(&place);
+    hasher.update(&suffix);
     hasher.finalize()
 }
 
-/// Checks and undoes [`Sealer::seal`]. A compressed block comes in a buffer of its own and exact size;
-/// one that is stored plain is a slice of `stored`.
-pub(crate) fn unseal(stored: &Bytes, id: u64, offset: u64) -> Result<Bytes, Damage> {
+/// Verifies and decodes the output of [`BlockFramer::frame`]. A compressed block is returned in its own buffer of exact
+/// size, and an uncompressed one as a slice of `stored`.
+pub(crate) fn unframe(stored: &Bytes, id: u64, offset: u64) -> Result<Bytes, FormatError> {
     let body_len = stored
         .len()
         .checked_sub(TRAILER_BYTES)
-        .ok_or(Damage("truncated block"))?;
+        .ok_or(FormatError("truncated block"))?;
     let (body, trailer) = stored.split_at(body_len);
     let (compression, crc) = (trailer[0], &trailer[1..]);
     if checksum(body, compression, id, offset).to_le_bytes() != crc {
-        return Err(Damage("checksum mismatch"));
+        return Err(FormatError("checksum mismatch"));
     }
     match compression {
         STORED_PLAIN => Ok(stored.slice(..body_len)),
-        STORED_LZ4 => decompress(body, BLOCK_BYTES_MAX),
-        _ => Err(Damage("unknown compression")),
+        STORED_LZ4 => decompress(body, MAX_BLOCK_BYTES),
+        _ => Err(FormatError("unknown compression")),
     }
 }
 
-/// A length in front, then LZ4. The length is believed only as far as LZ4 can expand.
-pub(crate) fn decompress(body: &[u8], bytes_max: usize) -> Result<Bytes, Damage> {
-    let (len, packed) = body
+/// Decompresses a length-prefixed LZ4 body. Rejects a length above `max_bytes` or beyond LZ4's maximum expansion.
+pub(crate) fn decompress(body: &[u8], max_bytes: usize) -> Result<Bytes, FormatError> {
+    let (len, compressed) = body
         .split_first_chunk::<4>()
-        .ok_or(Damage("compressed block has no length"))?;
+        .ok_or(FormatError("compressed block has no length"))?;
     let len = usize::try_from(u32::from_le_bytes(*len)).unwrap_or(usize::MAX);
-    if len > bytes_max || len / 255 > packed.len() {
-        return Err(Damage("invalid uncompressed length"));
+    if len > max_bytes || len / 255 > compressed.len() {
+        return Err(FormatError("invalid uncompressed length"));
     }
     let mut block = vec![0; len];
-    match lz4_flex::block::decompress_into(packed, &mut block) {
+    match lz4_flex::block::decompress_into(compressed, &mut block) {
         Ok(written) if written == len => Ok(block.into()),
-        _ => Err(Damage("decompression failed")),
+        _ => Err(FormatError("decompression failed")),
     }
 }
 
@@ -147,50 +152,50 @@ pub(crate) fn decompress(body: &[u8], bytes_max: usize) -> Result<Bytes, Damage>
 mod tests {
     use super::*;
 
-    fn sealed(block: &[u8], compression: Compression) -> Bytes {
+    fn framed(block: &[u8], compression: Compression) -> Bytes {
         let mut block = block.to_vec();
-        Bytes::copy_from_slice(Sealer::new(compression).seal(&mut block, 7, 4096))
+        Bytes::copy_from_slice(BlockFramer::new(compression).frame(&mut block, 7, 4096))
     }
 
     #[test]
-    fn blocks_come_back_as_they_were_whichever_way_they_are_stored() {
+    fn blocks_round_trip_with_and_without_compression() {
         let noise: Vec<u8> = (0..5000u64)
             .map(|i| (crate::record::hash_key(&i.to_le_bytes()) >> 32) as u8)
             .collect();
         for block in [&b""[..], b"a", &[9; 100_000], &noise] {
             for compression in [Compression::None, Compression::Lz4] {
-                let stored = sealed(block, compression);
-                assert_eq!(unseal(&stored, 7, 4096).unwrap(), block);
+                let stored = framed(block, compression);
+                assert_eq!(unframe(&stored, 7, 4096).unwrap(), block);
             }
         }
-        assert!(sealed(&[9; 4096], Compression::Lz4).len() < 200);
+        assert!(framed(&[9; 4096], Compression::Lz4).len() < 200);
         assert_eq!(
-            sealed(&noise, Compression::Lz4).len(),
+            framed(&noise, Compression::Lz4).len(),
             noise.len() + TRAILER_BYTES
         );
     }
 
     #[test]
-    fn a_block_from_a_wrong_place_or_table_is_detected() {
-        let stored = sealed(b"some block", Compression::None);
-        assert!(unseal(&stored, 7, 4097).is_err());
-        assert!(unseal(&stored, 8, 4096).is_err());
+    fn a_block_from_the_wrong_offset_or_table_is_detected() {
+        let stored = framed(b"some block", Compression::None);
+        assert!(unframe(&stored, 7, 4097).is_err());
+        assert!(unframe(&stored, 8, 4096).is_err());
     }
 
     #[test]
     fn every_flipped_bit_is_detected() {
         for compression in [Compression::None, Compression::Lz4] {
-            let stored = sealed(&[b'x'; 64], compression);
+            let stored = framed(&[b'x'; 64], compression);
             for bit in 0..stored.len() * 8 {
                 let mut bytes = stored.to_vec();
                 bytes[bit / 8] ^= 1 << (bit % 8);
-                assert!(unseal(&bytes.into(), 7, 4096).is_err(), "bit {bit}");
+                assert!(unframe(&bytes.into(), 7, 4096).is_err(), "bit {bit}");
             }
         }
     }
 
     #[test]
-    fn a_claimed_length_is_not_allocated_before_it_is_plausible() {
+    fn an_implausible_length_is_rejected_before_allocation() {
         let mut body = u32::MAX.to_le_bytes().to_vec();
         body.extend_from_slice(&[0; 100]);
         assert!(decompress(&body, usize::MAX).is_err());

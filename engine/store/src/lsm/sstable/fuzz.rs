@@ -1,4 +1,4 @@
-//! Entry points for the fuzzers: no input may cause a panic or an allocation out of proportion.
+//! Entry points for the fuzzers. No input may cause a panic or a disproportionate allocation.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use bytes::Bytes;
 use super::block::Block;
 use super::block_cursor::BlockCursor;
 use super::footer::Footer;
-use super::frame::{decompress, unseal};
-use super::index::Handle;
+use super::frame::{decompress, unframe};
+use super::index::BlockHandle;
 use super::properties::Properties;
 use super::reader::Table;
-use super::{CursorOptions, ranges};
+use super::{CursorOptions, range_deletes};
 use crate::Result;
 use crate::lsm::cache::BlockCache;
 use crate::lsm::cursor::{Cursor, Direction, Position};
@@ -19,7 +19,7 @@ use crate::lsm::values::ValueRef;
 use crate::record::hash_key;
 use crate::storage::Reader;
 
-/// A block of entries, searched and read both ways.
+/// Parses `bytes` as an entry block, searches it and iterates over it in both directions.
 pub fn block(bytes: &[u8], key: &[u8]) {
     let Ok(block) = Block::new(Bytes::copy_from_slice(bytes)) else {
         return;
@@ -33,7 +33,7 @@ pub fn block(bytes: &[u8], key: &[u8]) {
             let _ = cursor.record();
             found = cursor.advance();
         }
-        for found in [cursor.seek(key, 7), cursor.seek_block_of(key, 7)] {
+        for found in [cursor.seek(key, 7), cursor.seek_index(key, 7)] {
             if let Ok(true) = found {
                 let _ = cursor.advance();
             }
@@ -41,20 +41,20 @@ pub fn block(bytes: &[u8], key: &[u8]) {
     }
 }
 
-/// The small decoders: stored block, compressed block, footer, properties, range deletes, handle,
-/// reference to a value.
-pub fn small_parts(bytes: &[u8]) {
-    let _ = unseal(&Bytes::copy_from_slice(bytes), 1, 0);
+/// Runs the small decoders: stored block, compressed block, footer, properties, range deletes, block handle and value
+/// reference.
+pub fn small_decoders(bytes: &[u8]) {
+    let _ = unframe(&Bytes::copy_from_slice(bytes), 1, 0);
     let _ = decompress(bytes, 1 << 20);
     let _ = Footer::decode(bytes, bytes.len() as u64, 1);
     let _ = Properties::decode(bytes);
-    let _ = ranges::decode(bytes);
-    let _ = Handle::decode(bytes, &(0..u64::MAX));
+    let _ = range_deletes::decode(bytes);
+    let _ = BlockHandle::decode(bytes, &(0..u64::MAX));
     let _ = ValueRef::decode(bytes);
 }
 
-/// A whole file, as table `id`: opened, searched for a key, read both ways and verified.
-pub async fn table_of<R: Reader>(reader: R, id: u64, key: &[u8]) -> Result<()> {
+/// Opens a file as table `id`, looks up `key`, scans in both directions and verifies the table.
+pub async fn table<R: Reader>(reader: R, id: u64, key: &[u8]) -> Result<()> {
     let cache = Arc::new(BlockCache::new(1 << 20));
     let table = Table::open(reader, id, cache).await?;
     let _ = table.get(hash_key(key), key, 7, &mut ()).await;

@@ -1,4 +1,4 @@
-//! The index: which data block may hold a key, in two levels, so that not all of it must stay in memory.
+//! The index, which maps a key to its data block. It has two levels, so that only part of it must stay in memory.
 //!
 //! ```text
 //! index block, top index block = a block as `block` describes it, with a restart at every eighth entry,
@@ -8,46 +8,46 @@
 //!     value  a handle: offset varint | length varint (of a stored block, trailer included)
 //! ```
 //!
-//! One entry of an index block stands for each data block, one entry of the top index block for each index
-//! block, in order. The separator (key, seq) is at or after the last entry of its block and before the
-//! first entry of the next, in the order of records; where the next block begins with another key it is
-//! shortened and its seq is 0. So the block that holds the first record at or after a position is the one
-//! of the first separator at or after that position: a get never looks into two.
+//! Index blocks have one entry per data block, and the top index block one entry per index block, in order. In record
+//! order, a separator (key, seq) is at or after the last entry of its block and before the first entry of the next. If the
+//! next block starts with a different key, the separator is shortened and its seq is 0. The first record at or after a
+//! position is therefore in the block of the first separator at or after that position, so a get never reads two data
+//! blocks.
 
 use std::ops::Range;
 
-use super::Damage;
+use super::FormatError;
 use super::block::{BlockBuilder, BlockSize, common_prefix};
 use crate::codec::{Decoder, put_varint};
 use crate::record::{Kind, Record};
 
 pub(crate) const INDEX_RESTART_INTERVAL: u32 = 8;
 
-/// Where a stored block lies.
+/// The location of a stored block in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub(crate) struct Handle {
+pub(crate) struct BlockHandle {
     pub(crate) offset: u64,
-    /// Length with its trailer.
+    /// The length, including the trailer.
     pub(crate) len: u32,
 }
 
-impl Handle {
+impl BlockHandle {
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         put_varint(out, self.offset);
         put_varint(out, u64::from(self.len));
     }
 
-    /// The handle that `bytes` are, if it lies `within` a part of the file.
-    pub(crate) fn decode(bytes: &[u8], within: &Range<u64>) -> Result<Self, Damage> {
+    /// Decodes a handle, and checks that the block lies in the file section `within`.
+    pub(crate) fn decode(bytes: &[u8], within: &Range<u64>) -> Result<Self, FormatError> {
         let mut decoder = Decoder::new(bytes);
         let handle = (|| {
             let offset = decoder.varint()?;
             let len = u32::try_from(decoder.varint()?).ok()?;
             decoder.is_empty().then_some(Self { offset, len })
         })()
-        .ok_or(Damage("malformed block handle"))?;
+        .ok_or(FormatError("malformed block handle"))?;
         if handle.offset < within.start || handle.end() > within.end {
-            return Err(Damage("block handle out of bounds"));
+            return Err(FormatError("block handle out of bounds"));
         }
         Ok(handle)
     }
@@ -57,14 +57,14 @@ impl Handle {
     }
 }
 
-/// Leaves in `key` (the last of a block) the separator before `next`, the first key of the next block;
-/// answers whether its sequence number has to be that of the last entry, both keys being the same.
-pub(crate) fn shorten(key: &mut Vec<u8>, next: &[u8]) -> bool {
+/// Turns `key`, the last key of a block, into a short separator before `next`, the first key of the next block. Returns
+/// whether the two keys are equal, in which case the separator needs the last entry's sequence number.
+pub(crate) fn shorten_separator(key: &mut Vec<u8>, next: &[u8]) -> bool {
     let common = common_prefix(key, next);
     if common == next.len() {
         return true;
     }
-    // One byte past what they share is already greater than `key`, and less than `next` if that goes on.
+    // The common prefix plus one byte of `next` is greater than `key`, and less than `next` if `next` is longer.
     if next.len() > common + 1 && key.len() > common + 1 {
         key.truncate(common);
         key.extend_from_slice(&next[common..=common]);
@@ -72,17 +72,17 @@ pub(crate) fn shorten(key: &mut Vec<u8>, next: &[u8]) -> bool {
     false
 }
 
-/// Collects separators and builds the two levels.
+/// Builds the index blocks from the data blocks' separators.
 pub(crate) struct IndexBuilder {
     size: BlockSize,
     current: BlockBuilder,
     last_seq: u64,
-    done: Vec<IndexBlock>,
-    done_bytes: usize,
-    handle: Vec<u8>,
+    finished: Vec<IndexBlock>,
+    finished_bytes: usize,
+    scratch: Vec<u8>,
 }
 
-/// One finished index block and the separator that stands for it.
+/// A finished index block, with its separator for the top index.
 pub(crate) struct IndexBlock {
     pub(crate) separator: Vec<u8>,
     pub(crate) seq: u64,
@@ -95,63 +95,63 @@ impl IndexBuilder {
             size,
             current: BlockBuilder::new(INDEX_RESTART_INTERVAL),
             last_seq: 0,
-            done: Vec::new(),
-            done_bytes: 0,
-            handle: Vec::new(),
+            finished: Vec::new(),
+            finished_bytes: 0,
+            scratch: Vec::new(),
         }
     }
 
-    pub(crate) fn add(&mut self, separator: &[u8], seq: u64, handle: Handle) {
-        push(&mut self.current, &mut self.handle, separator, seq, handle);
+    pub(crate) fn add(&mut self, separator: &[u8], seq: u64, handle: BlockHandle) {
+        push(&mut self.current, &mut self.scratch, separator, seq, handle);
         self.last_seq = seq;
         if self.current.len() >= self.size.target(&self.current) {
-            self.cut();
+            self.finish_block();
         }
     }
 
-    /// Bytes of the index blocks so far, uncompressed.
+    /// Returns the uncompressed size of the index blocks so far.
     pub(crate) fn bytes(&self) -> usize {
-        self.done_bytes + self.current.len()
+        self.finished_bytes + self.current.len()
     }
 
-    fn cut(&mut self) {
+    fn finish_block(&mut self) {
         let separator = self.current.last_key().to_vec();
         let bytes = self.current.finish().clone();
         self.current.clear();
-        self.done_bytes += bytes.len();
-        self.done.push(IndexBlock {
+        self.finished_bytes += bytes.len();
+        self.finished.push(IndexBlock {
             separator,
             seq: self.last_seq,
             bytes,
         });
     }
 
-    /// All index blocks; the caller stores them and builds the top block with a [`TopBuilder`].
+    /// Returns all index blocks. The caller writes them, and builds the top index with a [`TopIndexBuilder`].
     pub(crate) fn finish(mut self) -> Vec<IndexBlock> {
         if !self.current.is_empty() {
-            self.cut();
+            self.finish_block();
         }
-        self.done
+        self.finished
     }
 }
 
 /// Builds the top index block.
-pub(crate) struct TopBuilder {
+pub(crate) struct TopIndexBuilder {
     block: BlockBuilder,
-    handle: Vec<u8>,
+    scratch: Vec<u8>,
 }
 
-impl TopBuilder {
+impl TopIndexBuilder {
     pub(crate) fn new() -> Self {
         let block = BlockBuilder::new(INDEX_RESTART_INTERVAL);
         Self {
             block,
-            handle: Vec::new(),
+            scratch: Vec::new(),
         }
     }
 
-    pub(crate) fn add(&mut self, separator: &[u8], seq: u64, handle: Handle) {
-        push(&mut self.block, &mut self.handle, separator, seq, handle);
+    pub(crate) fn add(&mut self, separator: &[u8], seq: u64, handle: BlockHandle) {
+        push(&mut self.block, &mut self.scratch, separator, seq, handle);
     }
 
     pub(crate) fn finish(&mut self) -> &mut Vec<u8> {
@@ -159,7 +159,13 @@ impl TopBuilder {
     }
 }
 
-fn push(block: &mut BlockBuilder, scratch: &mut Vec<u8>, key: &[u8], seq: u64, handle: Handle) {
+fn push(
+    block: &mut BlockBuilder,
+    scratch: &mut Vec<u8>,
+    key: &[u8],
+    seq: u64,
+    handle: BlockHandle,
+) {
     scratch.clear();
     handle.encode(scratch);
     let common = common_prefix(block.last_key(), key);
@@ -184,7 +190,7 @@ mod tests {
     #[test]
     fn separators_are_short() {
         let mut key = b"user:1000:name".to_vec();
-        assert!(!shorten(&mut key, b"user:2000:age"));
+        assert!(!shorten_separator(&mut key, b"user:2000:age"));
         assert_eq!(key, b"user:2");
     }
 
@@ -196,7 +202,7 @@ mod tests {
         ) {
             let (last, next) = if a <= b { (a, b) } else { (b, a) };
             let mut separator = last.clone();
-            let same = shorten(&mut separator, &next);
+            let same = shorten_separator(&mut separator, &next);
             prop_assert_eq!(same, last == next);
             prop_assert!(last <= separator);
             prop_assert!(same || separator < next);
@@ -204,14 +210,14 @@ mod tests {
         }
 
         #[test]
-        fn handles_come_back(offset in 0u64..1 << 40, len in 0u32..) {
-            let handle = Handle { offset, len };
+        fn handles_round_trip(offset in 0u64..1 << 40, len in 0u32..) {
+            let handle = BlockHandle { offset, len };
             let mut bytes = Vec::new();
             handle.encode(&mut bytes);
-            prop_assert_eq!(Handle::decode(&bytes, &(0..u64::MAX)), Ok(handle));
-            prop_assert!(Handle::decode(&bytes, &(0..handle.end() - 1)).is_err());
+            prop_assert_eq!(BlockHandle::decode(&bytes, &(0..u64::MAX)), Ok(handle));
+            prop_assert!(BlockHandle::decode(&bytes, &(0..handle.end() - 1)).is_err());
             bytes.pop();
-            prop_assert!(Handle::decode(&bytes, &(0..u64::MAX)).is_err());
+            prop_assert!(BlockHandle::decode(&bytes, &(0..u64::MAX)).is_err());
         }
     }
 }

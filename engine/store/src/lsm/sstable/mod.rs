@@ -1,4 +1,4 @@
-//! A table: records in order, written once, then only read.
+//! SSTables: immutable files of sorted records.
 //!
 //! ```text
 //! table = data block (stored), one behind the other
@@ -10,15 +10,15 @@
 //!       | footer
 //! ```
 //!
-//! "Stored" means with the compression byte and checksum that `frame` describes; `block`, `filter`,
-//! `index`, `ranges`, `properties` and `footer` describe what lies inside. There is no padding and no
-//! byte that no checksum covers. Integers are little-endian.
+//! A *stored* block has the compression byte and checksum described in `frame`. The modules `block`, `filter`, `index`,
+//! `range_deletes`, `properties` and `footer` describe the contents. There is no padding, and every byte is covered by a
+//! checksum. Integers are little-endian.
 //!
-//! While a table is open its footer, properties, range deletes and top index stay in memory, and filter and index
-//! blocks once they were used, as far as the budget goes (`pins`); all other blocks come through the block cache. A get
-//! reads one filter block, one index block and one data block; for most absent keys it reads only the filter block.
+//! An open table keeps its footer, properties, range deletes and top index in memory, and pins filter and index blocks on
+//! first use, within a budget (`pins`). All other blocks are read through the block cache. A get reads one filter block,
+//! one index block and one data block; for most absent keys it reads only the filter block.
 //!
-//! A table never answers with bytes whose checksum it has not compared.
+//! A table never returns data before verifying its checksum.
 
 pub(crate) mod block;
 mod block_cursor;
@@ -29,12 +29,12 @@ pub(crate) mod frame;
 #[doc(hidden)]
 pub mod fuzz;
 mod index;
-mod parts;
 mod pins;
 mod properties;
-mod ranges;
+mod range_deletes;
 mod read_ahead;
 mod reader;
+mod resident;
 pub(crate) mod sample;
 mod verify;
 mod writer;
@@ -46,20 +46,25 @@ mod tests;
 
 pub use cursor::{CursorOptions, TableCursor};
 pub use frame::Compression;
-pub use properties::{Properties, RangeSpan, SeparatedUse};
-pub use reader::{Found, Table};
+pub use properties::{Properties, RangeDeleteSpan, ValueRefTotals};
+pub use reader::{Table, TableRecord};
 pub use writer::{TableOptions, TableSummary, TableWriter};
 
-/// The largest value that fits into a table; larger ones must be separated.
-pub const INLINE_VALUE_BYTES_MAX: usize = 32 << 20;
+/// The largest value that can be stored inline in a table; larger values must go to a values file.
+pub const MAX_INLINE_VALUE_BYTES: usize = 32 << 20;
 
-/// What is wrong with bytes, before it is known where they came from.
+/// A description of corrupt data, without the file and offset yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Damage(pub(crate) &'static str);
+pub(crate) struct FormatError(pub(crate) &'static str);
 
-impl Damage {
-    pub(crate) fn error(self, doing: &'static str, table: u64, offset: u64) -> crate::Error {
-        crate::Error::corrupt(doing, self.0)
+impl FormatError {
+    pub(crate) fn into_error(
+        self,
+        operation: &'static str,
+        table: u64,
+        offset: u64,
+    ) -> crate::Error {
+        crate::Error::corrupt(operation, self.0)
             .on(crate::Object::Table(table))
             .at(offset)
     }

@@ -1,10 +1,10 @@
-//! The filter and index blocks that an open table keeps in memory.
+//! The filter and index blocks that an open table pins in memory.
 //!
-//! Nearly every read of a table needs them, and looking one up in the block cache costs more than using it. A block is
-//! kept here when it is first used, if the block cache can reserve the memory; from then on finding it takes no lock,
-//! no hash and no reference count. Other blocks go through the cache as usual.
+//! Nearly every read of a table needs these blocks, and a block cache lookup costs more than using them. A block is pinned
+//! on first use, if the block cache can reserve the memory; later accesses need no lock, hash or reference count. Unpinned
+//! blocks go through the cache as usual.
 //!
-//! It must never hold memory that the cache does not count; all of it is released with the table.
+//! All pinned memory must be charged to the cache, and is released with the table.
 
 use std::sync::{Arc, OnceLock};
 
@@ -12,42 +12,42 @@ use bytes::Bytes;
 
 use super::block::Block;
 use super::footer::Footer;
-use super::index::Handle;
+use super::index::BlockHandle;
 use crate::lsm::cache::{BlockCache, CachedBlock};
 
-/// The cost of a block besides its own bytes: the header of its allocation and the reference count.
+/// Memory overhead per block: the allocation header and the reference count.
 const OVERHEAD_BYTES: usize = 64;
 
-/// See the module.
-pub(crate) struct Pins {
+/// One slot for each of a table's filter and index blocks, filled when the block is pinned.
+pub(crate) struct PinnedBlocks {
     cache: Arc<BlockCache>,
     filters: Box<[OnceLock<Bytes>]>,
-    first_filter: u64,
+    filter_offset: u64,
     stored_filter_bytes: u64,
-    /// Where each index block begins, in order; the slot of the same number holds it.
+    /// The sorted offsets of the index blocks, parallel to `indexes`.
     index_offsets: Box<[u64]>,
     indexes: Box<[OnceLock<Block>]>,
-    /// Memory that the table takes in any case: these slots, and what the caller passed.
+    /// The table's fixed memory overhead: the slots, plus the bytes passed to `new`.
     resident_bytes: u64,
 }
 
-impl Pins {
-    /// Room for the blocks of a table that itself takes `resident_bytes`, whose index blocks begin at
-    /// `index_offsets`.
+impl PinnedBlocks {
+    /// Creates empty slots for a table whose index blocks start at `index_offsets`, and charges the slots and
+    /// `resident_bytes` to the cache.
     pub(crate) fn new(
         cache: Arc<BlockCache>,
         footer: &Footer,
         index_offsets: Vec<u64>,
         resident_bytes: u64,
     ) -> Self {
-        let slots = index_offsets.len() * (size_of::<OnceLock<Block>>() + size_of::<u64>())
+        let slot_bytes = index_offsets.len() * (size_of::<OnceLock<Block>>() + size_of::<u64>())
             + footer.filter.blocks as usize * size_of::<OnceLock<Bytes>>();
-        let resident_bytes = resident_bytes + slots as u64;
-        cache.take(resident_bytes);
+        let resident_bytes = resident_bytes + slot_bytes as u64;
+        cache.charge(resident_bytes);
         Self {
             cache,
             filters: (0..footer.filter.blocks).map(|_| OnceLock::new()).collect(),
-            first_filter: footer.filter_offset,
+            filter_offset: footer.filter_offset,
             stored_filter_bytes: u64::from(footer.filter_block(0).len),
             indexes: index_offsets.iter().map(|_| OnceLock::new()).collect(),
             index_offsets: index_offsets.into(),
@@ -55,13 +55,13 @@ impl Pins {
         }
     }
 
-    /// A filter block by its number.
+    /// Returns filter block `number`, if it is pinned.
     #[inline]
     pub(crate) fn filter(&self, number: u32) -> Option<&Bytes> {
         self.filters.get(number as usize)?.get()
     }
 
-    /// An index block by where it begins.
+    /// Returns the index block at `offset`, if it is pinned.
     #[inline]
     pub(crate) fn index(&self, offset: u64) -> Option<&Block> {
         self.indexes.get(self.index_number(offset)?)?.get()
@@ -72,14 +72,14 @@ impl Pins {
         self.index_offsets.binary_search(&offset).ok()
     }
 
-    /// Keeps a block that was just used, if it is a filter or index block and there is room. `true` if it is kept: the
-    /// cache then need not hold it, too.
-    pub(crate) fn keep(&self, handle: Handle, block: &CachedBlock) -> bool {
+    /// Pins a filter or index block that was just used, if the cache can reserve the memory. Returns whether the block is
+    /// pinned, in which case it need not be cached as well.
+    pub(crate) fn try_pin(&self, handle: BlockHandle, block: &CachedBlock) -> bool {
         match block {
             CachedBlock::Filter(bytes) => {
                 let number = handle
                     .offset
-                    .checked_sub(self.first_filter)
+                    .checked_sub(self.filter_offset)
                     .and_then(|at| at.checked_div(self.stored_filter_bytes));
                 let slot = number.and_then(|number| self.filters.get(number as usize));
                 self.fill(slot, bytes, bytes)
@@ -102,20 +102,20 @@ impl Pins {
             return false;
         }
         if slot.set(block.clone()).is_err() {
-            // Another thread was faster.
-            self.cache.give_back(cost);
+            // Another thread pinned the block first.
+            self.cache.release(cost);
         }
         true
     }
 }
 
-impl Drop for Pins {
+impl Drop for PinnedBlocks {
     fn drop(&mut self) {
         let filters = self.filters.iter().filter_map(OnceLock::get).map(cost);
         let indexes = self.indexes.iter().filter_map(OnceLock::get);
         let indexes = indexes.map(|block| cost(block.bytes()));
         let bytes = filters.chain(indexes).sum::<u64>() + self.resident_bytes;
-        self.cache.give_back(bytes);
+        self.cache.release(bytes);
     }
 }
 

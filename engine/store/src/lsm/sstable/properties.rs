@@ -1,4 +1,4 @@
-//! Properties that a table stores about itself, for levels, compaction and expiry, which need not read it.
+//! Table properties: statistics stored in each table, so that the levels, compaction and expiry need not read its data.
 //!
 //! ```text
 //! properties = varints: entries, deletes, separated values, range deletes, entries with a deadline,
@@ -10,43 +10,43 @@
 //!            | number of values files varint | (file id varint, bytes varint, count varint) (each)
 //! ```
 //!
-//! Counts are of entries (versions), without range deletes. Deadlines are 0 where there is none, and only entries that
-//! have one count. Key and value bytes are uncompressed; data, filter and index bytes are as stored, trailers included.
-//! Sequence numbers include those of range deletes, keys do not.
+//! Counts are of entries (versions) and exclude range deletes. The deadline bounds cover only entries with a deadline, and
+//! are 0 if there are none. Key and value bytes are uncompressed; data, filter and index bytes are as stored, including
+//! trailers. The sequence number bounds include range deletes, but the key bounds do not.
 
-use super::Damage;
+use super::FormatError;
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::lsm::values::ValueRef;
 use crate::record::{Kind, RangeDelete, Record};
 use crate::sorted::SortedMap;
 
-/// The references of a table into one values file.
+/// Totals of a table's references to one values file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SeparatedUse {
-    /// The values file.
+pub struct ValueRefTotals {
+    /// The values file's id.
     pub file: u64,
-    /// Bytes of it that the table's references take up.
+    /// The total stored size of the referenced values.
     pub bytes: u64,
     /// Number of references.
     pub count: u64,
 }
 
-/// The properties of a table.
+/// Statistics about a table's contents, stored in the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Properties {
-    /// Entries: versions of keys, tombstones included.
+    /// The number of entries: all versions of all keys, including tombstones.
     pub entries: u64,
-    /// Entries that are tombstones.
+    /// The number of tombstones.
     pub deletes: u64,
-    /// Entries whose value lies in a values file.
-    pub values_apart: u64,
-    /// Range deletes.
+    /// The number of entries whose value is in a values file.
+    pub separated_values: u64,
+    /// The number of range deletes.
     pub range_deletes: u64,
-    /// Entries that expire.
+    /// The number of entries that have a deadline.
     pub with_deadline: u64,
-    /// The earliest deadline among those; 0 if there are none.
+    /// The earliest deadline of any entry; 0 if none has one.
     pub smallest_deadline_ms: u64,
-    /// The latest deadline among those; 0 if there are none.
+    /// The latest deadline of any entry; 0 if none has one.
     pub largest_deadline_ms: u64,
     /// The smallest sequence number, range deletes included.
     pub smallest_seq: u64,
@@ -64,26 +64,26 @@ pub struct Properties {
     pub filter_bytes: u64,
     /// Bytes of both levels of the index, as stored.
     pub index_bytes: u64,
-    /// When the table was made, by its maker's wall clock.
+    /// The wall-clock time at which the table was created.
     pub created_ms: u64,
     /// The first key of the entries; empty if there are none.
     pub smallest_key: Box<[u8]>,
     /// The last key of the entries; empty if there are none.
     pub largest_key: Box<[u8]>,
-    /// What made the table, for people: "flush", "compaction to level 3".
+    /// A human-readable origin, such as "flush" or "compaction to level 3".
     pub creator: Box<str>,
-    /// Values files that entries refer to, by file.
-    pub apart: Vec<SeparatedUse>,
+    /// The values files that entries reference, sorted by file id.
+    pub values_files: Vec<ValueRefTotals>,
 }
 
 impl Properties {
-    const NUMBERS: usize = 16;
+    const NUMERIC_FIELDS: usize = 16;
 
-    fn numbers(&mut self) -> [&mut u64; Self::NUMBERS] {
+    fn numeric_fields(&mut self) -> [&mut u64; Self::NUMERIC_FIELDS] {
         [
             &mut self.entries,
             &mut self.deletes,
-            &mut self.values_apart,
+            &mut self.separated_values,
             &mut self.range_deletes,
             &mut self.with_deadline,
             &mut self.smallest_deadline_ms,
@@ -102,14 +102,14 @@ impl Properties {
 
     pub(crate) fn encode(&mut self) -> Vec<u8> {
         let mut out = Vec::new();
-        for number in self.numbers() {
+        for number in self.numeric_fields() {
             put_varint(&mut out, *number);
         }
         put_bytes(&mut out, &self.smallest_key);
         put_bytes(&mut out, &self.largest_key);
         put_bytes(&mut out, self.creator.as_bytes());
-        put_varint(&mut out, self.apart.len() as u64);
-        for file in &self.apart {
+        put_varint(&mut out, self.values_files.len() as u64);
+        for file in &self.values_files {
             put_varint(&mut out, file.file);
             put_varint(&mut out, file.bytes);
             put_varint(&mut out, file.count);
@@ -117,14 +117,14 @@ impl Properties {
         out
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Damage> {
-        Self::try_decode(bytes).ok_or(Damage("malformed properties"))
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        Self::try_decode(bytes).ok_or(FormatError("malformed properties"))
     }
 
     fn try_decode(bytes: &[u8]) -> Option<Self> {
         let mut decoder = Decoder::new(bytes);
         let mut properties = Self::default();
-        for number in properties.numbers() {
+        for number in properties.numeric_fields() {
             *number = decoder.varint()?;
         }
         properties.smallest_key = decoder.bytes()?.into();
@@ -136,57 +136,66 @@ impl Properties {
         }
         for _ in 0..files {
             let (file, bytes, count) = (decoder.varint()?, decoder.varint()?, decoder.varint()?);
-            properties.apart.push(SeparatedUse { file, bytes, count });
+            properties
+                .values_files
+                .push(ValueRefTotals { file, bytes, count });
         }
         decoder.is_empty().then_some(properties)
     }
 }
 
-/// The keys from the first to the last that a table's range deletes cover.
+/// The smallest key range that contains all of a table's range deletes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RangeSpan {
+pub struct RangeDeleteSpan {
     /// The first key covered.
     pub start: Box<[u8]>,
-    /// The first key past all of them; `None` if one has no end.
+    /// The exclusive upper bound; `None` if any range delete is unbounded.
     pub end: Option<Box<[u8]>>,
 }
 
-impl RangeSpan {
-    /// The span of some range deletes; `None` if there are none.
-    pub fn of(ranges: &[RangeDelete]) -> Option<Self> {
-        let start = ranges.iter().map(|range| &range.start).min()?.clone();
-        // A missing end is the greatest of all.
-        let end = if ranges.iter().any(|range| range.end.is_none()) {
+impl RangeDeleteSpan {
+    /// Returns the span of `range_deletes`, or `None` if the slice is empty.
+    pub fn of(range_deletes: &[RangeDelete]) -> Option<Self> {
+        let start = range_deletes
+            .iter()
+            .map(|delete| &delete.start)
+            .min()?
+            .clone();
+        // An unbounded end is greater than any key.
+        let end = if range_deletes.iter().any(|delete| delete.end.is_none()) {
             None
         } else {
-            ranges.iter().filter_map(|range| range.end.clone()).max()
+            range_deletes
+                .iter()
+                .filter_map(|delete| delete.end.clone())
+                .max()
         };
         Some(Self { start, end })
     }
 }
 
-/// Counts properties up, entry by entry.
+/// Accumulates a table's properties entry by entry.
 #[derive(Default)]
-pub(crate) struct Tally {
+pub(crate) struct PropertiesBuilder {
     pub(crate) properties: Properties,
-    apart: SortedMap<u64, (u64, u64)>,
+    values_files: SortedMap<u64, (u64, u64)>,
 }
 
-impl Tally {
-    /// Counts an entry; an error if its reference to a value is malformed.
+impl PropertiesBuilder {
+    /// Adds an entry to the statistics. Fails if its value reference is malformed.
     #[inline]
-    pub(crate) fn add(&mut self, record: &Record<'_>) -> Result<(), Damage> {
+    pub(crate) fn add(&mut self, record: &Record<'_>) -> Result<(), FormatError> {
         if record.kind.is_separated() {
             let reference = ValueRef::decode(record.value)?;
-            let (bytes, count) = self.apart.entry(reference.file).or_default();
+            let (bytes, count) = self.values_files.entry(reference.file).or_default();
             *bytes = bytes.saturating_add(reference.stored_len);
             *count += 1;
         }
-        self.see_seq(record.seq);
+        self.track_seq(record.seq);
         let properties = &mut self.properties;
         properties.entries += 1;
         properties.deletes += u64::from(record.kind == Kind::Delete);
-        properties.values_apart += u64::from(record.kind.is_separated());
+        properties.separated_values += u64::from(record.kind.is_separated());
         properties.key_bytes += record.key.len() as u64;
         properties.value_bytes += record.value.len() as u64;
         if record.deadline_ms != 0 {
@@ -201,13 +210,13 @@ impl Tally {
         Ok(())
     }
 
-    pub(crate) fn add_range_delete(&mut self, range: &RangeDelete) {
-        self.see_seq(range.seq);
+    pub(crate) fn add_range_delete(&mut self, delete: &RangeDelete) {
+        self.track_seq(delete.seq);
         self.properties.range_deletes += 1;
     }
 
     #[inline]
-    fn see_seq(&mut self, seq: u64) {
+    fn track_seq(&mut self, seq: u64) {
         let properties = &mut self.properties;
         if properties.entries + properties.range_deletes == 0 {
             properties.smallest_seq = seq;
@@ -217,9 +226,9 @@ impl Tally {
     }
 
     pub(crate) fn finish(mut self) -> Properties {
-        let uses = self.apart.into_iter();
-        self.properties.apart = uses
-            .map(|(file, (bytes, count))| SeparatedUse { file, bytes, count })
+        let totals = self.values_files.into_iter();
+        self.properties.values_files = totals
+            .map(|(file, (bytes, count))| ValueRefTotals { file, bytes, count })
             .collect();
         self.properties
     }
@@ -230,18 +239,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn properties_come_back_and_nothing_shorter_does() {
+    fn properties_round_trip_and_truncation_is_rejected() {
         let mut properties = Properties {
             smallest_key: b"a".as_slice().into(),
             creator: "flush".into(),
-            apart: vec![SeparatedUse {
+            values_files: vec![ValueRefTotals {
                 file: 9,
                 bytes: 1 << 40,
                 count: 3,
             }],
             ..Properties::default()
         };
-        for (i, number) in properties.numbers().into_iter().enumerate() {
+        for (i, number) in properties.numeric_fields().into_iter().enumerate() {
             *number = 1 << (4 * i);
         }
         let bytes = properties.encode();
@@ -252,20 +261,20 @@ mod tests {
     }
 
     #[test]
-    fn the_span_of_range_deletes_holds_them_all() {
-        let range = |start: &str, end: Option<&str>| RangeDelete {
+    fn the_span_covers_all_range_deletes() {
+        let delete = |start: &str, end: Option<&str>| RangeDelete {
             start: start.as_bytes().into(),
             end: end.map(|end| end.as_bytes().into()),
             seq: 1,
         };
-        assert_eq!(RangeSpan::of(&[]), None);
-        let span = RangeSpan::of(&[range("c", Some("d")), range("b", Some("x"))]).unwrap();
+        assert_eq!(RangeDeleteSpan::of(&[]), None);
+        let span = RangeDeleteSpan::of(&[delete("c", Some("d")), delete("b", Some("x"))]).unwrap();
         assert_eq!(
             (&*span.start, span.end.as_deref()),
             (&b"b"[..], Some(&b"x"[..]))
         );
         assert_eq!(
-            RangeSpan::of(&[range("c", Some("d")), range("a", None)])
+            RangeDeleteSpan::of(&[delete("c", Some("d")), delete("a", None)])
                 .unwrap()
                 .end,
             None

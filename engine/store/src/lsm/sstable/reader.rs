@@ -1,22 +1,22 @@
-//! An open table: looks up keys and makes cursors.
+//! The SSTable reader: point lookups and cursor creation.
 //!
-//! A get goes filter, index, data. Each step takes a block and returns which block it needs next, so that the same
-//! steps serve callers that may wait and callers that may not.
+//! A get reads a filter, an index and a data block. Each stage takes a block and returns the next block that it needs, so
+//! asynchronous and non-blocking callers share the same code.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Damage;
+use super::FormatError;
 use super::block::Block;
 use super::cursor::{CursorOptions, TableCursor};
-use super::filter::{LINE_BYTES, may_hold};
+use super::filter::{LINE_BYTES, may_contain};
 use super::footer::Footer;
-use super::frame::unseal;
-use super::index::Handle;
-use super::parts::Parts;
-use super::pins::Pins;
+use super::frame::unframe;
+use super::index::BlockHandle;
+use super::pins::PinnedBlocks;
 use super::properties::Properties;
+use super::resident::ResidentBlocks;
 use crate::lsm::cache::{BlockCache, CachedBlock};
 use crate::lsm::corruption::CorruptReads;
 use crate::lsm::cursor::Direction;
@@ -25,24 +25,24 @@ use crate::record::{Kind, RangeDelete};
 use crate::storage::{Object, Reader};
 use crate::{Error, Result};
 
-pub(crate) const READING: &str = "reading a block";
-pub(super) const OPENING: &str = "opening an SSTable";
+pub(crate) const READ_CONTEXT: &str = "reading a block";
+pub(super) const OPEN_CONTEXT: &str = "opening an SSTable";
 
-/// One version of a key, as [`Table::get`] found it.
+/// A version of a key, as returned by [`Table::get`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
-    /// Its sequence number.
+pub struct TableRecord {
+    /// The version's sequence number.
     pub seq: u64,
-    /// Its kind.
+    /// Whether the version is a put, a separated put or a tombstone.
     pub kind: Kind,
-    /// When it expires; 0 for never.
+    /// The expiry time; 0 if the version never expires.
     pub deadline_ms: u64,
-    /// The value or the reference to it: a slice of its block, not a copy.
+    /// The value or value reference, as a zero-copy slice of its block.
     pub value: Bytes,
 }
 
-/// An open table. Cloning shares it.
-pub struct Table<R>(Arc<Inner<R>>);
+/// An open SSTable. Clones share the same state.
+pub struct Table<R>(Arc<TableInner<R>>);
 
 impl<R> Clone for Table<R> {
     fn clone(&self) -> Self {
@@ -58,49 +58,49 @@ impl<R> std::fmt::Debug for Table<R> {
     }
 }
 
-pub(crate) struct Inner<R> {
+pub(crate) struct TableInner<R> {
     pub(crate) id: u64,
     pub(crate) reader: R,
     pub(crate) cache: Arc<BlockCache>,
     corrupt_reads: Arc<CorruptReads>,
     pub(crate) footer: Footer,
-    pub(crate) top: Block,
+    pub(crate) top_index: Block,
     pub(crate) properties: Properties,
-    pub(crate) ranges: Vec<RangeDelete>,
-    pub(crate) pins: Pins,
-    /// Added to the sequence numbers in the file. `ranges` includes it, and `properties` does not.
+    pub(crate) range_deletes: Vec<RangeDelete>,
+    pub(crate) pins: PinnedBlocks,
+    /// The offset added to the file's sequence numbers. Already applied to `range_deletes`, but not to `properties`.
     pub(crate) seq_offset: u64,
 }
 
-/// The key that a get looks up.
+/// The parameters of a point lookup.
 struct Lookup<'a> {
     hash: u64,
     key: &'a [u8],
-    seq_max: u64,
+    max_seq: u64,
 }
 
 /// The next block that a get needs, and its kind.
 #[derive(Clone, Copy)]
-struct Want {
+struct BlockRequest {
     kind: BlockKind,
-    handle: Handle,
+    handle: BlockHandle,
     /// The line in a filter block.
     line: usize,
 }
 
-enum Next {
-    Read(Want),
-    Done(Option<Found>),
+enum LookupState {
+    NeedsBlock(BlockRequest),
+    Done(Option<TableRecord>),
 }
 
 impl<R: Reader> Table<R> {
-    /// Opens table `id`: reads and checks its footer, properties, range deletes and top index.
+    /// Opens table `id`, reading and verifying its footer, properties, range deletes and top index.
     pub async fn open(reader: R, id: u64, cache: Arc<BlockCache>) -> Result<Self> {
         Self::open_shifted(reader, id, cache, Arc::default(), 0).await
     }
 
-    /// The same, with sequence numbers raised so that the largest is `largest_seq`. An ingested table is written before
-    /// its numbers are known.
+    /// Like [`Self::open`], but shifts the sequence numbers up so that the largest is `largest_seq`. An ingested table is
+    /// written before its sequence numbers are known.
     pub(crate) async fn open_shifted(
         reader: R,
         id: u64,
@@ -108,102 +108,104 @@ impl<R: Reader> Table<R> {
         corrupt_reads: Arc<CorruptReads>,
         largest_seq: u64,
     ) -> Result<Self> {
-        let mut parts = Parts::read(&reader, id).await?;
-        let seq_offset = largest_seq.saturating_sub(parts.properties.largest_seq);
-        for range in &mut parts.ranges {
-            range.seq += seq_offset;
+        let mut blocks = ResidentBlocks::read(&reader, id).await?;
+        let seq_offset = largest_seq.saturating_sub(blocks.properties.largest_seq);
+        for delete in &mut blocks.range_deletes {
+            delete.seq += seq_offset;
         }
-        let offsets = parts.index_offsets();
-        let resident = parts.resident_bytes() + size_of::<Inner<R>>() as u64;
-        Ok(Self(Arc::new(Inner {
+        let offsets = blocks.index_offsets();
+        let resident_bytes = blocks.resident_bytes() + size_of::<TableInner<R>>() as u64;
+        Ok(Self(Arc::new(TableInner {
             id,
             reader,
-            pins: Pins::new(Arc::clone(&cache), &parts.footer, offsets, resident),
+            pins: PinnedBlocks::new(Arc::clone(&cache), &blocks.footer, offsets, resident_bytes),
             cache,
             corrupt_reads,
-            footer: parts.footer,
-            top: parts.top,
-            properties: parts.properties,
-            ranges: parts.ranges,
+            footer: blocks.footer,
+            top_index: blocks.top_index,
+            properties: blocks.properties,
+            range_deletes: blocks.range_deletes,
             seq_offset,
         })))
     }
 
-    /// The table's number.
+    /// Returns the table's id.
     pub fn id(&self) -> u64 {
         self.0.id
     }
 
-    /// The table's properties.
+    /// Returns the statistics stored in the table.
     pub fn properties(&self) -> &Properties {
         &self.0.properties
     }
 
-    /// Its range deletes, as they were added.
+    /// Returns the table's range deletes, in the order in which they were added.
     pub fn range_deletes(&self) -> &[RangeDelete] {
-        &self.0.ranges
+        &self.0.range_deletes
     }
 
-    /// The newest version of `key` whose sequence number is at most `seq_max`; `hash` is the key's
-    /// [`hash_key`](crate::record::hash_key). Ready at once if the blocks are in the cache or the storage has them in
-    /// memory. Ignores range deletes.
+    /// Returns the newest version of `key` up to `max_seq`, ignoring range deletes. `hash` is the key's
+    /// [`hash_key`](crate::record::hash_key). Completes immediately if the blocks are cached or in the storage's memory.
     pub async fn get<T: Trace>(
         &self,
         hash: u64,
         key: &[u8],
-        seq_max: u64,
+        max_seq: u64,
         trace: &mut T,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<TableRecord>> {
         let table = &*self.0;
-        let lookup = table.lookup(hash, key, seq_max);
+        let lookup = table.lookup(hash, key, max_seq);
         let mut next = table.begin(&lookup, trace)?;
         loop {
-            let want = match next {
-                Next::Done(found) => return Ok(found),
-                Next::Read(want) => want,
+            let request = match next {
+                LookupState::Done(found) => return Ok(found),
+                LookupState::NeedsBlock(request) => request,
             };
-            let block = match table.block_now(want.kind, want.handle, trace) {
+            let block = match table.read_block_now(request.kind, request.handle, trace) {
                 Some(block) => block?,
-                None => table.block(want.kind, want.handle, trace).await?,
+                None => {
+                    table
+                        .read_block(request.kind, request.handle, trace)
+                        .await?
+                }
             };
-            next = table.proceed(&lookup, want, &block, trace)?;
+            next = table.process_block(&lookup, request, &block, trace)?;
         }
     }
 
-    /// [`Self::get`] without waiting: `None` if that would take reading a block from a disk.
+    /// A non-blocking [`Self::get`]. Returns `None` if a block would have to be read from disk.
     pub fn get_now<T: Trace>(
         &self,
         hash: u64,
         key: &[u8],
-        seq_max: u64,
+        max_seq: u64,
         trace: &mut T,
-    ) -> Option<Result<Option<Found>>> {
+    ) -> Option<Result<Option<TableRecord>>> {
         let table = &*self.0;
-        let lookup = table.lookup(hash, key, seq_max);
+        let lookup = table.lookup(hash, key, max_seq);
         let mut next = table.begin(&lookup, trace);
         loop {
-            let want = match next {
+            let request = match next {
                 Err(error) => return Some(Err(error)),
-                Ok(Next::Done(found)) => return Some(Ok(found)),
-                Ok(Next::Read(want)) => want,
+                Ok(LookupState::Done(found)) => return Some(Ok(found)),
+                Ok(LookupState::NeedsBlock(request)) => request,
             };
             next = table
-                .block_now(want.kind, want.handle, trace)?
-                .and_then(|block| table.proceed(&lookup, want, &block, trace));
+                .read_block_now(request.kind, request.handle, trace)?
+                .and_then(|block| table.process_block(&lookup, request, &block, trace));
         }
     }
 
-    /// Whether the table has no range deletes, and a filter block that it keeps in memory shows that it has no key with
-    /// this hash.
+    /// Whether the table has no range deletes, and a pinned filter block proves that it has no key with this hash.
     #[inline]
     pub(crate) fn rules_out(&self, hash: u64) -> bool {
         let (number, line) = self.0.footer.filter.locate(hash);
         let block = self.0.pins.filter(number);
-        self.0.ranges.is_empty()
-            && block.is_some_and(|block| matches!(may_hold(block, line, hash), Ok(false)))
+        self.0.range_deletes.is_empty()
+            && block.is_some_and(|block| matches!(may_contain(block, line, hash), Ok(false)))
     }
 
-    /// Prefetches the line of its filter that a get will ask, if the table keeps that in memory.
+    /// Prefetches the filter line that a get will probe, if its block is pinned.
     #[inline]
     pub(crate) fn prefetch_filter(&self, hash: u64) {
         let (number, line) = self.0.footer.filter.locate(hash);
@@ -213,137 +215,157 @@ impl<R: Reader> Table<R> {
             .filter(number)
             .and_then(|block| block.as_chunks::<LINE_BYTES>().0.get(line))
         {
-            // Blocks are not aligned, so it may lie in two cache lines.
+            // Blocks are not aligned, so the filter line may span two cache lines.
             crate::prefetch::prefetch(&line[0]);
             crate::prefetch::prefetch(&line[LINE_BYTES - 1]);
         }
     }
 
-    /// A cursor over its records.
+    /// Creates a cursor over the table's records.
     pub fn cursor(&self, direction: Direction, options: CursorOptions) -> TableCursor<R> {
         TableCursor::new(self.clone(), direction, options)
     }
 
-    pub(crate) fn inner(&self) -> &Inner<R> {
+    pub(crate) fn inner(&self) -> &TableInner<R> {
         &self.0
     }
 }
 
-impl<R> Inner<R> {
+impl<R> TableInner<R> {
     /// Records that the block at `offset` is corrupt, and returns the error.
     #[cold]
-    pub(super) fn corrupt(&self, damage: Damage, offset: u64) -> Error {
-        self.failed(damage.error(READING, self.id, offset), offset)
+    pub(super) fn corrupt(&self, cause: FormatError, offset: u64) -> Error {
+        self.read_error(cause.into_error(READ_CONTEXT, self.id, offset), offset)
     }
 
-    /// Records the error of a read at `offset`, and returns it with its place.
+    /// Records a failed read at `offset`, and returns the error with its location added.
     #[cold]
-    pub(super) fn failed(&self, error: Error, offset: u64) -> Error {
-        (self.corrupt_reads).record(self.id, named(error, self.id, offset))
+    pub(super) fn read_error(&self, error: Error, offset: u64) -> Error {
+        (self.corrupt_reads).record(self.id, with_location(error, self.id, offset))
     }
 }
 
-impl<R: Reader> Inner<R> {
-    /// A table with an offset has no record at 0, so a lookup from before the offset finds nothing.
+impl<R: Reader> TableInner<R> {
+    /// Subtracts the table's sequence offset from `max_seq`. A shifted table has no record at 0, so a lookup from before
+    /// the offset finds nothing.
     #[inline]
-    fn lookup<'a>(&self, hash: u64, key: &'a [u8], seq_max: u64) -> Lookup<'a> {
-        let seq_max = seq_max.saturating_sub(self.seq_offset);
-        Lookup { hash, key, seq_max }
+    fn lookup<'a>(&self, hash: u64, key: &'a [u8], max_seq: u64) -> Lookup<'a> {
+        let max_seq = max_seq.saturating_sub(self.seq_offset);
+        Lookup { hash, key, max_seq }
     }
 
     #[inline]
-    fn begin<T: Trace>(&self, lookup: &Lookup<'_>, trace: &mut T) -> Result<Next> {
+    fn begin<T: Trace>(&self, lookup: &Lookup<'_>, trace: &mut T) -> Result<LookupState> {
         if self.footer.filter.blocks == 0 {
-            return self.look_in_index(lookup, trace);
+            return self.search_index(lookup, trace);
         }
         let (number, line) = self.footer.filter.locate(lookup.hash);
-        let want = Want {
+        let request = BlockRequest {
             kind: BlockKind::Filter,
             handle: self.footer.filter_block(number),
             line,
         };
         match self.pins.filter(number) {
             Some(block) => {
-                trace.block_read(self.block_read(want.kind, want.handle, BlockSource::Pinned));
-                self.ask_filter(lookup, want, block, trace)
+                trace.on_block_read(self.read_event(
+                    request.kind,
+                    request.handle,
+                    BlockSource::Pinned,
+                ));
+                self.check_filter(lookup, request, block, trace)
             }
-            None => Ok(Next::Read(want)),
+            None => Ok(LookupState::NeedsBlock(request)),
         }
     }
 
-    fn proceed<T: Trace>(
+    fn process_block<T: Trace>(
         &self,
         lookup: &Lookup<'_>,
-        want: Want,
+        request: BlockRequest,
         block: &CachedBlock,
         trace: &mut T,
-    ) -> Result<Next> {
-        let at = want.handle.offset;
-        match (want.kind, block) {
+    ) -> Result<LookupState> {
+        let offset = request.handle.offset;
+        match (request.kind, block) {
             (BlockKind::Filter, CachedBlock::Filter(bytes)) => {
-                self.ask_filter(lookup, want, bytes, trace)
+                self.check_filter(lookup, request, bytes, trace)
             }
             (BlockKind::Index, CachedBlock::Entries(block)) => {
-                self.follow(lookup, block, at, BlockKind::Data)
+                self.follow_index(lookup, block, offset, BlockKind::Data)
             }
             (BlockKind::Data, CachedBlock::Entries(block)) => self
-                .find(lookup, block)
-                .map(Next::Done)
-                .map_err(|damage| self.corrupt(damage, at)),
-            _ => Err(self.corrupt(Damage("unexpected block type"), at)),
+                .search_data(lookup, block)
+                .map(LookupState::Done)
+                .map_err(|error| self.corrupt(error, offset)),
+            _ => Err(self.corrupt(FormatError("unexpected block type"), offset)),
         }
     }
 
     #[inline]
-    fn ask_filter<T: Trace>(
+    fn check_filter<T: Trace>(
         &self,
         lookup: &Lookup<'_>,
-        want: Want,
+        request: BlockRequest,
         block: &[u8],
         trace: &mut T,
-    ) -> Result<Next> {
-        let may = may_hold(block, want.line, lookup.hash)
-            .map_err(|damage| self.corrupt(damage, want.handle.offset))?;
-        trace.filter_asked(self.id, may);
-        if may {
-            self.look_in_index(lookup, trace)
+    ) -> Result<LookupState> {
+        let may_match = may_contain(block, request.line, lookup.hash)
+            .map_err(|error| self.corrupt(error, request.handle.offset))?;
+        trace.on_filter_check(self.id, may_match);
+        if may_match {
+            self.search_index(lookup, trace)
         } else {
-            Ok(Next::Done(None))
+            Ok(LookupState::Done(None))
         }
     }
 
-    fn look_in_index<T: Trace>(&self, lookup: &Lookup<'_>, trace: &mut T) -> Result<Next> {
-        let next = self.follow(lookup, &self.top, self.footer.top.offset, BlockKind::Index)?;
-        if let Next::Read(Want { kind, handle, .. }) = next
+    fn search_index<T: Trace>(&self, lookup: &Lookup<'_>, trace: &mut T) -> Result<LookupState> {
+        let next = self.follow_index(
+            lookup,
+            &self.top_index,
+            self.footer.top_index.offset,
+            BlockKind::Index,
+        )?;
+        if let LookupState::NeedsBlock(BlockRequest { kind, handle, .. }) = next
             && let Some(block) = self.pins.index(handle.offset)
         {
-            trace.block_read(self.block_read(kind, handle, BlockSource::Pinned));
-            return self.follow(lookup, block, handle.offset, BlockKind::Data);
+            trace.on_block_read(self.read_event(kind, handle, BlockSource::Pinned));
+            return self.follow_index(lookup, block, handle.offset, BlockKind::Data);
         }
         Ok(next)
     }
 
-    /// The block, of the given kind, that an index block at offset `at` leads to.
-    fn follow(&self, lookup: &Lookup<'_>, block: &Block, at: u64, kind: BlockKind) -> Result<Next> {
+    /// Searches the index block at `offset`, and requests the block of type `kind` that it points to.
+    fn follow_index(
+        &self,
+        lookup: &Lookup<'_>,
+        block: &Block,
+        offset: u64,
+        kind: BlockKind,
+    ) -> Result<LookupState> {
         block.prefetch();
         let hit = block
-            .search(lookup.key, lookup.seq_max)
-            .map_err(|damage| self.corrupt(damage, at))?;
+            .search(lookup.key, lookup.max_seq)
+            .map_err(|error| self.corrupt(error, offset))?;
         let Some(hit) = hit else {
-            return Ok(Next::Done(None));
+            return Ok(LookupState::Done(None));
         };
-        let handle = self.handle(&block.bytes()[hit.entry.value()], kind, at)?;
-        Ok(Next::Read(Want {
+        let handle = self.decode_handle(&block.bytes()[hit.entry.value()], kind, offset)?;
+        Ok(LookupState::NeedsBlock(BlockRequest {
             kind,
             handle,
             line: 0,
         }))
     }
 
-    fn find(&self, lookup: &Lookup<'_>, block: &Block) -> Result<Option<Found>, Damage> {
+    fn search_data(
+        &self,
+        lookup: &Lookup<'_>,
+        block: &Block,
+    ) -> Result<Option<TableRecord>, FormatError> {
         block.prefetch();
-        let hit = block.search(lookup.key, lookup.seq_max)?;
-        Ok(hit.filter(|hit| hit.same_key).map(|hit| Found {
+        let hit = block.search(lookup.key, lookup.max_seq)?;
+        Ok(hit.filter(|hit| hit.same_key).map(|hit| TableRecord {
             seq: hit.entry.seq + self.seq_offset,
             kind: hit.entry.kind,
             deadline_ms: hit.entry.deadline_ms,
@@ -351,58 +373,63 @@ impl<R: Reader> Inner<R> {
         }))
     }
 
-    /// The handle in an entry of the index block at offset `at`, leading to a block of `kind`.
-    pub(crate) fn handle(&self, value: &[u8], kind: BlockKind, at: u64) -> Result<Handle> {
+    /// Decodes the handle of a block of type `kind` from an entry of the index block at `offset`.
+    pub(crate) fn decode_handle(
+        &self,
+        value: &[u8],
+        kind: BlockKind,
+        offset: u64,
+    ) -> Result<BlockHandle> {
         let within = match kind {
             BlockKind::Data => self.footer.data(),
             BlockKind::Index | BlockKind::Filter => self.footer.index(),
         };
-        Handle::decode(value, &within).map_err(|damage| self.corrupt(damage, at))
+        BlockHandle::decode(value, &within).map_err(|error| self.corrupt(error, offset))
     }
 
-    /// A block from the cache or from the storage's memory; `None` if that would have to wait.
+    /// Returns a block from the cache or the storage's memory, or `None` if reading it would block.
     #[inline]
-    fn block_now<T: Trace>(
+    fn read_block_now<T: Trace>(
         &self,
         kind: BlockKind,
-        handle: Handle,
+        handle: BlockHandle,
         trace: &mut T,
     ) -> Option<Result<CachedBlock>> {
-        let mut tell = |source| trace.block_read(self.block_read(kind, handle, source));
+        let mut trace_read = |source| trace.on_block_read(self.read_event(kind, handle, source));
         if let Some(block) = self.cache.get(self.id, handle.offset) {
-            tell(BlockSource::Cache);
-            if kind != BlockKind::Data && self.pins.keep(handle, &block) {
+            trace_read(BlockSource::Cache);
+            if kind != BlockKind::Data && self.pins.try_pin(handle, &block) {
                 self.cache.remove(self.id, handle.offset);
             }
             return Some(Ok(block));
         }
         let stored = self.reader.read_now(handle.offset, handle.len)?;
-        tell(BlockSource::Storage);
-        let stored = stored.map_err(|error| self.failed(error, handle.offset));
+        trace_read(BlockSource::Storage);
+        let stored = stored.map_err(|error| self.read_error(error, handle.offset));
         Some(stored.and_then(|stored| {
             match kind {
                 BlockKind::Data => self
                     .open_block(kind, handle, &stored)
                     .inspect(|block| self.cache.offer(self.id, handle.offset, block)),
-                _ => self.take_in(kind, handle, &stored),
+                _ => self.open_and_cache(kind, handle, &stored),
             }
         }))
     }
 
-    async fn block<T: Trace>(
+    async fn read_block<T: Trace>(
         &self,
         kind: BlockKind,
-        handle: Handle,
+        handle: BlockHandle,
         trace: &mut T,
     ) -> Result<CachedBlock> {
         let stored = self.reader.read_at(handle.offset, handle.len).await;
-        let stored = stored.map_err(|error| self.failed(error, handle.offset))?;
-        trace.block_read(self.block_read(kind, handle, BlockSource::Storage));
-        self.take_in(kind, handle, &stored)
+        let stored = stored.map_err(|error| self.read_error(error, handle.offset))?;
+        trace.on_block_read(self.read_event(kind, handle, BlockSource::Storage));
+        self.open_and_cache(kind, handle, &stored)
     }
 
-    fn block_read(&self, kind: BlockKind, handle: Handle, source: BlockSource) -> BlockRead {
-        let Handle { offset, len: bytes } = handle;
+    fn read_event(&self, kind: BlockKind, handle: BlockHandle, source: BlockSource) -> BlockRead {
+        let BlockHandle { offset, len: bytes } = handle;
         BlockRead {
             table: self.id,
             kind,
@@ -412,32 +439,32 @@ impl<R: Reader> Inner<R> {
         }
     }
 
-    /// Checks a stored block that was read by itself, and keeps it or puts it into the cache.
-    pub(crate) fn take_in(
+    /// Decodes a stored block that was read individually, and pins or caches it.
+    pub(crate) fn open_and_cache(
         &self,
         kind: BlockKind,
-        handle: Handle,
+        handle: BlockHandle,
         stored: &Bytes,
     ) -> Result<CachedBlock> {
         let block = self.open_block(kind, handle, stored)?;
-        if kind == BlockKind::Data || !self.pins.keep(handle, &block) {
+        if kind == BlockKind::Data || !self.pins.try_pin(handle, &block) {
             self.cache.insert(self.id, handle.offset, block.clone());
         }
         Ok(block)
     }
 
-    /// Checks and decompresses a stored block.
+    /// Verifies and decompresses a stored block.
     pub(crate) fn open_block(
         &self,
         kind: BlockKind,
-        handle: Handle,
+        handle: BlockHandle,
         stored: &Bytes,
     ) -> Result<CachedBlock> {
-        let block = unseal(stored, self.id, handle.offset).and_then(|bytes| match kind {
+        let block = unframe(stored, self.id, handle.offset).and_then(|bytes| match kind {
             BlockKind::Filter => Ok(CachedBlock::Filter(bytes)),
             BlockKind::Data | BlockKind::Index => Block::new(bytes).map(CachedBlock::Entries),
         });
-        block.map_err(|damage| self.corrupt(damage, handle.offset))
+        block.map_err(|error| self.corrupt(error, handle.offset))
     }
 }
 
@@ -446,15 +473,15 @@ pub(super) async fn read<R: Reader>(reader: &R, id: u64, offset: u64, len: u32) 
         Some(bytes) => bytes,
         None => reader.read_at(offset, len).await,
     };
-    let bytes = bytes.map_err(|error| named(error, id, offset))?;
+    let bytes = bytes.map_err(|error| with_location(error, id, offset))?;
     if bytes.len() != len as usize {
-        let damage = Damage("short read");
-        return Err(damage.error(OPENING, id, offset));
+        let error = FormatError("short read");
+        return Err(error.into_error(OPEN_CONTEXT, id, offset));
     }
     Ok(bytes)
 }
 
-/// Adds the table to errors of its storage that do not name it.
-pub(crate) fn named(error: Error, table: u64, offset: u64) -> Error {
+/// Adds the table and offset to a storage error that lacks them.
+pub(crate) fn with_location(error: Error, table: u64, offset: u64) -> Error {
     error.on(Object::Table(table)).at(offset)
 }

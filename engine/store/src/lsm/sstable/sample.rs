@@ -1,9 +1,9 @@
-//! Samples the records of a table in proportion to the disk space that they take.
+//! Samples a table's records, weighted by their size on disk.
 
 use super::block::Block;
 use super::block_cursor::BlockCursor;
-use super::frame::unseal;
-use super::index::Handle;
+use super::frame::unframe;
+use super::index::BlockHandle;
 use super::reader::{Table, read};
 use crate::Result;
 use crate::lsm::cursor::Direction;
@@ -12,22 +12,21 @@ use crate::lsm::values::ValueRef;
 use crate::record::{Kind, Record};
 use crate::storage::Reader;
 
-/// A sampled record.
 pub(crate) struct Sample {
     pub key: Box<[u8]>,
     pub seq: u64,
     pub kind: Kind,
 }
 
-/// Evenly spaced positions among the bytes of a table.
-struct Points {
+/// Evenly spaced sample points across a table's bytes.
+struct SamplePoints {
     next: u64,
     spacing: u64,
 }
 
-impl Points {
-    /// Passes so many bytes, and returns the number of points among them.
-    fn pass(&mut self, bytes: u64) -> u64 {
+impl SamplePoints {
+    /// Advances by `bytes`, and returns the number of sample points passed.
+    fn advance(&mut self, bytes: u64) -> u64 {
         let count = bytes.saturating_sub(self.next).div_ceil(self.spacing);
         self.next = self.next + count * self.spacing - bytes;
         count
@@ -35,8 +34,8 @@ impl Points {
 }
 
 impl<R: Reader> Table<R> {
-    /// About `count` samples, without use of the block cache. `values_bytes` is the size of the separated values, if they
-    /// are to count: finding them takes a read of the whole table.
+    /// Takes about `count` samples, bypassing the block cache. If `values_bytes`, the size of the separated values, is
+    /// given, those values are weighted too, which requires reading the whole table.
     pub(crate) async fn sample(
         &self,
         count: u64,
@@ -46,18 +45,22 @@ impl<R: Reader> Table<R> {
         let table = self.inner();
         let spacing = (table.footer.data().end + values_bytes.unwrap_or(0)) / count + 1;
         let (mut points, mut samples) = (
-            Points {
+            SamplePoints {
                 next: seed % spacing,
                 spacing,
             },
             Vec::new(),
         );
-        for index in self.handles_in(table.top.clone(), table.footer.top, BlockKind::Index)? {
+        for index in self.handles_in(
+            table.top_index.clone(),
+            table.footer.top_index,
+            BlockKind::Index,
+        )? {
             let block = self.read_uncached(index).await?;
             for data in self.handles_in(block, index, BlockKind::Data)? {
                 let stored_bytes = u64::from(data.len);
                 if values_bytes.is_none() && points.next >= stored_bytes {
-                    points.pass(stored_bytes);
+                    points.advance(stored_bytes);
                     continue;
                 }
                 let block = self.read_uncached(data).await?;
@@ -79,7 +82,7 @@ impl<R: Reader> Table<R> {
                         seq: record.seq + table.seq_offset,
                         kind: record.kind,
                     };
-                    samples.extend((0..points.pass(bytes)).map(sample));
+                    samples.extend((0..points.advance(bytes)).map(sample));
                     Ok(())
                 })?;
             }
@@ -87,18 +90,23 @@ impl<R: Reader> Table<R> {
         Ok(samples)
     }
 
-    async fn read_uncached(&self, handle: Handle) -> Result<Block> {
+    async fn read_uncached(&self, handle: BlockHandle) -> Result<Block> {
         let stored = read(&self.inner().reader, self.id(), handle.offset, handle.len).await;
-        let stored = stored.map_err(|error| self.inner().failed(error, handle.offset))?;
-        let block = unseal(&stored, self.id(), handle.offset).and_then(Block::new);
-        block.map_err(|damage| self.inner().corrupt(damage, handle.offset))
+        let stored = stored.map_err(|error| self.inner().read_error(error, handle.offset))?;
+        let block = unframe(&stored, self.id(), handle.offset).and_then(Block::new);
+        block.map_err(|error| self.inner().corrupt(error, handle.offset))
     }
 
-    fn handles_in(&self, index: Block, at: Handle, kind: BlockKind) -> Result<Vec<Handle>> {
+    fn handles_in(
+        &self,
+        index: Block,
+        location: BlockHandle,
+        kind: BlockKind,
+    ) -> Result<Vec<BlockHandle>> {
         let mut handles = Vec::new();
-        self.for_each(index, at, |record| {
+        self.for_each(index, location, |record| {
             self.inner()
-                .handle(record.value, kind, at.offset)
+                .decode_handle(record.value, kind, location.offset)
                 .map(|handle| handles.push(handle))
         })?;
         Ok(handles)
@@ -107,13 +115,13 @@ impl<R: Reader> Table<R> {
     fn for_each(
         &self,
         block: Block,
-        at: Handle,
+        location: BlockHandle,
         mut visit: impl FnMut(Record<'_>) -> Result<()>,
     ) -> Result<()> {
         let mut cursor = BlockCursor::new(Direction::Forward);
         cursor.reset(block);
         let mut found = cursor.first();
-        while found.map_err(|damage| self.inner().corrupt(damage, at.offset))?
+        while found.map_err(|error| self.inner().corrupt(error, location.offset))?
             && let Some(record) = cursor.record()
         {
             visit(record)?;

@@ -1,4 +1,4 @@
-//! The least storage that the tests of this layer need: bytes in memory, with or without having to wait.
+//! Minimal in-memory storage for this layer's tests, whose reads are either immediate or asynchronous.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,7 +38,7 @@ impl Writer for MemWriter {
 #[derive(Clone, Debug)]
 pub(crate) struct MemReader {
     bytes: Bytes,
-    waits: bool,
+    is_async: bool,
     reads: Arc<AtomicUsize>,
 }
 
@@ -46,15 +46,15 @@ impl MemReader {
     pub(crate) fn new(bytes: &[u8]) -> Self {
         Self {
             bytes: Bytes::copy_from_slice(bytes),
-            waits: false,
+            is_async: false,
             reads: Arc::default(),
         }
     }
 
-    /// One that has nothing in memory: every read waits.
-    pub(crate) fn waiting(bytes: &[u8]) -> Self {
+    /// Creates a reader whose reads never complete immediately.
+    pub(crate) fn asynchronous(bytes: &[u8]) -> Self {
         Self {
-            waits: true,
+            is_async: true,
             ..Self::new(bytes)
         }
     }
@@ -79,11 +79,11 @@ impl Reader for MemReader {
     }
 
     fn read_now(&self, offset: u64, len: u32) -> Option<Result<Bytes>> {
-        (!self.waits).then(|| self.read(offset, len))
+        (!self.is_async).then(|| self.read(offset, len))
     }
 
     async fn read_at(&self, offset: u64, len: u32) -> Result<Bytes> {
-        if self.waits {
+        if self.is_async {
             futures_lite::future::yield_now().await;
         }
         self.read(offset, len)

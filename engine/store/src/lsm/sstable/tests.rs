@@ -1,4 +1,4 @@
-//! Tables compared with a sorted list, and tables with every kind of damage.
+//! Tests SSTables against a sorted list, and with every kind of corruption.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ mod reads;
 const ID: u64 = 7;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Owned {
+struct OwnedRecord {
     key: Vec<u8>,
     seq: u64,
     kind: Kind,
@@ -27,7 +27,7 @@ struct Owned {
     value: Vec<u8>,
 }
 
-impl Owned {
+impl OwnedRecord {
     fn record(&self) -> Record<'_> {
         Record {
             key: &self.key,
@@ -49,8 +49,8 @@ impl Owned {
     }
 }
 
-fn put(key: impl AsRef<[u8]>, seq: u64, value: impl AsRef<[u8]>) -> Owned {
-    Owned {
+fn put(key: impl AsRef<[u8]>, seq: u64, value: impl AsRef<[u8]>) -> OwnedRecord {
+    OwnedRecord {
         key: key.as_ref().to_vec(),
         seq,
         kind: Kind::PUT,
@@ -68,8 +68,8 @@ fn small_blocks() -> TableOptions {
 }
 
 fn write(
-    records: &[Owned],
-    ranges: &[RangeDelete],
+    records: &[OwnedRecord],
+    range_deletes: &[RangeDelete],
     options: TableOptions,
 ) -> (Vec<u8>, TableSummary) {
     let file = MemWriter::default();
@@ -77,8 +77,8 @@ fn write(
     for record in records {
         writer.add(record.record()).unwrap();
     }
-    for range in ranges {
-        writer.add_range_delete(range).unwrap();
+    for delete in range_deletes {
+        writer.add_range_delete(delete).unwrap();
     }
     let summary = block_on(writer.finish()).unwrap();
     (file.bytes(), summary)
@@ -96,31 +96,34 @@ fn open(bytes: &[u8]) -> Result<Table<MemReader>> {
     open_with(MemReader::new(bytes), 1 << 20)
 }
 
-fn get<R: crate::Reader>(table: &Table<R>, key: &[u8], seq: u64) -> Result<Option<Found>> {
+fn get<R: crate::Reader>(table: &Table<R>, key: &[u8], seq: u64) -> Result<Option<TableRecord>> {
     block_on(table.get(hash_key(key), key, seq, &mut ()))
 }
 
-/// Everything from `from` on, and how many refills that took.
-fn walk(cursor: &mut TableCursor<MemReader>, from: Option<&[u8]>) -> Result<(Vec<Owned>, usize)> {
-    let (mut seen, mut refills) = (Vec::new(), 0);
+/// Scans from `from` to the end. Returns the records and the number of refills.
+fn scan(
+    cursor: &mut TableCursor<MemReader>,
+    from: Option<&[u8]>,
+) -> Result<(Vec<OwnedRecord>, usize)> {
+    let (mut records, mut refills) = (Vec::new(), 0);
     let mut position = cursor.seek(from)?;
     loop {
         position = match position {
             Position::Record => {
                 assert_eq!(cursor.value(), cursor.record().value);
-                seen.push(Owned::of(cursor.record()));
+                records.push(OwnedRecord::of(cursor.record()));
                 cursor.step()?
             }
             Position::Refill => {
                 refills += 1;
                 block_on(cursor.refill())?
             }
-            Position::End => return Ok((seen, refills)),
+            Position::End => return Ok((records, refills)),
         };
     }
 }
 
-fn any_record() -> impl Strategy<Value = Owned> {
+fn any_record() -> impl Strategy<Value = OwnedRecord> {
     let key = prop_oneof![
         prop::collection::vec(0u8..3, 0..5),
         prop::collection::vec(any::<u8>(), 0..40),
@@ -137,15 +140,19 @@ fn any_record() -> impl Strategy<Value = Owned> {
         value,
         any::<u64>(),
     )
-        .prop_map(|(key, seq, kind, deadline_ms, mut value, word)| {
-            let seq = seq >> (word % 50);
-            let of = crate::record::ValueType::new((word % 16) as u8).unwrap();
-            let kind = [Kind::Put(of), Kind::Delete, Kind::PutSeparated(of)][kind as usize];
+        .prop_map(|(key, seq, kind, deadline_ms, mut value, bits)| {
+            let seq = seq >> (bits % 50);
+            let value_type = crate::record::ValueType::new((bits % 16) as u8).unwrap();
+            let kind = [
+                Kind::Put(value_type),
+                Kind::Delete,
+                Kind::PutSeparated(value_type),
+            ][kind as usize];
             match kind {
                 Kind::Delete => value.clear(),
                 Kind::PutSeparated(_) => {
                     value.clear();
-                    let (file, offset) = (word % 3, word % 1000);
+                    let (file, offset) = (bits % 3, bits % 1000);
                     ValueRef {
                         file,
                         offset,
@@ -156,7 +163,7 @@ fn any_record() -> impl Strategy<Value = Owned> {
                 }
                 Kind::Put(_) => {}
             }
-            Owned {
+            OwnedRecord {
                 key,
                 seq,
                 kind,
@@ -166,9 +173,9 @@ fn any_record() -> impl Strategy<Value = Owned> {
         })
 }
 
-fn sorted(mut records: Vec<Owned>) -> Vec<Owned> {
-    records.sort_by(|a, b| a.record().position().cmp(&b.record().position()));
-    records.dedup_by(|a, b| a.record().position() == b.record().position());
+fn sorted(mut records: Vec<OwnedRecord>) -> Vec<OwnedRecord> {
+    records.sort_by(|a, b| a.record().sort_key().cmp(&b.record().sort_key()));
+    records.dedup_by(|a, b| a.record().sort_key() == b.record().sort_key());
     records
 }
 
@@ -179,37 +186,37 @@ proptest! {
     fn a_table_agrees_with_a_sorted_list(
         records in prop::collection::vec(any_record(), 0..120),
         probes in prop::collection::vec((prop::collection::vec(0u8..4, 0..5), any::<u64>()), 0..20),
-        packed: bool,
-        waits: bool,
+        compressed: bool,
+        is_async: bool,
         cache_bytes in prop_oneof![Just(0u64), Just(1 << 20)],
         fill_cache: bool,
         read_ahead_bytes in prop_oneof![Just(0u32), Just(1 << 18)],
         block_bytes in 50usize..600,
-        halves: bool,
+        halve_blocks: bool,
         filter_bits_per_key in prop_oneof![Just(0u32), Just(10), 1u32..20],
     ) {
         let records = sorted(records);
         let options = TableOptions {
             block_bytes,
-            small_blocks: halves,
+            small_blocks: halve_blocks,
             filter_bits_per_key,
-            compression: if packed { Compression::Lz4 } else { Compression::None },
+            compression: if compressed { Compression::Lz4 } else { Compression::None },
             ..small_blocks()
         };
         let (bytes, summary) = write(&records, &[], options);
         prop_assert_eq!(summary.file_bytes, bytes.len() as u64);
-        let reader = if waits { MemReader::waiting(&bytes) } else { MemReader::new(&bytes) };
+        let reader = if is_async { MemReader::asynchronous(&bytes) } else { MemReader::new(&bytes) };
         let table = open_with(reader, cache_bytes).unwrap();
         prop_assert_eq!(table.properties(), &summary.properties);
         prop_assert_eq!(block_on(table.verify()).len(), 0);
 
-        let known = records.iter().map(|record| (record.key.clone(), record.seq));
-        let probes: Vec<_> = known.chain(probes).collect();
+        let present = records.iter().map(|record| (record.key.clone(), record.seq));
+        let probes: Vec<_> = present.chain(probes).collect();
         for (key, seq) in &probes {
-            for seq_max in [*seq, seq.saturating_sub(1), u64::MAX] {
-                let expected = records.iter().find(|record| record.key == *key && record.seq <= seq_max);
-                let found = get(&table, key, seq_max).unwrap();
-                let found = found.map(|found| Owned {
+            for max_seq in [*seq, seq.saturating_sub(1), u64::MAX] {
+                let expected = records.iter().find(|record| record.key == *key && record.seq <= max_seq);
+                let found = get(&table, key, max_seq).unwrap();
+                let found = found.map(|found| OwnedRecord {
                     key: key.clone(),
                     seq: found.seq,
                     kind: found.kind,
@@ -223,14 +230,14 @@ proptest! {
         let options = CursorOptions { fill_cache, read_ahead_bytes };
         let mut forward = table.cursor(Direction::Forward, options);
         let mut backward = table.cursor(Direction::Backward, options);
-        prop_assert_eq!(&walk(&mut forward, None).unwrap().0, &records);
-        let mut reversed = walk(&mut backward, None).unwrap().0;
+        prop_assert_eq!(&scan(&mut forward, None).unwrap().0, &records);
+        let mut reversed = scan(&mut backward, None).unwrap().0;
         reversed.reverse();
         prop_assert_eq!(&reversed, &records);
         for (key, _) in probes.iter().rev().take(30) {
             let split = records.partition_point(|record| record.key < *key);
-            prop_assert_eq!(&walk(&mut forward, Some(key)).unwrap().0[..], &records[split..]);
-            let mut before = walk(&mut backward, Some(key)).unwrap().0;
+            prop_assert_eq!(&scan(&mut forward, Some(key)).unwrap().0[..], &records[split..]);
+            let mut before = scan(&mut backward, Some(key)).unwrap().0;
             before.reverse();
             prop_assert_eq!(&before[..], &records[..split]);
         }
@@ -242,8 +249,8 @@ proptest! {
         restarts in 0u32..4,
         key in prop::collection::vec(any::<u8>(), 0..3),
     ) {
-        fuzz::small_parts(&bytes);
-        let _ = block_on(fuzz::table_of(MemReader::new(&bytes), ID, &key));
+        fuzz::small_decoders(&bytes);
+        let _ = block_on(fuzz::table(MemReader::new(&bytes), ID, &key));
         let mut bytes = bytes;
         for restart in 0..restarts {
             bytes.extend_from_slice(&(restart * 7).to_le_bytes());
@@ -252,33 +259,33 @@ proptest! {
         fuzz::block(&bytes, &key);
     }
 
-    /// Damage with a valid checksum, as an attacker can make it.
+    /// Corruption with a valid checksum, as an attacker could forge it.
     #[test]
-    fn tables_forged_with_right_checksums_are_read_without_a_panic(
+    fn forged_tables_with_valid_checksums_are_read_without_a_panic(
         block in any::<prop::sample::Index>(),
-        damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
+        mutations in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         key in prop_oneof![Just(b"key05".to_vec()), prop::collection::vec(any::<u8>(), 0..4)],
     ) {
-        let (records, ranges) = sample();
+        let (records, range_deletes) = sample();
         let options = TableOptions { compression: Compression::None, ..small_blocks() };
-        let (mut bytes, _) = write(&records, &ranges, options);
+        let (mut bytes, _) = write(&records, &range_deletes, options);
         let handles = stored_blocks(&bytes);
         let handle = handles[block.index(handles.len())];
         let (start, end) = (handle.offset as usize, handle.end() as usize);
         let body = start..end - frame::TRAILER_BYTES;
-        for (index, byte) in damage {
+        for (index, byte) in mutations {
             let index = index.index(body.len());
             bytes[start + index] = byte;
         }
         let crc = frame::checksum(&bytes[body], 0, ID, handle.offset);
         bytes[end - 4..end].copy_from_slice(&crc.to_le_bytes());
-        let _ = block_on(fuzz::table_of(MemReader::new(&bytes), ID, &key));
+        let _ = block_on(fuzz::table(MemReader::new(&bytes), ID, &key));
     }
 
-    /// Blocks that are almost right reach further into the decoders than noise does.
+    /// Nearly valid blocks exercise more of the decoders than random bytes do.
     #[test]
-    fn damaged_blocks_are_decoded_without_a_panic(
-        damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
+    fn corrupt_blocks_are_decoded_without_a_panic(
+        mutations in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         key in prop::collection::vec(0u8..3, 0..4),
     ) {
         let mut builder = block::BlockBuilder::new(3);
@@ -288,7 +295,7 @@ proptest! {
             builder.push(&record.record(), common);
         }
         let mut bytes = builder.finish().clone();
-        for (index, byte) in damage {
+        for (index, byte) in mutations {
             let index = index.index(bytes.len());
             bytes[index] = byte;
         }
@@ -296,37 +303,37 @@ proptest! {
     }
 }
 
-/// Where every stored block of a table lies, its data blocks first.
-fn stored_blocks(bytes: &[u8]) -> Vec<index::Handle> {
+/// Returns the handles of a table's stored blocks other than the filter, data blocks first.
+fn stored_blocks(bytes: &[u8]) -> Vec<index::BlockHandle> {
     let table = open(bytes).unwrap();
     let table = table.inner();
     let mut handles = Vec::new();
-    let index = handles_in(table.top.clone());
+    let index = handles_in(table.top_index.clone());
     for handle in &index {
         let stored = bytes[handle.offset as usize..handle.end() as usize].to_vec();
-        let block = frame::unseal(&stored.into(), ID, handle.offset).unwrap();
+        let block = frame::unframe(&stored.into(), ID, handle.offset).unwrap();
         handles.extend(handles_in(block::Block::new(block).unwrap()));
     }
     handles.extend(index);
     let footer = &table.footer;
-    handles.extend([footer.top, footer.ranges, footer.properties]);
+    handles.extend([footer.top_index, footer.range_deletes, footer.properties]);
     handles
 }
 
-fn handles_in(block: block::Block) -> Vec<index::Handle> {
+fn handles_in(block: block::Block) -> Vec<index::BlockHandle> {
     let mut cursor = block_cursor::BlockCursor::new(Direction::Forward);
     cursor.reset(block);
     let mut found = cursor.first().unwrap();
     let mut handles = Vec::new();
     while found {
         let value = cursor.record().unwrap().value;
-        handles.push(index::Handle::decode(value, &(0..u64::MAX)).unwrap());
+        handles.push(index::BlockHandle::decode(value, &(0..u64::MAX)).unwrap());
         found = cursor.advance().unwrap();
     }
     handles
 }
 
-fn sample() -> (Vec<Owned>, Vec<RangeDelete>) {
+fn sample() -> (Vec<OwnedRecord>, Vec<RangeDelete>) {
     let mut records = Vec::new();
     for i in 0..12u64 {
         for seq in (0..1 + i % 3).rev() {
@@ -336,18 +343,18 @@ fn sample() -> (Vec<Owned>, Vec<RangeDelete>) {
         }
     }
     let end = Some(b"y".as_slice().into());
-    let range = RangeDelete {
+    let delete = RangeDelete {
         start: b"x".as_slice().into(),
         end,
         seq: 50,
     };
-    (records, vec![range])
+    (records, vec![delete])
 }
 
 #[test]
 fn every_flipped_bit_is_reported_and_never_served() {
-    let (records, ranges) = sample();
-    let (bytes, summary) = write(&records, &ranges, small_blocks());
+    let (records, range_deletes) = sample();
+    let (bytes, summary) = write(&records, &range_deletes, small_blocks());
     for bit in 0..bytes.len() * 8 {
         let mut bytes = bytes.clone();
         bytes[bit / 8] ^= 1 << (bit % 8);
@@ -360,7 +367,7 @@ fn every_flipped_bit_is_reported_and_never_served() {
             }
         };
         assert_eq!(table.properties(), &summary.properties);
-        assert_eq!(table.range_deletes(), &ranges);
+        assert_eq!(table.range_deletes(), &range_deletes);
         assert!(!block_on(table.verify()).is_empty(), "bit {bit}");
         for record in &records {
             match get(&table, &record.key, record.seq) {
@@ -370,20 +377,20 @@ fn every_flipped_bit_is_reported_and_never_served() {
         }
         for direction in [Direction::Forward, Direction::Backward] {
             let mut cursor = table.cursor(direction, CursorOptions::whole_table());
-            if let Ok((mut seen, _)) = walk(&mut cursor, None) {
+            if let Ok((mut scanned, _)) = scan(&mut cursor, None) {
                 if direction == Direction::Backward {
-                    seen.reverse();
+                    scanned.reverse();
                 }
-                assert_eq!(seen, records, "bit {bit}");
+                assert_eq!(scanned, records, "bit {bit}");
             }
         }
     }
 }
 
 #[test]
-fn a_table_cut_short_does_not_open() {
-    let (records, ranges) = sample();
-    let (bytes, _) = write(&records, &ranges, small_blocks());
+fn a_truncated_table_fails_to_open() {
+    let (records, range_deletes) = sample();
+    let (bytes, _) = write(&records, &range_deletes, small_blocks());
     for len in 0..bytes.len() {
         assert_eq!(
             open(&bytes[..len]).unwrap_err().kind(),
@@ -394,7 +401,7 @@ fn a_table_cut_short_does_not_open() {
 }
 
 #[test]
-fn a_file_served_for_another_is_refused() {
+fn a_file_with_the_wrong_table_id_is_rejected() {
     let (bytes, _) = write(&sample().0, &[], small_blocks());
     let cache = Arc::new(BlockCache::new(1 << 20));
     let error = block_on(Table::open(MemReader::new(&bytes), ID + 1, cache)).unwrap_err();
@@ -402,8 +409,8 @@ fn a_file_served_for_another_is_refused() {
 }
 
 #[test]
-fn properties_tell_what_the_table_holds() {
-    let (mut records, ranges) = sample();
+fn properties_describe_the_tables_contents() {
+    let (mut records, range_deletes) = sample();
     let mut value = Vec::new();
     ValueRef {
         file: 3,
@@ -412,11 +419,11 @@ fn properties_tell_what_the_table_holds() {
         len: 100,
     }
     .encode(&mut value);
-    records.push(Owned {
+    records.push(OwnedRecord {
         kind: Kind::PutSeparated(Default::default()),
         ..put("z", 90, &value)
     });
-    records.push(Owned {
+    records.push(OwnedRecord {
         kind: Kind::Delete,
         ..put("zz", 91, "")
     });
@@ -425,14 +432,14 @@ fn properties_tell_what_the_table_holds() {
         creator: "flush".into(),
         ..small_blocks()
     };
-    let (bytes, summary) = write(&records, &ranges, options);
+    let (bytes, summary) = write(&records, &range_deletes, options);
     let properties = open(&bytes).unwrap().properties().clone();
     assert_eq!(properties, summary.properties);
     assert_eq!(properties.entries, records.len() as u64);
-    assert_eq!((properties.deletes, properties.values_apart), (1, 1));
+    assert_eq!((properties.deletes, properties.separated_values), (1, 1));
     assert_eq!(
-        properties.apart,
-        [SeparatedUse {
+        properties.values_files,
+        [ValueRefTotals {
             file: 3,
             bytes: 109,
             count: 1
@@ -451,7 +458,7 @@ fn properties_tell_what_the_table_holds() {
         (1000, 1000)
     );
     assert_eq!((properties.created_ms, &*properties.creator), (5, "flush"));
-    let span = summary.range_span.unwrap();
+    let span = summary.range_delete_span.unwrap();
     assert_eq!(
         (&*span.start, span.end.as_deref()),
         (&b"x"[..], Some(&b"y"[..]))
@@ -459,13 +466,13 @@ fn properties_tell_what_the_table_holds() {
 }
 
 #[test]
-fn a_table_of_range_deletes_alone_has_no_records() {
-    let (_, ranges) = sample();
-    let (bytes, summary) = write(&[], &ranges, TableOptions::default());
+fn a_table_with_only_range_deletes_has_no_records() {
+    let (_, range_deletes) = sample();
+    let (bytes, summary) = write(&[], &range_deletes, TableOptions::default());
     let table = open(&bytes).unwrap();
     assert_eq!(
         (table.range_deletes(), summary.properties.entries),
-        (&ranges[..], 0)
+        (&range_deletes[..], 0)
     );
     assert_eq!(
         (
@@ -481,16 +488,16 @@ fn a_table_of_range_deletes_alone_has_no_records() {
 }
 
 #[test]
-fn records_out_of_order_are_refused() {
+fn out_of_order_records_are_rejected() {
     let mut writer = TableWriter::new(MemWriter::default(), ID, TableOptions::default());
     writer.add(put("b", 5, "").record()).unwrap();
-    for wrong in [
+    for out_of_order in [
         put("a", 9, ""),
         put("b", 5, ""),
         put("b", 6, ""),
         put("", 1, ""),
     ] {
-        let error = writer.add(wrong.record()).unwrap_err();
+        let error = writer.add(out_of_order.record()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Invalid);
     }
     writer.add(put("b", 4, "").record()).unwrap();
@@ -498,19 +505,19 @@ fn records_out_of_order_are_refused() {
 }
 
 #[test]
-fn what_exceeds_the_limits_is_refused() {
+fn records_that_exceed_the_limits_are_rejected() {
     let mut writer = TableWriter::new(MemWriter::default(), ID, TableOptions::default());
-    let huge = vec![0; INLINE_VALUE_BYTES_MAX + 1];
-    let wrong = [
-        put(vec![0; crate::record::KEY_BYTES_MAX + 1], 1, ""),
-        put("a", crate::record::SEQ_MAX + 1, ""),
+    let huge = vec![0; MAX_INLINE_VALUE_BYTES + 1];
+    let invalid = [
+        put(vec![0; crate::record::MAX_KEY_BYTES + 1], 1, ""),
+        put("a", crate::record::MAX_SEQ + 1, ""),
         put("a", 1, huge),
-        Owned {
+        OwnedRecord {
             kind: Kind::PutSeparated(Default::default()),
             ..put("a", 1, "no reference")
         },
     ];
-    for record in wrong {
+    for record in invalid {
         assert_eq!(
             writer.add(record.record()).unwrap_err().kind(),
             ErrorKind::Invalid
@@ -523,8 +530,8 @@ fn what_exceeds_the_limits_is_refused() {
     };
     assert!(writer.add_range_delete(&empty).is_err());
     let longest = put(
-        vec![1; crate::record::KEY_BYTES_MAX],
-        crate::record::SEQ_MAX,
+        vec![1; crate::record::MAX_KEY_BYTES],
+        crate::record::MAX_SEQ,
         "v",
     );
     writer.add(longest.record()).unwrap();

@@ -1,21 +1,21 @@
-//! Reads a whole table and reports everything that is wrong with it.
+//! Verifies a whole table and reports all corruption in it.
 //!
-//! It reads from the storage, never from the block cache, as it checks the disk.
+//! The purpose is to check the disk, so all reads bypass the block cache.
 
 use std::cmp::Reverse;
 
 use bytes::Bytes;
 
-use super::Damage;
+use super::FormatError;
 use super::block::Block;
 use super::block_cursor::BlockCursor;
-use super::filter::may_hold;
-use super::frame::unseal;
-use super::index::Handle;
-use super::parts::Parts;
-use super::properties::{Properties, Tally};
+use super::filter::may_contain;
+use super::frame::unframe;
+use super::index::BlockHandle;
+use super::properties::{Properties, PropertiesBuilder};
 use super::read_ahead::ReadAhead;
-use super::reader::{Inner, Table, named};
+use super::reader::{Table, TableInner, with_location};
+use super::resident::ResidentBlocks;
 use crate::lsm::cursor::Direction;
 use crate::lsm::trace::BlockKind;
 use crate::record::{Record, hash_key};
@@ -23,52 +23,52 @@ use crate::sorted::SortedSet;
 use crate::storage::Reader;
 use crate::{Error, Result};
 
-const DOING: &str = "verifying";
-const READ_BYTES: u64 = 256 << 10;
+const VERIFY_CONTEXT: &str = "verifying";
+const READ_AHEAD_BYTES: u64 = 256 << 10;
 
 impl<R: Reader> Table<R> {
-    /// Reads everything and checks every checksum, the order of records, the index's separators, that the filter knows
-    /// every key and that the properties agree. Returns all problems found, by table and offset; none if the table is
-    /// sound. An error of the storage is one of them.
+    /// Reads the whole table and checks every checksum, the record order, the index separators, that the filter contains
+    /// every key, and that the properties match. Returns all errors found, including storage errors, each with its table
+    /// and offset; none if the table is intact.
     pub async fn verify(&self) -> Vec<Error> {
         let mut verifier = Verifier::new(self.inner());
         verifier.check_resident().await;
         verifier.load_filter().await;
         verifier.walk_index().await;
         verifier.check_properties();
-        verifier.problems
+        verifier.errors
     }
 }
 
-/// A position in the order of records.
-type Place = (Vec<u8>, Reverse<u64>);
+/// A position in record order: key ascending, then sequence number descending.
+type SortKey = (Vec<u8>, Reverse<u64>);
 
 struct Verifier<'a, R> {
-    table: &'a Inner<R>,
-    problems: Vec<Error>,
-    /// Whether every data block could be read: if not, counts cannot agree.
+    table: &'a TableInner<R>,
+    errors: Vec<Error>,
+    /// Whether every data block was readable. If not, the counts cannot match the properties.
     complete: bool,
     filter: Vec<Option<Bytes>>,
-    /// Filter blocks already found to lack a key.
-    filter_wrong: SortedSet<u32>,
-    tally: Tally,
-    ahead: ReadAhead,
+    /// The filter blocks for which a missing key has already been reported.
+    reported_filter_blocks: SortedSet<u32>,
+    stats: PropertiesBuilder,
+    read_ahead: ReadAhead,
     data_end: u64,
     index_end: u64,
-    last: Option<Place>,
+    last: Option<SortKey>,
     smallest_key: Vec<u8>,
 }
 
 impl<'a, R: Reader> Verifier<'a, R> {
-    fn new(table: &'a Inner<R>) -> Self {
+    fn new(table: &'a TableInner<R>) -> Self {
         Self {
             table,
-            problems: Vec::new(),
+            errors: Vec::new(),
             complete: true,
             filter: Vec::new(),
-            filter_wrong: SortedSet::new(),
-            tally: Tally::default(),
-            ahead: ReadAhead::new(Direction::Forward, READ_BYTES),
+            reported_filter_blocks: SortedSet::new(),
+            stats: PropertiesBuilder::default(),
+            read_ahead: ReadAhead::new(Direction::Forward, READ_AHEAD_BYTES),
             data_end: 0,
             index_end: table.footer.index_offset,
             last: None,
@@ -76,32 +76,33 @@ impl<'a, R: Reader> Verifier<'a, R> {
         }
     }
 
-    fn problem(&mut self, offset: u64, detail: impl Into<String>) {
-        let error = Error::corrupt(DOING, detail);
-        self.problems.push(named(error, self.table.id, offset));
+    fn report(&mut self, offset: u64, detail: impl Into<String>) {
+        let error = Error::corrupt(VERIFY_CONTEXT, detail);
+        self.errors
+            .push(with_location(error, self.table.id, offset));
     }
 
-    /// Footer, properties, range deletes and top index, as they are on the disk now.
+    /// Rereads the footer, properties, range deletes and top index, and compares them with those in memory.
     async fn check_resident(&mut self) {
-        let mut ranges = self.table.ranges.clone();
-        for range in &mut ranges {
-            range.seq -= self.table.seq_offset;
+        let mut range_deletes = self.table.range_deletes.clone();
+        for delete in &mut range_deletes {
+            delete.seq -= self.table.seq_offset;
         }
-        match Parts::read(&self.table.reader, self.table.id).await {
-            Err(error) => self.problems.push(error),
-            Ok(parts) => {
-                let same = parts.footer == self.table.footer
-                    && parts.properties == self.table.properties
-                    && parts.ranges == ranges
-                    && parts.top.bytes() == self.table.top.bytes();
-                if !same {
-                    let at = self.table.footer.top.offset;
-                    self.problem(at, "file changed since it was opened");
+        match ResidentBlocks::read(&self.table.reader, self.table.id).await {
+            Err(error) => self.errors.push(error),
+            Ok(on_disk) => {
+                let unchanged = on_disk.footer == self.table.footer
+                    && on_disk.properties == self.table.properties
+                    && on_disk.range_deletes == range_deletes
+                    && on_disk.top_index.bytes() == self.table.top_index.bytes();
+                if !unchanged {
+                    let offset = self.table.footer.top_index.offset;
+                    self.report(offset, "file changed since it was opened");
                 }
             }
         }
-        for range in &ranges {
-            self.tally.add_range_delete(range);
+        for delete in &range_deletes {
+            self.stats.add_range_delete(delete);
         }
     }
 
@@ -116,11 +117,11 @@ impl<'a, R: Reader> Verifier<'a, R> {
             let block = match block.await {
                 Ok(block) if block.len() == shape.block_bytes() => Some(block),
                 Ok(_) => {
-                    self.problem(handle.offset, "wrong filter block length");
+                    self.report(handle.offset, "wrong filter block length");
                     None
                 }
                 Err(error) => {
-                    self.problems.push(error);
+                    self.errors.push(error);
                     None
                 }
             };
@@ -128,47 +129,49 @@ impl<'a, R: Reader> Verifier<'a, R> {
         }
     }
 
-    /// A block of the file, checked and decompressed, read ahead `within` its part.
-    async fn read(&mut self, handle: Handle, within: std::ops::Range<u64>) -> Result<Bytes> {
+    /// Reads, verifies and decompresses a block, reading ahead inside the file section `within`.
+    async fn read(&mut self, handle: BlockHandle, within: std::ops::Range<u64>) -> Result<Bytes> {
         let id = self.table.id;
-        let stored = match self.ahead.get(handle) {
+        let stored = match self.read_ahead.get(handle) {
             Some(stored) => stored,
             None => {
-                let plan = self.ahead.plan(handle, &within);
+                let plan = self.read_ahead.plan(handle, &within);
                 let read = self.table.reader.read_at(plan.offset, plan.len).await;
-                match read.map_err(|error| named(error, id, plan.offset)) {
-                    Ok(bytes) => self.ahead.fill(plan, bytes),
+                match read.map_err(|error| with_location(error, id, plan.offset)) {
+                    Ok(bytes) => self.read_ahead.fill(plan, bytes),
                     // A bad sector must not hide the blocks around it.
                     Err(error) if plan == handle => return Err(error),
                     Err(_) => {
                         let read = self.table.reader.read_at(handle.offset, handle.len).await;
-                        let bytes = read.map_err(|error| named(error, id, handle.offset))?;
-                        self.ahead.fill(handle, bytes);
+                        let bytes =
+                            read.map_err(|error| with_location(error, id, handle.offset))?;
+                        self.read_ahead.fill(handle, bytes);
                     }
                 }
-                let missing = Damage("short read");
-                let stored = self.ahead.get(handle).ok_or(missing);
-                stored.map_err(|damage| damage.error(DOING, id, handle.offset))?
+                let short_read = FormatError("short read");
+                let stored = self.read_ahead.get(handle).ok_or(short_read);
+                stored.map_err(|error| error.into_error(VERIFY_CONTEXT, id, handle.offset))?
             }
         };
-        unseal(&stored, id, handle.offset).map_err(|damage| damage.error(DOING, id, handle.offset))
+        unframe(&stored, id, handle.offset)
+            .map_err(|error| error.into_error(VERIFY_CONTEXT, id, handle.offset))
     }
 
     async fn walk_index(&mut self) {
         let top = self.separators(
-            &self.table.top.clone(),
-            self.table.footer.top.offset,
+            &self.table.top_index.clone(),
+            self.table.footer.top_index.offset,
             BlockKind::Index,
         );
         for (separator, handle) in top {
             if handle.offset != self.index_end {
-                self.problem(handle.offset, "index blocks are not contiguous");
+                self.report(handle.offset, "index blocks are not contiguous");
             }
             self.index_end = handle.end();
             let block = self.read(handle, self.table.footer.index()).await;
             let block = block.and_then(|bytes| {
                 Block::new(bytes)
-                    .map_err(|damage| damage.error(DOING, self.table.id, handle.offset))
+                    .map_err(|error| error.into_error(VERIFY_CONTEXT, self.table.id, handle.offset))
             });
             match block {
                 Ok(block) => {
@@ -177,117 +180,122 @@ impl<'a, R: Reader> Verifier<'a, R> {
                 }
                 Err(error) => {
                     self.complete = false;
-                    // Where the next index block's data begins cannot be known.
+                    // The start of the next index block's data is now unknown.
                     self.data_end = u64::MAX;
-                    self.problems.push(error);
+                    self.errors.push(error);
                 }
             }
         }
         if self.complete {
-            if self.index_end != self.table.footer.top.offset {
-                self.problem(self.index_end, "bytes not covered by the index");
+            if self.index_end != self.table.footer.top_index.offset {
+                self.report(self.index_end, "bytes not covered by the index");
             }
             if self.data_end != self.table.footer.filter_offset {
-                self.problem(self.data_end, "bytes not covered by the index");
+                self.report(self.data_end, "bytes not covered by the index");
             }
         }
     }
 
-    async fn walk_index_block(&mut self, block: &Block, at: u64, separator: &Place) {
-        let entries = self.separators(block, at, BlockKind::Data);
+    async fn walk_index_block(&mut self, block: &Block, offset: u64, separator: &SortKey) {
+        let entries = self.separators(block, offset, BlockKind::Data);
         if entries.last().is_some_and(|(last, _)| last != separator) {
-            self.problem(at, "separator does not match the top-level index");
+            self.report(offset, "separator does not match the top-level index");
         }
         for (separator, handle) in entries {
             if self.data_end != u64::MAX && handle.offset != self.data_end {
-                self.problem(handle.offset, "data blocks are not contiguous");
+                self.report(handle.offset, "data blocks are not contiguous");
             }
             self.data_end = handle.end();
             let block = self.read(handle, self.table.footer.data()).await;
             let block = block.and_then(|bytes| {
                 Block::new(bytes)
-                    .map_err(|damage| damage.error(DOING, self.table.id, handle.offset))
+                    .map_err(|error| error.into_error(VERIFY_CONTEXT, self.table.id, handle.offset))
             });
             match block {
                 Ok(block) => self.check_data_block(&block, handle.offset, &separator),
                 Err(error) => {
                     self.complete = false;
-                    self.problems.push(error);
+                    self.errors.push(error);
                 }
             }
-            // Whatever the block held, nothing after it may lie at or before its separator.
+            // Regardless of the block's contents, all later records must sort after its separator.
             self.last = Some(separator);
         }
     }
 
-    /// Every separator of an index block at offset `at`, with the handle it stands for.
-    fn separators(&mut self, block: &Block, at: u64, kind: BlockKind) -> Vec<(Place, Handle)> {
-        let mut entries: Vec<(Place, Handle)> = Vec::new();
-        let mut wrong = Vec::new();
-        let walked = each_record(block, |record| {
-            let place = (record.key.to_vec(), Reverse(record.seq));
-            if entries.last().is_some_and(|(last, _)| *last >= place) {
-                wrong.push("separators out of order");
+    /// Decodes the separators and block handles of the index block at `offset`.
+    fn separators(
+        &mut self,
+        block: &Block,
+        offset: u64,
+        kind: BlockKind,
+    ) -> Vec<(SortKey, BlockHandle)> {
+        let mut entries: Vec<(SortKey, BlockHandle)> = Vec::new();
+        let mut violations = Vec::new();
+        let result = for_each_record(block, |record| {
+            let sort_key = (record.key.to_vec(), Reverse(record.seq));
+            if entries.last().is_some_and(|(last, _)| *last >= sort_key) {
+                violations.push("separators out of order");
             }
-            match self.table.handle(record.value, kind, at) {
-                Ok(handle) => entries.push((place, handle)),
-                Err(_) => wrong.push("malformed block handle"),
+            match self.table.decode_handle(record.value, kind, offset) {
+                Ok(handle) => entries.push((sort_key, handle)),
+                Err(_) => violations.push("malformed block handle"),
             }
         });
-        if let Err(damage) = walked {
-            wrong.push(damage.0);
+        if let Err(error) = result {
+            violations.push(error.0);
         }
-        for detail in wrong {
+        for detail in violations {
             self.complete = false;
-            self.problem(at, detail);
+            self.report(offset, detail);
         }
         entries
     }
 
-    fn check_data_block(&mut self, block: &Block, at: u64, separator: &Place) {
-        let mut wrong = SortedSet::new();
-        let walked = each_record(block, |record| {
-            let place = (record.key, Reverse(record.seq));
+    fn check_data_block(&mut self, block: &Block, offset: u64, separator: &SortKey) {
+        let mut violations = SortedSet::new();
+        let result = for_each_record(block, |record| {
+            let sort_key = (record.key, Reverse(record.seq));
             let after_last = self
                 .last
                 .as_ref()
-                .is_none_or(|(key, seq)| (key.as_slice(), *seq) < place);
+                .is_none_or(|(key, seq)| (key.as_slice(), *seq) < sort_key);
             if !after_last {
-                wrong.insert("record out of order or before the previous separator");
+                violations.insert("record out of order or before the previous separator");
             }
-            if place > (separator.0.as_slice(), separator.1) {
-                wrong.insert("record after its block's separator");
+            if sort_key > (separator.0.as_slice(), separator.1) {
+                violations.insert("record after its block's separator");
             }
             let new_key = self.last.as_ref().is_none_or(|(key, _)| key != record.key);
-            if new_key && !self.filter_knows(record.key) {
-                wrong.insert("key missing from the Bloom filter");
+            if new_key && !self.check_filter(record.key) {
+                violations.insert("key missing from the Bloom filter");
             }
-            if self.tally.properties.entries == 0 {
+            if self.stats.properties.entries == 0 {
                 self.smallest_key = record.key.to_vec();
             }
-            if let Err(damage) = self.tally.add(&record) {
-                wrong.insert(damage.0);
+            if let Err(error) = self.stats.add(&record) {
+                violations.insert(error.0);
             }
             let (key, seq) = self.last.get_or_insert_default();
             key.clear();
             key.extend_from_slice(record.key);
             *seq = Reverse(record.seq);
         });
-        if let Err(damage) = walked {
+        if let Err(error) = result {
             self.complete = false;
-            wrong.insert(damage.0);
+            violations.insert(error.0);
         }
         if let Some((key, _)) = &self.last {
-            self.tally.properties.largest_key = key.as_slice().into();
+            self.stats.properties.largest_key = key.as_slice().into();
         }
-        self.tally.properties.data_blocks += 1;
-        for detail in wrong {
-            self.problem(at, detail);
+        self.stats.properties.data_blocks += 1;
+        for detail in violations {
+            self.report(offset, detail);
         }
     }
 
-    /// Whether the filter admits a key; blocks that could not be read are ignored.
-    fn filter_knows(&mut self, key: &[u8]) -> bool {
+    /// Whether `key` passes the filter check. Unreadable filter blocks, and those already reported, always pass.
+    fn check_filter(&mut self, key: &[u8]) -> bool {
         let shape = self.table.footer.filter;
         if shape.blocks == 0 {
             return true;
@@ -296,7 +304,8 @@ impl<'a, R: Reader> Verifier<'a, R> {
         let (index, line) = shape.locate(hash);
         match self.filter.get(index as usize) {
             Some(Some(block)) => {
-                may_hold(block, line, hash) == Ok(true) || !self.filter_wrong.insert(index)
+                may_contain(block, line, hash) == Ok(true)
+                    || !self.reported_filter_blocks.insert(index)
             }
             _ => true,
         }
@@ -307,46 +316,46 @@ impl<'a, R: Reader> Verifier<'a, R> {
             return;
         }
         let footer = &self.table.footer;
-        let stated = &self.table.properties;
-        let counted = std::mem::take(&mut self.tally).finish();
-        let counted = Properties {
+        let stored = &self.table.properties;
+        let computed = std::mem::take(&mut self.stats).finish();
+        let computed = Properties {
             smallest_key: self.smallest_key.as_slice().into(),
             data_bytes: footer.filter_offset,
             filter_bytes: footer.index_offset - footer.filter_offset,
-            index_bytes: footer.top.end() - footer.index_offset,
-            created_ms: stated.created_ms,
-            creator: stated.creator.clone(),
-            ..counted
+            index_bytes: footer.top_index.end() - footer.index_offset,
+            created_ms: stored.created_ms,
+            creator: stored.creator.clone(),
+            ..computed
         };
-        if counted != *stated {
-            let detail = format!("properties mismatch: stored {stated:?}, computed {counted:?}");
-            self.problem(footer.properties.offset, detail);
+        if computed != *stored {
+            let detail = format!("properties mismatch: stored {stored:?}, computed {computed:?}");
+            self.report(footer.properties.offset, detail);
         }
     }
 }
 
-/// Visits every record of a block, after checking that its restarts are where they should be.
-fn each_record(block: &Block, mut show: impl FnMut(Record<'_>)) -> Result<(), Damage> {
+/// Validates a block's restart points, then visits each of its records.
+fn for_each_record(block: &Block, mut visit: impl FnMut(Record<'_>)) -> Result<(), FormatError> {
     let mut at = 0;
     let mut restart = 0;
     while at < block.entries_end() {
         let entry = block.entry(at)?;
-        if restart < block.restarts() && block.restart(restart)? == at {
+        if restart < block.restart_count() && block.restart(restart)? == at {
             if entry.shared != 0 {
-                return Err(Damage("restart point without a full key"));
+                return Err(FormatError("restart point without a full key"));
             }
             restart += 1;
         }
-        at = entry.next();
+        at = entry.next_offset();
     }
-    if restart != block.restarts() {
-        return Err(Damage("misaligned restart point"));
+    if restart != block.restart_count() {
+        return Err(FormatError("misaligned restart point"));
     }
     let mut cursor = BlockCursor::new(Direction::Forward);
     cursor.reset(block.clone());
     let mut found = cursor.first()?;
     while let Some(record) = cursor.record().filter(|_| found) {
-        show(record);
+        visit(record);
         found = cursor.advance()?;
     }
     Ok(())

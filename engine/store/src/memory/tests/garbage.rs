@@ -1,4 +1,4 @@
-//! Chunks that hold no value any more are reused before any others.
+//! Tests that chunks without live values are reused before any others.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn delete(key: &[u8], seq: u64) -> Record<'_> {
     }
 }
 
-/// Writes and releases a memtable for which a queue of `backlog` items has pushed `items`, and popped as many.
+/// Writes and releases one memtable of a queue workload, which pushes `items` and pops all but the last `backlog`.
 fn run_queue(memory: &Arc<Memory>, items: std::ops::Range<u64>, backlog: u64) {
     let mut set = memory.chunk_set();
     for item in items {
@@ -33,12 +33,12 @@ fn run_queue(memory: &Arc<Memory>, items: std::ops::Range<u64>, backlog: u64) {
 
 #[test]
 fn a_queue_neither_grows_the_arena_nor_evicts_other_keys() {
-    const PER_MEMTABLE: u64 = 250;
-    for backlog in [0, 10, 2 * PER_MEMTABLE] {
+    const ITEMS_PER_MEMTABLE: u64 = 250;
+    for backlog in [0, 10, 2 * ITEMS_PER_MEMTABLE] {
         let memory = Memory::new(TABLE_BYTES, 4 * ARENA_BYTES, |_, _| ()).unwrap();
         apply(&memory, &mut memory.chunk_set(), &put(b"idle", 1, b"kept"));
-        for first in (0..100).map(|memtable| memtable * PER_MEMTABLE) {
-            run_queue(&memory, first..first + PER_MEMTABLE, backlog);
+        for first in (0..100).map(|memtable| memtable * ITEMS_PER_MEMTABLE) {
+            run_queue(&memory, first..first + ITEMS_PER_MEMTABLE, backlog);
         }
         let written = memory.arena_written();
         assert!(written <= 2 * ARENA_BYTES, "backlog {backlog}: {written}");
@@ -46,7 +46,7 @@ fn a_queue_neither_grows_the_arena_nor_evicts_other_keys() {
             get(&memory, b"idle"),
             Some((1, Kind::PUT, b"kept".to_vec()))
         );
-        for item in 100 * PER_MEMTABLE - backlog..100 * PER_MEMTABLE {
+        for item in 100 * ITEMS_PER_MEMTABLE - backlog..100 * ITEMS_PER_MEMTABLE {
             assert_eq!(get(&memory, &item.to_be_bytes()).unwrap().2, VALUE);
         }
     }
@@ -54,7 +54,7 @@ fn a_queue_neither_grows_the_arena_nor_evicts_other_keys() {
 
 #[test]
 fn a_tombstone_overwritten_by_a_value_keeps_its_chunk() {
-    let memory = small();
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     apply(&memory, &mut set, &put(b"key", 1, b"one"));
     for record in [delete(b"key", 2), put(b"key", 3, b"two")] {

@@ -1,4 +1,4 @@
-//! Records that are overwritten in place.
+//! Tests of in-place overwrites.
 
 use super::*;
 
@@ -8,8 +8,8 @@ fn overwrite(set: &mut ChunkSet, record: &Record<'_>, floor: u64) -> Overwrite {
 }
 
 #[test]
-fn a_record_takes_any_value_that_fits_and_leaves_its_neighbours_alone() {
-    let memory = small();
+fn an_overwrite_accepts_any_value_that_fits_and_preserves_adjacent_records() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     let addr = set.write_with_slack(&put(b"key", 1, &[1; 20]), 16).unwrap();
     memory.publish(hash_key(b"key"), addr).unwrap();
@@ -31,29 +31,29 @@ fn a_record_takes_any_value_that_fits_and_leaves_its_neighbours_alone() {
 }
 
 #[test]
-fn a_deadline_can_go_and_come_back_but_needs_its_word() {
-    let memory = small();
+fn an_overwrite_sets_a_deadline_only_if_the_record_has_a_deadline_word() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
-    let until = |key, seq, deadline_ms| Record {
+    let with_deadline = |key, seq, deadline_ms| Record {
         deadline_ms,
         ..put(key, seq, b"value")
     };
-    apply(&memory, &mut set, &until(b"plain", 1, 0));
+    apply(&memory, &mut set, &with_deadline(b"plain", 1, 0));
     assert_eq!(
-        overwrite(&mut set, &until(b"plain", 2, 5), 0),
+        overwrite(&mut set, &with_deadline(b"plain", 2, 5), 0),
         Overwrite::Declined
     );
-    apply(&memory, &mut set, &until(b"timed", 3, 5));
+    apply(&memory, &mut set, &with_deadline(b"timed", 3, 5));
     for (seq, deadline_ms) in [(4, 0), (5, 9)] {
-        let record = until(b"timed", seq, deadline_ms);
+        let record = with_deadline(b"timed", seq, deadline_ms);
         assert_eq!(overwrite(&mut set, &record, 0), Overwrite::Done);
         assert_eq!(set.chunks().records().last().unwrap().1, record);
     }
 }
 
 #[test]
-fn records_that_are_pinned_or_of_another_memtable_are_kept() {
-    let memory = small();
+fn records_that_are_pinned_or_in_another_memtable_are_not_overwritten() {
+    let memory = small_memory();
     let (mut frozen, mut active) = (memory.chunk_set(), memory.chunk_set());
     apply(&memory, &mut frozen, &put(b"old", 1, b"one"));
     apply(&memory, &mut active, &put(b"new", 2, b"two"));
@@ -68,8 +68,8 @@ fn records_that_are_pinned_or_of_another_memtable_are_kept() {
 }
 
 #[test]
-fn a_value_that_may_change_is_not_lent() {
-    let memory = small();
+fn a_value_that_may_be_overwritten_cannot_be_borrowed() {
+    let memory = small_memory();
     let mut set = memory.chunk_set();
     let addr = set.write(&put(b"key", 5, b"value")).unwrap();
     assert_eq!(set.chunks().record(addr, 5).value, b"value");

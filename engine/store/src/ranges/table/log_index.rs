@@ -1,22 +1,22 @@
-//! A sparse index of a range's entries in the log, for reading them back.
+//! A sparse index of a range's entries in the WAL, for reading them back.
 
 use std::collections::VecDeque;
 
 use crate::db::Entry;
-use crate::ranges::Applied;
-use crate::ranges::retained::ENTRY_BYTES;
+use crate::ranges::EntryMeta;
+use crate::ranges::retained::ENTRY_OVERHEAD_BYTES;
 
-/// A range gets another mark after this many bytes of its entries.
-const MARK_BYTES: usize = 32 << 10;
+/// The bytes of a range's entries between two index points.
+const INDEX_INTERVAL_BYTES: usize = 32 << 10;
 
-/// See the module. It covers consecutive entries.
+/// Maps a consecutive sequence of entries to WAL positions and terms.
 #[derive(Clone, Default)]
 pub(super) struct LogIndex {
-    /// Indexes, each with a record boundary from which on its entry and all later ones are found in order.
-    marks: VecDeque<(u64, u64)>,
+    /// Pairs of an entry's index and a WAL record boundary, after which that entry and all later ones appear in order.
+    points: VecDeque<(u64, u64)>,
     terms: Terms,
     next_index: u64,
-    bytes_since_mark: usize,
+    bytes_since_point: usize,
 }
 
 /// The first known index of each term, in order.
@@ -32,10 +32,10 @@ impl Terms {
 }
 
 impl LogIndex {
-    /// Adds an entry whose record starts at `position`, in a segment that starts at `segment`. A copy of an earlier entry
-    /// is ignored, and a gap restarts the index.
+    /// Adds an entry whose record starts at `position`, in the segment that starts at `segment_start`. A duplicate of an
+    /// earlier entry is ignored, and a gap resets the index.
     #[inline]
-    pub fn add(&mut self, entry: &Entry, position: u64, segment: u64, applied: Applied) {
+    pub fn add(&mut self, entry: &Entry, position: u64, segment_start: u64, applied: EntryMeta) {
         if entry.index < self.next_index {
             if (self.terms.at(entry.index)).is_none_or(|term| term == entry.term) {
                 return;
@@ -51,35 +51,39 @@ impl LogIndex {
         if (self.terms.0.last()).is_none_or(|&(_, term)| term != entry.term) {
             self.terms.0.push((entry.index, entry.term));
         }
-        // Each segment has a mark, as the one before it is removed earlier.
-        let is_marked = self.marks.back().is_some_and(|&(_, at)| at >= segment);
-        if !is_marked || self.bytes_since_mark >= MARK_BYTES {
-            self.marks.push_back((entry.index, position));
-            self.bytes_since_mark = 0;
+        // Each segment needs an index point of its own, because the previous segment is removed first.
+        let has_point = self
+            .points
+            .back()
+            .is_some_and(|&(_, at)| at >= segment_start);
+        if !has_point || self.bytes_since_point >= INDEX_INTERVAL_BYTES {
+            self.points.push_back((entry.index, position));
+            self.bytes_since_point = 0;
         }
-        self.bytes_since_mark += entry.payload().len() + ENTRY_BYTES;
+        self.bytes_since_point += entry.payload().len() + ENTRY_OVERHEAD_BYTES;
         self.next_index = entry.index + 1;
     }
 
-    /// Forgets the entries from an index on.
+    /// Removes the entries at or after index `from`.
     pub fn truncate(&mut self, from: u64) {
-        self.marks.retain(|&(index, _)| index < from);
+        self.points.retain(|&(index, _)| index < from);
         self.terms.0.retain(|&(index, _)| index < from);
         self.next_index = self.next_index.min(from);
     }
 
-    /// Forgets the entries before a position.
+    /// Removes the entries before a WAL position.
     pub fn trim(&mut self, position: u64) {
-        while self.marks.pop_front_if(|(_, at)| *at < position).is_some() {}
-        let first = (self.marks.front()).map_or(self.next_index, |&(index, _)| index);
+        while self.points.pop_front_if(|(_, at)| *at < position).is_some() {}
+        let first = (self.points.front()).map_or(self.next_index, |&(index, _)| index);
         let earlier = self.terms.0.partition_point(|&(index, _)| index < first);
         self.terms.0.drain(..earlier.saturating_sub(1));
     }
 
-    /// Where to look for the entry at an index, and the terms that tell it from truncated ones.
+    /// Returns the WAL position from which to search for an entry, and the terms that distinguish it from truncated
+    /// entries.
     pub fn locate(&self, index: u64) -> Option<(u64, Terms)> {
-        let count = self.marks.partition_point(|&(first, _)| first <= index);
-        let (_, position) = self.marks[count.checked_sub(1)?];
+        let count = self.points.partition_point(|&(first, _)| first <= index);
+        let (_, position) = self.points[count.checked_sub(1)?];
         (index < self.next_index).then(|| (position, self.terms.clone()))
     }
 }

@@ -1,4 +1,4 @@
-//! The range table: what is kept in memory of each range, and what the manifest and the log record of it.
+//! The range table: the in-memory state of each range, and its records in the manifest and the WAL.
 
 mod flush;
 mod log_index;
@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::step::RangeProgress;
+use super::apply_batch::RangeProgress;
 use super::{
-    AMNESIAC, Applied, Counts, LogOperation, Progress, RangeStatus, StoredHardState, StoredRange,
+    AMNESIAC, Counts, EntryMeta, LogOperation, Progress, RangeStatus, StoredHardState, StoredRange,
     no_such_range, out_of_order,
 };
 use crate::db::Entry;
@@ -25,38 +25,38 @@ use crate::sorted::SortedMap;
 use crate::{Result, Runtime, Storage};
 use state::RangeState;
 
-pub use flush::Forwarded;
+pub use flush::RelogOutcome;
 pub(super) use log_index::Terms;
 pub(super) use record::Settings;
 pub(super) use replay::Replay;
 
-/// All ranges of a store.
+/// The state of all ranges in a store.
 #[derive(Default)]
 pub(super) struct RangeTable {
     ranges: SortedMap<u32, RangeState>,
     /// The newest version that was assigned to a hard state.
-    hard_version: u64,
-    /// The ranges as they were when each frozen memtable was frozen, oldest first.
+    hard_state_version: u64,
+    /// A snapshot of the ranges for each frozen memtable, oldest first.
     frozen: VecDeque<flush::FrozenRanges>,
-    /// Counts how often what is in tables has advanced.
+    /// The number of flushes and replacements, each of which advances the state in the SSTables.
     flushes: u64,
-    /// The log must not be cut before this position, as it has records there that only a rewrite can restore.
-    min_cut: u64,
+    /// The WAL must not be truncated below this position, because only a full rewrite can restore the records there.
+    min_truncation: u64,
 }
 
 impl RangeTable {
-    /// The ranges as the manifest records them.
+    /// Builds the table from the manifest's records.
     pub(super) fn load(records: &[RangeRecord]) -> Result<Self> {
         let mut table = Self::default();
         for record in records {
             let state = RangeState::from_record(record)?;
-            table.hard_version = table.hard_version.max(state.hard_state.version);
+            table.hard_state_version = table.hard_state_version.max(state.hard_state.version);
             table.ranges.insert(record.range, state);
         }
         Ok(table)
     }
 
-    /// The manifest's records if everything that is known here is synced.
+    /// Returns the manifest records for the current state, all of which must be synced.
     pub(super) fn records(&self) -> Vec<RangeRecord> {
         let ranges = self.ranges.iter();
         ranges.map(|(&range, state)| state.record(range)).collect()
@@ -67,16 +67,16 @@ impl RangeTable {
         ranges.map(|(&range, state)| state.stored(range)).collect()
     }
 
-    pub(super) fn applied(&self, range: u32) -> Result<(Applied, (u64, Bytes))> {
+    pub(super) fn applied(&self, range: u32) -> Result<(EntryMeta, (u64, Bytes))> {
         let state = self.live(range)?;
-        Ok((state.applied, state.configured.clone()))
+        Ok((state.applied, state.config.clone()))
     }
 
     pub(super) fn status(&self, range: u32) -> Result<RangeStatus> {
         let state = self.live(range)?;
         Ok(RangeStatus {
             applied: state.applied,
-            changed: state.changed,
+            last_change: state.last_change,
             counts: state.counts,
             generation: state.generation,
             is_replacing: state.replacing.is_some(),
@@ -85,11 +85,15 @@ impl RangeTable {
 
     pub(super) fn progress(&self) -> SortedMap<u32, Progress> {
         let progress = |state: &RangeState| {
-            let held = state.held.iter().next_back().map_or(0, |(index, _)| index);
+            let last_cached = state
+                .cached
+                .iter()
+                .next_back()
+                .map_or(0, |(index, _)| index);
             Progress {
                 flushed: state.flushed,
                 applied: state.applied,
-                logged: held.max(state.committed.index),
+                logged: last_cached.max(state.committed.index),
             }
         };
         let live = self.ranges.iter().filter(|(_, state)| !state.destroyed);
@@ -109,16 +113,16 @@ impl RangeTable {
         counts.fold(Counts::default(), Counts::plus)
     }
 
-    /// The time of the newest entry, after replay.
+    /// Returns the timestamp of the newest entry, after replay.
     pub(super) fn last_time_ms(&self) -> u64 {
         let times = self.ranges.values().flat_map(|state| {
-            let held = state.held.iter().map(|(_, held)| held.entry.time_ms);
-            held.chain([state.committed.time_ms])
+            let cached = state.cached.iter().map(|(_, cached)| cached.entry.time_ms);
+            cached.chain([state.committed.time_ms])
         });
         times.max().unwrap_or(0)
     }
 
-    /// The last log position that is void for any range.
+    /// Returns the highest WAL position up to which any range's records are void.
     pub(super) fn void_upto(&self) -> u64 {
         self.ranges
             .values()
@@ -127,16 +131,16 @@ impl RangeTable {
             .unwrap_or(0)
     }
 
-    /// Marks every range as one that may have forgotten entries.
+    /// Flags every live replica as one that may have lost entries.
     pub(super) fn mark_amnesiac(&mut self) {
         for state in self.ranges.values_mut().filter(|state| !state.destroyed) {
-            self.hard_version += 1;
-            state.hard_state.version = self.hard_version;
+            self.hard_state_version += 1;
+            state.hard_state.version = self.hard_state_version;
             state.hard_state.flags |= AMNESIAC;
         }
     }
 
-    /// Logs a range's operations, and keeps what they say.
+    /// Appends a range's operations to the WAL, and updates its state accordingly.
     pub(super) fn append<S: Storage, R: Runtime, T>(
         &mut self,
         range: u32,
@@ -152,24 +156,27 @@ impl RangeTable {
         }
         wal.check_not_broken()?;
         // Consecutive entries are handed to the writer together.
-        let mut run: Vec<Arc<Entry>> = Vec::with_capacity(operations.len());
+        let mut consecutive: Vec<Arc<Entry>> = Vec::with_capacity(operations.len());
         for operation in operations {
-            let continues =
-                |entry: &Entry| run.last().is_some_and(|last| last.index + 1 == entry.index);
+            let continues = |entry: &Entry| {
+                consecutive
+                    .last()
+                    .is_some_and(|last| last.index + 1 == entry.index)
+            };
             if !matches!(&operation, LogOperation::Append(entry) if continues(entry)) {
-                self.log_entries(range, &mut run, wal)?;
+                self.log_entries(range, &mut consecutive, wal)?;
             }
             match operation {
                 LogOperation::Append(entry) => {
-                    if self.live(range)?.is_replaced_by(&entry) {
-                        self.log_entries(range, &mut run, wal)?;
-                        // Logged explicitly: once the record of a replaced entry is dropped with its segment, replay
-                        // could not tell that the entries after it are void.
+                    if self.live(range)?.conflicts_with(&entry) {
+                        self.log_entries(range, &mut consecutive, wal)?;
+                        // Log the truncation explicitly: once a replaced entry's record is removed with its segment, replay
+                        // could not detect that the entries after it are void.
                         wal.log_record(&record::truncate(range, entry.index, wal.last_time_ms()));
                         self.live_mut(range)?.truncate(entry.index);
-                        self.min_cut = u64::MAX;
+                        self.min_truncation = u64::MAX;
                     }
-                    run.push(entry);
+                    consecutive.push(entry);
                 }
                 LogOperation::HardState(hard_state) => {
                     let version = self.next_version();
@@ -187,14 +194,14 @@ impl RangeTable {
                 LogOperation::Truncate(index) => {
                     wal.log_record(&record::truncate(range, index, wal.last_time_ms()));
                     self.live_mut(range)?.truncate(index);
-                    self.min_cut = u64::MAX;
+                    self.min_truncation = u64::MAX;
                 }
             }
         }
-        self.log_entries(range, &mut run, wal)
+        self.log_entries(range, &mut consecutive, wal)
     }
 
-    /// Logs and holds consecutive entries, and leaves `entries` empty.
+    /// Logs and caches consecutive entries, and leaves `entries` empty.
     fn log_entries<S: Storage, R: Runtime, T>(
         &mut self,
         range: u32,
@@ -202,46 +209,53 @@ impl RangeTable {
         wal: &mut WalGuard<'_, S, R, T>,
     ) -> Result<()> {
         let state = self.live_mut(range)?;
-        let (segment, mut start) = (wal.current_segment().start, wal.end().position);
+        let (segment_start, mut start) = (wal.current_segment().start, wal.end().position);
         let positions = wal.log_entries(range, entries);
         for (entry, position) in entries.drain(..).zip(positions) {
             if position != NOT_LOGGED {
-                state.log_index.add(&entry, start, segment, state.applied);
+                state
+                    .log_index
+                    .add(&entry, start, segment_start, state.applied);
             }
-            state.hold(entry, position);
+            state.cache_entry(entry, position);
             start = position;
         }
         Ok(())
     }
 
-    /// Where in the log to look for a range's entry.
+    /// Returns the WAL position from which to search for a range's entry, and the range's terms.
     pub(super) fn locate(&self, range: u32, index: u64) -> Option<(u64, Terms)> {
         self.live(range).ok()?.log_index.locate(index)
     }
 
-    /// Keeps an entry that is logged and not applied.
-    pub(super) fn hold(&mut self, range: u32, entry: Arc<Entry>, position: u64) -> Result<()> {
-        self.live_mut(range)?.hold(entry, position);
+    /// Caches an entry that is logged but not applied.
+    pub(super) fn cache_entry(
+        &mut self,
+        range: u32,
+        entry: Arc<Entry>,
+        position: u64,
+    ) -> Result<()> {
+        self.live_mut(range)?.cache_entry(entry, position);
         Ok(())
     }
 
     /// Whether a range has entries that a flush may have to log again.
-    pub(super) fn holds_entries(&self, range: u32) -> Result<bool> {
-        Ok(!self.live(range)?.held.is_empty())
+    pub(super) fn has_cached_entries(&self, range: u32) -> Result<bool> {
+        Ok(!self.live(range)?.cached.is_empty())
     }
 
-    /// Checks that `index` is a range's next entry to apply. Returns whether the range holds entries.
+    /// Checks that `index` is a range's next entry to apply. Returns whether the range has cached entries.
     #[inline]
     pub(super) fn check_next(&self, range: u32, index: u64) -> Result<bool> {
         let state = self.live(range)?;
         if index != state.applied.index + 1 {
             return Err(out_of_order(range));
         }
-        Ok(!state.held.is_empty())
+        Ok(!state.cached.is_empty())
     }
 
-    /// Records the entries of a step that has taken effect. If the range holds entries, `frozen_upto` is the log
-    /// position of the newest frozen memtable.
+    /// Records a range's progress after an apply batch. If the range has cached entries, `frozen_upto` is the WAL position
+    /// of the newest frozen memtable.
     #[inline]
     pub(super) fn record_applied(
         &mut self,
@@ -249,20 +263,20 @@ impl RangeTable {
         progress: RangeProgress,
         frozen_upto: Option<u64>,
     ) {
-        // The step has found it, and ranges are only removed between steps.
+        // The range exists: the apply batch has checked it, and ranges are removed only between batches.
         let Some(state) = self.ranges.get_dense_mut(range) else {
             return;
         };
         if let Some(frozen_upto) = frozen_upto {
             for index in progress.first_index..=progress.last.index {
-                state.release(index, frozen_upto);
+                state.release_entry(index, frozen_upto);
             }
         }
         state.applied = progress.last;
-        state.changed = progress.changed.unwrap_or(state.changed);
+        state.last_change = progress.last_change.unwrap_or(state.last_change);
         state.counts = state.counts.plus(progress.counts);
-        if let Some(configured) = progress.configured {
-            state.configured = configured;
+        if let Some(config) = progress.config {
+            state.config = config;
         }
         state.debug_check();
     }
@@ -287,9 +301,9 @@ impl RangeTable {
             .ok_or_else(|| no_such_range(range, "no replica on this node"))
     }
 
-    /// The version of a hard state that is about to be logged.
+    /// Allocates the version for a hard state that is about to be logged.
     fn next_version(&mut self) -> u64 {
-        self.hard_version += 1;
-        self.hard_version
+        self.hard_state_version += 1;
+        self.hard_state_version
     }
 }

@@ -1,14 +1,14 @@
-//! How the store encodes what it records of a range where the manifest and the log leave that open.
+//! The encoding of the range layer's data in the opaque fields of the manifest and the WAL.
 //!
 //! ```text
-//! manifest, a range's configuration    1 · node · version of the hard state · void up to
-//!                                      · keys with a deadline, zigzag · configured at · the ring's bytes
+//! manifest, a range's configuration    1 · node · hard state version · void up to
+//!                                      · keys with a deadline, zigzag · configuration index · the ring's bytes
 //! manifest, a range's flags            bit 31: destroyed; the others are the ring's
-//! manifest, settings                   1 · flags u8 (1 always synced, 2 the log has failed, 4 single range) · leap
-//! log, hard state                      vote, 0 or 1 + node · flags
+//! manifest, settings                   1 · flags u8 (1 always synced, 2 WAL failed, 4 single range) · rewritten segment
+//! WAL, hard state                      vote, 0 or 1 + node · flags
 //! ```
 //!
-//! Integers are varints. The version of a hard state is its record's index in the log.
+//! Integers are varints. A hard state's version is stored in the index field of its WAL record.
 
 use bytes::Bytes;
 
@@ -21,32 +21,32 @@ use crate::{Error, ErrorKind, Result};
 pub(super) const DESTROYED: u32 = 1 << 31;
 
 const VERSION: u64 = 1;
-const ALWAYS: u8 = 1;
-const FAILED: u8 = 2;
+const ALWAYS_SYNCED: u8 = 1;
+const WAL_FAILED: u8 = 2;
 const SINGLE_RANGE: u8 = 4;
 
 /// The parts of a range's record for which the manifest has no field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Extra {
+pub(super) struct ExtraFields {
     pub node: u64,
-    pub hard_version: u64,
+    pub hard_state_version: u64,
     pub void_upto: u64,
     pub with_deadline: i64,
-    pub configured_at: u64,
+    pub config_index: u64,
     pub configuration: Bytes,
 }
 
-impl Extra {
+impl ExtraFields {
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(32 + self.configuration.len());
         let with_deadline = (self.with_deadline << 1) ^ (self.with_deadline >> 63);
         for number in [
             VERSION,
             self.node,
-            self.hard_version,
+            self.hard_state_version,
             self.void_upto,
             with_deadline as u64,
-            self.configured_at,
+            self.config_index,
         ] {
             put_varint(&mut out, number);
         }
@@ -59,45 +59,45 @@ impl Extra {
         match input.varint() {
             Some(VERSION) => {}
             // A store without replicated ranges writes nothing here.
-            None => return Err(not_a_rings()),
-            Some(_) => return Err(newer()),
+            None => return Err(embedded_store_error()),
+            Some(_) => return Err(newer_version_error()),
         }
         let extra = (|| {
             Some(Self {
                 node: input.varint()?,
-                hard_version: input.varint()?,
+                hard_state_version: input.varint()?,
                 void_upto: input.varint()?,
                 with_deadline: input
                     .varint()
-                    .map(|sum| (sum >> 1) as i64 ^ -((sum & 1) as i64))?,
-                configured_at: input.varint()?,
+                    .map(|zigzag| (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))?,
+                config_index: input.varint()?,
                 configuration: bytes.slice_ref(input.rest()),
             })
         })();
-        extra.ok_or_else(|| damaged("range record"))
+        extra.ok_or_else(|| malformed("range record"))
     }
 }
 
-/// The manifest's settings of a store of ranges as a whole.
+/// The store-wide settings that the range layer keeps in the manifest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::ranges) struct Settings {
-    /// Every acknowledged entry has been synced.
-    pub always: bool,
-    /// The log could not be written or synced.
-    pub failed: bool,
-    /// All keys belong to one range.
+    /// Whether every acknowledged entry has been synced.
+    pub always_synced: bool,
+    /// Whether a write or sync of the WAL has failed.
+    pub wal_failed: bool,
+    /// Whether all keys belong to one range.
     pub single_range: bool,
-    /// If this segment is there, the log begins with it; 0 for none.
-    pub leap: u64,
+    /// The id of a rewritten segment, at which the WAL starts if the segment exists; 0 for none.
+    pub rewritten_segment: u64,
 }
 
 impl Settings {
     pub fn encode(self) -> Bytes {
-        let always = if self.always { ALWAYS } else { 0 };
-        let failed = if self.failed { FAILED } else { 0 };
+        let always_synced = if self.always_synced { ALWAYS_SYNCED } else { 0 };
+        let wal_failed = if self.wal_failed { WAL_FAILED } else { 0 };
         let single_range = if self.single_range { SINGLE_RANGE } else { 0 };
-        let mut out = vec![VERSION as u8, always | failed | single_range];
-        put_varint(&mut out, self.leap);
+        let mut out = vec![VERSION as u8, always_synced | wal_failed | single_range];
+        put_varint(&mut out, self.rewritten_segment);
         out.into()
     }
 
@@ -105,27 +105,28 @@ impl Settings {
         let mut input = Decoder::new(bytes);
         match input.varint() {
             Some(VERSION) => {}
-            None => return Err(not_a_rings()),
-            Some(_) => return Err(newer()),
+            None => return Err(embedded_store_error()),
+            Some(_) => return Err(newer_version_error()),
         }
         match (input.u8(), input.varint()) {
-            (Some(flags), Some(leap))
-                if flags & !(ALWAYS | FAILED | SINGLE_RANGE) == 0 && input.is_empty() =>
+            (Some(flags), Some(rewritten_segment))
+                if flags & !(ALWAYS_SYNCED | WAL_FAILED | SINGLE_RANGE) == 0
+                    && input.is_empty() =>
             {
                 Ok(Self {
-                    always: flags & ALWAYS != 0,
-                    failed: flags & FAILED != 0,
+                    always_synced: flags & ALWAYS_SYNCED != 0,
+                    wal_failed: flags & WAL_FAILED != 0,
                     single_range: flags & SINGLE_RANGE != 0,
-                    leap,
+                    rewritten_segment,
                 })
             }
-            _ => Err(damaged("settings record")),
+            _ => Err(malformed("settings record")),
         }
     }
 }
 
 impl StoredHardState {
-    /// Its record in the log.
+    /// Returns the hard state's WAL record.
     pub(super) fn record<'a>(&self, range: u32, time_ms: u64, payload: &'a [u8]) -> LogRecord<'a> {
         LogRecord {
             kind: LogKind::HardState,
@@ -167,11 +168,11 @@ impl StoredHardState {
                 flags,
             })
         })();
-        hard_state.ok_or_else(|| damaged("hard state"))
+        hard_state.ok_or_else(|| malformed("hard state"))
     }
 }
 
-/// A record that makes a range's entries from an index on void.
+/// Returns a WAL record that discards a range's entries from `index` on.
 pub(super) fn truncate(range: u32, index: u64, time_ms: u64) -> LogRecord<'static> {
     LogRecord {
         kind: LogKind::Truncate,
@@ -184,11 +185,11 @@ pub(super) fn truncate(range: u32, index: u64, time_ms: u64) -> LogRecord<'stati
     }
 }
 
-fn damaged(what: &str) -> Error {
-    Error::corrupt("loading ranges", format!("malformed {what}"))
+fn malformed(name: &str) -> Error {
+    Error::corrupt("loading ranges", format!("malformed {name}"))
 }
 
-fn not_a_rings() -> Error {
+fn embedded_store_error() -> Error {
     Error::new(
         ErrorKind::Invalid,
         "loading ranges",
@@ -196,7 +197,7 @@ fn not_a_rings() -> Error {
     )
 }
 
-fn newer() -> Error {
+fn newer_version_error() -> Error {
     Error::new(
         ErrorKind::Newer,
         "loading ranges",
@@ -209,24 +210,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_of_a_range_reads_back() {
+    fn range_records_round_trip() {
         for with_deadline in [0, 5, -1, i64::MIN, i64::MAX] {
-            let extra = Extra {
+            let extra = ExtraFields {
                 node: u64::MAX,
-                hard_version: 7,
+                hard_state_version: 7,
                 void_upto: 1 << 40,
                 with_deadline,
-                configured_at: 3,
+                config_index: 3,
                 configuration: Bytes::from_static(b"members"),
             };
-            assert_eq!(Extra::decode(&extra.encode()).unwrap(), extra);
+            assert_eq!(ExtraFields::decode(&extra.encode()).unwrap(), extra);
         }
         for flags in 0..8 {
             let settings = Settings {
-                always: flags & 1 != 0,
-                failed: flags & 2 != 0,
+                always_synced: flags & 1 != 0,
+                wal_failed: flags & 2 != 0,
                 single_range: flags & 4 != 0,
-                leap: 300,
+                rewritten_segment: 300,
             };
             assert_eq!(Settings::decode(&settings.encode()).unwrap(), settings);
         }
@@ -245,11 +246,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_or_of_another_kind_is_told_apart() {
+    fn corrupt_embedded_and_newer_records_give_distinct_errors() {
         let kind = |error: Error| error.kind();
-        let empty = Extra::decode(&Bytes::new()).map_err(kind);
+        let empty = ExtraFields::decode(&Bytes::new()).map_err(kind);
         assert_eq!(empty, Err(ErrorKind::Invalid));
-        let short = Extra::decode(&Bytes::from_static(&[1, 1])).map_err(kind);
+        let short = ExtraFields::decode(&Bytes::from_static(&[1, 1])).map_err(kind);
         assert_eq!(short, Err(ErrorKind::Corrupt));
         assert_eq!(
             Settings::decode(&[2, 0, 0]).map_err(kind),

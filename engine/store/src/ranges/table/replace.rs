@@ -1,27 +1,27 @@
-//! The part of replacing a range's whole state that concerns the range table.
+//! The range table's part in replacing a range's whole state.
 
 use super::RangeTable;
-use super::state::{Held, RangeState};
+use super::state::{CachedEntry, RangeState};
 use crate::Result;
 use crate::lsm::manifest::Manifest;
 use crate::ranges::replace::{Replacement, Reservation};
 use crate::ranges::{Counts, Span, StoredHardState, no_such_range};
 
 impl Replacement {
-    fn to_state(&self, reserved: Reservation) -> RangeState {
+    fn to_state(&self, reservation: Reservation) -> RangeState {
         RangeState {
             node: self.node,
             incarnation: self.incarnation,
             destroyed: self.destroyed,
             hard_state: StoredHardState {
-                version: reserved.hard_version,
+                version: reservation.hard_state_version,
                 ..self.hard_state
             },
-            deleted_at: if self.destroyed { reserved.seq } else { 0 },
-            void_upto: reserved.position,
-            configured: self.configured.clone(),
+            deleted_at: if self.destroyed { reservation.seq } else { 0 },
+            void_upto: reservation.position,
+            config: self.config.clone(),
             applied: self.applied,
-            changed: self.applied,
+            last_change: self.applied,
             counts: self.counts,
             flushed: self.applied.index,
             ..RangeState::default()
@@ -29,7 +29,11 @@ impl Replacement {
     }
 
     /// Writes the range's new record into the manifest.
-    pub(in crate::ranges) fn record_in(&self, manifest: &mut Manifest, reserved: Reservation) {
+    pub(in crate::ranges) fn write_to_manifest(
+        &self,
+        manifest: &mut Manifest,
+        reservation: Reservation,
+    ) {
         manifest.staged.retain(|staged| staged.range != self.range);
         manifest.ranges.retain(|other| other.range != self.range);
         let index = manifest
@@ -37,26 +41,27 @@ impl Replacement {
             .partition_point(|other| other.range < self.range);
         manifest
             .ranges
-            .insert(index, self.to_state(reserved).record(self.range));
+            .insert(index, self.to_state(reservation).record(self.range));
     }
 }
 
 impl RangeTable {
-    /// Fails unless a replica may begin here.
-    pub(in crate::ranges) fn check_absent(&self, new: &Replacement) -> Result<()> {
-        match self.ranges.get(&new.range) {
-            Some(state) if !state.destroyed => {
-                Err(no_such_range(new.range, "this node already has a replica"))
-            }
-            Some(state) if new.incarnation <= state.incarnation => Err(no_such_range(
-                new.range,
+    /// Fails if the range already has a replica here, or had one of the same or a later incarnation.
+    pub(in crate::ranges) fn check_absent(&self, replacement: &Replacement) -> Result<()> {
+        match self.ranges.get(&replacement.range) {
+            Some(state) if !state.destroyed => Err(no_such_range(
+                replacement.range,
+                "this node already has a replica",
+            )),
+            Some(state) if replacement.incarnation <= state.incarnation => Err(no_such_range(
+                replacement.range,
                 "this incarnation of the replica was removed",
             )),
             _ => Ok(()),
         }
     }
 
-    /// Whether anything may have been written to a range's keys.
+    /// Whether any key of the range may have been written.
     pub(in crate::ranges) fn may_have_keys(&self, range: u32) -> Result<bool> {
         Ok(self.live(range)?.may_have_keys())
     }
@@ -67,10 +72,11 @@ impl RangeTable {
     }
 
     /// Whether a replacement adds or removes keys.
-    pub(in crate::ranges) fn changes_keys(&self, new: &Replacement) -> bool {
-        let removes =
-            |old: &RangeState| old.counts.keys != 0 || (new.destroyed && old.may_have_keys());
-        new.counts.keys != 0 || self.ranges.get(&new.range).is_some_and(removes)
+    pub(in crate::ranges) fn changes_keys(&self, replacement: &Replacement) -> bool {
+        let removes = |old: &RangeState| {
+            old.counts.keys != 0 || (replacement.destroyed && old.may_have_keys())
+        };
+        replacement.counts.keys != 0 || self.ranges.get(&replacement.range).is_some_and(removes)
     }
 
     /// Marks ranges as being replaced at `seq`. Returns the version for their new hard state.
@@ -99,16 +105,16 @@ impl RangeTable {
             .min()
     }
 
-    /// Replaces the states once the manifest is committed. Entries that were logged after the reservation are kept.
-    /// Returns the change of the counts.
+    /// Replaces the states once the manifest is committed, keeping entries that were logged after the reservation. Returns
+    /// the change in the key counts.
     pub(in crate::ranges) fn replace(
         &mut self,
-        news: &[Replacement],
-        reserved: Reservation,
+        replacements: &[Replacement],
+        reservation: Reservation,
     ) -> Counts {
         let mut change = Counts::default();
-        for new in news {
-            let (range, mut state) = (new.range, new.to_state(reserved));
+        for replacement in replacements {
+            let (range, mut state) = (replacement.range, replacement.to_state(reservation));
             let before = self.ranges.remove(&range).unwrap_or_default();
             state.generation = before.generation + 1;
             // The hash table still has records of the old state.
@@ -117,26 +123,28 @@ impl RangeTable {
             if before.hard_state.version > state.hard_state.version {
                 state.hard_state = before.hard_state;
             }
-            state.held = before.held;
+            state.cached = before.cached;
             let flushed = state.flushed;
-            let is_new = |index, held: &Held| held.position > reserved.position && index > flushed;
-            state.held.retain(is_new);
-            change = change.plus(state.counts.less(before.counts));
+            let is_new = |index, cached: &CachedEntry| {
+                cached.position > reservation.position && index > flushed
+            };
+            state.cached.retain(is_new);
+            change = change.plus(state.counts.minus(before.counts));
             self.ranges.insert(range, state);
         }
         self.flushes += 1;
         change
     }
 
-    /// Where the hash table may still have records of destroyed ranges.
-    pub(in crate::ranges) fn left_over(&self) -> impl Iterator<Item = (u32, &Span)> {
+    /// Iterates over the spans in which the hash table may have stale records of destroyed ranges.
+    pub(in crate::ranges) fn stale_spans(&self) -> impl Iterator<Item = (u32, &Span)> {
         let ranges = self.ranges.iter();
-        ranges.filter_map(|(&range, state)| Some((range, state.left_over.as_ref()?)))
+        ranges.filter_map(|(&range, state)| Some((range, state.stale_span.as_ref()?)))
     }
 
-    pub(in crate::ranges) fn set_left_over(&mut self, range: u32, span: Option<Span>) {
+    pub(in crate::ranges) fn set_stale_span(&mut self, range: u32, span: Option<Span>) {
         if let Some(state) = self.ranges.get_mut(&range) {
-            state.left_over = span;
+            state.stale_span = span;
         }
     }
 }

@@ -1,31 +1,30 @@
-//! Reads the ranges' records back from the log. Entries of ranges in which no other node votes are committed: they are
-//! queued, to be applied in the order of the log. Entries of other ranges are held until the ring reports them
-//! committed.
+//! Replays the ranges' WAL records. If this node is a range's only voter, its entries are committed, and are queued to be
+//! applied in WAL order. Entries of other ranges are cached until the ring reports them committed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::RangeTable;
 use super::state::RangeState;
-use crate::db::wal::{Pending, entries_of};
+use crate::db::wal::{Pending, split_atomic_record};
 use crate::db::{Content, Entry};
-use crate::log::{LogKind, Replayed};
-use crate::ranges::{AMNESIAC, Applied, Machine, StoredHardState};
+use crate::log::{LogKind, ReplayedRecord};
+use crate::ranges::{AMNESIAC, EntryMeta, Machine, StoredHardState};
 use crate::{Error, ErrorKind, Result};
 
-const REPLAYING: &str = "replaying the WAL";
+const ERROR_CONTEXT: &str = "replaying the WAL";
 
-/// What is known of the ranges while the log is read.
+/// The state of the ranges during WAL replay.
 pub(in crate::ranges) struct Replay {
     table: RangeTable,
-    /// Committed entries, in the order of the log.
-    committed: VecDeque<Committed>,
+    /// Committed entries, in WAL order.
+    committed: VecDeque<CommittedEntry>,
 }
 
-struct Committed {
+struct CommittedEntry {
     range: u32,
     entry: Entry,
-    /// The positions before and after its record.
+    /// The WAL positions before and after the entry's record.
     start: u64,
     position: u64,
 }
@@ -33,10 +32,10 @@ struct Committed {
 impl Replay {
     pub fn new(machine: &impl Machine, mut table: RangeTable) -> Self {
         for (&range, state) in &mut table.ranges {
-            let is_sound = state.hard_state.flags & !AMNESIAC == 0 && !state.destroyed;
-            let (at, configuration) = (state.node, &state.configured.1);
-            state.is_alone =
-                is_sound && machine.commits_alone(range, at, state.incarnation, configuration);
+            let is_eligible = state.hard_state.flags & !AMNESIAC == 0 && !state.destroyed;
+            let (node, configuration) = (state.node, &state.config.1);
+            state.is_sole_voter =
+                is_eligible && machine.is_sole_voter(range, node, state.incarnation, configuration);
         }
         Self {
             table,
@@ -45,19 +44,24 @@ impl Replay {
     }
 
     /// Adds the next record, which begins at `start`.
-    pub fn add(&mut self, machine: &impl Machine, record: Replayed, start: u64) -> Result<()> {
+    pub fn add(
+        &mut self,
+        machine: &impl Machine,
+        record: ReplayedRecord,
+        start: u64,
+    ) -> Result<()> {
         if record.kind != LogKind::Atomic {
             return self.add_one(machine, record, start);
         }
-        let mut entries = entries_of(&record)?.into_iter();
+        let mut entries = split_atomic_record(&record)?.into_iter();
         entries.try_for_each(|entry| self.add_one(machine, entry, start))
     }
 
-    /// Queues the committed entries, and returns the table with the others.
+    /// Queues the committed entries, and returns the range table, which caches the others.
     pub fn finish<T>(self, queue: &mut VecDeque<Pending<T>>) -> Result<RangeTable> {
         self.table.check()?;
         let mut entries = self.committed.into_iter().peekable();
-        while let Some(Committed {
+        while let Some(CommittedEntry {
             range,
             entry,
             start,
@@ -75,38 +79,44 @@ impl Replay {
         Ok(self.table)
     }
 
-    fn add_one(&mut self, machine: &impl Machine, replayed: Replayed, start: u64) -> Result<()> {
-        let Some(state) = self.table.ranges.get_dense_mut(replayed.range) else {
+    fn add_one(
+        &mut self,
+        machine: &impl Machine,
+        record: ReplayedRecord,
+        start: u64,
+    ) -> Result<()> {
+        let Some(state) = self.table.ranges.get_dense_mut(record.range) else {
             let detail = format!(
                 "record for unknown range {}; this may be an embedded store",
-                replayed.range
+                record.range
             );
-            return Err(Error::new(ErrorKind::Invalid, REPLAYING, detail));
+            return Err(Error::new(ErrorKind::Invalid, ERROR_CONTEXT, detail));
         };
-        if replayed.position <= state.void_upto {
+        if record.position <= state.void_upto {
             return Ok(());
         }
-        match replayed.kind {
-            LogKind::Entry | LogKind::Config => self.add_entry(machine, &replayed, start),
-            LogKind::Truncate => self.truncate(replayed.range, replayed.index),
+        match record.kind {
+            LogKind::Entry | LogKind::Config => self.add_entry(machine, &record, start),
+            LogKind::Truncate => self.truncate(record.range, record.index),
             LogKind::HardState => {
                 let hard_state =
-                    StoredHardState::from_log(replayed.index, replayed.term, &replayed.payload)?;
+                    StoredHardState::from_log(record.index, record.term, &record.payload)?;
                 if hard_state.version > state.hard_state.version {
                     state.hard_state = hard_state;
                 }
-                self.table.hard_version = self.table.hard_version.max(hard_state.version);
+                self.table.hard_state_version =
+                    self.table.hard_state_version.max(hard_state.version);
             }
             LogKind::Snapshot | LogKind::Atomic => {
                 let detail = "unsupported record type; upgrade to open this store";
-                return Err(Error::new(ErrorKind::Newer, REPLAYING, detail));
+                return Err(Error::new(ErrorKind::Newer, ERROR_CONTEXT, detail));
             }
         }
         Ok(())
     }
 
-    fn add_entry(&mut self, machine: &impl Machine, replayed: &Replayed, start: u64) {
-        let (range, entry) = (replayed.range, Entry::of_record(replayed));
+    fn add_entry(&mut self, machine: &impl Machine, record: &ReplayedRecord, start: u64) {
+        let (range, entry) = (record.range, Entry::from_record(record));
         let replaces = |state: &RangeState| {
             entry.index <= state.committed.index && entry.term > state.committed.term
         };
@@ -116,34 +126,34 @@ impl Replay {
         let Some(state) = self.table.ranges.get_dense_mut(range) else {
             return;
         };
-        if let Content::Configuration(next) = &entry.content {
+        if let Content::Configuration(configuration) = &entry.content {
             let (node, incarnation) = (state.node, state.incarnation);
-            state.is_alone &= machine.commits_alone(range, node, incarnation, next);
+            state.is_sole_voter &= machine.is_sole_voter(range, node, incarnation, configuration);
         }
         // A flush logs unapplied entries again, so an entry may appear twice, or only after its successors.
         if (state.flushed + 1..=state.committed.index).contains(&entry.index) {
             return;
         }
-        let is_early = entry.index > state.committed.index + 1;
-        if !state.is_alone || !state.held.is_empty() || is_early {
+        let has_gap = entry.index > state.committed.index + 1;
+        if !state.is_sole_voter || !state.cached.is_empty() || has_gap {
             let entry = Arc::new(entry);
-            state.hold(Arc::clone(&entry), replayed.position);
-            // The start of the log's first record is not known.
+            state.cache_entry(Arc::clone(&entry), record.position);
+            // The start position of the WAL's first record is unknown.
             if start > 0 {
                 state.log_index.add(&entry, start, 0, state.applied);
             }
         } else if entry.index > state.committed.index {
-            state.committed = Applied::of(&entry);
-            self.committed.push_back(Committed {
+            state.committed = EntryMeta::of(&entry);
+            self.committed.push_back(CommittedEntry {
                 range,
                 entry,
                 start,
-                position: replayed.position,
+                position: record.position,
             });
         }
     }
 
-    /// Makes the entries of a range from an index on void.
+    /// Discards a range's entries at or after index `from`.
     fn truncate(&mut self, range: u32, from: u64) {
         let Some(state) = self.table.ranges.get_mut(&range) else {
             return;
@@ -152,11 +162,12 @@ impl Replay {
         if from > state.committed.index {
             return;
         }
-        let is_void = |pending: &Committed| pending.range == range && pending.entry.index >= from;
+        let is_void =
+            |pending: &CommittedEntry| pending.range == range && pending.entry.index >= from;
         self.committed.retain(|pending| !is_void(pending));
-        let mut left = self.committed.iter().rev();
-        let last = left.find(|pending| pending.range == range);
-        state.committed = last.map_or(state.applied, |pending| Applied::of(&pending.entry));
+        let mut remaining = self.committed.iter().rev();
+        let last = remaining.find(|pending| pending.range == range);
+        state.committed = last.map_or(state.applied, |pending| EntryMeta::of(&pending.entry));
     }
 }
 
@@ -165,14 +176,14 @@ impl RangeTable {
     fn check(&self) -> Result<()> {
         for (range, state) in &self.ranges {
             let (mut index, mut term) = (state.committed.index, state.committed.term);
-            for (_, held) in state.held.iter() {
-                let entry = &held.entry;
+            for (_, cached) in state.cached.iter() {
+                let entry = &cached.entry;
                 if entry.index != index + 1 || entry.term < term {
                     let detail = format!(
                         "range {range}: entry {} of term {} follows entry {index} of term {term}",
                         entry.index, entry.term
                     );
-                    return Err(Error::corrupt(REPLAYING, detail));
+                    return Err(Error::corrupt(ERROR_CONTEXT, detail));
                 }
                 (index, term) = (entry.index, entry.term);
             }

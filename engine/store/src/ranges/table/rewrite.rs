@@ -1,30 +1,30 @@
-//! The part of a repaired log that concerns ranges.
+//! The range table's part in repairing the WAL.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::RangeTable;
 use super::record::truncate;
-use super::state::{Held, RangeState};
+use super::state::{CachedEntry, RangeState};
 use crate::db::wal::{NOT_LOGGED, Pending, WalGuard};
-use crate::log::Log;
+use crate::log::SegmentWriter;
 use crate::sorted::SortedSet;
 use crate::{Result, Runtime, Storage, Writer};
 
 impl RangeTable {
-    /// Holds the entries in the log's queue, so that a rewritten log contains them.
-    pub(in crate::ranges) fn hold_pending<T>(&mut self, pending: &VecDeque<Pending<T>>) {
+    /// Caches the entries in the apply queue, so that a rewritten WAL contains them.
+    pub(in crate::ranges) fn cache_pending<T>(&mut self, pending: &VecDeque<Pending<T>>) {
         for Pending { range, entry, .. } in pending {
             if let Ok(state) = self.live_mut(*range) {
-                state.hold(Arc::new(entry.clone()), NOT_LOGGED);
+                state.cache_entry(Arc::new(entry.clone()), NOT_LOGGED);
             }
         }
     }
 
-    /// Copies all hard state, and every entry that is held.
+    /// Appends all hard state and every cached entry to `log`.
     pub(in crate::ranges) fn copy_to<W: Writer>(
         &mut self,
-        log: &mut Log<W>,
+        log: &mut SegmentWriter<W>,
         time_ms: u64,
     ) -> Result<()> {
         for (&range, state) in &mut self.ranges {
@@ -32,17 +32,17 @@ impl RangeTable {
                 let payload = state.hard_state.payload();
                 log.append(&state.hard_state.record(range, time_ms, &payload))?;
             }
-            for (_, held) in state.held.iter_mut() {
-                held.position = log.append(&held.entry.record(range))?;
+            for (_, cached) in state.cached.iter_mut() {
+                cached.position = log.append(&cached.entry.record(range))?;
             }
         }
         Ok(())
     }
 
-    /// Appends the operations of these ranges since they were copied.
+    /// Appends the operations that `ranges` have received since [`Self::copy_to`].
     pub(in crate::ranges) fn catch_up<W: Writer>(
         &mut self,
-        log: &mut Log<W>,
+        log: &mut SegmentWriter<W>,
         ranges: SortedSet<u32>,
         time_ms: u64,
     ) -> Result<()> {
@@ -51,60 +51,64 @@ impl RangeTable {
                 catch_up(log, range, state, time_ms)?;
             }
         }
-        self.min_cut = log.end();
+        self.min_truncation = log.end();
         Ok(())
     }
 
-    /// Whether [`Self::log_undurable`] can restore what a cut removes. It cannot restore truncations and replacements,
-    /// which a single node does not have.
-    pub(in crate::ranges) fn allows_cut<S: Storage, R: Runtime, T>(
+    /// Whether [`Self::relog_truncated`] can restore the records after the WAL's durable prefix. It cannot restore log
+    /// truncations or replacements, which a single node does not have.
+    pub(in crate::ranges) fn can_truncate_wal<S: Storage, R: Runtime, T>(
         &self,
         wal: &WalGuard<'_, S, R, T>,
     ) -> bool {
-        wal.durable().position >= self.min_cut.max(self.void_upto())
+        wal.durable().position >= self.min_truncation.max(self.void_upto())
             && self.ranges.values().all(|state| state.replacing.is_none())
     }
 
-    /// Logs all hard state again, and the held entries that a cut has removed.
-    pub(in crate::ranges) fn log_undurable<S: Storage, R: Runtime, T>(
+    /// Logs all hard state again, and the cached entries that truncating the WAL has removed.
+    pub(in crate::ranges) fn relog_truncated<S: Storage, R: Runtime, T>(
         &mut self,
         wal: &mut WalGuard<'_, S, R, T>,
     ) {
-        let (cut, time_ms) = (wal.durable().position, wal.last_time_ms());
+        let (durable_end, time_ms) = (wal.durable().position, wal.last_time_ms());
         wal.take_unlogged_ranges();
         for (&range, state) in &mut self.ranges {
             if !state.destroyed {
                 let payload = state.hard_state.payload();
                 wal.log_record(&state.hard_state.record(range, time_ms, &payload));
             }
-            for (index, held) in state
-                .held
+            for (index, cached) in state
+                .cached
                 .iter_mut()
-                .filter(|(_, held)| held.position > cut)
+                .filter(|(_, cached)| cached.position > durable_end)
             {
                 state.log_index.truncate(index);
-                held.position = wal.log_record(&held.entry.record(range));
+                cached.position = wal.log_record(&cached.entry.record(range));
             }
         }
     }
 }
 
 fn catch_up<W: Writer>(
-    log: &mut Log<W>,
+    log: &mut SegmentWriter<W>,
     range: u32,
     state: &mut RangeState,
     time_ms: u64,
 ) -> Result<()> {
     let payload = state.hard_state.payload();
     log.append(&state.hard_state.record(range, time_ms, &payload))?;
-    let is_new = |(_, held): &(u64, &Held)| held.position == NOT_LOGGED;
-    let new = state.held.iter().find(is_new).map(|(index, _)| index);
-    let after_all = || state.held.iter().next_back().map(|(last, _)| last + 1);
-    let from = new.or_else(after_all);
+    let is_unlogged = |(_, cached): &(u64, &CachedEntry)| cached.position == NOT_LOGGED;
+    let first_unlogged = state
+        .cached
+        .iter()
+        .find(is_unlogged)
+        .map(|(index, _)| index);
+    let after_last = || state.cached.iter().next_back().map(|(last, _)| last + 1);
+    let from = first_unlogged.or_else(after_last);
     let from = from.unwrap_or(state.applied.index + 1);
     log.append(&truncate(range, from, time_ms))?;
-    for (_, held) in state.held.iter_mut().filter(|(index, _)| *index >= from) {
-        held.position = log.append(&held.entry.record(range))?;
+    for (_, cached) in state.cached.iter_mut().filter(|(index, _)| *index >= from) {
+        cached.position = log.append(&cached.entry.record(range))?;
     }
     Ok(())
 }

@@ -1,116 +1,116 @@
-//! What is kept in memory of one range.
+//! The in-memory state of one range.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::log_index::LogIndex;
-use super::record::{DESTROYED, Extra};
+use super::record::{DESTROYED, ExtraFields};
 use crate::Result;
 use crate::db::Entry;
 use crate::lsm::manifest::RangeRecord;
-use crate::ranges::{Applied, Counts, Span, StoredHardState, StoredRange};
+use crate::ranges::{Counts, EntryMeta, Span, StoredHardState, StoredRange};
 use crate::sorted::Queue;
 
-/// One range.
+/// A range's row in the range table.
 #[derive(Clone, Default)]
 pub(super) struct RangeState {
     pub node: u64,
     pub incarnation: u128,
     pub destroyed: bool,
-    /// Counts how often the range was replaced since the store was opened.
+    /// The number of times that the range was replaced since the store was opened.
     pub generation: u64,
     pub hard_state: StoredHardState,
-    /// The sequence number at which it is being replaced. Until that is done its entries must not be written again, as
-    /// they would come after the records that become void.
+    /// The sequence number of a replacement in progress. Until it ends, the range's entries must not be logged again,
+    /// because the copies would follow the records that become void.
     pub replacing: Option<u64>,
-    /// Where the hash table may still have records of it, after it was destroyed.
-    pub left_over: Option<Span>,
-    /// The sequence number of the last range delete over all its keys since the store was opened.
+    /// The span in which the hash table may have stale records, after the range was destroyed.
+    pub stale_span: Option<Span>,
+    /// The sequence number of the last range delete over all the range's keys since the store was opened.
     pub deleted_at: u64,
-    /// Log records up to this position are void.
+    /// The range's WAL records up to this position are void, and replay skips them.
     pub void_upto: u64,
-    pub configured: (u64, Bytes),
-    pub applied: Applied,
+    pub config: (u64, Bytes),
+    pub applied: EntryMeta,
     /// The last entry that is known to have been committed when the store was opened.
-    pub committed: Applied,
-    /// Whether all its entries in the log are committed, as no other node votes. Known while the log is read.
-    pub is_alone: bool,
-    /// The last entry that changed its keys. After the store was opened, or the state came from another node, that is
-    /// not known: then it is the last one that had been applied. Where it is equal on two replicas, their keys are
-    /// equal.
-    pub changed: Applied,
+    pub committed: EntryMeta,
+    /// Whether this node is the only voter, so that all the range's logged entries are committed. Valid during replay.
+    pub is_sole_voter: bool,
+    /// The last entry that changed the range's keys. After opening or installing a snapshot that is unknown, and the last
+    /// applied entry is used. Two replicas with the same value have the same keys.
+    pub last_change: EntryMeta,
     pub counts: Counts,
-    /// The last index that is in tables.
+    /// The last index flushed to SSTables.
     pub flushed: u64,
-    /// Entries that the log holds and a flush may have to write again, by index: those that are not applied, and
-    /// those that were applied after a memtable had been frozen that is yet to be flushed.
-    pub held: Queue<Held>,
+    /// The logged entries that a flush may have to log again, by index: those that are not applied, and those that were
+    /// applied after the freeze of a memtable that is not yet flushed.
+    pub cached: Queue<CachedEntry>,
     pub log_index: LogIndex,
 }
 
-/// An entry, and the log position behind its record.
+/// An entry, and the WAL position after its record.
 #[derive(Clone)]
-pub(super) struct Held {
+pub(super) struct CachedEntry {
     pub position: u64,
     pub entry: Arc<Entry>,
 }
 
 impl RangeState {
-    /// Holds an entry. Entries that it replaces are dropped.
-    pub fn hold(&mut self, entry: Arc<Entry>, position: u64) {
-        let other = |held: &Held| held.entry.term != entry.term;
-        if self.held.get(entry.index).is_some_and(other) {
+    /// Caches an entry, and drops any conflicting entries that it replaces.
+    pub fn cache_entry(&mut self, entry: Arc<Entry>, position: u64) {
+        let conflicts = |cached: &CachedEntry| cached.entry.term != entry.term;
+        if self.cached.get(entry.index).is_some_and(conflicts) {
             self.truncate(entry.index);
         }
         if entry.index > self.flushed {
-            self.held.insert(entry.index, Held { position, entry });
+            self.cached
+                .insert(entry.index, CachedEntry { position, entry });
         }
     }
 
-    /// Drops the entries from an index on: they are void.
+    /// Discards the entries at or after index `from`.
     pub fn truncate(&mut self, from: u64) {
-        self.held.retain(|index, _| index < from);
+        self.cached.retain(|index, _| index < from);
         self.log_index.truncate(from);
     }
 
-    /// Records that an entry is applied. It stays held if the log up to `frozen_upto`, where it lies, may go before the
-    /// memtable that it is in.
-    pub fn release(&mut self, index: u64, frozen_upto: u64) {
-        let stays = |held: &Held| held.position > frozen_upto;
-        if self.held.get(index).is_some_and(stays) {
-            self.held.remove(index);
+    /// Drops an applied entry from the cache, unless its record is at or before `frozen_upto`: that part of the WAL may be
+    /// removed before the entry's memtable is flushed.
+    pub fn release_entry(&mut self, index: u64, frozen_upto: u64) {
+        let is_releasable = |cached: &CachedEntry| cached.position > frozen_upto;
+        if self.cached.get(index).is_some_and(is_releasable) {
+            self.cached.remove(index);
         }
     }
 
-    /// Takes constant time, so that it can follow every entry.
+    /// Checks invariants in constant time, so that it can run after every entry.
     pub fn debug_check(&self) {
         debug_assert!(
             self.flushed <= self.applied.index,
-            "tables hold applied entries only"
+            "only applied entries are flushed"
         );
-        debug_assert!(self.changed.index <= self.applied.index);
+        debug_assert!(self.last_change.index <= self.applied.index);
     }
 
-    /// Whether the log has another entry at this index.
-    pub fn is_replaced_by(&self, entry: &Entry) -> bool {
-        let there = self.held.get(entry.index);
-        there.is_some_and(|held| held.entry.term != entry.term)
+    /// Whether the cache has an entry with the same index as `entry` but a different term.
+    pub fn conflicts_with(&self, entry: &Entry) -> bool {
+        let existing = self.cached.get(entry.index);
+        existing.is_some_and(|cached| cached.entry.term != entry.term)
     }
 
-    /// Whether anything may have been written to its keys.
+    /// Whether any key of the range may have been written.
     pub fn may_have_keys(&self) -> bool {
         self.applied.index > 0
     }
 
     pub fn record(&self, range: u32) -> RangeRecord {
-        let extra = Extra {
+        let extra = ExtraFields {
             node: self.node,
-            hard_version: self.hard_state.version,
+            hard_state_version: self.hard_state.version,
             void_upto: self.void_upto,
             with_deadline: self.counts.with_deadline,
-            configured_at: self.configured.0,
-            configuration: self.configured.1.clone(),
+            config_index: self.config.0,
+            configuration: self.config.1.clone(),
         };
         RangeRecord {
             range,
@@ -128,8 +128,8 @@ impl RangeState {
     }
 
     pub fn from_record(record: &RangeRecord) -> Result<Self> {
-        let extra = Extra::decode(&record.configuration)?;
-        let applied = Applied {
+        let extra = ExtraFields::decode(&record.configuration)?;
+        let applied = EntryMeta {
             term: record.applied_term,
             index: record.applied_index,
             time_ms: record.applied_time_ms,
@@ -140,41 +140,43 @@ impl RangeState {
             destroyed: record.flags & DESTROYED != 0,
             generation: 0,
             replacing: None,
-            left_over: None,
+            stale_span: None,
             deleted_at: 0,
             hard_state: StoredHardState {
-                version: extra.hard_version,
+                version: extra.hard_state_version,
                 term: record.term,
                 vote: record.vote,
                 flags: record.flags & !DESTROYED,
             },
             void_upto: extra.void_upto,
-            configured: (extra.configured_at, extra.configuration),
+            config: (extra.config_index, extra.configuration),
             applied,
             committed: applied,
-            is_alone: false,
-            changed: applied,
+            is_sole_voter: false,
+            last_change: applied,
             counts: Counts {
                 keys: record.keys,
                 with_deadline: extra.with_deadline,
             },
             flushed: record.applied_index,
-            held: Queue::new(),
+            cached: Queue::new(),
             log_index: LogIndex::default(),
         })
     }
 
     pub fn stored(&self, range: u32) -> StoredRange {
-        let behind = (self.held.iter()).filter(|(index, _)| *index > self.applied.index);
+        let unapplied = (self.cached.iter()).filter(|(index, _)| *index > self.applied.index);
         StoredRange {
             range,
             node: self.node,
             incarnation: self.incarnation,
             destroyed: self.destroyed,
             hard_state: self.hard_state,
-            configured: self.configured.clone(),
+            config: self.config.clone(),
             applied: self.applied,
-            entries: behind.map(|(_, held)| Arc::clone(&held.entry)).collect(),
+            entries: unapplied
+                .map(|(_, cached)| Arc::clone(&cached.entry))
+                .collect(),
         }
     }
 }

@@ -1,25 +1,25 @@
 use super::*;
 
-fn noted() -> Arc<Mutex<Vec<u32>>> {
+fn event_log() -> Arc<Mutex<Vec<u32>>> {
     Arc::default()
 }
 
-/// The order of the steps of ten tasks that yield between them.
+/// Returns the polling order of ten yielding tasks, and the fingerprint of the run.
 fn schedule_of(seed: u64) -> (Vec<u32>, u64) {
     let runtime = TestRuntime::new(seed);
-    let notes = noted();
+    let events = event_log();
     for task in 0..10 {
-        let (inner, notes) = (runtime.clone(), notes.clone());
+        let (inner, events) = (runtime.clone(), events.clone());
         runtime.spawn(Work::Upkeep, async move {
             for _ in 0..3 {
-                notes.lock().push(task);
+                events.lock().push(task);
                 inner.breathe().await;
             }
         });
     }
     runtime.run_until_idle();
     assert_eq!(runtime.tasks(), 0);
-    let order = notes.lock().clone();
+    let order = events.lock().clone();
     (order, runtime.fingerprint())
 }
 
@@ -32,29 +32,29 @@ fn the_same_seed_gives_the_same_schedule_and_another_seed_another() {
 }
 
 #[test]
-fn a_paused_process_stands_still_while_others_go_on() {
+fn pausing_a_process_suspends_only_its_tasks() {
     let runtime = TestRuntime::new(3);
-    let notes = noted();
+    let events = event_log();
     let processes = [runtime.process(), runtime.process()];
     for (number, process) in processes.iter().enumerate() {
-        let (clock, notes) = (process.clone(), notes.clone());
+        let (clock, events) = (process.clone(), events.clone());
         process.spawn(Work::Upkeep, async move {
             clock.sleep(Duration::from_millis(10)).await;
-            notes.lock().push(number as u32);
+            events.lock().push(number as u32);
         });
     }
     runtime.run_until_idle();
     assert_eq!(runtime.next_timer(), Some(Duration::from_millis(10)));
     processes[0].pause();
     runtime.advance(Duration::from_millis(20));
-    assert_eq!(*notes.lock(), [1]);
+    assert_eq!(*events.lock(), [1]);
     processes[0].resume();
     runtime.run_until_idle();
-    assert_eq!(*notes.lock(), [1, 0]);
+    assert_eq!(*events.lock(), [1, 0]);
 }
 
 #[test]
-fn dice_do_not_disturb_the_schedule() {
+fn generated_seeds_are_reproducible_and_distinct() {
     let runtime = TestRuntime::new(5);
     let first = (runtime.seed(), runtime.seed());
     let again = TestRuntime::new(5);
@@ -65,11 +65,11 @@ fn dice_do_not_disturb_the_schedule() {
 #[test]
 fn block_on_runs_spawned_tasks_and_skips_idle_time() {
     let runtime = TestRuntime::new(1);
-    let notes = noted();
-    let (inner, later) = (runtime.clone(), notes.clone());
+    let events = event_log();
+    let (inner, task_events) = (runtime.clone(), events.clone());
     runtime.spawn(Work::Flush, async move {
         inner.sleep(Duration::from_secs(5)).await;
-        later.lock().push(5);
+        task_events.lock().push(5);
     });
     let inner = runtime.clone();
     let now = runtime.block_on(async move {
@@ -77,29 +77,29 @@ fn block_on_runs_spawned_tasks_and_skips_idle_time() {
         inner.monotonic()
     });
     assert_eq!(now, Duration::from_secs(10));
-    assert_eq!(*notes.lock(), [5]);
+    assert_eq!(*events.lock(), [5]);
 }
 
 #[test]
 fn advance_fires_timers_in_order_and_no_later_ones() {
     let runtime = TestRuntime::new(1);
-    let notes = noted();
+    let events = event_log();
     for seconds in [3, 1, 2, 9] {
-        let (inner, notes) = (runtime.clone(), notes.clone());
+        let (inner, events) = (runtime.clone(), events.clone());
         runtime.spawn(Work::Upkeep, async move {
             inner.sleep(Duration::from_secs(u64::from(seconds))).await;
-            notes.lock().push(seconds);
+            events.lock().push(seconds);
         });
     }
     runtime.advance(Duration::from_secs(4));
-    assert_eq!(*notes.lock(), [1, 2, 3]);
+    assert_eq!(*events.lock(), [1, 2, 3]);
     assert_eq!(runtime.monotonic(), Duration::from_secs(4));
     runtime.advance(Duration::from_secs(5));
-    assert_eq!(*notes.lock(), [1, 2, 3, 9]);
+    assert_eq!(*events.lock(), [1, 2, 3, 9]);
 }
 
 #[test]
-fn run_until_idle_lets_no_time_pass() {
+fn run_until_idle_does_not_advance_time() {
     let runtime = TestRuntime::new(1);
     let inner = runtime.clone();
     runtime.spawn(Work::Upkeep, async move {
@@ -112,13 +112,13 @@ fn run_until_idle_lets_no_time_pass() {
 
 #[test]
 #[should_panic(expected = "deadlock")]
-fn a_deadlock_is_an_error() {
+fn a_deadlock_panics() {
     TestRuntime::new(1).block_on(std::future::pending::<()>());
 }
 
 #[test]
 #[should_panic(expected = "not done after")]
-fn a_test_that_only_ticks_is_an_error() {
+fn exceeding_the_time_limit_panics() {
     let runtime = TestRuntime::new(1);
     runtime.set_time_limit(Duration::from_secs(60));
     let inner = runtime.clone();
@@ -131,7 +131,7 @@ fn a_test_that_only_ticks_is_an_error() {
 }
 
 #[test]
-fn the_wall_clock_follows_virtual_time_and_jumps_alone() {
+fn wall_clock_follows_virtual_time_and_skews_per_process() {
     let runtime = TestRuntime::new(1);
     let other = runtime.process();
     let start = runtime.wall_ms();
@@ -146,35 +146,35 @@ fn the_wall_clock_follows_virtual_time_and_jumps_alone() {
 #[test]
 fn killing_a_process_drops_its_tasks_and_no_others() {
     let runtime = TestRuntime::new(1);
-    let held = Arc::new(());
-    let doomed = runtime.process();
-    for handle in [&runtime, &doomed] {
-        let (inner, held) = (handle.clone(), held.clone());
+    let token = Arc::new(());
+    let victim = runtime.process();
+    for handle in [&runtime, &victim] {
+        let (inner, token) = (handle.clone(), token.clone());
         handle.spawn(Work::Compaction, async move {
             inner.sleep(Duration::from_secs(1)).await;
-            drop(held);
+            drop(token);
         });
     }
     runtime.run_until_idle();
-    assert_eq!(Arc::strong_count(&held), 3);
-    doomed.kill();
-    assert_eq!(Arc::strong_count(&held), 2);
+    assert_eq!(Arc::strong_count(&token), 3);
+    victim.kill();
+    assert_eq!(Arc::strong_count(&token), 2);
     runtime.kill_all();
-    assert_eq!((runtime.tasks(), Arc::strong_count(&held)), (0, 1));
+    assert_eq!((runtime.tasks(), Arc::strong_count(&token)), (0, 1));
 }
 
 #[test]
 fn a_task_can_kill_its_own_process() {
     let runtime = TestRuntime::new(1);
-    let notes = noted();
-    let (inner, later) = (runtime.clone(), notes.clone());
+    let events = event_log();
+    let (inner, task_events) = (runtime.clone(), events.clone());
     runtime.spawn(Work::Upkeep, async move {
         inner.kill();
-        later.lock().push(1);
+        task_events.lock().push(1);
         inner.breathe().await;
-        later.lock().push(2);
+        task_events.lock().push(2);
     });
     runtime.run_until_idle();
-    assert_eq!(*notes.lock(), [1]);
+    assert_eq!(*events.lock(), [1]);
     assert_eq!(runtime.tasks(), 0);
 }

@@ -1,14 +1,14 @@
 //! The state of a disk after a crash.
 //!
-//! The exact modes leave what the contract promises and nothing else; the torn ones draw from
-//! everything that it allows, file by file and name by name, by their seed.
+//! The exact modes preserve only what the `Storage` contract guarantees. The torn modes use their seed to choose among all
+//! permitted outcomes, independently for each file and name.
 
 use super::disk::{Disk, File, FileId};
 use crate::random::Random;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::Object;
 
-/// A disk writes these whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
 /// The type of a simulated crash, which determines what data survives.
@@ -51,10 +51,10 @@ impl CrashMode {
 
     /// Returns `true` if writes can survive partially.
     pub fn is_torn(self) -> bool {
-        self.dice().is_some()
+        self.rng().is_some()
     }
 
-    fn dice(self) -> Option<Random> {
+    fn rng(self) -> Option<Random> {
         match self {
             Self::ProcessKilled | Self::PowerLoss => None,
             Self::ProcessKilledTorn { seed } | Self::PowerLossTorn { seed } => {
@@ -65,34 +65,34 @@ impl CrashMode {
 }
 
 impl Disk {
-    /// The disk as the next process finds it.
+    /// Returns the state of the disk that the next process sees after a crash.
     pub(super) fn survivor(&self, mode: CrashMode) -> Self {
-        let mut dice = mode.dice();
+        let mut rng = mode.rng();
         if mode.loses_power() {
-            self.after_power_loss(&mut dice)
+            self.after_power_loss(&mut rng)
         } else {
-            self.after_kill(&mut dice)
+            self.after_kill(&mut rng)
         }
     }
 
-    fn after_kill(&self, dice: &mut Option<Random>) -> Self {
+    fn after_kill(&self, rng: &mut Option<Random>) -> Self {
         let mut disk = self.clone();
-        if let Some(dice) = dice {
+        if let Some(rng) = rng {
             for (object, id) in &self.removed {
-                if !disk.live.contains_key(object) && dice.coin() {
+                if !disk.live.contains_key(object) && rng.coin_flip() {
                     disk.live.insert(object.clone(), *id);
                     disk.removed.remove(&(object.clone(), *id));
                 }
             }
         }
         for file in disk.files.values_mut() {
-            *file = file.after_kill(dice);
+            *file = file.after_kill(rng);
         }
-        disk.collect();
+        disk.collect_garbage();
         disk
     }
 
-    fn after_power_loss(&self, dice: &mut Option<Random>) -> Self {
+    fn after_power_loss(&self, rng: &mut Option<Random>) -> Self {
         let mut disk = Self {
             meta: self.meta.clone(),
             host_epoch: self.host_epoch + 1,
@@ -103,18 +103,18 @@ impl Disk {
             last_id: self.last_id,
             ..Self::default()
         };
-        disk.live = match dice {
+        disk.live = match rng {
             None => self.durable.clone(),
-            Some(dice) => self.drawn_names(dice),
+            Some(rng) => self.sample_surviving_names(rng),
         };
         disk.durable = disk.live.clone();
-        let found: SortedSet<FileId> = disk.live.values().copied().collect();
-        for id in found {
-            let live = self.files[&id].after_power_loss(dice);
+        let surviving_ids: SortedSet<FileId> = disk.live.values().copied().collect();
+        for id in surviving_ids {
+            let live = self.files[&id].after_power_loss(rng);
             let file = File {
                 synced: live.len(),
                 live,
-                named: true,
+                name_is_durable: true,
                 ..File::default()
             };
             disk.files.insert(id, file);
@@ -122,114 +122,118 @@ impl Disk {
         disk
     }
 
-    fn drawn_names(&self, dice: &mut Random) -> SortedMap<Object, FileId> {
+    fn sample_surviving_names(&self, rng: &mut Random) -> SortedMap<Object, FileId> {
         let names: SortedSet<&Object> = self.live.keys().chain(self.durable.keys()).collect();
-        let mut drawn = SortedMap::new();
+        let mut surviving = SortedMap::new();
         for name in names {
             let (live, durable) = (self.live.get(name), self.durable.get(name));
-            let survivor = if live == durable || dice.coin() {
+            let survivor = if live == durable || rng.coin_flip() {
                 live
             } else {
                 durable
             };
             if let Some(id) = survivor {
-                drawn.insert(name.clone(), *id);
+                surviving.insert(name.clone(), *id);
             }
         }
-        drawn
+        surviving
     }
 }
 
 impl File {
-    fn after_kill(&self, dice: &mut Option<Random>) -> Self {
+    fn after_kill(&self, rng: &mut Option<Random>) -> Self {
         let mut live = self.live.clone();
-        let broken = self.broken.is_some();
-        if let Some(dice) = dice.as_mut().filter(|_| !broken && !self.buffer.is_empty()) {
-            let kept = dice.index(self.buffer.len() + 1);
-            live.extend_from_slice(&self.buffer[..kept]);
+        let broken = self.write_error.is_some();
+        if let Some(rng) = rng.as_mut().filter(|_| !broken && !self.buffer.is_empty()) {
+            let surviving_len = rng.index(self.buffer.len() + 1);
+            live.extend_from_slice(&self.buffer[..surviving_len]);
         }
         let len = live.len();
-        let ends = self.appends.iter().map(|&end| end.min(len));
-        let mut appends: Vec<usize> = ends.filter(|&end| end > self.synced).collect();
-        appends.dedup();
+        let ends = self.append_ends.iter().map(|&end| end.min(len));
+        let mut append_ends: Vec<usize> = ends.filter(|&end| end > self.synced).collect();
+        append_ends.dedup();
         Self {
             live,
-            cut_tail: self.cut_tail.clone(),
-            appends,
+            truncated_tail: self.truncated_tail.clone(),
+            append_ends,
             synced: self.synced,
-            unsyncable: self.unsyncable.clone(),
-            named: self.named,
+            sync_error: self.sync_error.clone(),
+            name_is_durable: self.name_is_durable,
             writer: self.writer,
             ..Self::default()
         }
     }
 
-    fn after_power_loss(&self, dice: &mut Option<Random>) -> Vec<u8> {
-        let Some(dice) = dice else {
+    fn after_power_loss(&self, rng: &mut Option<Random>) -> Vec<u8> {
+        let Some(rng) = rng else {
             return self.durable();
         };
-        if self.cut_tail.is_some() && dice.coin() {
+        if self.truncated_tail.is_some() && rng.coin_flip() {
             return self.durable();
         }
         let appended = [self.live.as_slice(), self.buffer.as_slice()].concat();
-        let mut torn = Torn::new(&appended, self.synced);
+        let mut torn = TornFile::new(&appended, self.synced);
         let mut start = self.synced;
-        for &end in self.appends.iter().filter(|&&end| end <= appended.len()) {
+        for &end in self
+            .append_ends
+            .iter()
+            .filter(|&&end| end <= appended.len())
+        {
             if end > start {
-                torn.draw(start, end, dice);
+                torn.tear_append(start, end, rng);
                 start = end;
             }
         }
         if start < appended.len() {
-            torn.draw(start, appended.len(), dice);
+            torn.tear_append(start, appended.len(), rng);
         }
-        torn.finish(dice)
+        torn.finish(rng)
     }
 }
 
-/// A file whose unsynced part reaches the disk piece by piece.
-struct Torn<'a> {
+/// Builds the contents of a file after a power failure, when only parts of its unsynced data have reached the disk.
+struct TornFile<'a> {
     appended: &'a [u8],
-    survived: Vec<u8>,
-    /// The file's end; what lies before it and did not survive reads as zeros or garbage.
+    contents: Vec<u8>,
+    /// The surviving length. Lost bytes before it read as zeros or garbage.
     len: usize,
     holes: Vec<(usize, usize)>,
 }
 
-impl<'a> Torn<'a> {
+impl<'a> TornFile<'a> {
     fn new(appended: &'a [u8], synced: usize) -> Self {
         Self {
             appended,
-            survived: appended.to_vec(),
+            contents: appended.to_vec(),
             len: synced,
             holes: Vec::new(),
         }
     }
 
-    /// Draws the fate of one append.
-    fn draw(&mut self, start: usize, end: usize, dice: &mut Random) {
-        match dice.below(4) {
+    /// Randomly chooses which parts of one append survive.
+    fn tear_append(&mut self, start: usize, end: usize, rng: &mut Random) {
+        match rng.below(4) {
             0 => self.holes.push((start, end)),
             1 => self.len = end,
             2 => {
-                let cut = start + dice.index(end - start);
+                let cut = start + rng.index(end - start);
                 if cut > start {
                     self.len = cut;
                 }
                 self.holes.push((cut, end));
             }
-            _ => self.draw_sectors(start, end, dice),
+            _ => self.tear_sectors(start, end, rng),
         }
     }
 
-    fn draw_sectors(&mut self, start: usize, end: usize, dice: &mut Random) {
+    fn tear_sectors(&mut self, start: usize, end: usize, rng: &mut Random) {
         let mut at = start;
         while at < end {
             let next = ((at / SECTOR_BYTES + 1) * SECTOR_BYTES).min(end);
-            match dice.below(3) {
+            match rng.below(3) {
                 0 => self.holes.push((at, next)),
                 1 => self.len = next,
-                // The length has reached the disk before the bytes.
+                // The new length was persisted, but the data was not.
                 _ => {
                     self.holes.push((at, next));
                     self.len = next;
@@ -239,20 +243,20 @@ impl<'a> Torn<'a> {
         }
     }
 
-    fn finish(mut self, dice: &mut Random) -> Vec<u8> {
-        self.survived.truncate(self.len.min(self.appended.len()));
+    fn finish(mut self, rng: &mut Random) -> Vec<u8> {
+        self.contents.truncate(self.len.min(self.appended.len()));
         for (start, end) in self.holes {
-            let end = end.min(self.survived.len());
+            let end = end.min(self.contents.len());
             if start >= end {
                 continue;
             }
-            let hole = &mut self.survived[start..end];
-            if dice.coin() {
+            let hole = &mut self.contents[start..end];
+            if rng.coin_flip() {
                 hole.fill(0);
             } else {
-                hole.fill_with(|| dice.next() as u8);
+                hole.fill_with(|| rng.next() as u8);
             }
         }
-        self.survived
+        self.contents
     }
 }

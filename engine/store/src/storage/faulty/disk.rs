@@ -1,8 +1,7 @@
-//! The content of the disk: for each object what a process sees and what a power loss would leave.
+//! The simulated disk, which tracks each object's visible contents and the contents that survive a power failure.
 //!
-//! Two maps lead from names to files, the live one and the durable one. A file keeps one image, since
-//! objects are only appended to: its durable part is a prefix, and where a cut is not durable yet, the
-//! tail that would come back is kept beside it.
+//! A live map and a durable map resolve names to files. Objects are append-only, so a file needs only one image, whose
+//! durable part is a prefix. While a truncation is not yet durable, the tail that could reappear is stored separately.
 
 use bytes::Bytes;
 
@@ -14,29 +13,29 @@ pub(super) type FileId = u64;
 
 #[derive(Clone, Default)]
 pub(super) struct File {
-    /// What a process sees.
+    /// The written bytes, which are visible to readers.
     pub(super) live: Vec<u8>,
-    /// What was appended behind it and is not written yet.
+    /// Bytes appended after `live` but not yet written.
     pub(super) buffer: Vec<u8>,
-    /// So many bytes of `live` are synced.
+    /// The length of the synced prefix of `live`.
     pub(super) synced: usize,
-    /// Synced bytes that a cut has dropped from behind `synced`, until the cut is durable.
-    pub(super) cut_tail: Option<Vec<u8>>,
-    /// Where each append that is not synced ends.
-    pub(super) appends: Vec<usize>,
-    /// The ends of the bytes that the waiting `settle` calls want written, and synced.
-    pub(super) wanted_written: usize,
-    pub(super) wanted_synced: usize,
-    /// Which writer may append.
+    /// Synced bytes that a truncation removed, kept until the truncation is durable.
+    pub(super) truncated_tail: Option<Vec<u8>>,
+    /// The end offset of each unsynced append.
+    pub(super) append_ends: Vec<usize>,
+    /// The offsets up to which pending `settle` calls have requested a write, and a sync.
+    pub(super) write_target: usize,
+    pub(super) sync_target: usize,
+    /// The ID of the only writer that may append.
     pub(super) writer: u64,
-    /// Why a write failed: the file's writer can no longer be used.
-    pub(super) broken: Option<Error>,
-    pub(super) unsyncable: Option<Error>,
-    /// Whether the name has become durable with the file.
-    pub(super) named: bool,
-    /// Writers, readers and `settle` calls that have it open.
+    /// The error of a failed write, after which the current writer is unusable.
+    pub(super) write_error: Option<Error>,
+    pub(super) sync_error: Option<Error>,
+    /// Whether the file's name is durable.
+    pub(super) name_is_durable: bool,
+    /// The number of writers, readers and `settle` calls that have the file open.
     pub(super) handles: u32,
-    /// The space that it holds until it is closed, if that is more than its length.
+    /// The space that the file occupies until it is closed, if that exceeds its length.
     pub(super) allocated: u64,
 }
 
@@ -45,15 +44,15 @@ pub(super) struct Disk {
     pub(super) files: SortedMap<FileId, File>,
     pub(super) live: SortedMap<Object, FileId>,
     pub(super) durable: SortedMap<Object, FileId>,
-    /// Removed names that no commit has followed.
+    /// Names removed since the last commit.
     pub(super) removed: SortedSet<(Object, FileId)>,
     pub(super) meta: Option<Bytes>,
     pub(super) host_epoch: u128,
     pub(super) capacity_bytes: Option<u64>,
     pub(super) full: bool,
-    /// What `Storage::keeps_reserve` returns.
+    /// The result of `Storage::keeps_reserve`.
     pub(super) keeps_reserve: bool,
-    /// What `Storage::allocation_bytes` returns.
+    /// The result of `Storage::allocation_bytes`.
     pub(super) allocation_bytes: u64,
     pub(super) syncs: u64,
     pub(super) last_id: u64,
@@ -79,49 +78,49 @@ impl Default for Disk {
 }
 
 impl File {
-    pub(super) fn appended(&self) -> usize {
+    pub(super) fn appended_len(&self) -> usize {
         self.live.len() + self.buffer.len()
     }
 
-    /// The least that a power loss leaves.
+    /// Returns the bytes that are guaranteed to survive a power failure.
     pub(super) fn durable(&self) -> Vec<u8> {
-        let tail = self.cut_tail.as_deref().unwrap_or_default();
+        let tail = self.truncated_tail.as_deref().unwrap_or_default();
         [&self.live[..self.synced], tail].concat()
     }
 
-    /// Why this writer may not be used any more, if so.
-    pub(super) fn refusal(&self, writer: u64) -> Option<Error> {
+    /// Returns an error if `writer` has been superseded.
+    pub(super) fn superseded_error(&self, writer: u64) -> Option<Error> {
         let detail = "superseded by another writer";
         (self.writer != writer).then(|| Error::new(ErrorKind::Invalid, "appending", detail))
     }
 
     pub(super) fn append(&mut self, bytes: &[u8]) -> u64 {
         self.buffer.extend_from_slice(bytes);
-        self.appends.push(self.appended());
-        self.appended() as u64
+        self.append_ends.push(self.appended_len());
+        self.appended_len() as u64
     }
 
-    /// Hands the file to a new writer that appends behind `cut_at`.
-    fn cut(&mut self, cut_at: usize, writer: u64) {
+    /// Truncates the file to `cut_at` bytes and assigns it to a new writer.
+    fn truncate(&mut self, cut_at: usize, writer: u64) {
         self.buffer.clear();
         if cut_at < self.synced {
             let mut tail = self.live[cut_at..self.synced].to_vec();
-            tail.extend(self.cut_tail.take().unwrap_or_default());
-            self.cut_tail = Some(tail);
+            tail.extend(self.truncated_tail.take().unwrap_or_default());
+            self.truncated_tail = Some(tail);
             self.synced = cut_at;
         }
         self.live.truncate(cut_at);
-        self.appends.retain(|&end| end <= cut_at);
+        self.append_ends.retain(|&end| end <= cut_at);
         self.writer = writer;
-        self.broken = None;
-        self.wanted_written = 0;
-        self.wanted_synced = 0;
+        self.write_error = None;
+        self.write_target = 0;
+        self.sync_target = 0;
     }
 
-    pub(super) fn want(&mut self, upto: usize, to: Durability) {
-        self.wanted_written = self.wanted_written.max(upto);
+    pub(super) fn request_durability(&mut self, upto: usize, to: Durability) {
+        self.write_target = self.write_target.max(upto);
         if to == Durability::Synced {
-            self.wanted_synced = self.wanted_synced.max(upto);
+            self.sync_target = self.sync_target.max(upto);
         }
     }
 
@@ -134,23 +133,23 @@ impl File {
         } else {
             self.synced.min(len)
         };
-        self.appends.retain(|&end| end <= len);
+        self.append_ends.retain(|&end| end <= len);
     }
 
     fn used_bytes(&self) -> u64 {
         self.allocated.max(self.live.len() as u64)
     }
 
-    /// Wanted bytes that are not written.
+    /// Returns the number of bytes that were requested to be written but are still buffered.
     fn unwritten(&self) -> usize {
-        self.wanted_written.saturating_sub(self.live.len())
+        self.write_target.saturating_sub(self.live.len())
     }
 
     fn write(&mut self, bytes: usize) {
         if bytes > 0 {
             self.live.extend(self.buffer.drain(..bytes));
-            // The cut is durable before the bytes behind it are.
-            self.cut_tail = None;
+            // The truncation becomes durable before any later append does.
+            self.truncated_tail = None;
         }
     }
 }
@@ -191,8 +190,8 @@ impl Disk {
         files + self.meta.as_ref().map_or(0, |meta| meta.len() as u64)
     }
 
-    /// Bytes that fit; `None` for any number.
-    pub(super) fn room(&self) -> Option<u64> {
+    /// Returns the free space in bytes, or `None` if the capacity is unlimited.
+    pub(super) fn free_space(&self) -> Option<u64> {
         if self.full {
             return Some(0);
         }
@@ -200,33 +199,33 @@ impl Disk {
         Some(capacity_bytes.saturating_sub(self.used_bytes()))
     }
 
-    fn need_room(&self, bytes: u64, doing: &'static str) -> Result<()> {
-        match self.room() {
-            Some(room) if room < bytes => Err(full(doing, room)),
+    fn check_free_space(&self, bytes: u64, operation: &'static str) -> Result<()> {
+        match self.free_space() {
+            Some(free) if free < bytes => Err(full_error(operation, free)),
             _ => Ok(()),
         }
     }
 
     pub(super) fn commit(&mut self, meta: Bytes) -> Result<()> {
         let before = self.meta.as_ref().map_or(0, Bytes::len);
-        let more = meta.len().saturating_sub(before) as u64;
-        // A full disk has no room for the copy that is to replace the old one.
-        self.need_room(more.max(u64::from(self.full)), "writing the manifest")?;
+        let growth = meta.len().saturating_sub(before) as u64;
+        // A full disk has no space for the new copy of the blob, even if it is no larger than the old one.
+        self.check_free_space(growth.max(u64::from(self.full)), "writing the manifest")?;
         self.meta = Some(meta);
         for (object, id) in std::mem::take(&mut self.removed) {
             if self.durable.get(&object) == Some(&id) {
                 self.durable.remove(&object);
             }
         }
-        self.collect();
+        self.collect_garbage();
         Ok(())
     }
 
     pub(super) fn create(&mut self, object: Object) -> Result<(FileId, u64)> {
         object.check_name()?;
-        self.need_room(u64::from(self.full), "creating an object")?;
-        let id = self.fresh_id();
-        let writer = self.fresh_id();
+        self.check_free_space(u64::from(self.full), "creating an object")?;
+        let id = self.next_id();
+        let writer = self.next_id();
         let file = File {
             writer,
             handles: 1,
@@ -234,20 +233,20 @@ impl Disk {
         };
         self.files.insert(id, file);
         self.live.insert(object, id);
-        self.collect();
+        self.collect_garbage();
         Ok((id, writer))
     }
 
     pub(super) fn resume(&mut self, object: &Object, cut_at: u64) -> Result<(FileId, u64)> {
-        const DOING: &str = "reopening an object";
-        let (id, len) = self.find(object, DOING)?;
+        const OPERATION: &str = "reopening an object";
+        let (id, len) = self.find(object, OPERATION)?;
         if cut_at > len {
             let detail = format!("object has only {len} bytes");
-            return Err(Error::new(ErrorKind::Invalid, DOING, detail).at(cut_at));
+            return Err(Error::new(ErrorKind::Invalid, OPERATION, detail).at(cut_at));
         }
-        let writer = self.fresh_id();
+        let writer = self.next_id();
         let file = self.file(id);
-        file.cut(cut_at as usize, writer);
+        file.truncate(cut_at as usize, writer);
         file.handles += 1;
         Ok((id, writer))
     }
@@ -258,12 +257,12 @@ impl Disk {
         Ok(found)
     }
 
-    fn find(&self, object: &Object, doing: &'static str) -> Result<(FileId, u64)> {
+    fn find(&self, object: &Object, operation: &'static str) -> Result<(FileId, u64)> {
         match self.live.get(object) {
             Some(id) => Ok((*id, self.files[id].live.len() as u64)),
             None => {
                 let detail = "no such object";
-                Err(Error::new(ErrorKind::Missing, doing, detail).on(object.clone()))
+                Err(Error::new(ErrorKind::Missing, operation, detail).on(object.clone()))
             }
         }
     }
@@ -275,8 +274,8 @@ impl Disk {
         self.durable.remove(from);
         self.live.insert(to.clone(), id);
         self.durable.insert(to, id);
-        self.file(id).named = true;
-        self.collect();
+        self.file(id).name_is_durable = true;
+        self.collect_garbage();
         Ok(())
     }
 
@@ -288,13 +287,16 @@ impl Disk {
         }
     }
 
-    pub(super) fn copies(&self, objects: &[(Object, u64)]) -> Result<Vec<(Object, Vec<u8>)>> {
-        const DOING: &str = "creating a checkpoint";
+    pub(super) fn copy_prefixes(
+        &self,
+        objects: &[(Object, u64)],
+    ) -> Result<Vec<(Object, Vec<u8>)>> {
+        const OPERATION: &str = "creating a checkpoint";
         let copy = |(object, len): &(Object, u64)| {
-            let (id, held) = self.find(object, DOING)?;
-            if *len > held {
-                let detail = format!("expected {len} bytes, found {held}");
-                return Err(Error::new(ErrorKind::Invalid, DOING, detail).on(object.clone()));
+            let (id, actual_len) = self.find(object, OPERATION)?;
+            if *len > actual_len {
+                let detail = format!("expected {len} bytes, found {actual_len}");
+                return Err(Error::new(ErrorKind::Invalid, OPERATION, detail).on(object.clone()));
             }
             let bytes = self.files[&id].live[..*len as usize].to_vec();
             Ok((object.clone(), bytes))
@@ -302,27 +304,27 @@ impl Disk {
         objects.iter().map(copy).collect()
     }
 
-    /// Becomes a checkpoint; one without meta is what a crash leaves of it.
-    pub(super) fn receive(
+    /// Stores a checkpoint on this disk. A `meta` of `None` simulates a checkpoint that a crash interrupted.
+    pub(super) fn store_checkpoint(
         &mut self,
         copies: Vec<(Object, Vec<u8>)>,
         meta: Option<Bytes>,
     ) -> Result<()> {
-        const DOING: &str = "creating a checkpoint";
+        const OPERATION: &str = "creating a checkpoint";
         if self.meta.is_some() || !self.live.is_empty() {
             let detail = "destination is not empty";
-            return Err(Error::new(ErrorKind::Invalid, DOING, detail));
+            return Err(Error::new(ErrorKind::Invalid, OPERATION, detail));
         }
         let bytes: usize = copies.iter().map(|(_, bytes)| bytes.len()).sum();
         let meta_bytes = meta.as_ref().map_or(0, Bytes::len);
-        self.need_room((bytes + meta_bytes) as u64, DOING)?;
+        self.check_free_space((bytes + meta_bytes) as u64, OPERATION)?;
         for (object, live) in copies {
-            let id = self.fresh_id();
+            let id = self.next_id();
             let synced = live.len();
             let file = File {
                 live,
                 synced,
-                named: true,
+                name_is_durable: true,
                 ..File::default()
             };
             self.files.insert(id, file);
@@ -333,15 +335,15 @@ impl Disk {
         Ok(())
     }
 
-    /// Writes what is wanted of a file, as far as there is room.
+    /// Writes the file's requested bytes, as far as free space allows.
     pub(super) fn write(&mut self, id: FileId) -> Result<()> {
-        let (room, allocation_bytes) = (self.room(), self.allocation_bytes);
+        let (free, allocation_bytes) = (self.free_space(), self.allocation_bytes);
         let file = self.file(id);
         let bytes = file.unwritten();
         if bytes == 0 {
             return Ok(());
         }
-        if let Some(error) = &file.broken {
+        if let Some(error) = &file.write_error {
             return Err(error.clone());
         }
         let end = (file.live.len() + bytes) as u64;
@@ -350,10 +352,10 @@ impl Disk {
             min => end.next_power_of_two().max(min),
         };
         let needed = allocated.max(end).saturating_sub(file.used_bytes());
-        if let Some(room) = room.filter(|&room| room < needed) {
-            file.write(if allocated == 0 { room as usize } else { 0 });
-            let error = full("writing", room).at(file.live.len() as u64);
-            file.broken = Some(error.clone());
+        if let Some(free) = free.filter(|&free| free < needed) {
+            file.write(if allocated == 0 { free as usize } else { 0 });
+            let error = full_error("writing", free).at(file.live.len() as u64);
+            file.write_error = Some(error.clone());
             return Err(error);
         }
         file.allocated = allocated;
@@ -361,65 +363,66 @@ impl Disk {
         Ok(())
     }
 
-    /// Fails a write by plan: half of it is done, and the writer can no longer be used.
+    /// Injects a write failure: writes half of the requested bytes, and makes the writer unusable.
     pub(super) fn break_writer(&mut self, id: FileId, error: &Error) {
         let file = self.file(id);
-        if file.broken.is_none() && file.unwritten() > 0 {
+        if file.write_error.is_none() && file.unwritten() > 0 {
             file.write(file.unwritten() / 2);
-            file.broken = Some(error.clone());
+            file.write_error = Some(error.clone());
         }
     }
 
-    /// Stops half-way through a `settle` call, as a crash does.
+    /// Performs half of a `settle` call, to simulate a crash during it.
     pub(super) fn settle_half(&mut self, id: FileId, to: Durability) {
         if to == Durability::Written {
             let file = self.file(id);
-            if file.broken.is_none() {
+            if file.write_error.is_none() {
                 file.write(file.unwritten() / 2);
             }
             return;
         }
-        // A write that fails has written as much as it could.
+        // A failed write has still written as many bytes as fit.
         let _ = self.write(id);
         let file = self.file(id);
-        let unsynced = file.wanted_synced.min(file.live.len());
+        let unsynced = file.sync_target.min(file.live.len());
         let half = unsynced.saturating_sub(file.synced) / 2;
-        if half > 0 && file.unsyncable.is_none() {
+        if half > 0 && file.sync_error.is_none() {
             file.synced += half;
-            file.cut_tail = None;
+            file.truncated_tail = None;
         }
     }
 
-    /// Syncs what is wanted of a file, and its name.
+    /// Syncs the file's requested bytes, and makes its name durable.
     pub(super) fn sync(&mut self, id: FileId) {
         let file = self.file(id);
-        let upto = file.wanted_synced.min(file.live.len());
-        let nothing_new = upto <= file.synced && file.named && file.cut_tail.is_none();
+        let upto = file.sync_target.min(file.live.len());
+        let nothing_new =
+            upto <= file.synced && file.name_is_durable && file.truncated_tail.is_none();
         if nothing_new {
             return;
         }
         file.synced = file.synced.max(upto);
-        file.cut_tail = None;
-        file.named = true;
+        file.truncated_tail = None;
+        file.name_is_durable = true;
         let synced = file.synced;
-        file.appends.retain(|&end| end > synced);
+        file.append_ends.retain(|&end| end > synced);
         let names: Vec<Object> = self
             .live
             .iter()
-            .filter(|(_, named)| **named == id)
+            .filter(|(_, file_id)| **file_id == id)
             .map(|(object, _)| object.clone())
             .collect();
         for object in names {
             self.durable.insert(object, id);
         }
         self.syncs += 1;
-        self.collect();
+        self.collect_garbage();
     }
 
     pub(super) fn file(&mut self, id: FileId) -> &mut File {
         self.files
             .get_mut(&id)
-            .expect("a file with a name or a handle is kept")
+            .expect("a file exists while it has a name or a handle")
     }
 
     pub(super) fn close(&mut self, id: FileId) {
@@ -427,17 +430,17 @@ impl Disk {
         file.handles = file.handles.saturating_sub(1);
         if file.handles == 0 {
             file.allocated = 0;
-            self.collect();
+            self.collect_garbage();
         }
     }
 
-    fn fresh_id(&mut self) -> u64 {
+    fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
     }
 
     /// Drops files that no name and no handle refers to.
-    pub(super) fn collect(&mut self) {
+    pub(super) fn collect_garbage(&mut self) {
         let named: SortedSet<FileId> = self
             .live
             .values()
@@ -450,6 +453,10 @@ impl Disk {
     }
 }
 
-fn full(doing: &'static str, room: u64) -> Error {
-    Error::new(ErrorKind::Full, doing, format!("only {room} bytes free"))
+fn full_error(operation: &'static str, free: u64) -> Error {
+    Error::new(
+        ErrorKind::Full,
+        operation,
+        format!("only {free} bytes free"),
+    )
 }

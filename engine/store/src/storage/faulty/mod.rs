@@ -56,7 +56,7 @@
 //! use trilith::{Durability, FaultyStorage, Object, Result, Storage, Writer};
 //! use futures_lite::future::block_on;
 //!
-//! /// Appends and syncs two records; tells how many were acknowledged.
+//! /// Appends and syncs two records, counting the acknowledged ones in `acked`.
 //! async fn workload(storage: FaultyStorage, acked: &mut u64) -> Result<()> {
 //!     storage.load().await?;
 //!     let mut log = storage.create(Object::Segment(1)).await?;
@@ -68,9 +68,9 @@
 //!     Ok(())
 //! }
 //!
-//! let calm = FaultyStorage::new();
-//! block_on(workload(calm.clone(), &mut 0)).unwrap();
-//! for point in Plan::every_crash(calm.operations()) {
+//! let dry_run = FaultyStorage::new();
+//! block_on(workload(dry_run.clone(), &mut 0)).unwrap();
+//! for point in Plan::every_crash(dry_run.operations()) {
 //!     let storage = FaultyStorage::with_plan(point.plan());
 //!     let mut acked = 0;
 //!     block_on(workload(storage.clone(), &mut acked)).unwrap_err();
@@ -86,10 +86,10 @@
 
 mod crash;
 mod disk;
-mod host;
-mod pace;
+mod latency;
 mod plan;
 mod settle;
+mod storage_impl;
 #[cfg(test)]
 mod tests;
 
@@ -101,17 +101,17 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use self::disk::Disk;
-use super::hold::{Hold, Lock};
+use super::lock::{LockHandle, StorageLock};
 use super::{Object, Operation};
 use crate::sorted::SortedMap;
 use crate::{Error, ErrorKind, Result};
 
 pub use crash::CrashMode;
-pub use host::{FaultyReader, FaultyWriter};
 pub use plan::{CrashPoint, Fault, Moment, Op, OpKind, Plan, When};
+pub use storage_impl::{FaultyReader, FaultyWriter};
 
-use pace::Pace;
-use plan::Ticket;
+use latency::Latency;
+use plan::OpPlan;
 
 /// An in-memory storage that injects the faults in a [`Plan`]. See the [module documentation](self) for the fault
 /// model.
@@ -121,13 +121,13 @@ use plan::Ticket;
 #[derive(Clone, Default)]
 pub struct FaultyStorage {
     core: Arc<Core>,
-    hold: Hold,
+    lock_handle: LockHandle,
 }
 
 #[derive(Default)]
 struct Core {
     state: Mutex<State>,
-    lock: Lock,
+    lock: StorageLock,
 }
 
 #[derive(Default)]
@@ -135,27 +135,27 @@ struct State {
     disk: Disk,
     plan: Plan,
     log: Vec<Op>,
-    /// Operations so far.
+    /// The number of operations started so far.
     operations: u64,
-    /// Operations are counted, and not kept.
-    forgets: bool,
+    /// Whether operations are only counted, and not recorded in `log`.
+    log_disabled: bool,
     crashed: bool,
     cold_reads: bool,
-    pace: Option<Pace>,
-    /// Operations that wait to be released, and the tasks to wake then.
+    latency: Option<Latency>,
+    /// Operations blocked by `Fault::Hold`, and the wakers to call on release.
     held: SortedMap<u64, Operation>,
-    waiting: SortedMap<u64, Waker>,
+    wakers: SortedMap<u64, Waker>,
 }
 
-fn lost(doing: &'static str) -> Error {
-    Error::new(ErrorKind::Lost, doing, "simulated crash")
+fn crash_error(operation: &'static str) -> Error {
+    Error::new(ErrorKind::Lost, operation, "simulated crash")
 }
 
 impl State {
-    /// Numbers and logs an operation, and looks up its faults in the plan. After a crash there are no more operations.
-    fn begin(&mut self, kind: OpKind, objects: Vec<Object>, bytes: u64) -> Result<Ticket> {
+    /// Assigns an index to an operation, logs it, and looks up its faults in the plan. Fails after a crash.
+    fn begin(&mut self, kind: OpKind, objects: Vec<Object>, bytes: u64) -> Result<OpPlan> {
         if self.crashed {
-            let error = lost(kind.doing());
+            let error = crash_error(kind.description());
             return Err(match objects.first() {
                 Some(object) => error.on(object.clone()),
                 None => error,
@@ -168,48 +168,48 @@ impl State {
             bytes,
             failed: None,
         };
-        let ticket = self.plan.decide(&op);
+        let op_plan = self.plan.plan_operation(&op);
         self.operations += 1;
-        if ticket.hold {
+        if op_plan.held {
             let operation = Operation {
                 id: op.index,
-                action: kind.doing(),
+                action: kind.description(),
                 object: op.objects.first().cloned(),
             };
             self.held.insert(op.index, operation);
         }
-        if !self.forgets {
+        if !self.log_disabled {
             self.log.push(op);
         }
-        if ticket.crash == Some(Moment::Before) {
+        if op_plan.crash == Some(Moment::Before) {
             self.crash();
-            return Err(self.fail(&ticket, lost(kind.doing())));
+            return Err(self.fail(&op_plan, crash_error(kind.description())));
         }
-        Ok(ticket)
+        Ok(op_plan)
     }
 
-    /// Ends an operation: it takes effect, unless the plan or a crash prevents that.
+    /// Completes an operation by running `effect`, unless the storage has crashed. Then injects any planned crash.
     fn finish<T>(
         &mut self,
-        ticket: &Ticket,
+        op_plan: &OpPlan,
         effect: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        self.held.remove(&ticket.index);
-        self.waiting.remove(&ticket.index);
+        self.held.remove(&op_plan.index);
+        self.wakers.remove(&op_plan.index);
         if self.crashed {
-            return Err(self.fail(ticket, lost(ticket.kind.doing())));
+            return Err(self.fail(op_plan, crash_error(op_plan.kind.description())));
         }
         let result = effect(self);
-        if ticket.crash.is_some() {
+        if op_plan.crash.is_some() {
             self.crash();
-            return Err(self.fail(ticket, lost(ticket.kind.doing())));
+            return Err(self.fail(op_plan, crash_error(op_plan.kind.description())));
         }
-        result.map_err(|error| self.fail(ticket, error))
+        result.map_err(|error| self.fail(op_plan, error))
     }
 
-    /// Records how the operation failed, and names its object.
-    fn fail(&mut self, ticket: &Ticket, error: Error) -> Error {
-        let Some(op) = self.log.get_mut(ticket.index as usize) else {
+    /// Records the failure in the operation log, and adds the operation's object to the error.
+    fn fail(&mut self, op_plan: &OpPlan, error: Error) -> Error {
+        let Some(op) = self.log.get_mut(op_plan.index as usize) else {
             return error;
         };
         op.failed = Some(error.kind());
@@ -222,7 +222,7 @@ impl State {
     fn crash(&mut self) {
         self.crashed = true;
         self.held.clear();
-        for waker in std::mem::take(&mut self.waiting).into_values() {
+        for waker in std::mem::take(&mut self.wakers).into_values() {
             waker.wake();
         }
     }
@@ -251,7 +251,7 @@ impl FaultyStorage {
         self.core.state.lock().disk.capacity_bytes = capacity_bytes;
     }
 
-    /// Makes the storage report that it is full, regardless of its capacity, or undoes that.
+    /// If `full` is `true`, makes the storage report that it is full, regardless of its capacity.
     pub fn set_full(&self, full: bool) {
         self.core.state.lock().disk.full = full;
     }
@@ -262,8 +262,8 @@ impl FaultyStorage {
         self.core.state.lock().disk.keeps_reserve = keeps;
     }
 
-    /// Makes an object that grows take the next power of two, and at least `bytes`, until it is closed. Chromium's private
-    /// file system does this. With 0, objects take their length.
+    /// Makes a growing object occupy the next power of two, and at least `bytes`, until it is closed, as Chromium's private
+    /// file system does. With 0, an object occupies exactly its length.
     pub fn set_allocation_bytes(&self, bytes: u64) {
         self.core.state.lock().disk.allocation_bytes = bytes;
     }
@@ -277,7 +277,7 @@ impl FaultyStorage {
     ///
     /// Call this before the first operation, and again on the storage that a restart returns.
     pub fn keep_no_log(&self) {
-        self.core.state.lock().forgets = true;
+        self.core.state.lock().log_disabled = true;
     }
 
     /// Crashes the storage immediately.
@@ -309,7 +309,7 @@ impl FaultyStorage {
 
     /// Releases the lock, as if the process holding it had exited.
     pub fn unlock(&self) {
-        self.core.lock.force();
+        self.core.lock.force_unlock();
     }
 
     /// Returns the number of operations so far, which is also the index of the next one.
@@ -344,7 +344,7 @@ impl FaultyStorage {
         let waker = {
             let mut state = self.core.state.lock();
             state.held.remove(&index);
-            state.waiting.remove(&index)
+            state.wakers.remove(&index)
         };
         if let Some(waker) = waker {
             waker.wake();

@@ -1,6 +1,6 @@
-//! Which operation fails, and how: a plan is a list of rules, each a condition and a fault.
+//! Fault plans. A plan is a list of rules, each of which has a condition and a fault to inject.
 //!
-//! A plan has no randomness of its own: the same plan over the same operations decides the same.
+//! Plans are deterministic: the same plan injects the same faults into the same sequence of operations.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -37,7 +37,7 @@ impl OpKind {
         }
     }
 
-    pub(super) fn doing(self) -> &'static str {
+    pub(super) fn description(self) -> &'static str {
         match self {
             Self::Load => "loading the store",
             Self::Commit => "writing the manifest",
@@ -117,11 +117,11 @@ pub struct When {
     index: Option<u64>,
     kinds: Vec<OpKind>,
     object: Option<Object>,
-    test: Option<Arc<Test>>,
+    test: Option<Arc<Predicate>>,
     skip: u64,
 }
 
-type Test = dyn Fn(&Op) -> bool + Send + Sync;
+type Predicate = dyn Fn(&Op) -> bool + Send + Sync;
 
 impl When {
     /// Matches every operation.
@@ -176,7 +176,7 @@ impl When {
         self
     }
 
-    fn holds(&mut self, op: &Op) -> bool {
+    fn evaluate(&mut self, op: &Op) -> bool {
         let matches = self.index.is_none_or(|index| index == op.index)
             && (self.kinds.is_empty() || self.kinds.contains(&op.kind))
             && self.object.as_ref().is_none_or(|o| op.objects.contains(o))
@@ -257,10 +257,10 @@ impl Plan {
         (0..operations).flat_map(|index| Moment::ALL.map(|moment| CrashPoint { index, moment }))
     }
 
-    /// Creates a plan that delays every operation by up to `most` polls. Different seeds give different interleavings
+    /// Creates a plan that delays every operation by up to `max_polls` polls. Different seeds give different interleavings
     /// of tasks.
-    pub fn slow(seed: u64, most: u64) -> Self {
-        let polls = 0..=most;
+    pub fn slow(seed: u64, max_polls: u64) -> Self {
+        let polls = 0..=max_polls;
         Self::new().always(When::any(), Fault::Delay { polls, seed })
     }
 
@@ -286,47 +286,47 @@ impl Plan {
         self
     }
 
-    pub(super) fn decide(&mut self, op: &Op) -> Ticket {
-        let mut ticket = Ticket {
+    pub(super) fn plan_operation(&mut self, op: &Op) -> OpPlan {
+        let mut op_plan = OpPlan {
             index: op.index,
             kind: op.kind,
             crash: None,
             error: None,
-            flip: None,
+            flipped_bit: None,
             polls: 0,
-            hold: false,
+            held: false,
         };
         for rule in &mut self.rules {
-            if rule.spent || !rule.when.holds(op) {
+            if rule.spent || !rule.when.evaluate(op) {
                 continue;
             }
             rule.spent = rule.once;
-            ticket.add(&rule.fault);
+            op_plan.add(&rule.fault);
         }
-        ticket
+        op_plan
     }
 }
 
-/// The plan's faults for one operation.
+/// The faults to inject into one operation.
 #[derive(Clone, Debug)]
-pub(super) struct Ticket {
+pub(super) struct OpPlan {
     pub(super) index: u64,
     pub(super) kind: OpKind,
     pub(super) crash: Option<Moment>,
     pub(super) error: Option<ErrorKind>,
-    pub(super) flip: Option<u64>,
+    pub(super) flipped_bit: Option<u64>,
     pub(super) polls: u64,
-    pub(super) hold: bool,
+    pub(super) held: bool,
 }
 
-impl Ticket {
+impl OpPlan {
     fn add(&mut self, fault: &Fault) {
         match fault {
             Fault::Crash(moment) => _ = self.crash.get_or_insert(*moment),
             Fault::Fail => _ = self.error.get_or_insert(ErrorKind::Failed),
             Fault::Full => _ = self.error.get_or_insert(ErrorKind::Full),
-            Fault::FlipRead(bit) => _ = self.flip.get_or_insert(*bit),
-            Fault::Hold => self.hold = true,
+            Fault::FlipRead(bit) => _ = self.flipped_bit.get_or_insert(*bit),
+            Fault::Hold => self.held = true,
             Fault::Delay { polls, seed } => {
                 let mut random = Random::new(seed ^ self.index.rotate_left(32));
                 let span = polls.end().saturating_sub(*polls.start());
@@ -336,7 +336,7 @@ impl Ticket {
     }
 
     pub(super) fn planned_error(&self) -> Option<Error> {
-        let error = |kind| Error::new(kind, self.kind.doing(), "injected fault");
+        let error = |kind| Error::new(kind, self.kind.description(), "injected fault");
         self.error.map(error)
     }
 
@@ -344,9 +344,9 @@ impl Ticket {
         self.crash == Some(Moment::During)
     }
 
-    /// Applies the plan's bit flips to bytes that were read.
-    pub(super) fn spoil(&self, bytes: &mut [u8]) {
-        if let (Some(bit), false) = (self.flip, bytes.is_empty()) {
+    /// Applies the planned bit flip to bytes that were read.
+    pub(super) fn corrupt(&self, bytes: &mut [u8]) {
+        if let (Some(bit), false) = (self.flipped_bit, bytes.is_empty()) {
             let bit = bit % (bytes.len() as u64 * 8);
             bytes[(bit / 8) as usize] ^= 1 << (bit % 8);
         }

@@ -1,19 +1,18 @@
-//! The effect of a `settle` call, and when it comes: at the end of its wait, also if the future was
-//! dropped.
+//! The implementation of `settle`. A call takes effect when its injected delay ends, or when its future is dropped.
 
 use std::sync::Arc;
 use std::task::Poll;
 
 use super::disk::FileId;
-use super::host::Handle;
-use super::plan::{OpKind, Ticket};
+use super::plan::{OpKind, OpPlan};
+use super::storage_impl::Handle;
 use super::{Core, State};
 use crate::storage::Durability;
 use crate::{Error, ErrorKind, Result};
 
-/// Stays pending as long as the plan says, or until a crash.
-pub(super) async fn pause(core: &Arc<Core>, ticket: &Ticket) {
-    let mut polls = ticket.polls;
+/// Waits for the operation's planned delay and, if it is held, for its release. Returns early on a crash.
+pub(super) async fn pause(core: &Arc<Core>, op_plan: &OpPlan) {
+    let mut polls = op_plan.polls;
     std::future::poll_fn(|context| {
         let mut state = core.state.lock();
         if state.crashed {
@@ -25,8 +24,8 @@ pub(super) async fn pause(core: &Arc<Core>, ticket: &Ticket) {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        if state.held.contains_key(&ticket.index) {
-            state.waiting.insert(ticket.index, context.waker().clone());
+        if state.held.contains_key(&op_plan.index) {
+            state.wakers.insert(op_plan.index, context.waker().clone());
             return Poll::Pending;
         }
         Poll::Ready(())
@@ -34,78 +33,78 @@ pub(super) async fn pause(core: &Arc<Core>, ticket: &Ticket) {
     .await;
 }
 
-/// One `settle` call that has begun. If it is dropped before its end, it takes effect then.
-pub(super) struct Settling {
+/// A `settle` call in progress. If dropped before it completes, it takes effect on drop.
+pub(super) struct PendingSettle {
     handle: Handle,
     writer: u64,
     upto: u64,
     to: Durability,
-    ticket: Option<Ticket>,
+    op_plan: Option<OpPlan>,
 }
 
-impl Settling {
+impl PendingSettle {
     pub(super) fn begin(handle: Handle, writer: u64, upto: u64, to: Durability) -> Result<Self> {
-        let ticket = {
+        let op_plan = {
             let mut state = handle.core.state.lock();
             let file = state.disk.file(handle.file);
-            let settled = match to {
+            let completed_len = match to {
                 Durability::Written => file.live.len(),
                 Durability::Synced => file.synced,
             };
-            let bytes = upto.saturating_sub(settled as u64);
+            let bytes = upto.saturating_sub(completed_len as u64);
             let objects = vec![handle.object.clone()];
-            let ticket = state.begin(OpKind::settle(to), objects, bytes)?;
+            let op_plan = state.begin(OpKind::settle(to), objects, bytes)?;
             let file = state.disk.file(handle.file);
-            if file.refusal(writer).is_none() && upto <= file.appended() as u64 {
-                file.want(upto as usize, to);
+            if file.superseded_error(writer).is_none() && upto <= file.appended_len() as u64 {
+                file.request_durability(upto as usize, to);
             }
-            ticket
+            op_plan
         };
         Ok(Self {
             handle,
             writer,
             upto,
             to,
-            ticket: Some(ticket),
+            op_plan: Some(op_plan),
         })
     }
 
     pub(super) async fn wait(mut self) -> Result<()> {
-        if let Some(ticket) = &self.ticket {
-            pause(&self.handle.core, ticket).await;
+        if let Some(op_plan) = &self.op_plan {
+            pause(&self.handle.core, op_plan).await;
         }
         self.finish()
     }
 
     fn finish(&mut self) -> Result<()> {
-        let Some(ticket) = self.ticket.take() else {
+        let Some(op_plan) = self.op_plan.take() else {
             return Ok(());
         };
         let mut state = self.handle.core.state.lock();
-        state.finish(&ticket, |state| self.take_effect(state, &ticket))
+        state.finish(&op_plan, |state| self.take_effect(state, &op_plan))
     }
 
-    fn take_effect(&self, state: &mut State, ticket: &Ticket) -> Result<()> {
+    fn take_effect(&self, state: &mut State, op_plan: &OpPlan) -> Result<()> {
         let (id, disk) = (self.handle.file, &mut state.disk);
         let file = disk.file(id);
-        let appended = file.appended() as u64;
-        if let Some(error) = file.refusal(self.writer) {
+        let appended = file.appended_len() as u64;
+        if let Some(error) = file.superseded_error(self.writer) {
             return Err(error);
         }
-        if self.upto > appended && file.broken.is_none() {
+        if self.upto > appended && file.write_error.is_none() {
             let detail = format!("only {appended} bytes were appended");
             return Err(Error::new(ErrorKind::Invalid, "flushing", detail).at(self.upto));
         }
-        if ticket.crashes_during() {
+        if op_plan.crashes_during() {
             disk.settle_half(id, self.to);
             return Ok(());
         }
-        match (ticket.planned_error(), self.to) {
+        match (op_plan.planned_error(), self.to) {
             (None, _) => {}
             (Some(error), Durability::Synced) if error.kind() == ErrorKind::Failed => {
                 self.write(state)?;
                 let file = state.disk.file(id);
-                file.unsyncable.get_or_insert_with(|| error.clone());
+                file.sync_error.get_or_insert_with(|| error.clone());
                 return Err(error);
             }
             (Some(error), _) => {
@@ -121,19 +120,19 @@ impl Settling {
     }
 
     fn write(&self, state: &mut State) -> Result<()> {
-        let written = state.disk.write(self.handle.file);
-        // The failure may lie behind the bytes that this call waits for.
+        let result = state.disk.write(self.handle.file);
+        // The write may have failed only after the bytes that this call is waiting for.
         if self.upto <= state.disk.file(self.handle.file).live.len() as u64 {
             return Ok(());
         }
-        written
+        result
     }
 
     fn sync(&self, state: &mut State) -> Result<()> {
         let id: FileId = self.handle.file;
         let file = state.disk.file(id);
-        match &file.unsyncable {
-            Some(_) if self.upto <= file.synced as u64 && file.named => Ok(()),
+        match &file.sync_error {
+            Some(_) if self.upto <= file.synced as u64 && file.name_is_durable => Ok(()),
             Some(error) => Err(error.clone()),
             None => {
                 state.disk.sync(id);
@@ -143,9 +142,9 @@ impl Settling {
     }
 }
 
-impl Drop for Settling {
+impl Drop for PendingSettle {
     fn drop(&mut self) {
-        // The caller does not wait for the outcome any more.
+        // The caller is no longer waiting for the result.
         let _ = self.finish();
     }
 }

@@ -1,13 +1,13 @@
-//! The model test: a store and a `BTreeMap` are taken through the same steps, and must agree.
+//! The model test: applies the same operations to a store and a `BTreeMap`, and checks that they agree.
 //!
-//! Knows no host. A [`World`] says where the store lies, how time passes and what a killed process is,
-//! so that the same steps run in memory, over files and on wasm32.
+//! It is independent of the host. A [`World`] supplies the storage, the passage of time and process restarts, so the same
+//! operations run in memory, on files and on wasm32.
 
-// Proptest does not compile for a page: there the steps are drawn in another way.
-#[cfg(not(all(target_arch = "wasm32", target_os = "unknown")))]
-mod draw;
+// Proptest does not compile for browsers, where the operations are generated separately.
+mod operations;
 mod oracle;
-mod steps;
+#[cfg(not(all(target_arch = "wasm32", target_os = "unknown")))]
+mod strategy;
 mod subject;
 
 use std::collections::BTreeMap;
@@ -18,34 +18,33 @@ use std::time::Duration;
 use trilith::db::Layer;
 use trilith::{Db, Options, Range, Runtime, Snapshot, Storage, Sync};
 
-#[allow(unused_imports, reason = "not every test draws steps")]
-#[cfg(not(all(target_arch = "wasm32", target_os = "unknown")))]
-pub use draw::steps;
+#[allow(unused_imports, reason = "not every test generates keys")]
+pub use operations::{KEY_COUNT, Operation, Write, key, value};
 pub use oracle::Oracle;
-#[allow(unused_imports, reason = "not every test makes up keys")]
-pub use steps::{KEYS, Step, Write, key, value};
+#[allow(unused_imports, reason = "not every test uses proptest")]
+#[cfg(not(all(target_arch = "wasm32", target_os = "unknown")))]
+pub use strategy::operations;
 pub use subject::Subject;
 
-/// Where a store lives. One world has one store, opened and closed many times.
+/// The environment of the model test. Each world holds one store, which is opened and closed many times.
 pub trait World {
-    /// Where its bytes are.
     type Storage: Storage;
-    /// What runs it.
     type Runtime: Runtime;
 
-    /// The store's home, as a process finds it that comes to open it.
+    /// Returns the storage from which the current process opens the store.
     fn storage(&self) -> Self::Storage;
-    /// The host of the process that runs now.
+    /// Returns the runtime of the current process.
     fn runtime(&self) -> Self::Runtime;
-    /// The process has ended, in good order or not; another one begins.
+    /// Ends the current process, whether or not it closed the store, and starts a new one.
     fn next_process(&mut self);
-    /// An empty place for a copy, and the copy's home.
-    fn place(&mut self) -> (<Self::Storage as Storage>::Place, Self::Storage);
-    /// Lets about so much time pass, or less.
-    fn pass(&self, time: Duration) -> impl Future<Output = ()>;
+    /// Returns an empty checkpoint destination, and a storage for opening the checkpoint.
+    fn checkpoint_target(&mut self) -> (<Self::Storage as Storage>::Place, Self::Storage);
+    /// Advances time by at most about `time`.
+    fn advance_time(&self, time: Duration) -> impl Future<Output = ()>;
 }
 
-/// A store so small that a few hundred steps freeze, flush, merge, evict and change segments.
+/// Returns options so small that a few hundred operations cause memtable freezes, flushes, compactions, evictions and WAL
+/// rotations.
 pub fn options(sync: Sync) -> Options {
     let mut compaction = trilith::lsm::compaction::CompactionOptions::for_memtables_of(12 << 10);
     compaction.base_bytes = 32 << 10;
@@ -60,10 +59,10 @@ pub fn options(sync: Sync) -> Options {
     }
 }
 
-/// What a run has met, to be asserted over many runs.
+/// Counts of the events that a run exercised, which tests assert on over many runs.
 #[derive(Clone, Copy, Debug, Default)]
-#[allow(dead_code, reason = "each host asserts what it can")]
-pub struct Met {
+#[allow(dead_code, reason = "each host checks only some counters")]
+pub struct Coverage {
     pub flushes: u64,
     pub compactions: u64,
     pub moves: u64,
@@ -78,8 +77,8 @@ pub struct Met {
     pub dropped_writes: u64,
 }
 
-impl Met {
-    #[allow(dead_code, reason = "each host asserts what it can")]
+impl Coverage {
+    #[allow(dead_code, reason = "each host checks only some counters")]
     pub fn add(&mut self, other: &Self) {
         self.flushes += other.flushes;
         self.compactions += other.compactions;
@@ -96,31 +95,31 @@ impl Met {
     }
 }
 
-/// A snapshot, what it must hold, and the clock before and after it was taken.
-type Taken<S, R, L> = (Snapshot<S, R, L>, Oracle, (u64, u64));
+/// A snapshot, its expected contents, and the wall-clock times just before and after it was taken.
+type TrackedSnapshot<S, R, L> = (Snapshot<S, R, L>, Oracle, (u64, u64));
 
-/// One run.
+/// The state of one run of the model test.
 pub struct Run<W: World, T: Subject<W::Storage, W::Runtime>> {
     world: W,
     sync: Sync,
     /// `None` between two processes.
     store: Option<T>,
     oracle: Oracle,
-    snapshots: Vec<Taken<W::Storage, W::Runtime, T::Layer>>,
-    met: Met,
+    snapshots: Vec<TrackedSnapshot<W::Storage, W::Runtime, T::Layer>>,
+    coverage: Coverage,
 }
 
-/// Takes an embedded store in `world` through `steps`. Panics where it and the model differ.
-pub async fn run<W: World>(world: W, sync: Sync, steps: &[Step]) -> Met {
-    run_on::<W, Db<_, _>>(world, sync, steps).await
+/// Applies `operations` to an embedded store in `world`. Panics if the store and the model differ.
+pub async fn run<W: World>(world: W, sync: Sync, operations: &[Operation]) -> Coverage {
+    run_on::<W, Db<_, _>>(world, sync, operations).await
 }
 
-/// The same for any kind of store.
+/// Like [`run`], for any kind of store.
 pub async fn run_on<W: World, T: Subject<W::Storage, W::Runtime>>(
     world: W,
     sync: Sync,
-    steps: &[Step],
-) -> Met {
+    steps: &[Operation],
+) -> Coverage {
     let store = T::open(world.storage(), world.runtime(), options(sync)).await;
     let oracle = Oracle::default();
     let mut run = Run {
@@ -129,38 +128,42 @@ pub async fn run_on<W: World, T: Subject<W::Storage, W::Runtime>>(
         store: Some(store),
         oracle,
         snapshots: Vec::new(),
-        met: Met::default(),
+        coverage: Coverage::default(),
     };
-    for (at, step) in steps.iter().enumerate() {
-        run.step(at, step).await;
+    for (op_index, operation) in steps.iter().enumerate() {
+        run.apply(op_index, operation).await;
     }
     run.check_all("at the end").await;
     run.snapshots.clear();
     run.db().close().await.unwrap();
-    run.count();
-    run.met
+    run.record_coverage();
+    run.coverage
 }
 
 impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
-    async fn step(&mut self, at: usize, step: &Step) {
-        match step {
-            Step::Write(write) => self.write(write).await,
-            Step::Fill { first, count, len } => self.fill(at, *first, *count, *len).await,
-            Step::Together(puts) => self.together(at, puts).await,
-            Step::Dropped(put) => self.dropped(*put).await,
-            Step::Get(index) => self.get(&key(*index)).await,
-            Step::GetAll => self.get_all().await,
-            Step::Scan { range, writes } => self.scan(range.clone(), writes).await,
-            Step::Snapshot => self.snapshot(),
-            Step::ReadSnapshot { which, range } => self.read_snapshot(*which, range.clone()).await,
-            Step::DropSnapshot(which) => self.drop_snapshot(*which),
-            Step::Pass(ms) => self.world.pass(Duration::from_millis(*ms)).await,
-            Step::Flush => self.db().flush().await.unwrap(),
-            Step::Compact => self.db().compact().await.unwrap(),
-            Step::Sync => self.db().sync().await.unwrap(),
-            Step::Checkpoint => self.checkpoint().await,
-            Step::Reopen { close } => self.reopen(*close).await,
-            Step::Verify => self.verify().await,
+    async fn apply(&mut self, op_index: usize, operation: &Operation) {
+        match operation {
+            Operation::Write(write) => self.write(write).await,
+            Operation::Fill { first, count, len } => {
+                self.fill(op_index, *first, *count, *len).await
+            }
+            Operation::ConcurrentPuts(puts) => self.concurrent_puts(op_index, puts).await,
+            Operation::CancelledPut(put) => self.cancelled_put(*put).await,
+            Operation::Get(key_id) => self.get(&key(*key_id)).await,
+            Operation::GetAll => self.get_all().await,
+            Operation::Scan { range, writes } => self.scan(range.clone(), writes).await,
+            Operation::Snapshot => self.snapshot(),
+            Operation::ReadSnapshot { index, range } => {
+                self.read_snapshot(*index, range.clone()).await
+            }
+            Operation::DropSnapshot(index) => self.drop_snapshot(*index),
+            Operation::AdvanceTime(ms) => self.world.advance_time(Duration::from_millis(*ms)).await,
+            Operation::Flush => self.db().flush().await.unwrap(),
+            Operation::Compact => self.db().compact().await.unwrap(),
+            Operation::Sync => self.db().sync().await.unwrap(),
+            Operation::Checkpoint => self.checkpoint().await,
+            Operation::Reopen { close } => self.reopen(*close).await,
+            Operation::Verify => self.verify().await,
         }
     }
 
@@ -178,8 +181,8 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
 
     async fn write(&mut self, write: &Write) {
         let before = self.now();
-        self.met.large_values += u64::from(matches!(write, Write::Put { len: 700.., .. }));
-        self.met.range_deletes += u64::from(matches!(write, Write::DeleteRange { .. }));
+        self.coverage.large_values += u64::from(matches!(write, Write::Put { len: 700.., .. }));
+        self.coverage.range_deletes += u64::from(matches!(write, Write::DeleteRange { .. }));
         self.store().write(write, before).await;
         let after = self.now();
         self.oracle.write(write, (before, after));
@@ -187,9 +190,9 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
 
     async fn fill(&mut self, seed: usize, first: u16, count: u16, len: u16) {
         for i in 0..count {
-            let at = first.wrapping_add(i.wrapping_mul(37)) % steps::KEYS;
+            let key_id = first.wrapping_add(i.wrapping_mul(37)) % operations::KEY_COUNT;
             self.write(&Write::Put {
-                at,
+                key_id,
                 len,
                 seed: (seed as u64) << 16 | u64::from(i),
             })
@@ -197,37 +200,37 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         }
     }
 
-    /// Writers that wait at one time, each of another key.
-    async fn together(&mut self, seed: usize, puts: &BTreeMap<u16, u16>) {
+    /// Runs concurrent puts of distinct keys.
+    async fn concurrent_puts(&mut self, seed: usize, puts: &BTreeMap<u16, u16>) {
         let pairs: Vec<_> = puts
             .iter()
-            .map(|(&at, &len)| (key(at), value(len, seed as u64)))
+            .map(|(&key_id, &len)| (key(key_id), value(len, seed as u64)))
             .collect();
-        let mut waiting: Vec<_> = pairs
+        let mut pending: Vec<_> = pairs
             .iter()
             .map(|(key, value)| Some(Box::pin(self.store().put(key, value))))
             .collect();
         std::future::poll_fn(|context| {
-            for slot in &mut waiting {
+            for slot in &mut pending {
                 if let Some(put) = slot
                     && let Poll::Ready(()) = put.as_mut().poll(context)
                 {
                     *slot = None;
                 }
             }
-            if waiting.iter().all(Option::is_none) {
+            if pending.iter().all(Option::is_none) {
                 Poll::Ready(())
             } else {
                 Poll::Pending
             }
         })
         .await;
-        drop(waiting);
+        drop(pending);
         let now = self.now();
-        for (&at, &len) in puts {
+        for (&key_id, &len) in puts {
             self.oracle.write(
                 &Write::Put {
-                    at,
+                    key_id,
                     len,
                     seed: seed as u64,
                 },
@@ -236,21 +239,21 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         }
     }
 
-    /// A writer that gives up after one look. Its write happens whole or not at all, before the next.
-    async fn dropped(&mut self, (at, len): (u16, u16)) {
-        let wanted = value(len, 77);
-        let key = key(at);
+    /// Cancels a put after one poll. The put must take effect entirely or not at all, before the next write.
+    async fn cancelled_put(&mut self, (key_id, len): (u16, u16)) {
+        let new_value = value(len, 77);
+        let key = key(key_id);
         {
-            let mut put = pin!(self.store().put(&key, &wanted));
+            let mut put = pin!(self.store().put(&key, &new_value));
             let _ = put.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         }
         self.store().put(b"~behind", b"").await;
         let now = self.now();
         self.oracle.put(b"~behind", b"", None);
         let found = self.db().get(&key).await.unwrap();
-        if found.as_deref() == Some(&wanted[..]) {
-            self.oracle.put(&key, &wanted, None);
-            self.met.dropped_writes += 1;
+        if found.as_deref() == Some(&new_value[..]) {
+            self.oracle.put(&key, &new_value, None);
+            self.coverage.dropped_writes += 1;
         }
         self.oracle
             .check_get(&key, found.as_deref(), (now, self.now()));
@@ -263,8 +266,8 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
             .check_get(key, found.as_deref(), (before, self.now()));
         let before = self.now();
         let mut out = b"before".to_vec();
-        if let Some(there) = self.db().get_now(key, &mut out).unwrap() {
-            let found = there.then(|| out.strip_prefix(b"before").unwrap());
+        if let Some(exists) = self.db().get_now(key, &mut out).unwrap() {
+            let found = exists.then(|| out.strip_prefix(b"before").unwrap());
             self.oracle.check_get(key, found, (before, self.now()));
         }
         let before = self.now();
@@ -274,13 +277,16 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
     }
 
     async fn get_all(&self) {
-        for at in 0..steps::KEYS {
-            let (key, before) = (key(at), self.now());
+        for key_id in 0..operations::KEY_COUNT {
+            let (key, before) = (key(key_id), self.now());
             let found = self.db().get(&key).await.unwrap();
             self.oracle
                 .check_get(&key, found.as_deref(), (before, self.now()));
         }
-        let (keys, before) = ((0..steps::KEYS).map(key).collect::<Vec<_>>(), self.now());
+        let (keys, before) = (
+            (0..operations::KEY_COUNT).map(key).collect::<Vec<_>>(),
+            self.now(),
+        );
         let found = self.db().get_many(&keys).await.unwrap();
         assert_eq!(found.len(), keys.len());
         for (key, found) in keys.iter().zip(found) {
@@ -289,12 +295,12 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         }
     }
 
-    /// A walk with writes in between; it must not see them.
+    /// Scans `range` with interleaved writes, which the scan must not see.
     async fn scan(&mut self, range: Range, writes: &[Write]) {
         let oracle = self.oracle.clone();
         let before = self.now();
         let mut scan = self.db().scan(range.clone()).unwrap();
-        let clock = (before, self.now());
+        let window = (before, self.now());
         let mut found = Vec::new();
         let mut writes = writes.iter();
         while let Some((key, value)) = scan.next().await.unwrap() {
@@ -305,8 +311,8 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
                 self.write(write).await;
             }
         }
-        oracle.check_scan(&range, &found, clock);
-        self.met.expired += oracle.expired(clock.0);
+        oracle.check_scan(&range, &found, window);
+        self.coverage.expired += oracle.expired_count(window.0);
     }
 
     fn snapshot(&mut self) {
@@ -318,57 +324,57 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         }
     }
 
-    async fn read_snapshot(&mut self, which: usize, range: Range) {
+    async fn read_snapshot(&mut self, index: usize, range: Range) {
         if self.snapshots.is_empty() {
             return;
         }
-        self.met.snapshot_reads += 1;
-        let (snapshot, oracle, clock) = &self.snapshots[which % self.snapshots.len()];
+        self.coverage.snapshot_reads += 1;
+        let (snapshot, oracle, window) = &self.snapshots[index % self.snapshots.len()];
         let mut scan = snapshot.scan(range.clone()).unwrap();
         let mut found = Vec::new();
         while let Some((key, value)) = scan.next().await.unwrap() {
             found.push((key.to_vec(), value.to_vec()));
         }
-        oracle.check_scan(&range, &found, *clock);
-        for at in (0..steps::KEYS).step_by(11) {
-            let key = key(at);
+        oracle.check_scan(&range, &found, *window);
+        for key_id in (0..operations::KEY_COUNT).step_by(11) {
+            let key = key(key_id);
             let found = snapshot.get(&key).await.unwrap();
-            oracle.check_get(&key, found.as_deref(), *clock);
+            oracle.check_get(&key, found.as_deref(), *window);
         }
     }
 
-    fn drop_snapshot(&mut self, which: usize) {
+    fn drop_snapshot(&mut self, index: usize) {
         if !self.snapshots.is_empty() {
-            let which = which % self.snapshots.len();
-            self.snapshots.swap_remove(which);
+            let index = index % self.snapshots.len();
+            self.snapshots.swap_remove(index);
         }
     }
 
     async fn checkpoint(&mut self) {
-        self.met.checkpoints += 1;
-        let (place, home) = self.world.place();
-        self.db().checkpoint(place).await.unwrap();
-        let copy = T::open(home, self.world.runtime(), options(self.sync)).await;
+        self.coverage.checkpoints += 1;
+        let (destination, storage) = self.world.checkpoint_target();
+        self.db().checkpoint(destination).await.unwrap();
+        let copy = T::open(storage, self.world.runtime(), options(self.sync)).await;
         check_store(
             copy.db(),
             &self.oracle,
             &self.world.runtime(),
-            "in the copy",
+            "in the checkpoint",
         )
         .await;
-        // A copy is a store of its own.
+        // A checkpoint is an independent store.
         copy.put(b"only in the copy", b"v").await;
         assert_eq!(self.db().get(b"only in the copy").await.unwrap(), None);
         copy.db().close().await.unwrap();
     }
 
     async fn reopen(&mut self, close: bool) {
-        self.met.reopenings += 1;
+        self.coverage.reopenings += 1;
         self.snapshots.clear();
         if close {
             self.db().close().await.unwrap();
         }
-        self.count();
+        self.record_coverage();
         self.store = None;
         self.world.next_process();
         self.store = Some(
@@ -392,37 +398,37 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         assert!(verified.is_sound(), "{:?}", verified.problems);
     }
 
-    async fn check_all(&self, when: &str) {
-        check_store(self.db(), &self.oracle, &self.world.runtime(), when).await;
+    async fn check_all(&self, context: &str) {
+        check_store(self.db(), &self.oracle, &self.world.runtime(), context).await;
     }
 
-    fn count(&mut self) {
+    fn record_coverage(&mut self) {
         let stats = self.db().stats();
-        self.met.flushes += stats.flushes;
-        self.met.compactions += stats.compactions;
-        self.met.moves += stats.moves;
-        self.met.evicted += stats.memory.evicted;
-        self.met.cold_reads += stats.cold_reads;
+        self.coverage.flushes += stats.flushes;
+        self.coverage.compactions += stats.compactions;
+        self.coverage.moves += stats.moves;
+        self.coverage.evicted += stats.memory.evicted;
+        self.coverage.cold_reads += stats.cold_reads;
     }
 }
 
-/// Everything, forwards and backwards, and every checksum.
+/// Checks full forward and reverse scans against the oracle, and verifies all checksums.
 async fn check_store<S: Storage, R: Runtime, L: Layer<S, R>>(
     db: &Db<S, R, L>,
     oracle: &Oracle,
     runtime: &R,
-    when: &str,
+    context: &str,
 ) {
     for range in [Range::all(), Range::all().reversed()] {
         let before = runtime.wall_ms();
         let mut scan = db.scan(range.clone()).unwrap();
-        let clock = (before, runtime.wall_ms());
+        let window = (before, runtime.wall_ms());
         let mut found = Vec::new();
         while let Some((key, value)) = scan.next().await.unwrap() {
             found.push((key.to_vec(), value.to_vec()));
         }
-        oracle.check_scan(&range, &found, clock);
+        oracle.check_scan(&range, &found, window);
     }
     let verified = db.verify().await.unwrap();
-    assert!(verified.is_sound(), "{when}: {:?}", verified.problems);
+    assert!(verified.is_sound(), "{context}: {:?}", verified.problems);
 }

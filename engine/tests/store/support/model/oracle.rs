@@ -1,109 +1,111 @@
-//! What the store must hold, as a `BTreeMap` has it.
+//! The oracle: the store's expected contents, kept in a `BTreeMap`.
 
 use std::collections::BTreeMap;
 
 use trilith::Range;
 
-use super::steps::{Write, key, value};
+use super::operations::{Write, key, value};
 
-/// A clock that was read before and after something: what happened lies between.
-type Clock = (u64, u64);
+/// Wall-clock readings taken before and after an event, in milliseconds.
+type TimeWindow = (u64, u64);
 
 #[derive(Clone, Debug)]
 struct Slot {
     value: Vec<u8>,
-    /// When it expires, as far as that is known.
-    until: Option<Clock>,
+    /// The earliest and latest possible expiry time, if the key has a TTL.
+    expiry: Option<TimeWindow>,
 }
 
-/// What a reader must find.
+/// Whether a reader must find a key.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Must {
-    Be,
-    NotBe,
-    /// It expires at about this moment.
+enum Presence {
+    Present,
+    Absent,
+    /// The key expires around the time of the read, so both results are valid.
     Either,
 }
 
 impl Slot {
-    fn must(&self, now: Clock) -> Must {
-        match self.until {
-            Some((_, latest)) if latest <= now.0 => Must::NotBe,
-            Some((earliest, _)) if earliest <= now.1 => Must::Either,
-            _ => Must::Be,
+    fn presence(&self, now: TimeWindow) -> Presence {
+        match self.expiry {
+            Some((_, latest)) if latest <= now.0 => Presence::Absent,
+            Some((earliest, _)) if earliest <= now.1 => Presence::Either,
+            _ => Presence::Present,
         }
     }
 }
 
-/// See the module.
+/// A reference model of the store, against which reads are checked.
 #[derive(Clone, Debug, Default)]
 pub struct Oracle {
     slots: BTreeMap<Vec<u8>, Slot>,
 }
 
 impl Oracle {
-    pub fn put(&mut self, key: &[u8], value: &[u8], until: Option<Clock>) {
+    pub fn put(&mut self, key: &[u8], value: &[u8], expiry: Option<TimeWindow>) {
         self.slots.insert(
             key.to_vec(),
             Slot {
                 value: value.to_vec(),
-                until,
+                expiry,
             },
         );
     }
 
-    /// Does what a write does, that was made between the two readings of `clock`.
-    pub fn write(&mut self, write: &Write, clock: Clock) {
+    /// Applies a write that was executed within `window`.
+    pub fn write(&mut self, write: &Write, window: TimeWindow) {
         match write {
-            Write::Put { at, len, seed } => self.put(&key(*at), &value(*len, *seed), None),
+            Write::Put { key_id, len, seed } => self.put(&key(*key_id), &value(*len, *seed), None),
             Write::PutFor {
-                at,
+                key_id,
                 len,
                 seed,
                 ttl_ms,
             } => {
-                let until = (clock.0 + ttl_ms, clock.1 + ttl_ms);
-                self.put(&key(*at), &value(*len, *seed), Some(until));
+                let expiry = (window.0 + ttl_ms, window.1 + ttl_ms);
+                self.put(&key(*key_id), &value(*len, *seed), Some(expiry));
             }
-            Write::Delete { at } => {
-                self.slots.remove(&key(*at));
+            Write::Delete { key_id } => {
+                self.slots.remove(&key(*key_id));
             }
             Write::DeleteRange { start, end } => {
                 let (start, end) = (key(*start), end.map(key));
                 self.slots
                     .retain(|key, _| *key < start || end.as_ref().is_some_and(|end| key >= end));
             }
-            // A batch has one clock, read before it is made.
+            // All deadlines in a batch are based on one clock reading, taken before the batch is built.
             Write::Batch(writes) => writes
                 .iter()
-                .for_each(|write| self.write(write, (clock.0, clock.0))),
+                .for_each(|write| self.write(write, (window.0, window.0))),
         }
     }
 
-    /// How many keys have expired and were not written since.
-    pub fn expired(&self, now: u64) -> u64 {
+    /// Returns the number of keys that have expired and were not written since.
+    pub fn expired_count(&self, now: u64) -> u64 {
         self.slots
             .values()
-            .filter(|slot| slot.must((now, now)) == Must::NotBe)
+            .filter(|slot| slot.presence((now, now)) == Presence::Absent)
             .count() as u64
     }
 
-    pub fn check_get(&self, key: &[u8], found: Option<&[u8]>, now: Clock) {
+    pub fn check_get(&self, key: &[u8], found: Option<&[u8]>, now: TimeWindow) {
         let slot = self.slots.get(key);
-        let must = slot.map_or(Must::NotBe, |slot| slot.must(now));
-        let right = match (must, found) {
-            (Must::Be | Must::Either, Some(found)) => slot.is_some_and(|slot| slot.value == found),
-            (Must::NotBe | Must::Either, None) => true,
+        let presence = slot.map_or(Presence::Absent, |slot| slot.presence(now));
+        let is_valid = match (presence, found) {
+            (Presence::Present | Presence::Either, Some(found)) => {
+                slot.is_some_and(|slot| slot.value == found)
+            }
+            (Presence::Absent | Presence::Either, None) => true,
             _ => false,
         };
         assert!(
-            right,
-            "{key:?}: found {found:?}, should be {must:?} {slot:?} at {now:?}"
+            is_valid,
+            "{key:?}: found {found:?}, should be {presence:?} {slot:?} at {now:?}"
         );
     }
 
-    /// As [`Self::check_get`], where only the length is known.
-    pub fn check_len(&self, key: &[u8], found: Option<usize>, now: Clock) {
+    /// Like [`Self::check_get`], when only the value's length is known.
+    pub fn check_len(&self, key: &[u8], found: Option<usize>, now: TimeWindow) {
         let value = self.slots.get(key).map(|slot| &slot.value[..]);
         match found {
             Some(len) => self.check_get(key, value.filter(|value| value.len() == len), now),
@@ -111,34 +113,30 @@ impl Oracle {
         }
     }
 
-    /// A walk over `range` must have found exactly the keys that were alive.
-    pub fn check_scan(&self, range: &Range, found: &[(Vec<u8>, Vec<u8>)], now: Clock) {
-        let wanted = self.slots.iter().filter(|(key, _)| {
+    /// Checks that a scan of `range` returned exactly the live keys.
+    pub fn check_scan(&self, range: &Range, found: &[(Vec<u8>, Vec<u8>)], now: TimeWindow) {
+        let expected = self.slots.iter().filter(|(key, _)| {
             range.start.as_deref().is_none_or(|start| &key[..] >= start)
                 && range.end.as_deref().is_none_or(|end| &key[..] < end)
         });
-        let mut wanted: Vec<_> = wanted.collect();
+        let mut expected: Vec<_> = expected.collect();
         if range.reverse {
-            wanted.reverse();
+            expected.reverse();
         }
         let mut found = found.iter().peekable();
-        for (key, slot) in wanted {
-            let must = slot.must(now);
+        for (key, slot) in expected {
+            let presence = slot.presence(now);
             match found.peek() {
-                Some((at, value)) if at == key && must != Must::NotBe => {
+                Some((found_key, value)) if found_key == key && presence != Presence::Absent => {
                     assert_eq!(*value, slot.value, "{range:?}: the value of {key:?}");
                     found.next();
                 }
                 next => assert!(
-                    must != Must::Be,
+                    presence != Presence::Present,
                     "{range:?}: {key:?} is missing, next is {next:?}"
                 ),
             }
         }
-        assert_eq!(
-            found.next(),
-            None,
-            "{range:?}: should not be there at {now:?}"
-        );
+        assert_eq!(found.next(), None, "{range:?}: unexpected key at {now:?}");
     }
 }

@@ -1,11 +1,11 @@
-//! What the model test needs of a store, whatever its kind.
+//! The model test's interface to either kind of store.
 
 use std::time::Duration;
 
 use trilith::db::{Embedded, Layer};
 use trilith::{Batch, Db, Options, Runtime, Storage};
 
-use super::steps::{Write, key, value};
+use super::operations::{Write, key, value};
 
 /// A store under test. Reads go to its `Db`; only opening and writing differ between kinds.
 pub trait Subject<S: Storage, R: Runtime> {
@@ -17,7 +17,7 @@ pub trait Subject<S: Storage, R: Runtime> {
 
     async fn put(&self, key: &[u8], value: &[u8]);
 
-    /// Deadlines count from `now_ms`, or from slightly later.
+    /// Performs `write`. TTLs start at `now_ms` or slightly later.
     async fn write(&self, write: &Write, now_ms: u64);
 }
 
@@ -37,18 +37,20 @@ impl<S: Storage, R: Runtime> Subject<S, R> for Db<S, R> {
     }
 
     async fn write(&self, write: &Write, now_ms: u64) {
-        let written = match write {
-            Write::Put { at, len, seed } => Db::put(self, &key(*at), &value(*len, *seed)).await,
+        let result = match write {
+            Write::Put { key_id, len, seed } => {
+                Db::put(self, &key(*key_id), &value(*len, *seed)).await
+            }
             Write::PutFor {
-                at,
+                key_id,
                 len,
                 seed,
                 ttl_ms,
             } => {
                 let ttl = Duration::from_millis(*ttl_ms);
-                self.put_for(&key(*at), &value(*len, *seed), ttl).await
+                self.put_for(&key(*key_id), &value(*len, *seed), ttl).await
             }
-            Write::Delete { at } => self.delete(&key(*at)).await,
+            Write::Delete { key_id } => self.delete(&key(*key_id)).await,
             Write::DeleteRange { start, end } => {
                 self.delete_range(&key(*start), end.map(key).as_deref())
                     .await
@@ -59,6 +61,6 @@ impl<S: Storage, R: Runtime> Subject<S, R> for Db<S, R> {
                 Db::write(self, batch).await
             }
         };
-        written.unwrap();
+        result.unwrap();
     }
 }

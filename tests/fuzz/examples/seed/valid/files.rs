@@ -3,7 +3,7 @@
 use trilith::archive::rdb::{EncodeOptions, Encoder, Sizes};
 use trilith::command::Reply;
 use trilith::lsm::levels::ValuesFile;
-use trilith::lsm::manifest::{Manifest, Staged};
+use trilith::lsm::manifest::{Manifest, StagedSnapshot};
 use trilith::random::Random;
 use trilith_fuzz::keyspace::{FIELD_DEADLINE_MS, KEYSPACES, NOW_MS};
 
@@ -91,7 +91,7 @@ fn values() -> Outcome {
 }
 
 fn manifest() -> Outcome {
-    let staged = Staged {
+    let staged = StagedSnapshot {
         range: 0,
         progress: b"\x07\x02\x09\x01\0\0\0next"[..].into(),
         tables: vec![table_meta(&mut Random::new(1), 1, "a".into(), "m".into())],

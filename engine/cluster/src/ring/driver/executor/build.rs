@@ -12,8 +12,8 @@ use trilith_redis::command::{
     BuildStep, Built, Content, ListOrder, Plan, Reply, STAMP_NODE, Stamp, WrittenNodes,
     build_step_payload, internal_key,
 };
-use trilith_store::db::{Pin, Sorted, Sorter};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
+use trilith_store::db::{Pin, SortedRecords, Sorter};
 use trilith_store::ranges::Records;
 use trilith_store::{Error, Runtime, Storage};
 
@@ -225,7 +225,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         while let Some(entries) = self.distinct(&mut sorted, &map, merge).await? {
             match map.may_be_packed() {
                 true => {
-                    self.append(&[map.page_of(&entries).map_err(Halt::into_error)?])
+                    self.append(&[map.page_of(&entries).map_err(Abort::into_error)?])
                         .await?
                 }
                 false => self.log(map.fill_table(&entries)).await?,
@@ -240,7 +240,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
                 .await?;
         }
         let nodes;
-        (self.draft, nodes) = map.finish().map_err(Halt::into_error)?;
+        (self.draft, nodes) = map.finish().map_err(Abort::into_error)?;
         self.log(nodes).await
     }
 
@@ -253,7 +253,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     /// The entries for the next step, with those of equal keys merged.
     async fn distinct(
         &self,
-        sorted: &mut Sorted<'_, S>,
+        sorted: &mut SortedRecords<'_, S>,
         map: &MapDraft,
         merge: Option<Merge>,
     ) -> Result<Option<Vec<(Bytes, Bytes)>>, Aborted> {
@@ -348,4 +348,4 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     }
 }
 
-type Step<'a> = dyn FnMut(&dyn Nodes) -> Result<NodeWrites, Halt> + Send + 'a;
+type Step<'a> = dyn FnMut(&dyn Nodes) -> Result<NodeWrites, Abort> + Send + 'a;

@@ -36,7 +36,7 @@ use build::Builders;
 use holds::KeyHolds;
 use job::{Deadline, Job, JobBatch, Progress, Reach};
 use trilith_redis::command::{Command, Reply, Task};
-use trilith_store::turns::{Turn, Turns};
+use trilith_store::fifo_lock::{FifoGuard, FifoLock};
 use trilith_store::{Runtime, Storage};
 
 /// The jobs that wait for an overlay.
@@ -44,7 +44,7 @@ use trilith_store::{Runtime, Storage};
 struct Queue {
     jobs: Mutex<Vec<Arc<Job>>>,
     /// The task whose turn it is runs all jobs.
-    turns: Turns,
+    turns: FifoLock,
 }
 
 /// Boxes a task and hides its type. Otherwise the futures of callers would be nested too deeply for the compiler.
@@ -200,7 +200,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             queue.jobs.lock().push(Arc::clone(job));
             // The jobs that other tasks bring meanwhile share the entry.
             self.env.runtime.let_others_go().await;
-            let _turn = queue.turns.wait().await;
+            let _turn = queue.turns.acquire().await;
             let jobs = (!job.has_ended()).then(|| std::mem::take(&mut *queue.jobs.lock()));
             if let Some(jobs) = jobs.filter(|jobs| !jobs.is_empty()) {
                 erased(self.run_jobs(JobBatch(&jobs))).await;
@@ -220,8 +220,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     }
 
     /// Waits for the turn of a slow job's queue. Other jobs run with that turn already.
-    pub async fn take_turn(&self, job: &Job) -> Option<Turn<'_>> {
+    pub async fn take_turn(&self, job: &Job) -> Option<FifoGuard<'_>> {
         let queue = self.queue(job.reach).filter(|_| job.is_slow)?;
-        Some(queue.turns.wait().await)
+        Some(queue.turns.acquire().await)
     }
 }

@@ -17,7 +17,7 @@ use trilith_redis::command::{
     Author, Builds, Calls, Command, Interrupt, Paging, ReadSet, Reply, ReplyQuota, STORAGE_FULL,
     Scanner, Scope, Search, State, effect_payloads, exec, step,
 };
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 use trilith_store::ranges::{Changes, Records};
 use trilith_store::{Runtime, Storage};
 
@@ -161,7 +161,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         scans: &Mutex<Scans>,
         may_halt: bool,
         records_reads: bool,
-    ) -> Result<Ran, Halt> {
+    ) -> Result<Ran, Abort> {
         let (env, first) = (&self.env, batch.first());
         let host = first.commands[0].first_script();
         let scan = |command: &Command| {
@@ -230,7 +230,7 @@ fn run_with_scans(
     command: &Command,
     scanned: &[Reply],
     state: &mut State<'_>,
-) -> Result<Reply, Halt> {
+) -> Result<Reply, Abort> {
     let mut scanned = scanned.iter();
     let mut run = |command: &Command, state: &mut State<'_>| {
         let before = command.scans().then(|| scanned.next()).flatten();

@@ -63,7 +63,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
             out.wakers.into_iter().for_each(Waker::wake);
             out.upcalls.into_iter().for_each(|upcall| self.emit(upcall));
             if out.comes_back {
-                self.env.store.ranges().destroy_gathered();
+                self.env.store.ranges().expedite_destroys();
             }
             if out.leader_changed {
                 self.refresh_view_soon();

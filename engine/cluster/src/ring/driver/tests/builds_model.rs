@@ -97,7 +97,7 @@ fn walk(mut cluster: Cluster, seed: u64) {
     for turn in 1..250 {
         cluster.machines[place]
             .storage
-            .set_cold_reads(random.coin());
+            .set_cold_reads(random.coin_flip());
         let (kind, line) = random_line(&mut random, turn);
         let [key, other] = [(); 2].map(|()| format!("{}{}", NAMES[random.index(3)], READS[kind].0));
         let line = line.replace('@', &key).replace('%', &other);

@@ -119,7 +119,9 @@ fn packed_and_large_hashes_and_their_aof_agree_with_a_model() {
         let mut now_ms = cluster.runtime.wall_ms();
         for turn in 0..200 {
             cluster.node(0).remove_expired(turn % 40 >= 20);
-            cluster.machines[0].storage.set_cold_reads(random.coin());
+            cluster.machines[0]
+                .storage
+                .set_cold_reads(random.coin_flip());
             let (line, number) = draw(&mut model, &mut random, now_ms);
             let reply = cluster.execute(0, request(&line));
             assert!(

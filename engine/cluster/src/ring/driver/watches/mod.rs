@@ -123,7 +123,7 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
         for RemoteWatch { database, keys, .. } in self.remote.lock().held.values() {
             all.extend(keys.iter().map(|key| (*database, key.clone())));
         }
-        SortedSet::of(all).len()
+        SortedSet::from_vec(all).len()
     }
 
     pub async fn watch_keys(&self, database: u8, keys: Vec<Bytes>) -> Result<Vec<Watch>, Reply> {

@@ -152,7 +152,7 @@ fn copies_that_go_one_after_another_go_with_one_flush() {
     // A caller that cannot wait for others says so.
     let hurried = async {
         process.runtime.sleep(Duration::from_millis(100)).await;
-        process.store.ranges().destroy_gathered();
+        process.store.ranges().expedite_destroys();
     };
     let (third, ()) = process.do_(futures_lite::future::zip(destroy(3, 0), hurried));
     assert!(third < second + Duration::from_secs(1));

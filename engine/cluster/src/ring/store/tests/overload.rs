@@ -202,7 +202,7 @@ fn ranges_come_and_go_in_any_order_while_background_work_is_starved() {
         }
         for _ in 0..40 {
             for work in [Work::Flush, Work::Compaction] {
-                match random.coin() {
+                match random.coin_flip() {
                     true => process.runtime.starve(work),
                     false => process.runtime.unstarve(work),
                 }

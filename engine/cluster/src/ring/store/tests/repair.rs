@@ -160,13 +160,13 @@ fn what_replaces_a_range_waits_for_room() {
     let laid_aside =
         process.later(async move { store.chunk_store(5, (1, 0), part, true).await.map(drop) });
     process.pass(1_000);
-    process.store.ranges().destroy_gathered();
+    process.store.ranges().expedite_destroys();
     process.pass(4_000);
     assert!(destroyed.lock().is_none() && laid_aside.lock().is_none());
     assert!(process.store.trouble().is_some());
     process.storage.set_full(false);
     process.pass(3_000);
-    process.store.ranges().destroy_gathered();
+    process.store.ranges().expedite_destroys();
     process.pass(100);
     assert!(is_settled(&destroyed) && is_settled(&laid_aside));
     assert!(process.store.trouble().is_none());

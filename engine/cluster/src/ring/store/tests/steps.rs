@@ -108,7 +108,7 @@ fn replicas_that_batch_differently_end_with_the_same_bytes() {
             };
             single.log(RANGE, &as_records(batch));
             let expected: Vec<Reply> = batch.iter().flat_map(apply_alone).collect();
-            (batching.store.ranges()).set_max_step_entries(1 + random.index(64));
+            (batching.store.ranges()).set_max_apply_batch_entries(1 + random.index(64));
             batching.log(RANGE, &as_records(batch));
             assert_eq!(batching.apply(RANGE, batch), expected, "seed {seed}");
             let counts = |process: &Process| process.store.ranges().counts(RANGE);
@@ -130,7 +130,7 @@ fn replicas_that_batch_differently_end_with_the_same_bytes() {
 /// Sets one key so often, in steps of one entry.
 fn overwrite(process: &Process, times: u64) {
     let command = set(RANGE, 0, &[7; 100]);
-    process.store.ranges().set_max_step_entries(1);
+    process.store.ranges().set_max_apply_batch_entries(1);
     let entries: Vec<_> = (1..=times)
         .map(|index| super::command(1, index, &command))
         .collect();

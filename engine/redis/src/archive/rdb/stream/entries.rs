@@ -7,7 +7,7 @@
 //! ```
 
 use bytes::Bytes;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 use super::super::listpack::{self, BackLength, Builder, Element};
 use super::super::packed::{Packed, Packing};
@@ -202,7 +202,7 @@ impl Block {
     fn count(&self, index: usize) -> Result<usize, Stop> {
         let count = usize::try_from(self.integer(index)?).ok();
         count
-            .filter(|&count| count <= VALUE_BYTES_MAX)
+            .filter(|&count| count <= MAX_VALUE_BYTES)
             .ok_or(MALFORMED)
     }
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use trilith_store::ErrorKind;
-use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::record::MAX_VALUE_BYTES;
 
 fn sample() -> Vec<u8> {
     let entries: Vec<Entry> = (0..20u32)
@@ -137,7 +137,7 @@ fn lengths_beyond_the_file_take_no_memory() {
 #[test]
 fn a_string_that_is_longer_than_a_value_may_be_is_refused_as_invalid() {
     let mut items = b"\x00\x01k\xc3\x02\x80".to_vec();
-    items.extend((VALUE_BYTES_MAX as u32 + 1).to_be_bytes());
+    items.extend((MAX_VALUE_BYTES as u32 + 1).to_be_bytes());
     items.extend(b"\x00a");
     let error = refused(&file_of(9, &items));
     assert_eq!(error.kind(), ErrorKind::Invalid, "{error}");

@@ -56,7 +56,7 @@ impl Store {
 
     fn draw_access(&mut self, state: &mut State) -> Access {
         let key = self.random.index(KEYS);
-        if self.random.coin() {
+        if self.random.coin_flip() {
             self.last_element += 1;
             let copies = if self.misbehaves() {
                 self.random.index(3)
@@ -89,7 +89,7 @@ impl Store {
         let accesses = (0..len).map(|_| self.draw_access(&mut state)).collect();
         let (status, applies) = match self.random.below(8) {
             0 => (Status::Aborted, false),
-            1 | 2 => (Status::Unknown, self.random.coin()),
+            1 | 2 => (Status::Unknown, self.random.coin_flip()),
             _ => (Status::Committed, true),
         };
         if applies == self.misbehaves() {

@@ -1,13 +1,13 @@
-//! Decides whether a record of a table is still the version that new readers see.
+//! Determines whether an SSTable record is still the version that new readers see.
 
-use super::{Listed, Search, Visible};
+use super::{DirectoryEntry, Search, VisibleProbe};
 use crate::Result;
 use crate::db::tree::Tree;
 use crate::lsm::sstable::sample::Sample;
-use crate::record::{Kind, SEQ_MAX, hash_key};
+use crate::record::{Kind, MAX_SEQ, hash_key};
 use crate::{Runtime, Storage};
 
-/// What has become of a record.
+/// The state of a sampled record, as seen by a new reader.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::db::tree) enum Liveness {
     Live,
@@ -17,34 +17,38 @@ pub(in crate::db::tree) enum Liveness {
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// A short value that only a memtable has overwritten counts as live: the hash table does not tell that from a cached
-    /// copy.
+    /// Classifies a sampled record. An inline value that is overwritten only in a memtable counts as live, because the hash
+    /// table cannot distinguish the new version from a cached copy.
     pub(in crate::db::tree) async fn liveness(
         &self,
         table_id: u64,
         sample: &Sample,
     ) -> Result<Liveness> {
         let (hash, key) = (hash_key(&sample.key), &sample.key[..]);
-        match self.probe_visible(hash, key, SEQ_MAX, &mut ()) {
+        match self.probe_visible(hash, key, MAX_SEQ, &mut ()) {
             _ if sample.kind == Kind::Delete => return Ok(Liveness::Tombstone),
-            Visible::Hidden
-            | Visible::Hit {
+            VisibleProbe::Hidden
+            | VisibleProbe::Hit {
                 kind: Kind::Delete, ..
             } => return Ok(Liveness::Deleted),
-            Visible::Hit { kind, .. } if kind != sample.kind => return Ok(Liveness::Overwritten),
+            VisibleProbe::Hit { kind, .. } if kind != sample.kind => {
+                return Ok(Liveness::Overwritten);
+            }
             _ => {}
         }
-        let (mut search, view) = (Search::begin(self, hash, key, SEQ_MAX), self.view());
-        search.ask_memtables(&view, false, &mut ())?;
-        for Listed {
+        let (mut search, view) = (Search::begin(self, hash, key, MAX_SEQ), self.view());
+        search.search_memtables(&view, false, &mut ())?;
+        for DirectoryEntry {
             level, meta, table, ..
-        } in view.tables.directory.holding(hash, key)
+        } in view.tables.directory.covering(hash, key)
         {
-            if !search.enter(table, meta, *level, &mut ()) {
+            if !search.enter_table(table, meta, *level, &mut ()) {
                 break;
             }
-            match table.get(hash, key, SEQ_MAX, &mut ()).await? {
-                Some(found) if found.kind == Kind::Delete || found.seq < search.hidden_below => {
+            match table.get(hash, key, MAX_SEQ, &mut ()).await? {
+                Some(found)
+                    if found.kind == Kind::Delete || found.seq < search.range_delete_seq =>
+                {
                     break;
                 }
                 Some(found) if (meta.id, found.seq) == (table_id, sample.seq) => {

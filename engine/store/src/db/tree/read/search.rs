@@ -2,33 +2,34 @@
 
 use std::sync::atomic::Ordering::Acquire;
 
-use super::Found;
+use super::KeyVersion;
 use crate::db::tree::Tree;
 use crate::db::tree::explain::DbTrace;
 use crate::db::tree::view::View;
-use crate::lsm::directory::Listed;
+use crate::lsm::directory::DirectoryEntry;
 use crate::lsm::levels::TableMeta;
 use crate::lsm::sstable::{self, Table};
-use crate::record::{Kind, Record, SEQ_MAX};
+use crate::record::{Kind, MAX_SEQ, Record};
 use crate::{Reader, Result, Runtime, Storage};
 
-/// The state of one read below the hash table: what holds for a memtable holds for every older source.
+/// The state of a lookup after a hash table miss. Range deletes found in one source also apply to all older sources.
 pub(super) struct Search<'a> {
     pub(super) hash: u64,
     pub(super) key: &'a [u8],
     pub(super) seq_max: u64,
-    /// A version that is evicted from the hash table later is newer than this; an older one must not be filled over it.
+    /// The visible sequence number at the start. Versions evicted from the hash table afterwards are newer, and an older
+    /// one must not be cached in their place.
     pub(super) read_seq: u64,
-    /// Whether range deletes may be in memtables.
-    pub(super) ranges: bool,
-    /// The newest range delete over the key.
-    pub(super) hidden_below: u64,
-    /// Versions that have expired by then are not filled.
-    pub(super) fill_alive_ms: u64,
+    /// Whether the memtables may contain range deletes.
+    pub(super) has_range_deletes: bool,
+    /// The sequence number of the newest range delete that covers the key.
+    pub(super) range_delete_seq: u64,
+    /// Versions that have expired by this time are not cached in the hash table.
+    pub(super) expiry_cutoff_ms: u64,
 }
 
 impl<'a> Search<'a> {
-    /// To be called before the view is taken.
+    /// Starts a search. Must be called before the view is taken.
     #[inline]
     pub(super) fn begin<S: Storage, R: Runtime>(
         tree: &Tree<S, R>,
@@ -41,14 +42,14 @@ impl<'a> Search<'a> {
             key,
             seq_max,
             read_seq: tree.visible.load(Acquire),
-            ranges: tree.unflushed_ranges.any(),
-            hidden_below: 0,
-            fill_alive_ms: 0,
+            has_range_deletes: tree.unflushed_deletes.any(),
+            range_delete_seq: 0,
+            expiry_cutoff_ms: 0,
         }
     }
 
-    /// A search for the newest version, by a reader without a pin. `probed_seq` was visible before it missed in the hash
-    /// table. A later number would vouch for writes that are in a memtable, which this search does not ask.
+    /// Starts an unpinned search for the newest version. `probed_seq` is the sequence number that was visible before the
+    /// hash table miss. A later one would cover writes in a memtable, which this search does not consult.
     #[inline]
     pub(super) fn latest<S: Storage, R: Runtime>(
         tree: &Tree<S, R>,
@@ -58,80 +59,82 @@ impl<'a> Search<'a> {
     ) -> Self {
         Self {
             read_seq: probed_seq,
-            ..Self::begin(tree, hash, key, SEQ_MAX)
+            ..Self::begin(tree, hash, key, MAX_SEQ)
         }
     }
 
-    /// Asks the memtables: for the key (if the hash table said that they know more) and for range deletes.
-    /// `Some` if they decide.
+    /// Searches the memtables for range deletes and, if `for_key` is set, for the key. Returns `Some` if that is
+    /// conclusive.
     #[inline]
-    pub(super) fn ask_memtables<S: Storage, T: DbTrace>(
+    pub(super) fn search_memtables<S: Storage, T: DbTrace>(
         &mut self,
         view: &View<S>,
         for_key: bool,
         trace: &mut T,
-    ) -> Result<Option<Option<Found>>> {
-        if !for_key && !self.ranges {
+    ) -> Result<Option<Option<KeyVersion>>> {
+        if !for_key && !self.has_range_deletes {
             return Ok(None);
         }
-        // Unlike a table, a memtable may hold a part of an entry that is still being applied.
-        let ranges_upto = self.seq_max.min(self.read_seq);
+        // Unlike an SSTable, a memtable may contain part of an entry that is still being applied.
+        let max_delete_seq = self.seq_max.min(self.read_seq);
         for memtable in view.memtables() {
-            if self.ranges {
-                let covering = memtable.range_deletes().covering_seq(self.key, ranges_upto);
-                self.hidden_below = self.hidden_below.max(covering);
+            if self.has_range_deletes {
+                let covering = memtable
+                    .range_deletes()
+                    .covering_seq(self.key, max_delete_seq);
+                self.range_delete_seq = self.range_delete_seq.max(covering);
             }
             if !for_key {
                 continue;
             }
             let record = memtable.get(self.key, self.seq_max);
-            trace.memtable_asked(memtable.id, record.is_some());
+            trace.on_memtable_lookup(memtable.id, record.is_some());
             if let Some(record) = record {
-                return if record.seq < self.hidden_below {
+                return if record.seq < self.range_delete_seq {
                     Ok(Some(None))
                 } else {
-                    Found::in_memtable(record).map(Some)
+                    KeyVersion::in_memtable(record).map(Some)
                 };
             }
         }
         Ok(None)
     }
 
-    /// Whether `table` is to be asked. Tables come from the newest to the oldest; `false` means that
-    /// nothing further down can be visible.
+    /// Records the range deletes of `table`, and returns whether to search it. SSTables are visited newest first; `false`
+    /// means that no older version can be visible.
     #[inline]
-    pub(super) fn enter<R: Reader, T: DbTrace>(
+    pub(super) fn enter_table<R: Reader, T: DbTrace>(
         &mut self,
         table: &Table<R>,
         meta: &TableMeta,
         level: usize,
         trace: &mut T,
     ) -> bool {
-        if self.hidden_below > meta.largest_seq && level > 0 {
+        if self.range_delete_seq > meta.largest_seq && level > 0 {
             return false;
         }
         for range in table.range_deletes() {
             if range.seq <= self.seq_max && range.covers(self.key) {
-                self.hidden_below = self.hidden_below.max(range.seq);
+                self.range_delete_seq = self.range_delete_seq.max(range.seq);
             }
         }
-        trace.table_asked(meta.id, level);
+        trace.on_table_lookup(meta.id, level);
         true
     }
 
-    /// Evaluates the version that a table had, and fills it into the hash table if that is allowed.
-    pub(super) fn end<S: Storage, R: Runtime>(
+    /// Completes the search with the version found in an SSTable, and caches it in the hash table if that is safe.
+    pub(super) fn finish<S: Storage, R: Runtime>(
         &self,
         tree: &Tree<S, R>,
-        found: sstable::Found,
+        found: sstable::TableRecord,
         table: u64,
-    ) -> Result<Option<Found>> {
-        if found.seq < self.hidden_below {
+    ) -> Result<Option<KeyVersion>> {
+        if found.seq < self.range_delete_seq {
             return Ok(None);
         }
-        let is_alive = found.deadline_ms == 0 || found.deadline_ms > self.fill_alive_ms;
+        let is_alive = found.deadline_ms == 0 || found.deadline_ms > self.expiry_cutoff_ms;
         if matches!(found.kind, Kind::Put(_))
-            && self.hidden_below == 0
+            && self.range_delete_seq == 0
             && self.seq_max >= self.read_seq
             && is_alive
         {
@@ -144,26 +147,26 @@ impl<'a> Search<'a> {
             };
             tree.memory.fill(self.hash, &record, self.read_seq);
         }
-        Found::new(found.kind, found.deadline_ms, found.value, table)
+        KeyVersion::new(found.kind, found.deadline_ms, found.value, table)
     }
 
-    /// Asks the tables, without waiting: `None` if a block is not cached.
+    /// Searches the SSTables without blocking. Returns `None` if a block is not cached.
     #[inline]
-    pub(super) fn tables_now<S: Storage, R: Runtime>(
+    pub(super) fn search_tables_now<S: Storage, R: Runtime>(
         &mut self,
         tree: &Tree<S, R>,
         view: &View<S>,
-    ) -> Option<Result<Option<Found>>> {
+    ) -> Option<Result<Option<KeyVersion>>> {
         tree.memory.prefetch_admission(self.hash);
-        for Listed {
+        for DirectoryEntry {
             level, meta, table, ..
         } in view.tables.directory.candidates(self.hash, self.key)
         {
-            if !self.enter(table, meta, *level, &mut ()) {
+            if !self.enter_table(table, meta, *level, &mut ()) {
                 break;
             }
             match table.get_now(self.hash, self.key, self.seq_max, &mut ())? {
-                Ok(Some(found)) => return Some(self.end(tree, found, meta.id)),
+                Ok(Some(found)) => return Some(self.finish(tree, found, meta.id)),
                 Ok(None) => {}
                 Err(error) => return Some(Err(error)),
             }
@@ -175,7 +178,7 @@ impl<'a> Search<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::db::tree::read::Known;
+    use crate::db::tree::read::MemoryLookup;
     use crate::lsm::trace::Trace;
     use crate::sim::TestRuntime;
     use crate::{Db, MemoryStorage, Options};
@@ -183,25 +186,25 @@ mod tests {
     /// Large enough to be separated, so that it leaves the hash table when it is flushed.
     const NEW_VALUE: [u8; 9000] = [2; 9000];
 
-    /// Does what other threads may do while a reader is preempted.
-    struct Overtaker<'a>(&'a TestRuntime, &'a Db<MemoryStorage, TestRuntime>);
+    /// Simulates a write and a flush by other threads while a reader is preempted.
+    struct RacingWriter<'a>(&'a TestRuntime, &'a Db<MemoryStorage, TestRuntime>);
 
-    impl Trace for Overtaker<'_> {}
+    impl Trace for RacingWriter<'_> {}
 
-    impl DbTrace for Overtaker<'_> {
-        fn memory_asked(&mut self, known: &Known) {
-            assert!(matches!(known, Known::Cold));
+    impl DbTrace for RacingWriter<'_> {
+        fn on_hash_lookup(&mut self, lookup: &MemoryLookup) {
+            assert!(matches!(lookup, MemoryLookup::Miss));
             self.0.block_on(self.1.put(b"key", &NEW_VALUE)).unwrap();
         }
 
-        fn table_asked(&mut self, _table: u64, _level: usize) {
+        fn on_table_lookup(&mut self, _table: u64, _level: usize) {
             self.0.block_on(self.1.flush()).unwrap();
             self.0.run_until_idle();
         }
     }
 
     #[test]
-    fn a_read_that_a_write_overtakes_does_not_cache_the_old_value() {
+    fn a_read_racing_with_a_write_does_not_cache_the_stale_value() {
         let runtime = TestRuntime::new(1);
         let opening = Db::open(MemoryStorage::new(), runtime.clone(), Options::default());
         let db = runtime.block_on(opening).unwrap();
@@ -209,10 +212,10 @@ mod tests {
         runtime.block_on(db.flush()).unwrap();
         runtime.run_until_idle();
         let tree = &db.core().tree;
-        tree.memory().clear_clean();
+        tree.memory().evict_all_clean();
 
-        let mut overtaker = Overtaker(&runtime, &db);
-        futures_lite::future::block_on(tree.find_latest(b"key", &mut overtaker)).unwrap();
+        let mut racing_writer = RacingWriter(&runtime, &db);
+        futures_lite::future::block_on(tree.find_latest(b"key", &mut racing_writer)).unwrap();
 
         let value = runtime.block_on(db.get(b"key")).unwrap().unwrap();
         assert_eq!(value.len(), NEW_VALUE.len());

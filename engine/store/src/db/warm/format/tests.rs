@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::{Durability, MemoryStorage, Storage, Writer};
 
-/// A file of bytes.
-fn file(bytes: &[u8]) -> impl Reader {
+/// Returns a reader over a file that contains `bytes`.
+fn open_file(bytes: &[u8]) -> impl Reader {
     block_on(async {
         let storage = MemoryStorage::new();
         storage.load().await.unwrap();
@@ -18,7 +18,7 @@ fn file(bytes: &[u8]) -> impl Reader {
     })
 }
 
-fn written(keys: &BTreeSet<Vec<u8>>) -> Vec<u8> {
+fn encode(keys: &BTreeSet<Vec<u8>>) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = KeysWriter::begin(&mut out);
     for key in keys {
@@ -28,49 +28,49 @@ fn written(keys: &BTreeSet<Vec<u8>>) -> Vec<u8> {
     out
 }
 
-/// The keys up to the end, or up to what is wrong.
+/// Decodes keys until the end marker or the first error.
 fn read(bytes: &[u8]) -> (Vec<Vec<u8>>, Result<u64>) {
     let mut keys = Vec::new();
-    let ended = block_on(async {
-        let mut reader = KeysReader::open(file(bytes)).await?;
+    let result = block_on(async {
+        let mut reader = KeysReader::open(open_file(bytes)).await?;
         loop {
             match reader.next().await? {
-                Next::Keys(mut section) => {
+                FilePart::Keys(mut section) => {
                     while let Some(key) = section.next() {
                         keys.push(key.to_vec());
                     }
                 }
-                Next::End(count) => return Ok(count),
+                FilePart::End(count) => return Ok(count),
             }
         }
     });
-    (keys, ended)
+    (keys, result)
 }
 
-fn some_keys(count: u32) -> BTreeSet<Vec<u8>> {
+fn sample_keys(count: u32) -> BTreeSet<Vec<u8>> {
     let key = |i: u32| format!("user:{:08}:{}", i.wrapping_mul(7919) % count, i % 7).into_bytes();
     (0..count).map(key).collect()
 }
 
 proptest! {
     #[test]
-    fn keys_come_back_as_they_were_written(
+    fn keys_round_trip(
         keys in prop::collection::btree_set(prop::collection::vec(any::<u8>(), 0..40), 0..200)
     ) {
-        let (found, ended) = read(&written(&keys));
-        prop_assert_eq!(ended.unwrap(), keys.len() as u64);
+        let (found, result) = read(&encode(&keys));
+        prop_assert_eq!(result.unwrap(), keys.len() as u64);
         prop_assert!(found.iter().eq(&keys));
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
-        let sound = written(&BTreeSet::new());
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        let valid = encode(&BTreeSet::new());
         let _ = read(&bytes);
-        let _ = read(&[&sound[..HEADER_BYTES], &bytes].concat());
+        let _ = read(&[&valid[..HEADER_BYTES], &bytes].concat());
     }
 
     #[test]
-    fn a_section_of_any_bytes_behind_its_checksum_is_read_or_refused(
+    fn an_arbitrary_section_with_a_valid_checksum_is_parsed_or_rejected(
         body in prop::collection::vec(any::<u8>(), 0..300), kind in 0_u8..4
     ) {
         let mut file = Vec::new();
@@ -83,53 +83,53 @@ proptest! {
 }
 
 #[test]
-fn many_keys_take_several_sections_and_less_room_than_they_have_bytes() {
-    let keys = some_keys(60_000);
-    let bytes = written(&keys);
+fn many_keys_span_several_sections_and_are_prefix_compressed() {
+    let keys = sample_keys(60_000);
+    let bytes = encode(&keys);
     assert!(bytes.len() > 2 * SECTION_BYTES);
     assert!(bytes.len() < keys.iter().map(Vec::len).sum::<usize>() / 2);
-    let (found, ended) = read(&bytes);
-    assert_eq!(ended.unwrap(), keys.len() as u64);
+    let (found, result) = read(&bytes);
+    assert_eq!(result.unwrap(), keys.len() as u64);
     assert!(found.iter().eq(&keys));
 }
 
 #[test]
 fn the_longest_keys_fit() {
-    let keys = (0..4).map(|last| [&vec![7; KEY_BYTES_MAX - 1][..], &[last]].concat());
-    let keys: BTreeSet<_> = keys.chain([vec![0; KEY_BYTES_MAX]]).collect();
-    let (found, ended) = read(&written(&keys));
-    assert_eq!((found.len(), ended.unwrap()), (5, 5));
+    let keys = (0..4).map(|last| [&vec![7; MAX_KEY_BYTES - 1][..], &[last]].concat());
+    let keys: BTreeSet<_> = keys.chain([vec![0; MAX_KEY_BYTES]]).collect();
+    let (found, result) = read(&encode(&keys));
+    assert_eq!((found.len(), result.unwrap()), (5, 5));
 }
 
 #[test]
-fn what_is_cut_anywhere_is_refused_behind_its_sound_sections() {
-    let keys = some_keys(9_000);
-    let bytes = written(&keys);
-    for cut in (0..bytes.len()).step_by(997).chain([bytes.len() - 1]) {
-        let (found, ended) = read(&bytes[..cut]);
+fn a_truncated_file_fails_after_its_intact_sections() {
+    let keys = sample_keys(9_000);
+    let bytes = encode(&keys);
+    for len in (0..bytes.len()).step_by(997).chain([bytes.len() - 1]) {
+        let (found, result) = read(&bytes[..len]);
         assert_eq!(
-            ended.unwrap_err().kind(),
+            result.unwrap_err().kind(),
             ErrorKind::Corrupt,
-            "cut at {cut}"
+            "cut at {len}"
         );
         assert!(keys.iter().zip(&found).all(|(key, found)| key == found));
     }
 }
 
 #[test]
-fn every_flipped_bit_is_noticed() {
-    let bytes = written(&some_keys(40));
+fn every_bit_flip_is_detected() {
+    let bytes = encode(&sample_keys(40));
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
-        let (_, ended) = read(&flipped);
-        assert!(ended.is_err(), "bit {bit}");
+        let (_, result) = read(&flipped);
+        assert!(result.is_err(), "bit {bit}");
     }
 }
 
 #[test]
-fn another_version_is_refused_by_name() {
-    let mut bytes = written(&some_keys(3));
+fn a_newer_version_is_rejected_with_the_file_name() {
+    let mut bytes = encode(&sample_keys(3));
     bytes[8] = 2;
     let error = read(&bytes).1.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Newer);
@@ -137,8 +137,8 @@ fn another_version_is_refused_by_name() {
 }
 
 #[test]
-fn a_section_that_grows_out_of_proportion_takes_no_memory() {
-    // One long key, and then many that share all but a byte of it: 16 bytes more each time it doubles.
+fn a_highly_compressed_section_is_not_expanded_in_memory() {
+    // One long key, then many that have it as their prefix, so that each adds only a few bytes to the file.
     let mut file = Vec::new();
     let mut writer = KeysWriter::begin(&mut file);
     let long = vec![1; 60_000];
@@ -148,9 +148,9 @@ fn a_section_that_grows_out_of_proportion_takes_no_memory() {
     }
     writer.finish(&mut file);
     assert!(file.len() < 70_000);
-    let mut reader = block_on(KeysReader::open(super::tests::file(&file))).unwrap();
-    let Next::Keys(section) = block_on(reader.next()).unwrap() else {
-        panic!("there are keys");
+    let mut reader = block_on(KeysReader::open(super::tests::open_file(&file))).unwrap();
+    let FilePart::Keys(section) = block_on(reader.next()).unwrap() else {
+        panic!("expected a section of keys");
     };
     assert_eq!(section.count(), Ok(1001));
     assert!(section.body.len() < 70_000 && section.key.capacity() == 0);

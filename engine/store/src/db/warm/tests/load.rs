@@ -1,14 +1,14 @@
-//! What is read back, and what is not.
+//! Tests of loading hot keys after a restart.
 
 use super::*;
 use crate::Object;
 use crate::storage::faulty::{Fault, OpKind, Plan, When};
 
 #[test]
-fn keys_that_were_in_use_are_in_memory_after_a_restart_and_no_others() {
+fn only_hot_keys_are_in_memory_after_a_restart() {
     let process = Process::filled(options());
     process.read(500..700);
-    let process = Process::start(&process.close()).warmed();
+    let process = Process::start(&process.close()).await_warm();
     let stats = process.db.stats();
     assert_eq!((stats.warm.keys_noted, stats.warm.keys_loaded), (200, 200));
     // No client has read anything yet.
@@ -18,42 +18,42 @@ fn keys_that_were_in_use_are_in_memory_after_a_restart_and_no_others() {
 }
 
 #[test]
-fn without_a_note_a_store_comes_back_cold() {
-    let off = Options {
+fn a_store_restarts_cold_without_a_hot_key_list() {
+    let disabled = Options {
         warm_restart_every: None,
         ..options()
     };
-    let process = Process::filled(off.clone());
+    let process = Process::filled(disabled.clone());
     process.read(500..700);
     let storage = process.close();
-    assert!(noted(&storage).is_none());
-    let process = Process::start(&storage).warmed();
+    assert!(saved_keys(&storage).is_none());
+    let process = Process::start(&storage).await_warm();
     assert_eq!(process.in_memory(500..700), 0);
-    // Keys that are read once from tables do not count as in use yet.
+    // A key that was read only once from an SSTable is not hot yet.
     process.read(500..700);
     let storage = process.close();
-    assert_eq!(noted(&storage).unwrap().unwrap(), all(500..700));
+    assert_eq!(saved_keys(&storage).unwrap().unwrap(), key_set(500..700));
     // A store without the option ignores the file.
-    let process = Process::start_with(&storage, off);
-    process.wait(EVERY);
+    let process = Process::start_with(&storage, disabled);
+    process.wait(SAVE_INTERVAL);
     assert_eq!(process.in_memory(500..700), 0);
 }
 
 #[test]
-fn what_was_read_back_is_in_use_also_for_the_next_restart() {
+fn loaded_keys_stay_hot_for_the_next_restart() {
     let process = Process::filled(options());
     process.read(0..100);
-    let process = Process::start(&process.close()).warmed();
-    let process = Process::start(&process.close()).warmed();
+    let process = Process::start(&process.close()).await_warm();
+    let process = Process::start(&process.close()).await_warm();
     assert_eq!(process.in_memory(0..100), 100);
 }
 
 #[test]
-fn what_has_changed_since_it_was_noted_is_answered_as_it_is() {
+fn keys_changed_after_the_save_return_their_current_values() {
     let process = Process::filled(options());
     process.read(0..500);
-    let process = Process::start(&process.close()).warmed();
-    process.do_(async {
+    let process = Process::start(&process.close()).await_warm();
+    process.block_on(async {
         let db = &process.db;
         db.delete(&key(1)).await.unwrap();
         db.delete_range(&key(100), Some(&key(200))).await.unwrap();
@@ -67,23 +67,23 @@ fn what_has_changed_since_it_was_noted_is_answered_as_it_is() {
         db.flush().await.unwrap();
     });
     let storage = process.kill();
-    assert_eq!(noted(&storage).unwrap().unwrap(), all(0..500));
+    assert_eq!(saved_keys(&storage).unwrap().unwrap(), key_set(0..500));
 
-    let process = Process::start_later(&storage, options(), 10_000).unwrap();
-    let process = process.warmed();
-    let get = |n: usize| process.do_(process.db.get(&key(n))).unwrap();
+    let process = Process::start_with_skew(&storage, options(), 10_000).unwrap();
+    let process = process.await_warm();
+    let get = |n: usize| process.block_on(process.db.get(&key(n))).unwrap();
     assert_eq!((get(1), get(150), get(3)), (None, None, None));
     assert_eq!(get(2).as_deref(), Some(&b"new"[..]));
     assert_eq!(get(4).as_deref(), Some(&b"long"[..]));
     process.read(5..100);
     process.read(200..KEYS);
-    // Key 0, 2, 4 to 99 and 200 to 499; what lies in tables above a range delete may be left to its first reader.
+    // Keys 0, 2, 4 to 99 and 200 to 499. Keys in SSTables above a range delete may be left for their first read.
     let loaded = process.db.stats().warm.keys_loaded;
     assert_eq!(loaded, 398);
 }
 
 #[test]
-fn a_write_that_comes_while_keys_are_read_back_is_what_is_read() {
+fn loading_does_not_overwrite_concurrent_writes() {
     let process = Process::filled(options());
     process.read(0..KEYS);
     let process = Process::start(&process.close());
@@ -91,20 +91,20 @@ fn a_write_that_comes_while_keys_are_read_back_is_what_is_read() {
     while process.db.stats().warm.is_loading {
         process.wait(Duration::from_micros(300));
         process
-            .do_(process.db.put(&key(KEYS - 1 - n), b"written meanwhile"))
+            .block_on(process.db.put(&key(KEYS - 1 - n), b"written meanwhile"))
             .unwrap();
         n += 1;
     }
-    assert!(n > 10, "{n} writes came meanwhile");
+    assert!(n > 10, "{n} writes during loading");
     for n in KEYS - n..KEYS {
-        let found = process.do_(process.db.get(&key(n))).unwrap();
+        let found = process.block_on(process.db.get(&key(n))).unwrap();
         assert_eq!(found.as_deref(), Some(&b"written meanwhile"[..]));
     }
     process.read(0..KEYS - n);
 }
 
 #[test]
-fn a_store_that_is_closed_while_keys_are_read_back_keeps_its_note() {
+fn closing_during_loading_keeps_the_saved_list() {
     let process = Process::filled(options());
     process.read(0..KEYS);
     let storage = process.close();
@@ -114,13 +114,13 @@ fn a_store_that_is_closed_while_keys_are_read_back_keeps_its_note() {
     let runtime = process.runtime.clone();
     let storage = process.close();
     assert!(runtime.monotonic() - before < Duration::from_secs(1));
-    assert_eq!(noted(&storage).unwrap().unwrap(), all(0..KEYS));
-    let process = Process::start(&storage).warmed();
+    assert_eq!(saved_keys(&storage).unwrap().unwrap(), key_set(0..KEYS));
+    let process = Process::start(&storage).await_warm();
     assert_eq!(process.in_memory(0..KEYS), KEYS);
 }
 
 #[test]
-fn with_a_smaller_budget_a_part_comes_back_and_nothing_is_evicted_for_it() {
+fn a_smaller_budget_loads_a_subset_without_eviction() {
     let process = Process::filled(Options {
         memory_bytes: 32 << 20,
         ..options()
@@ -131,7 +131,7 @@ fn with_a_smaller_budget_a_part_comes_back_and_nothing_is_evicted_for_it() {
         memory_bytes: 1 << 20,
         ..options()
     };
-    let process = Process::start_with(&process.close(), small).warmed();
+    let process = Process::start_with(&process.close(), small).await_warm();
     let stats = process.db.stats();
     assert!((500..10_000).contains(&stats.warm.keys_loaded), "{stats:?}");
     assert_eq!(stats.memory.evicted, 0);
@@ -141,29 +141,32 @@ fn with_a_smaller_budget_a_part_comes_back_and_nothing_is_evicted_for_it() {
 }
 
 #[test]
-fn a_note_that_is_damaged_anywhere_is_no_obstacle() {
+fn corruption_anywhere_in_the_list_is_tolerated() {
     let process = Process::filled(options());
     process.read(0..300);
     let storage = process.close();
     let bytes = storage.bytes_of(&format::object()).unwrap();
-    for place in (0..bytes.len()).step_by(31).chain([0, 8, 12, 16, 17]) {
+    for offset in (0..bytes.len()).step_by(31).chain([0, 8, 12, 16, 17]) {
         let process = Process::start(&storage.restart(CrashMode::ProcessKilled));
         let storage = process.close();
-        assert!(storage.flip(&format::object(), place as u64, 3));
-        let process = Process::start(&storage).warmed();
+        assert!(storage.flip(&format::object(), offset as u64, 3));
+        let process = Process::start(&storage).await_warm();
         let loaded = process.db.stats().warm.keys_loaded;
-        // All of it is one section.
-        assert!(loaded == 0 || place > bytes.len() - 20, "{place}: {loaded}");
+        // All keys are in one section.
+        assert!(
+            loaded == 0 || offset > bytes.len() - 20,
+            "{offset}: {loaded}"
+        );
         process.read(0..KEYS);
         process.read(0..KEYS);
-        // The next one is sound again.
+        // The next saved list is valid again.
         let storage = process.close();
-        assert_eq!(noted(&storage).unwrap().unwrap(), all(0..KEYS));
+        assert_eq!(saved_keys(&storage).unwrap().unwrap(), key_set(0..KEYS));
     }
 }
 
 #[test]
-fn a_note_that_is_empty_cut_or_of_another_version_is_no_obstacle() {
+fn an_empty_truncated_or_newer_list_is_ignored() {
     let process = Process::filled(options());
     process.read(0..300);
     let storage = process.close();
@@ -176,7 +179,7 @@ fn a_note_that_is_empty_cut_or_of_another_version_is_no_obstacle() {
     for change in changes {
         let storage = storage.restart(CrashMode::ProcessKilled);
         assert!(storage.tamper(&format::object(), change));
-        let process = Process::start(&storage).warmed();
+        let process = Process::start(&storage).await_warm();
         assert_eq!(process.db.stats().warm.keys_loaded, 0);
         assert_eq!(process.in_memory(0..300), 0);
         assert!(process.db.stats().background_errors.is_empty());
@@ -184,30 +187,31 @@ fn a_note_that_is_empty_cut_or_of_another_version_is_no_obstacle() {
 }
 
 #[test]
-fn a_table_that_cannot_be_read_is_no_obstacle() {
+fn an_sstable_read_error_during_loading_is_tolerated() {
     let process = Process::filled(options());
     process.read(0..300);
     let storage = process.close();
     storage.set_cold_reads(true);
-    let of_table = |op: &crate::storage::faulty::Op| matches!(op.objects[..], [Object::Table(_)]);
-    // The table's own footer, index and filter are read when it is opened.
-    let opened = {
+    let is_table_op =
+        |op: &crate::storage::faulty::Op| matches!(op.objects[..], [Object::Table(_)]);
+    // Count the reads of the SSTable's footer, index and filter when it is opened.
+    let reads_on_open = {
         let storage = storage.survivor(CrashMode::ProcessKilled);
-        let off = Options {
+        let disabled = Options {
             warm_restart_every: None,
             ..options()
         };
-        drop(Process::start_with(&storage, off));
+        drop(Process::start_with(&storage, disabled));
         let reads = storage.log().into_iter();
         reads
-            .filter(|op| op.kind == OpKind::Read && of_table(op))
+            .filter(|op| op.kind == OpKind::Read && is_table_op(op))
             .count()
     };
     let when = When::kind(OpKind::Read)
-        .matching(of_table)
-        .after(opened as u64);
+        .matching(is_table_op)
+        .after(reads_on_open as u64);
     storage.set_plan(Plan::new().once(when, Fault::Fail));
-    let process = Process::start(&storage).warmed();
+    let process = Process::start(&storage).await_warm();
     assert_eq!(process.db.stats().warm.keys_loaded, 0);
     process.read(0..300);
 }

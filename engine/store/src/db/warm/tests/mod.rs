@@ -1,8 +1,8 @@
-//! Whole stores that are closed, killed and opened again, on storage that fails and in virtual time.
+//! Warm restart tests that close, kill and reopen whole stores, on faulty storage and in virtual time.
 
 mod crash;
 mod load;
-mod note;
+mod save;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use futures_lite::future::block_on;
 
-use super::format::{self, KeysReader, Next};
+use super::format::{self, FilePart, KeysReader};
 use crate::sim::TestRuntime;
 use crate::storage::faulty::CrashMode;
 use crate::{Db, FaultyStorage, Options, Result, Runtime, Storage};
 
-const EVERY: Duration = Duration::from_secs(60);
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 const KEYS: usize = 2000;
 
-/// One process that holds a store.
+/// A simulated process with an open store.
 struct Process {
     storage: FaultyStorage,
     runtime: TestRuntime,
@@ -28,7 +28,7 @@ struct Process {
 fn options() -> Options {
     Options {
         memory_bytes: 8 << 20,
-        warm_restart_every: Some(EVERY),
+        warm_restart_every: Some(SAVE_INTERVAL),
         ..Options::default()
     }
 }
@@ -37,7 +37,7 @@ fn key(n: usize) -> Vec<u8> {
     format!("key/{n:05}").into_bytes()
 }
 
-fn number(key: &[u8]) -> usize {
+fn key_index(key: &[u8]) -> usize {
     std::str::from_utf8(&key[4..]).unwrap().parse().unwrap()
 }
 
@@ -51,19 +51,19 @@ impl Process {
     }
 
     fn start_with(storage: &FaultyStorage, options: Options) -> Self {
-        Self::try_to_start(storage, options).unwrap()
+        Self::try_start(storage, options).unwrap()
     }
 
-    fn try_to_start(storage: &FaultyStorage, options: Options) -> Result<Self> {
-        Self::start_later(storage, options, 0)
+    fn try_start(storage: &FaultyStorage, options: Options) -> Result<Self> {
+        Self::start_with_skew(storage, options, 0)
     }
 
-    /// Starts later by so much, by the clock.
-    fn start_later(storage: &FaultyStorage, options: Options, later_ms: i64) -> Result<Self> {
+    /// Starts a process whose wall clock is `skew_ms` ahead.
+    fn start_with_skew(storage: &FaultyStorage, options: Options, skew_ms: i64) -> Result<Self> {
         let runtime = TestRuntime::new(3);
-        runtime.skew_wall(later_ms);
-        let opened = Db::open(storage.clone(), runtime.clone(), options);
-        let db = runtime.block_on(opened)?;
+        runtime.skew_wall(skew_ms);
+        let opening = Db::open(storage.clone(), runtime.clone(), options);
+        let db = runtime.block_on(opening)?;
         Ok(Self {
             storage: storage.clone(),
             runtime,
@@ -71,7 +71,7 @@ impl Process {
         })
     }
 
-    /// A store whose keys are all in tables.
+    /// Starts a process whose store has `KEYS` keys, all flushed to SSTables.
     fn filled(options: Options) -> Self {
         let this = Self::start_with(&FaultyStorage::new(), options);
         this.fill(0..KEYS);
@@ -79,7 +79,7 @@ impl Process {
     }
 
     fn fill(&self, keys: Range<usize>) {
-        self.do_(async {
+        self.block_on(async {
             for n in keys {
                 self.db.put(&key(n), &value(n)).await?;
             }
@@ -88,16 +88,16 @@ impl Process {
         .unwrap();
     }
 
-    fn do_<F: Future>(&self, future: F) -> F::Output {
+    fn block_on<F: Future>(&self, future: F) -> F::Output {
         self.runtime.block_on(future)
     }
 
-    fn wait(&self, time: Duration) {
-        self.do_(self.runtime.sleep(time));
+    fn wait(&self, duration: Duration) {
+        self.block_on(self.runtime.sleep(duration));
     }
 
-    /// Waits until the recorded keys are read back.
-    fn warmed(self) -> Self {
+    /// Waits until the saved hot keys are loaded.
+    fn await_warm(self) -> Self {
         while self.db.stats().warm.is_loading {
             self.wait(Duration::from_millis(1));
         }
@@ -105,17 +105,17 @@ impl Process {
     }
 
     fn close(self) -> FaultyStorage {
-        self.do_(self.db.close()).unwrap();
-        self.end()
+        self.block_on(self.db.close()).unwrap();
+        self.exit()
     }
 
-    /// Ends the process without a close.
+    /// Kills the process without closing the store.
     fn kill(self) -> FaultyStorage {
         self.runtime.kill_all();
         self.storage.restart(CrashMode::ProcessKilled)
     }
 
-    fn end(self) -> FaultyStorage {
+    fn exit(self) -> FaultyStorage {
         let storage = self.storage.clone();
         drop(self.db);
         self.runtime.kill_all();
@@ -123,15 +123,15 @@ impl Process {
         storage
     }
 
-    /// Reads keys, and checks that they have the values that `fill` has written.
+    /// Reads `keys`, and checks that they have the values written by `fill`.
     fn read(&self, keys: Range<usize>) {
         for n in keys {
-            let found = self.do_(self.db.get(&key(n))).unwrap();
+            let found = self.block_on(self.db.get(&key(n))).unwrap();
             assert_eq!(found.as_deref(), Some(&value(n)[..]), "key {n}");
         }
     }
 
-    /// How many of these keys memory can answer.
+    /// Reads `keys`, and returns how many were served from memory.
     fn in_memory(&self, keys: Range<usize>) -> usize {
         let count = keys.len();
         let before = self.db.stats().cold_reads;
@@ -140,21 +140,21 @@ impl Process {
     }
 }
 
-/// The numbers of the keys that a store has recorded; `None` if there is no file.
-fn noted(storage: &FaultyStorage) -> Option<Result<BTreeSet<usize>>> {
-    let has_note = |(object, _): &(crate::Object, u64)| *object == format::object();
-    storage.objects().iter().any(has_note).then(|| {
+/// Returns the indexes of the keys in the hot-key file, or `None` if there is no file.
+fn saved_keys(storage: &FaultyStorage) -> Option<Result<BTreeSet<usize>>> {
+    let is_hot_key_file = |(object, _): &(crate::Object, u64)| *object == format::object();
+    storage.objects().iter().any(is_hot_key_file).then(|| {
         block_on(async {
             let mut file = KeysReader::open(storage.open(format::object()).await?).await?;
             let mut keys = BTreeSet::new();
             loop {
                 match file.next().await? {
-                    Next::Keys(mut section) => {
+                    FilePart::Keys(mut section) => {
                         while let Some(key) = section.next() {
-                            keys.insert(number(key));
+                            keys.insert(key_index(key));
                         }
                     }
-                    Next::End(count) => {
+                    FilePart::End(count) => {
                         assert_eq!(count, keys.len() as u64);
                         return Ok(keys);
                     }
@@ -164,7 +164,6 @@ fn noted(storage: &FaultyStorage) -> Option<Result<BTreeSet<usize>>> {
     })
 }
 
-/// The numbers of these keys.
-fn all(keys: Range<usize>) -> BTreeSet<usize> {
+fn key_set(keys: Range<usize>) -> BTreeSet<usize> {
     keys.collect()
 }

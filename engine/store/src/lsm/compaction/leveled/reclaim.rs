@@ -1,62 +1,61 @@
-//! Compactions that free disk space. They run when no other is due, and each is as small as an ordinary one, so they stall
-//! no writes and need little free space.
+//! Compactions that reclaim disk space. They run only when no other compaction is due, and are no larger than ordinary
+//! ones, so they do not stall writes and need little free space.
 
 use std::sync::Arc;
 
-use super::Strategy;
-use crate::lsm::compaction::{Choice, CompactionOptions, Reason, State};
-use crate::lsm::levels::{LAST, Levels, TableMeta};
+use super::Picker;
+use crate::lsm::compaction::{Choice, CompactionOptions, Reason, StoreState};
+use crate::lsm::levels::{LAST_LEVEL, Levels, TableMeta};
 use crate::sorted::{SortedMap, SortedSet};
 
-/// What is to be compacted.
+/// Pending requests to reclaim disk space.
 #[derive(Clone, Debug, Default)]
-pub struct Reclaim {
-    /// Tables with many dead records, each with a sequence number up to which the records that hide those are flushed.
+pub struct ReclaimRequests {
+    /// The ids of tables with many dead records, each with a sequence number up to which the records that hide them are
+    /// flushed.
     pub tables: SortedMap<u64, u64>,
-    /// Everything up to a sequence number, and the id of the first table that was written after that request.
+    /// A pending full compaction: the sequence number to compact up to, and the id of the first table written after the
+    /// request.
     pub full: Option<(u64, u64)>,
 }
 
-impl Reclaim {
-    /// The next step. Clears `full` once that is done.
+impl ReclaimRequests {
+    /// Picks the next compaction. Clears `full` once the full compaction is complete.
     pub fn choose(
         &mut self,
         levels: &Levels,
         options: &CompactionOptions,
         busy: &SortedSet<u64>,
-        state: &State<'_>,
+        state: &StoreState<'_>,
     ) -> Choice {
-        let strategy = Strategy::new(levels, options, busy, state);
+        let picker = Picker::new(levels, options, busy, state);
         if let Some((seq, first_id)) = self.full {
             let options = &CompactionOptions {
                 garbage_percent: options.full_garbage_percent,
                 ..options.clone()
             };
-            match strategy.compact_fully(seq, first_id).or_else(|| {
-                Strategy {
-                    options,
-                    ..strategy
-                }
-                .rotten_values()
-            }) {
+            match picker
+                .compact_fully(seq, first_id)
+                .or_else(|| Picker { options, ..picker }.pick_by_values_garbage())
+            {
                 Some(choice) => return choice,
                 None => self.full = None,
             }
         }
-        let step = |(level, table): (usize, &Arc<TableMeta>)| {
-            // An older snapshot would keep the records.
+        let try_purge = |(level, table): (usize, &Arc<TableMeta>)| {
+            // An older snapshot would prevent the dead records from being dropped.
             let seq = self
                 .tables
                 .get(&table.id)
                 .filter(|&&seq| seq <= state.oldest_snapshot)?;
-            strategy.purge(level, table, *seq)
+            picker.purge(level, table, *seq)
         };
-        levels.all().find_map(step).unwrap_or(Choice::Nothing)
+        levels.all().find_map(try_purge).unwrap_or(Choice::Nothing)
     }
 }
 
-impl Strategy<'_> {
-    /// Brings the records up to `seq` that lie above a table down to it, and then rewrites it.
+impl Picker<'_> {
+    /// Pushes the overlapping records up to `seq` down from the levels above `table`; once none remain, rewrites the table.
     fn purge(&self, level: usize, table: &Arc<TableMeta>, seq: u64) -> Option<Choice> {
         let mut above = self
             .levels
@@ -65,27 +64,35 @@ impl Strategy<'_> {
         match above
             .find(|(_, other)| other.smallest_seq <= seq && other.span().overlaps(table.span()))
         {
-            Some((level, other)) => self.lower(level, other),
-            None => self.merge(level, vec![Arc::clone(table)], level, Reason::Dead),
+            Some((level, other)) => self.merge_down(level, other),
+            None => self.merge(level, vec![Arc::clone(table)], level, Reason::DeadRecords),
         }
     }
 
     fn compact_fully(&self, seq: u64, first_id: u64) -> Option<Choice> {
         self.levels.all().find_map(|(level, table)| match level {
-            // In the last level, a compaction zeroes the sequence numbers unless it has to keep old versions.
-            LAST if table.id < first_id && table.largest_seq > 0 => {
-                self.merge(LAST, vec![Arc::clone(table)], LAST, Reason::Manual)
-            }
-            ..LAST if table.smallest_seq <= seq => self.lower(level, table),
+            // In the last level, compaction zeroes the sequence numbers unless it must keep old versions.
+            LAST_LEVEL if table.id < first_id && table.largest_seq > 0 => self.merge(
+                LAST_LEVEL,
+                vec![Arc::clone(table)],
+                LAST_LEVEL,
+                Reason::Manual,
+            ),
+            ..LAST_LEVEL if table.smallest_seq <= seq => self.merge_down(level, table),
             _ => None,
         })
     }
 
     /// Merges a table into the next level.
-    fn lower(&self, level: usize, table: &Arc<TableMeta>) -> Option<Choice> {
+    fn merge_down(&self, level: usize, table: &Arc<TableMeta>) -> Option<Choice> {
         match level {
             0 => self.merge_level_0_group(table),
-            _ => self.merge(level, self.widen(level, table), level + 1, Reason::Dead),
+            _ => self.merge(
+                level,
+                self.expand_inputs(level, table),
+                level + 1,
+                Reason::DeadRecords,
+            ),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! How many blocks a read takes, and what it does when it is dropped or moved.
+//! Tests of the number of blocks that reads load, and of read futures that are dropped or sent between threads.
 
 use super::*;
 
@@ -9,28 +9,28 @@ struct Events {
 }
 
 impl Trace for Events {
-    fn filter_asked(&mut self, table: u64, may_hold: bool) {
+    fn on_filter_check(&mut self, table: u64, may_contain: bool) {
         assert_eq!(table, ID);
-        self.filter.push(may_hold);
+        self.filter.push(may_contain);
     }
 
-    fn block_read(&mut self, read: BlockRead) {
+    fn on_block_read(&mut self, read: BlockRead) {
         self.reads.push(read);
     }
 }
 
-fn many(count: u64) -> Vec<Owned> {
+fn user_records(count: u64) -> Vec<OwnedRecord> {
     (0..count)
         .map(|i| put(format!("user:{i:08}"), i + 1, format!("value of {i}")))
         .collect()
 }
 
 #[test]
-fn a_get_reads_three_blocks_once_and_then_none() {
-    let (bytes, _) = write(&many(20_000), &[], TableOptions::default());
-    let reader = MemReader::waiting(&bytes);
+fn a_cold_get_reads_three_blocks_and_a_repeated_get_none() {
+    let (bytes, _) = write(&user_records(20_000), &[], TableOptions::default());
+    let reader = MemReader::asynchronous(&bytes);
     let table = open_with(reader.clone(), 1 << 20).unwrap();
-    let (key, opened) = (b"user:00012345", reader.reads());
+    let (key, reads_at_open) = (b"user:00012345", reader.reads());
     assert!(
         table
             .get_now(hash_key(key), key, u64::MAX, &mut ())
@@ -40,7 +40,7 @@ fn a_get_reads_three_blocks_once_and_then_none() {
     block_on(table.get(hash_key(key), key, u64::MAX, &mut events))
         .unwrap()
         .unwrap();
-    assert_eq!(reader.reads(), opened + 3);
+    assert_eq!(reader.reads(), reads_at_open + 3);
     let kinds: Vec<_> = events
         .reads
         .iter()
@@ -59,7 +59,7 @@ fn a_get_reads_three_blocks_once_and_then_none() {
     let sources: Vec<_> = events.reads.iter().map(|read| read.source).collect();
     let (pinned, cached) = (BlockSource::Pinned, BlockSource::Cache);
     assert_eq!(sources, [pinned, pinned, cached]);
-    assert_eq!(reader.reads(), opened + 3);
+    assert_eq!(reader.reads(), reads_at_open + 3);
 }
 
 fn get_all(table: &Table<MemReader>, count: u64, events: &mut Events) {
@@ -77,46 +77,49 @@ fn sources_of(events: &Events, kind: BlockKind) -> Vec<BlockSource> {
 }
 
 #[test]
-fn filter_and_index_are_read_once_and_kept_at_hand() {
-    let (bytes, summary) = write(&many(20_000), &[], TableOptions::default());
-    let table = open_with(MemReader::waiting(&bytes), 16 << 20).unwrap();
+fn filter_and_index_blocks_are_read_once_and_pinned() {
+    let (bytes, summary) = write(&user_records(20_000), &[], TableOptions::default());
+    let table = open_with(MemReader::asynchronous(&bytes), 16 << 20).unwrap();
     let cache = Arc::clone(&table.inner().cache);
-    let opened = cache.stats().pinned_bytes;
+    let pinned_at_open = cache.stats().pinned_bytes;
     let mut events = Events::default();
     get_all(&table, 20_000, &mut events);
     let sources = sources_of(&events, BlockKind::Filter);
-    let read = |source: &&BlockSource| **source == BlockSource::Storage;
+    let from_storage = |source: &&BlockSource| **source == BlockSource::Storage;
     let blocks = table.inner().footer.filter.blocks as usize;
-    assert_eq!(sources.iter().filter(read).count(), blocks);
+    assert_eq!(sources.iter().filter(from_storage).count(), blocks);
     assert!(!sources.contains(&BlockSource::Cache));
     assert!(!sources_of(&events, BlockKind::Index).contains(&BlockSource::Cache));
     assert_eq!(cache.stats().blocks, summary.properties.data_blocks);
 
-    // The counted memory is what is really taken, and it is released.
+    // The charged memory matches the actual usage, and is released with the table.
     let filter_bytes = (blocks * table.inner().footer.filter.block_bytes()) as u64;
     let pinned = cache.stats().pinned_bytes;
-    assert!(pinned >= opened + filter_bytes, "{pinned} after {opened}");
     assert!(
-        pinned < opened + 3 * filter_bytes,
-        "{pinned} after {opened}"
+        pinned >= pinned_at_open + filter_bytes,
+        "{pinned} after {pinned_at_open}"
+    );
+    assert!(
+        pinned < pinned_at_open + 3 * filter_bytes,
+        "{pinned} after {pinned_at_open}"
     );
     let mut cursor = table.cursor(Direction::Forward, CursorOptions::default());
-    walk(&mut cursor, None).unwrap();
+    scan(&mut cursor, None).unwrap();
     assert_eq!(cache.stats().pinned_bytes, pinned);
     drop((table, cursor));
     assert_eq!(cache.stats().pinned_bytes, 0);
 }
 
 #[test]
-fn a_tiny_budget_keeps_nothing_at_hand_and_reads_the_same() {
-    let (bytes, _) = write(&many(5000), &[], TableOptions::default());
+fn a_tiny_cache_pins_nothing_but_reads_still_succeed() {
+    let (bytes, _) = write(&user_records(5000), &[], TableOptions::default());
     for cache_bytes in [0, 1 << 10] {
-        let table = open_with(MemReader::waiting(&bytes), cache_bytes).unwrap();
-        let opened = table.inner().cache.stats().pinned_bytes;
+        let table = open_with(MemReader::asynchronous(&bytes), cache_bytes).unwrap();
+        let pinned_at_open = table.inner().cache.stats().pinned_bytes;
         let mut events = Events::default();
         get_all(&table, 5000, &mut events);
         let pinned = table.inner().cache.stats().pinned_bytes;
-        assert_eq!(pinned, opened, "with {cache_bytes}");
+        assert_eq!(pinned, pinned_at_open, "with {cache_bytes}");
         assert!(
             events
                 .reads
@@ -127,13 +130,13 @@ fn a_tiny_budget_keeps_nothing_at_hand_and_reads_the_same() {
 }
 
 #[test]
-fn a_block_that_found_no_room_is_kept_once_there_is_some() {
-    let (bytes, _) = write(&many(1000), &[], TableOptions::default());
-    let table = open_with(MemReader::waiting(&bytes), 1 << 20).unwrap();
+fn a_block_is_pinned_once_capacity_becomes_available() {
+    let (bytes, _) = write(&user_records(1000), &[], TableOptions::default());
+    let table = open_with(MemReader::asynchronous(&bytes), 1 << 20).unwrap();
     let cache = &table.inner().cache;
-    let mut others = 0;
+    let mut reserved = 0;
     while cache.pin(64) {
-        others += 64;
+        reserved += 64;
     }
     let mut events = Events::default();
     get_all(&table, 1000, &mut events);
@@ -143,7 +146,7 @@ fn a_block_that_found_no_room_is_kept_once_there_is_some() {
             .iter()
             .all(|read| read.source != BlockSource::Pinned)
     );
-    cache.give_back(others);
+    cache.release(reserved);
     get_all(&table, 1, &mut events);
     events.reads.clear();
     get_all(&table, 1, &mut events);
@@ -155,8 +158,8 @@ fn a_block_that_found_no_room_is_kept_once_there_is_some() {
 }
 
 #[test]
-fn an_absent_key_is_mostly_told_by_the_filter_alone() {
-    let (bytes, _) = write(&many(20_000), &[], TableOptions::default());
+fn the_filter_rules_out_most_absent_keys() {
+    let (bytes, _) = write(&user_records(20_000), &[], TableOptions::default());
     let table = open(&bytes).unwrap();
     let mut events = Events::default();
     let absent = 20_000;
@@ -170,26 +173,29 @@ fn an_absent_key_is_mostly_told_by_the_filter_alone() {
         );
         assert_eq!(found.unwrap().unwrap(), None);
     }
-    let wrong = events.filter.iter().filter(|&&may| may).count();
-    println!("false positives: {wrong} of {absent}");
-    assert!(wrong * 1000 <= absent * 15, "{wrong} of {absent}");
+    let false_positives = events.filter.iter().filter(|&&may_match| may_match).count();
+    println!("false positives: {false_positives} of {absent}");
+    assert!(
+        false_positives * 1000 <= absent * 15,
+        "{false_positives} of {absent}"
+    );
 }
 
 #[test]
-fn a_long_scan_reads_many_blocks_at_once_and_may_leave_the_cache_alone() {
-    let (bytes, summary) = write(&many(50_000), &[], TableOptions::default());
+fn a_long_scan_reads_ahead_and_can_bypass_the_cache() {
+    let (bytes, summary) = write(&user_records(50_000), &[], TableOptions::default());
     let blocks = summary.properties.data_blocks as usize;
     for (options, limit) in [
         (CursorOptions::default(), blocks / 4),
         (CursorOptions::whole_table(), blocks / 10),
     ] {
         for direction in [Direction::Forward, Direction::Backward] {
-            let reader = MemReader::waiting(&bytes);
+            let reader = MemReader::asynchronous(&bytes);
             let table = open_with(reader.clone(), 64 << 20).unwrap();
-            let opened = reader.reads();
-            let (seen, _) = walk(&mut table.cursor(direction, options), None).unwrap();
-            assert_eq!(seen.len(), 50_000);
-            let reads = reader.reads() - opened;
+            let reads_at_open = reader.reads();
+            let (records, _) = scan(&mut table.cursor(direction, options), None).unwrap();
+            assert_eq!(records.len(), 50_000);
+            let reads = reader.reads() - reads_at_open;
             assert!(reads < limit, "{reads} reads for {blocks} blocks");
             let cached = table.inner().cache.stats().blocks as usize;
             assert_eq!(cached >= blocks, options.fill_cache, "{cached}");
@@ -199,9 +205,9 @@ fn a_long_scan_reads_many_blocks_at_once_and_may_leave_the_cache_alone() {
 }
 
 #[test]
-fn a_dropped_refill_can_be_repeated() {
-    let (bytes, _) = write(&many(500), &[], small_blocks());
-    let table = open_with(MemReader::waiting(&bytes), 0).unwrap();
+fn a_cancelled_refill_can_be_retried() {
+    let (bytes, _) = write(&user_records(500), &[], small_blocks());
+    let table = open_with(MemReader::asynchronous(&bytes), 0).unwrap();
     let mut cursor = table.cursor(Direction::Forward, CursorOptions::default());
     assert_eq!(
         cursor.seek(Some(b"user:00000321")).unwrap(),
@@ -216,24 +222,20 @@ fn a_dropped_refill_can_be_repeated() {
 }
 
 #[test]
-fn verify_finds_what_checksums_cannot() {
-    // A table whose index, filter and order disagree, every checksum being right: written by a writer
-    // that believes its caller.
+fn verify_detects_inconsistencies_despite_valid_checksums() {
+    // Write a table whose filter disagrees with its data, although every checksum is valid.
     let file = MemWriter::default();
     let mut writer = TableWriter::new(file.clone(), ID, small_blocks());
-    for record in many(50) {
+    for record in user_records(50) {
         writer.add(record.record()).unwrap();
     }
-    writer.forget_filter_for_tests();
+    writer.clear_filter_for_tests();
     block_on(writer.finish()).unwrap();
-    let problems = block_on(open(&file.bytes()).unwrap().verify());
-    assert!(!problems.is_empty());
-    let about_filter = |problem: &crate::Error| {
-        problem
-            .to_string()
-            .contains("missing from the Bloom filter")
-    };
-    assert!(problems.iter().any(about_filter), "{problems:?}");
+    let errors = block_on(open(&file.bytes()).unwrap().verify());
+    assert!(!errors.is_empty());
+    let is_filter_error =
+        |error: &crate::Error| error.to_string().contains("missing from the Bloom filter");
+    assert!(errors.iter().any(is_filter_error), "{errors:?}");
 }
 
 /// Callers are generic over the storage, so the futures have to be `Send` for any reader.
@@ -251,7 +253,7 @@ fn reads_can_be_sent_between_threads() {
                 .refill(),
         );
     }
-    let (bytes, _) = write(&many(10), &[], small_blocks());
+    let (bytes, _) = write(&user_records(10), &[], small_blocks());
     for_any_reader(MemReader::new(&bytes), &open(&bytes).unwrap());
     is_send(TableWriter::new(MemWriter::default(), ID, small_blocks()).finish());
 }

@@ -1,13 +1,13 @@
-//! What each crash leaves.
+//! Tests of the data that survives each crash mode.
 
 use super::*;
 use crate::sorted::SortedSet;
 
-const MODES: [CrashMode; 2] = [CrashMode::ProcessKilled, CrashMode::PowerLoss];
+const EXACT_MODES: [CrashMode; 2] = [CrashMode::ProcessKilled, CrashMode::PowerLoss];
 
-/// Restarts with a hundred seeds each of the torn modes.
-fn torn(storage: &FaultyStorage, power: bool) -> Vec<FaultyStorage> {
-    let mode = |seed| match power {
+/// Returns the surviving storage for each of 100 seeds of a torn crash mode.
+fn torn_survivors(storage: &FaultyStorage, power_loss: bool) -> Vec<FaultyStorage> {
+    let mode = |seed| match power_loss {
         true => CrashMode::PowerLossTorn { seed },
         false => CrashMode::ProcessKilledTorn { seed },
     };
@@ -19,19 +19,19 @@ fn epoch_of(storage: &FaultyStorage) -> u128 {
 }
 
 #[test]
-fn a_kill_leaves_what_was_written() {
-    let (storage, _writer) = segment(b"sync", b"writ", b"append");
+fn a_kill_preserves_written_bytes() {
+    let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
     let survivor = storage.survivor(CrashMode::ProcessKilled);
-    assert_eq!(log_of(&survivor).unwrap(), b"syncwrit");
+    assert_eq!(segment_bytes(&survivor).unwrap(), b"syncwrit");
     assert_eq!(survivor.durable_bytes_of(&Segment(1)).unwrap(), b"sync");
 }
 
 #[test]
-fn a_torn_kill_leaves_any_prefix_of_what_was_appended() {
-    let (storage, _writer) = segment(b"sync", b"writ", b"append");
+fn a_torn_kill_preserves_any_prefix_of_appended_bytes() {
+    let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
     let mut lengths = SortedSet::new();
-    for survivor in torn(&storage, false) {
-        let log = log_of(&survivor).unwrap();
+    for survivor in torn_survivors(&storage, false) {
+        let log = segment_bytes(&survivor).unwrap();
         assert!(log.len() >= 8 && b"syncwritappend".starts_with(&log));
         lengths.insert(log.len());
     }
@@ -39,30 +39,30 @@ fn a_torn_kill_leaves_any_prefix_of_what_was_appended() {
 }
 
 #[test]
-fn a_power_loss_leaves_what_was_synced() {
-    let (storage, _writer) = segment(b"sync", b"writ", b"append");
+fn a_power_loss_preserves_only_synced_bytes() {
+    let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
     let survivor = storage.survivor(CrashMode::PowerLoss);
-    assert_eq!(log_of(&survivor).unwrap(), b"sync");
+    assert_eq!(segment_bytes(&survivor).unwrap(), b"sync");
 }
 
 #[test]
-fn a_power_loss_after_a_kill_takes_what_only_the_kill_left() {
-    let (storage, _writer) = segment(b"sync", b"writ", b"append");
+fn a_power_loss_after_a_kill_drops_unsynced_bytes() {
+    let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
     let killed = storage.survivor(CrashMode::ProcessKilled);
     let survivor = killed.survivor(CrashMode::PowerLoss);
-    assert_eq!(log_of(&survivor).unwrap(), b"sync");
+    assert_eq!(segment_bytes(&survivor).unwrap(), b"sync");
     let twice = survivor.survivor(CrashMode::PowerLossTorn { seed: 1 });
-    assert_eq!(log_of(&twice).unwrap(), b"sync");
+    assert_eq!(segment_bytes(&twice).unwrap(), b"sync");
 }
 
 #[test]
-fn a_torn_power_loss_keeps_the_synced_and_tears_the_rest_by_sectors() {
+fn a_torn_power_loss_tears_only_unsynced_sectors() {
     let synced = [1u8; 700];
-    let (storage, mut writer) = segment(&synced, &[2u8; 2000], &[]);
+    let (storage, mut writer) = storage_with_segment(&synced, &[2u8; 2000], &[]);
     writer.append(&[3u8; 300]).unwrap();
     let (mut whole, mut none, mut holes, mut garbage, mut later_only) = (0, 0, 0, 0, 0);
-    for survivor in torn(&storage, true) {
-        let log = log_of(&survivor).unwrap();
+    for survivor in torn_survivors(&storage, true) {
+        let log = segment_bytes(&survivor).unwrap();
         assert_eq!(log[..700], synced);
         assert!(log.len() <= 3000);
         let rest = &log[700..];
@@ -74,21 +74,24 @@ fn a_torn_power_loss_keeps_the_synced_and_tears_the_rest_by_sectors() {
         later_only += u32::from(hole && log[1024.min(log.len())..].contains(&2));
         garbage += u32::from(rest.iter().any(|byte| *byte > 3));
     }
-    for seen in [whole, none, holes, garbage, later_only] {
-        assert!(seen > 0, "{whole} {none} {holes} {garbage} {later_only}");
+    for count in [whole, none, holes, garbage, later_only] {
+        assert!(count > 0, "{whole} {none} {holes} {garbage} {later_only}");
     }
 }
 
 #[test]
 fn sectors_of_one_append_survive_whole_or_not_at_all() {
-    let (storage, _writer) = segment(&[1; 512], &[], &[2; 2048]);
-    for survivor in torn(&storage, true) {
-        let log = log_of(&survivor).unwrap();
+    let (storage, _writer) = storage_with_segment(&[1; 512], &[], &[2; 2048]);
+    for survivor in torn_survivors(&storage, true) {
+        let log = segment_bytes(&survivor).unwrap();
         for sector in log.chunks(512) {
-            let kept = sector.iter().filter(|&&byte| byte == 2).count();
-            // A file that ends within the sector, or garbage that looks like it.
-            let partial = sector.len() < 512 || kept < 40;
-            assert!(kept == sector.len() || partial || sector[0] == 1, "{kept}");
+            let intact = sector.iter().filter(|&&byte| byte == 2).count();
+            // The file ends within this sector, or the few matching bytes are random garbage.
+            let partial = sector.len() < 512 || intact < 40;
+            assert!(
+                intact == sector.len() || partial || sector[0] == 1,
+                "{intact}"
+            );
         }
     }
 }
@@ -107,135 +110,147 @@ fn the_host_epoch_changes_when_power_is_lost_and_only_then() {
 }
 
 #[test]
-fn a_created_object_is_found_after_its_first_sync() {
-    let (storage, writer) = segment(b"", b"writ", b"");
+fn a_new_object_is_durable_after_its_first_sync() {
+    let (storage, writer) = storage_with_segment(b"", b"writ", b"");
     block_on(storage.commit("meta".into())).unwrap();
-    let lost = storage.survivor(CrashMode::PowerLoss);
-    assert_eq!(log_of(&lost), None);
-    assert_eq!(lost.meta().unwrap(), "meta");
+    let before_sync = storage.survivor(CrashMode::PowerLoss);
+    assert_eq!(segment_bytes(&before_sync), None);
+    assert_eq!(before_sync.meta().unwrap(), "meta");
 
     block_on(writer.settle(0, Synced)).unwrap();
-    let found = storage.survivor(CrashMode::PowerLoss);
-    assert_eq!(log_of(&found).unwrap(), b"");
+    let after_sync = storage.survivor(CrashMode::PowerLoss);
+    assert_eq!(segment_bytes(&after_sync).unwrap(), b"");
 }
 
 #[test]
-fn an_object_created_over_another_gives_way_to_it_until_synced() {
-    let (storage, _old) = segment(b"old", b"", b"");
+fn an_overwritten_object_can_reappear_until_the_new_one_is_synced() {
+    let (storage, _old) = storage_with_segment(b"old", b"", b"");
     let mut new = block_on(storage.create(Segment(1))).unwrap();
-    settle(&mut new, b"new", Written).unwrap();
+    append_and_settle(&mut new, b"new", Written).unwrap();
     assert_eq!(
-        log_of(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
+        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
         b"old"
     );
     assert_eq!(
-        log_of(&storage.survivor(CrashMode::ProcessKilled)).unwrap(),
+        segment_bytes(&storage.survivor(CrashMode::ProcessKilled)).unwrap(),
         b"new"
     );
-    let drawn: SortedSet<_> = torn(&storage, true).iter().map(log_of).collect();
-    assert!(drawn.contains(&Some(b"old".to_vec())));
-    assert!(drawn.contains(&Some(b"new".to_vec())));
+    let outcomes: SortedSet<_> = torn_survivors(&storage, true)
+        .iter()
+        .map(segment_bytes)
+        .collect();
+    assert!(outcomes.contains(&Some(b"old".to_vec())));
+    assert!(outcomes.contains(&Some(b"new".to_vec())));
     block_on(new.settle(3, Synced)).unwrap();
     assert_eq!(
-        log_of(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
+        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
         b"new"
     );
 }
 
 #[test]
-fn a_replace_is_durable_but_makes_no_bytes_so() {
-    let (storage, writer) = segment(b"sync", b"writ", b"");
+fn replace_persists_the_name_but_not_unsynced_bytes() {
+    let (storage, writer) = storage_with_segment(b"sync", b"writ", b"");
     block_on(storage.replace(Segment(1), Table(2))).unwrap();
     let survivor = storage.survivor(CrashMode::PowerLoss);
     assert_eq!(survivor.objects(), [(Table(2), 4)]);
-    for survivor in torn(&storage, true) {
+    for survivor in torn_survivors(&storage, true) {
         assert_eq!(survivor.objects().len(), 1);
         assert_eq!(survivor.bytes_of(&Table(2)).unwrap()[..4], *b"sync");
     }
-    // The writer goes with the object.
+    // The writer still refers to the renamed object.
     block_on(writer.settle(8, Synced)).unwrap();
     assert_eq!(storage.durable_objects(), [(Table(2), 8)]);
     let missing = FaultyStorage::new();
     let error = block_on(missing.replace(Segment(1), Table(2)));
-    assert_eq!(kind_of(error), ErrorKind::Missing);
+    assert_eq!(error_kind(error), ErrorKind::Missing);
 }
 
 #[test]
-fn a_removed_object_may_come_back_until_a_commit_follows() {
-    let (storage, _writer) = segment(b"sync", b"", b"");
+fn a_removed_object_may_reappear_until_the_next_commit() {
+    let (storage, _writer) = storage_with_segment(b"sync", b"", b"");
     block_on(storage.remove(vec![Segment(1)])).unwrap();
-    assert_eq!(log_of(&storage.survivor(CrashMode::ProcessKilled)), None);
     assert_eq!(
-        log_of(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
+        segment_bytes(&storage.survivor(CrashMode::ProcessKilled)),
+        None
+    );
+    assert_eq!(
+        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
         b"sync"
     );
-    for power in [false, true] {
-        let back = torn(&storage, power);
-        let back = back.iter().filter(|s| log_of(s).is_some()).count();
-        assert!((20..80).contains(&back), "{back}");
+    for power_loss in [false, true] {
+        let survivors = torn_survivors(&storage, power_loss);
+        let reappeared = survivors
+            .iter()
+            .filter(|s| segment_bytes(s).is_some())
+            .count();
+        assert!((20..80).contains(&reappeared), "{reappeared}");
     }
 
-    let (storage, _writer) = segment(b"sync", b"", b"");
+    let (storage, _writer) = storage_with_segment(b"sync", b"", b"");
     block_on(storage.remove(vec![Segment(1)])).unwrap();
     block_on(storage.commit("meta".into())).unwrap();
     for mode in CrashMode::all(0..20) {
-        assert_eq!(log_of(&storage.survivor(mode)), None);
+        assert_eq!(segment_bytes(&storage.survivor(mode)), None);
     }
 }
 
 #[test]
-fn a_cut_tail_may_come_back_until_something_settles_behind_the_cut() {
-    let (storage, _old) = segment(b"sync", b"writ", b"");
+fn a_truncated_tail_may_reappear_until_a_later_write() {
+    let (storage, _old) = storage_with_segment(b"sync", b"writ", b"");
     let _writer = block_on(storage.resume(Segment(1), 2)).unwrap();
     assert_eq!(
-        log_of(&storage.survivor(CrashMode::ProcessKilled)).unwrap(),
+        segment_bytes(&storage.survivor(CrashMode::ProcessKilled)).unwrap(),
         b"sy"
     );
     assert_eq!(
-        log_of(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
+        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
         b"sync"
     );
-    let drawn: SortedSet<_> = torn(&storage, true).iter().map(log_of).collect();
-    assert_eq!(drawn.len(), 2, "{drawn:?}");
+    let outcomes: SortedSet<_> = torn_survivors(&storage, true)
+        .iter()
+        .map(segment_bytes)
+        .collect();
+    assert_eq!(outcomes.len(), 2, "{outcomes:?}");
 }
 
 #[test]
-fn a_cut_is_durable_once_something_has_settled_behind_it() {
-    let (storage, _old) = segment(b"sync", b"", b"");
+fn a_truncation_is_durable_after_a_later_write() {
+    let (storage, _old) = storage_with_segment(b"sync", b"", b"");
     let mut writer = block_on(storage.resume(Segment(1), 2)).unwrap();
-    settle(&mut writer, b"x", Written).unwrap();
+    append_and_settle(&mut writer, b"x", Written).unwrap();
     assert_eq!(
-        log_of(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
+        segment_bytes(&storage.survivor(CrashMode::PowerLoss)).unwrap(),
         b"sy"
     );
 }
 
 #[test]
-fn after_a_crash_everything_is_lost() {
-    let (storage, mut writer) = segment(b"sync", b"", b"more");
+fn every_operation_fails_with_lost_after_a_crash() {
+    let (storage, mut writer) = storage_with_segment(b"sync", b"", b"more");
     let reader = block_on(storage.open(Segment(1))).unwrap();
     let operations = storage.operations();
     storage.crash();
     assert!(storage.is_crashed());
     let kinds = block_on(async {
         [
-            kind_of(storage.load().await),
-            kind_of(storage.commit(Bytes::new()).await),
-            kind_of(storage.create(Table(1)).await),
-            kind_of(storage.resume(Segment(1), 0).await),
-            kind_of(storage.open(Segment(1)).await),
-            kind_of(storage.replace(Segment(1), Table(1)).await),
-            kind_of(storage.remove(Vec::new()).await),
-            kind_of(
+            error_kind(storage.load().await),
+            error_kind(storage.commit(Bytes::new()).await),
+            error_kind(storage.create(Table(1)).await),
+            error_kind(storage.resume(Segment(1), 0).await),
+            error_kind(storage.open(Segment(1)).await),
+            error_kind(storage.replace(Segment(1), Table(1)).await),
+            error_kind(storage.remove(Vec::new()).await),
+            error_kind(
                 storage
                     .checkpoint(FaultyStorage::new(), Vec::new(), Bytes::new())
                     .await,
             ),
-            kind_of(storage.room().await),
-            kind_of(writer.append(b"x")),
-            kind_of(writer.settle(4, Synced).await),
-            kind_of(reader.read_now(0, 1).unwrap()),
-            kind_of(reader.read_at(0, 1).await),
+            error_kind(storage.room().await),
+            error_kind(writer.append(b"x")),
+            error_kind(writer.settle(4, Synced).await),
+            error_kind(reader.read_now(0, 1).unwrap()),
+            error_kind(reader.read_at(0, 1).await),
         ]
     });
     assert_eq!(kinds, [ErrorKind::Lost; 13]);
@@ -251,33 +266,39 @@ fn a_crash_during_a_remove_removes_half_and_during_a_checkpoint_leaves_no_meta()
     }
     storage.set_plan(crash.clone());
     let objects = (0..4).map(Table).collect();
-    assert_eq!(kind_of(block_on(storage.remove(objects))), ErrorKind::Lost);
-    let left = storage.survivor(CrashMode::ProcessKilled).objects();
-    assert_eq!(left, [(Table(2), 0), (Table(3), 0)]);
-
-    let (storage, _writer) = segment(b"sync", b"", b"");
-    storage.set_plan(crash);
-    let place = FaultyStorage::new();
-    let objects = vec![(Segment(1), 4)];
-    let made = block_on(storage.checkpoint(place.clone(), objects, "m".into()));
-    assert_eq!(kind_of(made), ErrorKind::Lost);
     assert_eq!(
-        (place.objects(), place.meta()),
+        error_kind(block_on(storage.remove(objects))),
+        ErrorKind::Lost
+    );
+    let remaining = storage.survivor(CrashMode::ProcessKilled).objects();
+    assert_eq!(remaining, [(Table(2), 0), (Table(3), 0)]);
+
+    let (storage, _writer) = storage_with_segment(b"sync", b"", b"");
+    storage.set_plan(crash);
+    let destination = FaultyStorage::new();
+    let objects = vec![(Segment(1), 4)];
+    let result = block_on(storage.checkpoint(destination.clone(), objects, "m".into()));
+    assert_eq!(error_kind(result), ErrorKind::Lost);
+    assert_eq!(
+        (destination.objects(), destination.meta()),
         (vec![(Segment(1), 4)], None)
     );
 }
 
 #[test]
-fn a_restart_crashes_what_it_restarts_and_a_look_at_the_survivor_does_not() {
-    let (storage, mut writer) = segment(b"sync", b"", b"");
+fn restart_crashes_the_storage_but_survivor_does_not() {
+    let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
     let _ = storage.survivor(CrashMode::PowerLoss);
-    settle(&mut writer, b"more", Synced).unwrap();
+    append_and_settle(&mut writer, b"more", Synced).unwrap();
     let _ = storage.restart(CrashMode::PowerLoss);
-    assert_eq!(kind_of(settle(&mut writer, b"x", Synced)), ErrorKind::Lost);
+    assert_eq!(
+        error_kind(append_and_settle(&mut writer, b"x", Synced)),
+        ErrorKind::Lost
+    );
 }
 
-/// Two records, each synced, each followed by a commit that counts it.
-async fn record_twice(storage: &FaultyStorage) -> Result<()> {
+/// Appends two records. Each is synced, and followed by a commit of the record count.
+async fn write_two_records(storage: &FaultyStorage) -> Result<()> {
     let mut writer = storage.create(Segment(1)).await?;
     for record in 1..=2u8 {
         let upto = writer.append(&[record; 4])?;
@@ -288,28 +309,32 @@ async fn record_twice(storage: &FaultyStorage) -> Result<()> {
     Ok(())
 }
 
-/// `-` is no object, then the bytes of the log, then the meta blob.
+/// Formats the storage as `segment/meta`, with `-` for a part that does not exist.
 fn summary(storage: &FaultyStorage) -> String {
     let digits = |bytes: &[u8]| bytes.iter().map(u8::to_string).collect::<String>();
-    let log = log_of(storage).map_or("-".into(), |log| digits(&log));
+    let log = segment_bytes(storage).map_or("-".into(), |log| digits(&log));
     let meta = storage.meta().map_or("-".into(), |meta| digits(&meta));
     format!("{log}/{meta}")
 }
 
 #[test]
-fn the_crash_matrix_leaves_exactly_what_was_promised() {
-    let calm = FaultyStorage::new();
-    block_on(record_twice(&calm)).unwrap();
-    assert_eq!(calm.operations(), 9);
-    let mut seen = Vec::new();
+fn every_crash_point_preserves_exactly_the_guaranteed_data() {
+    let dry_run = FaultyStorage::new();
+    block_on(write_two_records(&dry_run)).unwrap();
+    assert_eq!(dry_run.operations(), 9);
+    let mut actual = Vec::new();
     for point in Plan::every_crash(9) {
         let storage = FaultyStorage::with_plan(point.plan());
-        assert_eq!(kind_of(block_on(record_twice(&storage))), ErrorKind::Lost);
+        assert_eq!(
+            error_kind(block_on(write_two_records(&storage))),
+            ErrorKind::Lost
+        );
         assert_eq!(storage.operations(), point.index + 1);
-        let left = MODES.map(|mode| summary(&storage.survivor(mode)));
-        seen.push(left.join(" "));
+        let summaries = EXACT_MODES.map(|mode| summary(&storage.survivor(mode)));
+        actual.push(summaries.join(" "));
     }
-    // Before, during, after: what a kill leaves, then what a power loss leaves.
+    // One row per operation, with a crash before, during and after it. Each cell shows the state after a kill, then after a
+    // power failure.
     let expected = [
         ["-/- -/-", "/- -/-", "/- -/-"],                           // create
         ["/- -/-", "/- -/-", "/- -/-"],                            // append
@@ -329,14 +354,15 @@ fn the_crash_matrix_leaves_exactly_what_was_promised() {
             "11112222/2 11112222/2",
         ],
     ];
-    assert_eq!(seen, expected.concat());
+    assert_eq!(actual, expected.concat());
 }
 
 #[test]
-fn the_same_seed_tears_the_same_and_another_seed_otherwise() {
-    let (storage, _writer) = segment(&[1; 700], &[2; 2000], &[3; 900]);
-    let left = |seed| log_of(&storage.survivor(CrashMode::PowerLossTorn { seed }));
-    assert_eq!(left(7), left(7));
-    let all: SortedSet<_> = (0..20).map(left).collect();
-    assert!(all.len() > 5);
+fn torn_writes_are_determined_by_the_seed() {
+    let (storage, _writer) = storage_with_segment(&[1; 700], &[2; 2000], &[3; 900]);
+    let surviving_bytes =
+        |seed| segment_bytes(&storage.survivor(CrashMode::PowerLossTorn { seed }));
+    assert_eq!(surviving_bytes(7), surviving_bytes(7));
+    let outcomes: SortedSet<_> = (0..20).map(surviving_bytes).collect();
+    assert!(outcomes.len() > 5);
 }

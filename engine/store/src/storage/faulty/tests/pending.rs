@@ -1,4 +1,4 @@
-//! Operations that stay pending.
+//! Tests of delayed and blocked operations.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ fn held_syncs() -> Plan {
 }
 
 #[test]
-fn settles_that_wait_together_share_one_sync() {
+fn concurrent_settle_calls_share_one_sync() {
     let runtime = TestRuntime::new(1);
-    let (storage, mut writer) = segment(b"", b"", b"");
+    let (storage, mut writer) = storage_with_segment(b"", b"", b"");
     storage.set_plan(held_syncs());
     for _ in 0..5 {
         let upto = writer.append(b"ab").unwrap();
-        let settled = writer.settle(upto, Synced);
-        runtime.spawn(Work::Upkeep, async move { settled.await.unwrap() });
+        let sync = writer.settle(upto, Synced);
+        runtime.spawn(Work::Upkeep, async move { sync.await.unwrap() });
     }
     runtime.run_until_idle();
     assert_eq!((storage.held().len(), runtime.tasks()), (5, 5));
@@ -32,12 +32,12 @@ fn settles_that_wait_together_share_one_sync() {
 }
 
 #[test]
-fn a_settle_that_is_dropped_still_takes_effect() {
+fn a_dropped_settle_call_still_takes_effect() {
     let runtime = TestRuntime::new(1);
-    let (storage, writer) = segment(b"", b"", b"bytes");
+    let (storage, writer) = storage_with_segment(b"", b"", b"bytes");
     storage.set_plan(held_syncs());
-    let settled = writer.settle(5, Synced);
-    runtime.spawn(Work::Upkeep, async move { settled.await.unwrap() });
+    let sync = writer.settle(5, Synced);
+    runtime.spawn(Work::Upkeep, async move { sync.await.unwrap() });
     runtime.run_until_idle();
     runtime.kill_all();
     assert_eq!(storage.durable_objects(), [(Segment(1), 5)]);
@@ -45,8 +45,8 @@ fn a_settle_that_is_dropped_still_takes_effect() {
 }
 
 #[test]
-fn a_settle_that_was_never_polled_does_nothing() {
-    let (storage, writer) = segment(b"", b"", b"bytes");
+fn an_unpolled_settle_call_has_no_effect() {
+    let (storage, writer) = storage_with_segment(b"", b"", b"bytes");
     let operations = storage.operations();
     drop(writer.settle(5, Synced));
     assert_eq!(storage.operations(), operations);
@@ -54,22 +54,22 @@ fn a_settle_that_was_never_polled_does_nothing() {
 }
 
 #[test]
-fn a_settle_outlives_its_writer() {
-    let (storage, writer) = segment(b"", b"", b"bytes");
-    let settled = writer.settle(5, Synced);
+fn a_settle_call_outlives_its_writer() {
+    let (storage, writer) = storage_with_segment(b"", b"", b"bytes");
+    let sync = writer.settle(5, Synced);
     drop(writer);
-    block_on(settled).unwrap();
+    block_on(sync).unwrap();
     assert_eq!(storage.durable_objects(), [(Segment(1), 5)]);
 }
 
 #[test]
 fn a_crash_wakes_all_waiters() {
     let runtime = TestRuntime::new(1);
-    let (storage, writer) = segment(b"", b"", b"bytes");
+    let (storage, writer) = storage_with_segment(b"", b"", b"bytes");
     storage.set_plan(held_syncs());
-    let settled = writer.settle(5, Synced);
+    let sync = writer.settle(5, Synced);
     runtime.spawn(Work::Upkeep, async move {
-        assert_eq!(kind_of(settled.await), ErrorKind::Lost);
+        assert_eq!(error_kind(sync.await), ErrorKind::Lost);
     });
     runtime.run_until_idle();
     storage.crash();
@@ -81,14 +81,14 @@ fn a_crash_wakes_all_waiters() {
 #[test]
 fn a_failed_sync_fails_all_later_waiters() {
     let runtime = TestRuntime::new(1);
-    let (storage, mut writer) = segment(b"", b"", b"");
-    let first = When::kind(OpKind::SettleSynced);
-    storage.set_plan(held_syncs().once(first, Fault::Fail));
+    let (storage, mut writer) = storage_with_segment(b"", b"", b"");
+    let first_sync = When::kind(OpKind::SettleSynced);
+    storage.set_plan(held_syncs().once(first_sync, Fault::Fail));
     for _ in 0..3 {
         let upto = writer.append(b"ab").unwrap();
-        let settled = writer.settle(upto, Synced);
+        let sync = writer.settle(upto, Synced);
         runtime.spawn(Work::Upkeep, async move {
-            assert_eq!(kind_of(settled.await), ErrorKind::Failed);
+            assert_eq!(error_kind(sync.await), ErrorKind::Failed);
         });
         runtime.run_until_idle();
     }
@@ -100,26 +100,31 @@ fn a_failed_sync_fails_all_later_waiters() {
     assert_eq!(storage.durable_objects(), []);
 }
 
-/// Four tasks write four segments on a slow storage.
+/// Runs four tasks that each write a segment on a slow storage. Returns the operation log, the schedule's fingerprint, and
+/// segment 1 after a torn power failure.
 fn trace(seed: u64) -> (Vec<Op>, u64, Option<Vec<u8>>) {
     let runtime = TestRuntime::new(seed);
     let storage = FaultyStorage::with_plan(Plan::slow(seed, 3));
     for id in 0..4 {
-        let (storage, runtime_of_task) = (storage.clone(), runtime.clone());
+        let (storage, task_runtime) = (storage.clone(), runtime.clone());
         runtime.spawn(Work::Upkeep, async move {
             let mut writer = storage.create(Segment(id)).await.unwrap();
-            for step in 0..5 {
-                let upto = writer.append(&[step; 300]).unwrap();
-                let to = if step % 2 == 0 { Written } else { Synced };
+            for round in 0..5 {
+                let upto = writer.append(&[round; 300]).unwrap();
+                let to = if round % 2 == 0 { Written } else { Synced };
                 writer.settle(upto, to).await.unwrap();
-                runtime_of_task.sleep(Duration::from_millis(1)).await;
+                task_runtime.sleep(Duration::from_millis(1)).await;
             }
         });
     }
     runtime.advance(Duration::from_secs(1));
     assert_eq!(runtime.tasks(), 0);
     let survivor = storage.restart(CrashMode::PowerLossTorn { seed });
-    (storage.log(), runtime.fingerprint(), log_of(&survivor))
+    (
+        storage.log(),
+        runtime.fingerprint(),
+        segment_bytes(&survivor),
+    )
 }
 
 #[test]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use trilith_redis::collection::{Collection, Hash, List, Set, SortedSet, Stream, Type};
 use trilith_redis::command::{State, Stop};
-use trilith_store::halt::Halt;
+use trilith_store::abort::Abort;
 
 /// The size and the form of a collection.
 #[derive(Clone, Copy)]
@@ -18,7 +18,7 @@ pub(super) struct Layout {
 
 impl Layout {
     /// `None` unless the key holds a collection. Reads no nodes.
-    pub(super) fn read(key: &Bytes, state: &mut State<'_>) -> Result<Option<Self>, Halt> {
+    pub(super) fn read(key: &Bytes, state: &mut State<'_>) -> Result<Option<Self>, Abort> {
         let read = match state.meta(key)?.map(|meta| meta.of) {
             None | Some(Type::String) => return Ok(None),
             Some(Type::List) => Self::read_as::<List>(key, state),

@@ -2,7 +2,7 @@
 
 use async_lock::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use trilith_store::turns::{Turn, Turns};
+use trilith_store::fifo_lock::{FifoGuard, FifoLock};
 
 /// A readers-writer lock that is fair to both sides.
 #[derive(Default)]
@@ -10,16 +10,16 @@ pub struct Gate {
     lock: RwLock<()>,
     /// All who have to wait do so here. In the lock's own queue, writes would starve behind a series of scripts, and
     /// wake each other in a busy loop.
-    queue: Turns,
+    queue: FifoLock,
 }
 
 /// Keeps the gate closed until it is dropped.
-pub type Closed<'a> = (RwLockWriteGuard<'a, ()>, Turn<'a>);
+pub type Closed<'a> = (RwLockWriteGuard<'a, ()>, FifoGuard<'a>);
 
 impl Gate {
     /// Waits for the writes that are in progress, and holds back others.
     pub async fn close(&self) -> Closed<'_> {
-        let turn = self.queue.wait().await;
+        let turn = self.queue.acquire().await;
         (self.lock.write().await, turn)
     }
 
@@ -28,7 +28,7 @@ impl Gate {
         if let Some(passes) = self.lock.try_read() {
             return passes;
         }
-        let _turn = self.queue.wait().await;
+        let _turn = self.queue.acquire().await;
         self.lock.read().await
     }
 }

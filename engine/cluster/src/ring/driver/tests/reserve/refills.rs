@@ -30,7 +30,7 @@ fn writes_resume_after_every_emptying() {
                 site.open().unwrap();
                 count = count.max(burst(&site, len));
             }
-            match random.coin() {
+            match random.coin_flip() {
                 true => site.accept("FLUSHALL"),
                 false => (0..count).for_each(|number| site.accept(&line("DEL k#", number, 0))),
             }

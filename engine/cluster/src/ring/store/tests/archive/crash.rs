@@ -144,14 +144,15 @@ impl Workload<'_> {
     }
 
     async fn rewrite(&mut self) -> Result<()> {
-        let before = self.archiver().stats().aof.rewrites.done;
+        let before = self.archiver().stats().aof.rewrites.successes;
         self.until(|stats| stats.aof.rewrites.running_ms.is_none())
             .await?;
         self.archiver().rewrite_aof().unwrap();
         for n in 0..6 {
             self.set(n as usize % 3, n, 100).await?;
         }
-        self.until(|stats| stats.aof.rewrites.done > before).await
+        self.until(|stats| stats.aof.rewrites.successes > before)
+            .await
     }
 
     async fn save(&mut self) -> Result<()> {
@@ -253,12 +254,12 @@ fn check(storage: &FaultyStorage, sync: Sync, notes: &Notes, loses_power: bool, 
     process.do_(process.runtime.sleep(Duration::from_millis(2_200)));
     let stats = process.store.archiver().stats();
     assert_eq!(stats.aof.gap_s, None, "{stats:?}");
-    assert!(stats.aof.trouble.is_none(), "{stats:?}");
+    assert!(stats.aof.write_error.is_none(), "{stats:?}");
     let found = files::read(storage);
     assert_eq!(found.model, contents(&process));
     assert!(!found.has_gap);
     if notes.has_begun && !loses_power {
-        assert_eq!(stats.aof.rewrites.done, 0, "it could be gone on with");
+        assert_eq!(stats.aof.rewrites.successes, 0, "it could be gone on with");
     }
     let mut sets: Vec<_> = found
         .commands

@@ -21,7 +21,7 @@ pub(super) fn is_of_increment(op: &Op) -> bool {
 /// It has been healed, and has everything.
 #[track_caller]
 pub(super) fn check_healed(store: &Archiving) {
-    store.until(|stats| stats.aof.trouble.is_none() && stats.aof.gap_s.is_none());
+    store.until(|stats| stats.aof.write_error.is_none() && stats.aof.gap_s.is_none());
     store.check();
     assert!(!store.files().has_gap);
 }
@@ -42,7 +42,7 @@ fn without_room_for_the_archive_the_store_goes_on_and_the_archive_comes_back() {
     let full = Plan::new().always(When::any().matching(is_of_archive), Fault::Full);
     store.process.storage.set_plan(full);
     store.set(0, 2, b"without room");
-    store.until(|stats| stats.aof.trouble.is_some());
+    store.until(|stats| stats.aof.write_error.is_some());
     for n in 0..50 {
         store.set(n as usize % 3, n, &[7; 900]);
     }
@@ -101,7 +101,7 @@ fn a_file_whose_sync_has_failed_is_left_and_another_chain_begun() {
         .storage
         .set_plan(Plan::new().once(failing, Fault::Fail));
     store.set(0, 2, b"not synced");
-    store.until(|stats| stats.aof.rewrites.done == 2);
+    store.until(|stats| stats.aof.rewrites.successes == 2);
     store.set(1, 3, b"meanwhile");
     check_healed(&store);
     let chains = store.files().manifest.chains().unwrap();
@@ -140,10 +140,10 @@ fn a_failure_of_any_operation_on_the_archive_harms_the_store_in_nothing() {
                 .log()
                 .iter()
                 .any(|op| op.failed.is_some());
-            eprintln!("{fault:?}, {nth}: {:?}", store.stats().aof.trouble);
+            eprintln!("{fault:?}, {nth}: {:?}", store.stats().aof.write_error);
             check_healed(&store);
             let store = store.restart(CrashMode::PowerLoss);
-            store.until(|stats| stats.aof.gap_s.is_none() && stats.aof.trouble.is_none());
+            store.until(|stats| stats.aof.gap_s.is_none() && stats.aof.write_error.is_none());
             store.settle();
             assert_eq!(store.files().model, contents(&store.process));
             if !has_failed {
@@ -221,7 +221,7 @@ fn what_cannot_be_read_is_laid_aside_and_begun_anew() {
         // And again, as a store that never had any trouble.
         let store = store.restart(CrashMode::ProcessKilled);
         store.check();
-        assert_eq!(store.stats().aof.rewrites.done, 0);
+        assert_eq!(store.stats().aof.rewrites.successes, 0);
     }
 }
 

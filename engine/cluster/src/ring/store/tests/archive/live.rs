@@ -3,7 +3,7 @@
 use super::*;
 use crate::ring::store::SweepCursor;
 use trilith_redis::archive::aof::{Kind, names};
-use trilith_redis::archive::{Began, Busy};
+use trilith_redis::archive::{JobConflict, JobStart};
 use trilith_store::storage::faulty::{Fault, OpKind, When};
 
 #[test]
@@ -224,7 +224,7 @@ fn what_the_log_has_and_the_archive_has_not_is_added_when_the_store_is_opened() 
         "none is missing and none is there twice"
     );
     assert!(!files.has_gap);
-    assert_eq!(store.stats().aof.rewrites.done, 0);
+    assert_eq!(store.stats().aof.rewrites.successes, 0);
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
     for (seq, file) in (first..).zip(&manifest.increments) {
         assert_eq!(file.seq, seq);
     }
-    assert_eq!(store.stats().aof.rewrites.done, 3 + 1);
+    assert_eq!(store.stats().aof.rewrites.successes, 3 + 1);
     let store = store.restart(CrashMode::ProcessKilled);
     store.check();
 }
@@ -307,10 +307,10 @@ fn a_rewrite_goes_on_beside_writes() {
     let (polls, seed) = (200..=200, 0);
     let plan = Plan::slow(7, 4).always(When::kind(OpKind::Create), Fault::Delay { polls, seed });
     store.process.storage.set_plan(plan);
-    let before = store.stats().aof.rewrites.done;
+    let before = store.stats().aof.rewrites.successes;
     store.process.store.archiver().rewrite_aof().unwrap();
     let mut n = 0;
-    while store.stats().aof.rewrites.done == before {
+    while store.stats().aof.rewrites.successes == before {
         store.set(n as usize % 3, n % 920, format!("beside {n}").as_bytes());
         n += 1;
     }
@@ -359,7 +359,7 @@ fn the_aof_is_rewritten_when_it_has_grown() {
     for n in 0..400 {
         store.set(0, n % 20, &[n as u8; 400]);
         store.sleep(Duration::from_millis(50));
-        rewrites.push(store.stats().aof.rewrites.done);
+        rewrites.push(store.stats().aof.rewrites.successes);
     }
     assert!(rewrites.last().unwrap() > &3, "{:?}", store.stats());
     store.check();
@@ -376,30 +376,30 @@ fn a_snapshot_has_the_state_of_one_moment() {
     store.process.storage.set_plan(Plan::slow(3, 4));
     assert_eq!(
         store.process.store.archiver().save_in_background(false),
-        Ok(Began::Now)
+        Ok(JobStart::Now)
     );
     assert_eq!(
         store.process.store.archiver().save_in_background(true),
-        Err(Busy::Saving)
+        Err(JobConflict::Saving)
     );
     assert_eq!(
         store
             .process
             .do_(store.process.store.archiver().save())
             .unwrap_err(),
-        Busy::Saving
+        JobConflict::Saving
     );
     assert_eq!(
         store.process.store.archiver().rewrite_aof(),
-        Ok(Began::Later)
+        Ok(JobStart::Later)
     );
     // The moment is when it gets the right to apply.
     store.sleep(Duration::from_millis(1));
     store.set(0, 3, b"later");
-    store.until(|stats| stats.rdb.saves.done == 1);
+    store.until(|stats| stats.rdb.saves.successes == 1);
     let saved = files::snapshot(&store.process.storage, &Object::Archive("dump.rdb".into()));
     assert!(saved == model || saved == store.model);
-    store.until(|stats| stats.aof.rewrites.done == 2);
+    store.until(|stats| stats.aof.rewrites.successes == 2);
     store
         .process
         .do_(store.process.store.archiver().save())
@@ -416,12 +416,12 @@ fn a_snapshot_that_is_asked_for_waits_until_the_aof_has_been_rewritten() {
     for n in 0..50 {
         store.set(n as usize % 3, n, &[n as u8; 5000]);
     }
-    store.until(|stats| stats.aof.rewrites.done == 1);
+    store.until(|stats| stats.aof.rewrites.successes == 1);
     store.process.storage.set_plan(Plan::slow(3, 4));
     let archiver = store.process.store.archiver();
-    assert_eq!(archiver.rewrite_aof(), Ok(Began::Now));
+    assert_eq!(archiver.rewrite_aof(), Ok(JobStart::Now));
     store.process.do_(archiver.save()).unwrap().unwrap();
-    assert_eq!(store.stats().aof.rewrites.done, 2);
+    assert_eq!(store.stats().aof.rewrites.successes, 2);
     let saved = files::snapshot(&store.process.storage, &Object::Archive("dump.rdb".into()));
     assert_eq!(saved, store.model);
 }
@@ -477,7 +477,7 @@ fn an_aof_that_is_switched_on_later_begins_with_what_is_there() {
     store.set(1, 51, b"without the AOF");
     store.process.flush();
     let store = store.restart(CrashMode::ProcessKilled);
-    store.until(|stats| stats.aof.rewrites.done > 0);
+    store.until(|stats| stats.aof.rewrites.successes > 0);
     store.check();
     assert!(!store.files().has_gap);
 }
@@ -515,6 +515,6 @@ fn a_rewrite_waits_until_the_log_has_been_applied_again() {
         index,
         ..store
     };
-    store.until(|stats| stats.aof.rewrites.done > 0);
+    store.until(|stats| stats.aof.rewrites.successes > 0);
     store.check();
 }

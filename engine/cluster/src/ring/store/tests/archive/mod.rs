@@ -160,9 +160,9 @@ impl Archiving {
     }
 
     fn rewrite(&self) {
-        let before = self.stats().aof.rewrites.done;
+        let before = self.stats().aof.rewrites.successes;
         self.process.store.archiver().rewrite_aof().unwrap();
-        self.until(|stats| stats.aof.rewrites.done > before);
+        self.until(|stats| stats.aof.rewrites.successes > before);
     }
 
     /// Ends the process, opens what a crash leaves and goes on with it, as a node that holds its ranges alone does.

@@ -10,18 +10,22 @@ use trilith_store::Storage;
 fn snapshots_are_written_every_five_minutes_if_something_has_changed() {
     let mut store = Archiving::new();
     store.sleep(Duration::from_secs(400));
-    assert_eq!(store.stats().rdb.saves.done, 0);
+    assert_eq!(store.stats().rdb.saves.successes, 0);
     store.set(0, 1, b"v");
     store.sleep(Duration::from_secs(2));
-    assert_eq!(store.stats().rdb.saves.done, 1, "the time had come before");
+    assert_eq!(
+        store.stats().rdb.saves.successes,
+        1,
+        "the time had come before"
+    );
     store.set(0, 1, b"w");
     // Each store writes them up to a quarter sooner, so that not all do it at once.
     store.sleep(Duration::from_secs(220));
-    assert_eq!(store.stats().rdb.saves.done, 1);
+    assert_eq!(store.stats().rdb.saves.successes, 1);
     store.sleep(Duration::from_secs(85));
-    assert_eq!(store.stats().rdb.saves.done, 2);
+    assert_eq!(store.stats().rdb.saves.successes, 2);
     store.sleep(Duration::from_secs(700));
-    assert_eq!(store.stats().rdb.saves.done, 2);
+    assert_eq!(store.stats().rdb.saves.successes, 2);
 }
 
 #[test]
@@ -38,18 +42,18 @@ fn a_snapshot_is_written_at_whichever_point_is_reached_first() {
     };
     change(&mut store, 9);
     store.sleep(Duration::from_secs(100));
-    assert_eq!(store.stats().rdb.saves.done, 0, "too few changes");
+    assert_eq!(store.stats().rdb.saves.successes, 0, "too few changes");
     change(&mut store, 1);
     store.sleep(Duration::from_secs(2));
-    assert_eq!(store.stats().rdb.saves.done, 1);
+    assert_eq!(store.stats().rdb.saves.successes, 1);
     change(&mut store, 10);
     store.sleep(Duration::from_secs(40));
-    assert_eq!(store.stats().rdb.saves.done, 1, "too early");
+    assert_eq!(store.stats().rdb.saves.successes, 1, "too early");
     store.sleep(Duration::from_secs(25));
-    assert_eq!(store.stats().rdb.saves.done, 2);
+    assert_eq!(store.stats().rdb.saves.successes, 2);
     change(&mut store, 1);
     store.sleep(Duration::from_secs(3605));
-    assert_eq!(store.stats().rdb.saves.done, 3);
+    assert_eq!(store.stats().rdb.saves.successes, 3);
     assert!(
         store
             .process
@@ -59,7 +63,7 @@ fn a_snapshot_is_written_at_whichever_point_is_reached_first() {
     );
     change(&mut store, 100);
     store.sleep(Duration::from_secs(4000));
-    assert_eq!(store.stats().rdb.saves.done, 3);
+    assert_eq!(store.stats().rdb.saves.successes, 3);
 }
 
 #[test]

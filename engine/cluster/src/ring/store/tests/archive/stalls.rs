@@ -94,7 +94,7 @@ fn writes_continue_during_a_stall_and_a_new_base_closes_the_gap() {
         store.sleep(Duration::from_secs(600));
         assert!(store.fill() < Duration::from_secs(1));
         let stats = store.stats();
-        assert!(stats.is_stalled && stats.aof.trouble.is_some());
+        assert!(stats.is_stalled && stats.aof.write_error.is_some());
         assert!((first_s..=missing_s).contains(&stats.aof.gap_s.unwrap()));
         assert_eq!(stats.aof.waiting_bytes, 0);
         store.respond();
@@ -125,12 +125,12 @@ fn a_slow_archive_applies_backpressure_and_gets_no_gap() {
         store.process.store.archiver().rewrite_aof().unwrap();
         let took: Duration = (0..8).map(|_| store.fill()).sum();
         assert!(took >= 8 * fsync, "{took:?}");
-        store.until(|stats| stats.aof.rewrites.done == 2);
+        store.until(|stats| stats.aof.rewrites.successes == 2);
         store.respond();
         store.check();
         let stats = store.stats();
-        assert_eq!((stats.aof.rewrites.done, stats.aof.gap_s), (2, None));
-        assert!(stats.aof.trouble.is_none());
+        assert_eq!((stats.aof.rewrites.successes, stats.aof.gap_s), (2, None));
+        assert!(stats.aof.write_error.is_none());
     }
 }
 
@@ -148,7 +148,7 @@ fn a_suspension_does_not_count_as_a_stall() {
     store.sleep(Duration::from_secs(1));
     store.respond();
     store.check();
-    assert_eq!(store.stats().aof.rewrites.done, 1);
+    assert_eq!(store.stats().aof.rewrites.successes, 1);
 }
 
 #[test]
@@ -265,7 +265,7 @@ fn a_stalled_snapshot_or_base_fails_and_causes_no_gap() {
     assert!(stats.is_stalled && stats.aof.rewrites.running_ms.is_none());
     assert!(store.fill() < Duration::from_secs(1));
     store.check();
-    assert!(store.stats().aof.trouble.is_none());
+    assert!(store.stats().aof.write_error.is_none());
     store.respond();
     store.rewrite();
     check_healed(&store);

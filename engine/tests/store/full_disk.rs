@@ -1,4 +1,4 @@
-//! A storage that is full: reads, deletes, closing and opening go on, and all writes once there is room.
+//! Tests on a full storage: reads, deletes, closing and opening still work, and all writes resume once space is freed.
 
 use std::time::Duration;
 
@@ -31,30 +31,34 @@ async fn open(storage: &FaultyStorage, runtime: &TestRuntime) -> Result<Store> {
     Db::open(storage.clone(), runtime.clone(), options).await
 }
 
-fn key(at: u64) -> Vec<u8> {
-    format!("key {at:06}").into_bytes()
+fn key(key_id: u64) -> Vec<u8> {
+    format!("key {key_id:06}").into_bytes()
 }
 
-fn value(at: u64, len: usize) -> Vec<u8> {
-    let mut random = Random::new(at);
+fn value(key_id: u64, len: usize) -> Vec<u8> {
+    let mut random = Random::new(key_id);
     (0..len).map(|_| random.next() as u8).collect()
 }
 
-/// Writes until there is no room, and gives how many writes were taken.
+/// Writes until the storage is full. Returns the number of accepted writes.
 async fn fill(db: &Store, len: usize) -> u64 {
-    for at in 0.. {
-        if let Err(error) = db.put(&key(at), &value(at, len)).await {
-            assert_eq!(error.kind(), ErrorKind::Full, "write {at}: {error}");
-            return at;
+    for key_id in 0.. {
+        if let Err(error) = db.put(&key(key_id), &value(key_id, len)).await {
+            assert_eq!(error.kind(), ErrorKind::Full, "write {key_id}: {error}");
+            return key_id;
         }
     }
     unreachable!()
 }
 
-async fn is_whole(db: &Store, from: u64, to: u64, len: usize) {
-    for at in from..to {
-        let found = db.get(&key(at)).await.unwrap();
-        assert_eq!(found.as_deref(), Some(&*value(at, len)), "{at} of {to}");
+async fn assert_contents(db: &Store, from: u64, to: u64, len: usize) {
+    for key_id in from..to {
+        let found = db.get(&key(key_id)).await.unwrap();
+        assert_eq!(
+            found.as_deref(),
+            Some(&*value(key_id, len)),
+            "{key_id} of {to}"
+        );
     }
     let mut scan = db.scan(Range::all()).unwrap();
     let mut count = 0;
@@ -64,8 +68,8 @@ async fn is_whole(db: &Store, from: u64, to: u64, len: usize) {
     assert_eq!(count, to - from);
 }
 
-/// Waits until all writes are taken, for so many seconds at most.
-async fn takes_writes_within(db: &Store, runtime: &TestRuntime, seconds: u64) {
+/// Waits up to `seconds` for the store to become writable, and then writes a key.
+async fn await_writable(db: &Store, runtime: &TestRuntime, seconds: u64) {
     for _ in 0..seconds * 10 {
         if db.access() == Access::ReadWrite {
             return db.put(b"again", b"1").await.unwrap();
@@ -75,17 +79,18 @@ async fn takes_writes_within(db: &Store, runtime: &TestRuntime, seconds: u64) {
     panic!("{:?} after {seconds} s: {:?}", db.access(), db.stats());
 }
 
-/// Takes half of what it took before it was emptied, within half a minute: what was deleted may be freed only then.
-async fn takes_as_much_again(db: &Store, runtime: &TestRuntime, count: u64, len: usize) {
-    let until = runtime.monotonic() + Duration::from_secs(30);
+/// Checks that the emptied store accepts over half of its earlier `count` writes. Retries for 30 s, because deleted data
+/// may take that long to be freed.
+async fn assert_space_reclaimed(db: &Store, runtime: &TestRuntime, count: u64, len: usize) {
+    let deadline = runtime.monotonic() + Duration::from_secs(30);
     loop {
-        let again = fill(db, len).await;
-        if again * 2 > count {
+        let accepted = fill(db, len).await;
+        if accepted * 2 > count {
             return;
         }
         assert!(
-            runtime.monotonic() < until,
-            "{count} writes, and then {again}"
+            runtime.monotonic() < deadline,
+            "{count} writes, and then {accepted}"
         );
         db.delete_range(&key(0), None).await.unwrap();
         runtime.sleep(Duration::from_millis(100)).await;
@@ -93,7 +98,7 @@ async fn takes_as_much_again(db: &Store, runtime: &TestRuntime, count: u64, len:
 }
 
 #[test]
-fn a_store_that_has_filled_its_storage_is_deleted_from_closed_and_opened() {
+fn a_full_store_supports_deletes_close_and_reopen() {
     for len in [100, 5000, 65_536] {
         let runtime = TestRuntime::new(len as u64);
         let storage = storage();
@@ -104,7 +109,7 @@ fn a_store_that_has_filled_its_storage_is_deleted_from_closed_and_opened() {
                 count * len as u64 > CAPACITY / 8,
                 "only {count} of {len} bytes"
             );
-            is_whole(&db, 0, count, len).await;
+            assert_contents(&db, 0, count, len).await;
             db.delete(&key(0)).await.unwrap();
             assert!(
                 db.compare_and_set(&key(1), Some(&value(1, len)), None, 0)
@@ -114,33 +119,33 @@ fn a_store_that_has_filled_its_storage_is_deleted_from_closed_and_opened() {
             db.close().await.unwrap();
             drop(db);
             let db = open(&storage, &runtime).await.unwrap();
-            is_whole(&db, 2, count, len).await;
+            assert_contents(&db, 2, count, len).await;
             db.delete_range(&key(0), None).await.unwrap();
-            is_whole(&db, 0, 0, len).await;
-            takes_as_much_again(&db, &runtime, count, len).await;
+            assert_contents(&db, 0, 0, len).await;
+            assert_space_reclaimed(&db, &runtime, count, len).await;
             db.close().await.unwrap();
         });
     }
 }
 
 #[test]
-fn keys_that_are_deleted_one_by_one_make_room() {
+fn point_deletes_free_space() {
     let runtime = TestRuntime::new(1);
     let storage = storage();
     runtime.block_on(async {
         let db = open(&storage, &runtime).await.unwrap();
         let count = fill(&db, 2000).await;
-        for at in 0..count {
-            db.delete(&key(at)).await.unwrap();
+        for key_id in 0..count {
+            db.delete(&key(key_id)).await.unwrap();
         }
-        is_whole(&db, 0, 0, 2000).await;
-        takes_writes_within(&db, &runtime, 30).await;
+        assert_contents(&db, 0, 0, 2000).await;
+        await_writable(&db, &runtime, 30).await;
         db.close().await.unwrap();
     });
 }
 
 #[test]
-fn what_was_deleted_before_closing_makes_room_after_opening() {
+fn deletes_before_close_free_space_after_reopen() {
     let runtime = TestRuntime::new(4);
     let storage = storage();
     runtime.block_on(async {
@@ -150,13 +155,13 @@ fn what_was_deleted_before_closing_makes_room_after_opening() {
         db.close().await.unwrap();
         drop(db);
         let db = open(&storage, &runtime).await.unwrap();
-        takes_writes_within(&db, &runtime, 30).await;
+        await_writable(&db, &runtime, 30).await;
         db.close().await.unwrap();
     });
 }
 
 #[test]
-fn a_store_opens_read_only_where_nothing_can_be_written() {
+fn a_store_opens_read_only_on_a_full_disk() {
     let runtime = TestRuntime::new(2);
     let storage = storage();
     runtime.block_on(async {
@@ -167,7 +172,7 @@ fn a_store_opens_read_only_where_nothing_can_be_written() {
         storage.set_full(true);
         for _ in 0..2 {
             let db = open(&storage, &runtime).await.unwrap();
-            is_whole(&db, 0, count, 5000).await;
+            assert_contents(&db, 0, count, 5000).await;
             assert_eq!(db.access(), Access::ReadOnly);
             assert_eq!(
                 db.put(b"key", b"1").await.unwrap_err().kind(),
@@ -178,16 +183,16 @@ fn a_store_opens_read_only_where_nothing_can_be_written() {
         let db = open(&storage, &runtime).await.unwrap();
         storage.set_full(false);
         storage.set_capacity(None);
-        takes_writes_within(&db, &runtime, 30).await;
+        await_writable(&db, &runtime, 30).await;
         db.delete(b"again").await.unwrap();
-        is_whole(&db, 0, count, 5000).await;
+        assert_contents(&db, 0, count, 5000).await;
         db.close().await.unwrap();
     });
 }
 
-/// The first memtable is too large for the room that its log leaves, so it can never be flushed by itself.
+/// The first memtable is larger than the space that its WAL leaves free, so it can never be flushed on its own.
 #[test]
-fn deleting_values_that_cannot_be_flushed_makes_room() {
+fn deleting_unflushable_values_frees_space() {
     for (seed, len) in (0..12).zip([256 << 10, 1 << 20, 5 << 19].into_iter().cycle()) {
         let runtime = TestRuntime::new(seed);
         let mut storage = storage();
@@ -198,12 +203,12 @@ fn deleting_values_that_cannot_be_flushed_makes_room() {
             let mut db = open(&storage, &process).await.unwrap();
             db.put(b"first", b"stays").await.unwrap();
             let count = fill(&db, len).await;
-            is_stored(&db, count, len).await;
+            assert_stored(&db, count, len).await;
             if seed % 2 == 0 {
                 db.delete_range(&key(0), None).await.unwrap();
             } else {
-                for at in 0..count {
-                    db.delete(&key(at)).await.unwrap();
+                for key_id in 0..count {
+                    db.delete(&key(key_id)).await.unwrap();
                 }
             }
             if seed >= 6 {
@@ -213,37 +218,43 @@ fn deleting_values_that_cannot_be_flushed_makes_room() {
                 db = open(&storage, &process).await.unwrap();
             }
             runtime.sleep(Duration::from_secs(5)).await;
-            takes_writes_within(&db, &runtime, 30).await;
+            await_writable(&db, &runtime, 30).await;
             assert_eq!(db.get(&key(0)).await.unwrap(), None);
             assert_eq!(db.get(b"first").await.unwrap().unwrap(), &b"stays"[..]);
-            takes_as_much_again(&db, &runtime, count, len).await;
+            assert_space_reclaimed(&db, &runtime, count, len).await;
             db.close().await.unwrap();
         });
     }
 }
 
-/// The first `count` values are there, and the next one is not.
-async fn is_stored(db: &Store, count: u64, len: usize) {
-    for at in 0..=count {
-        let expected = (at < count).then(|| value(at, len));
-        let found = db.get(&key(at)).await.unwrap();
-        assert!(found.as_deref() == expected.as_deref(), "{at} of {count}");
+/// Checks that the first `count` values are present, and that the next is absent.
+async fn assert_stored(db: &Store, count: u64, len: usize) {
+    for key_id in 0..=count {
+        let expected = (key_id < count).then(|| value(key_id, len));
+        let found = db.get(&key(key_id)).await.unwrap();
+        assert!(
+            found.as_deref() == expected.as_deref(),
+            "{key_id} of {count}"
+        );
     }
 }
 
-fn no_room_for_tables(plan: Plan) -> Plan {
-    let of_table = |op: &Op| matches!(op.objects[..], [Object::Table(_)]);
-    plan.always(When::kind(OpKind::Create).matching(of_table), Fault::Full)
+fn fail_table_creation(plan: Plan) -> Plan {
+    let targets_table = |op: &Op| matches!(op.objects[..], [Object::Table(_)]);
+    plan.always(
+        When::kind(OpKind::Create).matching(targets_table),
+        Fault::Full,
+    )
 }
 
 #[test]
-fn memtables_that_are_flushed_together_keep_what_snapshots_see() {
+fn flushing_memtables_together_preserves_snapshots() {
     let runtime = TestRuntime::new(5);
     let storage = storage();
     let len = 300 << 10;
     runtime.block_on(async {
         let db = open(&storage, &runtime).await.unwrap();
-        storage.set_plan(no_room_for_tables(Plan::new()));
+        storage.set_plan(fail_table_creation(Plan::new()));
         db.put(b"large", &value(100, 5000)).await.unwrap();
         let snapshot = db.snapshot();
         db.put(b"large", &value(101, 5000)).await.unwrap();
@@ -252,8 +263,12 @@ fn memtables_that_are_flushed_together_keep_what_snapshots_see() {
         runtime.sleep(Duration::from_secs(3)).await;
         let objects = storage.objects().len();
         runtime.sleep(Duration::from_secs(60)).await;
-        assert_eq!(storage.objects().len(), objects, "retries take no room");
-        // Enough for one value, and not for the first memtable.
+        assert_eq!(
+            storage.objects().len(),
+            objects,
+            "retries must not leave objects behind"
+        );
+        // Enough space for one value, but not for the first memtable.
         let used: u64 = storage.objects().iter().map(|(_, len)| len).sum();
         storage.set_capacity(Some(used + 400_000));
         storage.set_plan(Plan::new());
@@ -265,16 +280,16 @@ fn memtables_that_are_flushed_together_keep_what_snapshots_see() {
         );
         let survivor = storage.survivor(CrashMode::PowerLoss);
         for db in [db, open(&survivor, &runtime).await.unwrap()] {
-            is_stored(&db, 1, len).await;
+            assert_stored(&db, 1, len).await;
             assert_eq!(db.get(b"large").await.unwrap().unwrap(), value(101, 5000));
             db.close().await.unwrap();
         }
     });
 }
 
-/// Each write of the log fails in turn, those of a rotation included, while no flush can succeed.
+/// Fails each WAL write in turn, including those of a rotation, while no flush can succeed.
 #[test]
-fn a_log_that_finds_no_room_takes_deletes_without_a_flush() {
+fn deletes_succeed_without_a_flush_after_the_wal_runs_out_of_space() {
     let len = 20_000;
     let options = || Options {
         segment_bytes: 32 << 10,
@@ -291,13 +306,13 @@ fn a_log_that_finds_no_room_takes_deletes_without_a_flush() {
                 .or_kind(OpKind::SettleSynced)
                 .matching(|op| matches!(op.objects[..], [Object::Segment(_)]));
             let plan = Plan::slow(seed, seed * 5).once(write.after(nth), Fault::Full);
-            storage.set_plan(no_room_for_tables(plan));
+            storage.set_plan(fail_table_creation(plan));
             let count = fill(&db, len).await;
             db.delete(b"absent").await.unwrap();
             db.sync().await.unwrap();
             let survivor = storage.survivor(CrashMode::PowerLoss);
             for db in [db, open(&survivor, &runtime).await.unwrap()] {
-                is_stored(&db, count, len).await;
+                assert_stored(&db, count, len).await;
                 db.close().await.unwrap();
             }
         });
@@ -305,13 +320,13 @@ fn a_log_that_finds_no_room_takes_deletes_without_a_flush() {
 }
 
 #[test]
-fn a_write_is_answered_while_the_log_cannot_be_cut() {
+fn a_write_returns_unknown_if_the_wal_cannot_be_truncated() {
     let runtime = TestRuntime::new(6);
     let storage = storage();
     runtime.block_on(async {
         let db = open(&storage, &runtime).await.unwrap();
-        let needs_room = When::kind(OpKind::SettleWritten).or_kind(OpKind::Resume);
-        storage.set_plan(Plan::new().always(needs_room, Fault::Full));
+        let write_or_truncate = When::kind(OpKind::SettleWritten).or_kind(OpKind::Resume);
+        storage.set_plan(Plan::new().always(write_or_truncate, Fault::Full));
         let error = db.put(b"key", b"1").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unknown);
         db.close().await.unwrap();
@@ -319,7 +334,7 @@ fn a_write_is_answered_while_the_log_cannot_be_cut() {
 }
 
 #[test]
-fn a_store_without_a_reserve_takes_no_room_for_one() {
+fn no_space_is_reserved_unless_the_storage_requests_it() {
     let runtime = TestRuntime::new(3);
     runtime.block_on(async {
         let storage = MemoryStorage::new();
@@ -340,7 +355,7 @@ fn a_store_without_a_reserve_takes_no_room_for_one() {
     });
 }
 
-/// The numbers of the reserve's objects, in order.
+/// Returns the sorted numbers of the space reserve's objects.
 fn reserve_pieces(storage: &FaultyStorage) -> Vec<u64> {
     let number = |(object, _): (Object, u64)| match object {
         Object::Archive(name) => name.strip_prefix("reserve/")?.parse().ok(),
@@ -370,7 +385,7 @@ fn a_reserve_that_grows_while_the_storage_fills_up_has_no_gap() {
 }
 
 #[test]
-fn pieces_of_the_reserve_after_a_gap_are_freed_too() {
+fn reserve_pieces_after_a_gap_are_also_freed() {
     let runtime = TestRuntime::new(7);
     let storage = storage();
     runtime.block_on(async {

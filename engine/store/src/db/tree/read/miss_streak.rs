@@ -1,32 +1,32 @@
-//! A faster path for a thread that keeps asking for keys that do not exist.
+//! A fast path for threads that keep reading nonexistent keys.
 //!
-//! Such a read waits for memory twice: for its bucket of the hash table, and then for the tables' filters. Asking the
-//! filters while the bucket is on its way saves one wait. It would slow reads of existing keys, so it is tried only
-//! after several misses in a row. The filters' answer holds only if the set of SSTables has not changed meanwhile.
+//! Such a read stalls on memory twice: for its hash table bucket, and then for the SSTables' filters. Checking the filters
+//! while the bucket is prefetched saves one stall. That would slow reads of existing keys, so it is tried only after
+//! several consecutive misses. The filters' result is valid only if the set of SSTables has not changed meanwhile.
 
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
 use crate::db::tree::Tree;
 use crate::memory::Probe;
-use crate::record::SEQ_MAX;
+use crate::record::MAX_SEQ;
 use crate::striped::Striped;
 use crate::{Runtime, Storage};
 
 const MIN_STREAK: u8 = 4;
 
-/// How many reads in a row each thread has made of keys that the store does not have. Only a hint.
+/// Per-thread counts of consecutive reads of nonexistent keys. Only a hint.
 #[derive(Default)]
 pub(in crate::db::tree) struct MissStreaks(Striped<AtomicU8>);
 
 impl MissStreaks {
     #[inline]
     pub(super) fn predicts_miss(&self) -> bool {
-        self.0.own().load(Relaxed) >= MIN_STREAK
+        self.0.local().load(Relaxed) >= MIN_STREAK
     }
 
     #[inline]
     pub(super) fn record(&self, is_miss: bool) {
-        let streak = self.0.own();
+        let streak = self.0.local();
         let before = streak.load(Relaxed);
         let after = if is_miss {
             MIN_STREAK.min(before + 1)
@@ -40,17 +40,17 @@ impl MissStreaks {
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// Whether the filters and the hash table show that the store has no version of a key.
+    /// Whether the filters and the hash table prove that the store has no version of `key`.
     pub(super) fn rules_out(&self, hash: u64, key: &[u8]) -> bool {
         self.memory.prefetch_bucket(hash);
         let view = self.view.borrow();
         let mut tables = view.tables.directory.candidates(hash, key);
         let is_absent = tables.next().is_none()
-            && self.memory.probe(hash, key, SEQ_MAX, &mut ()) == Probe::Missing
+            && self.memory.probe(hash, key, MAX_SEQ, &mut ()) == Probe::Missing
             // Otherwise the key may have been flushed and evicted between the two checks.
             && self.view.borrow().generation == view.generation;
         if is_absent {
-            self.context.counters.cold_reads.count();
+            self.context.counters.cold_reads.increment();
         }
         is_absent
     }
@@ -74,7 +74,7 @@ mod tests {
             runtime.block_on(db.put(key, b"value")).unwrap();
         }
         runtime.block_on(db.flush()).unwrap();
-        tree.memory().clear_clean();
+        tree.memory().evict_all_clean();
         runtime.block_on(db.put(b"unflushed", b"value")).unwrap();
         for key in [b"a flushed", b"z flushed", b"unflushed"] {
             for _ in 0..MIN_STREAK {

@@ -1,46 +1,47 @@
-//! Writes the first records of a new store straight to its last level.
+//! Bulk-loads the initial records of a new store directly into its last level.
 
 use bytes::Bytes;
 
 use super::{Machine, RangeDb};
 use crate::db::Meta;
-use crate::db::tree::Outputs;
-use crate::lsm::levels::LAST;
+use crate::db::tree::OutputWriter;
+use crate::lsm::levels::LAST_LEVEL;
 use crate::record::{Kind, Record};
 use crate::{Result, Runtime, Storage};
 
-/// The tables of an initial load. No reader or writer may have used their keys, and the caller has to log their counts.
-pub struct Load<S: Storage, R: Runtime, M: Machine> {
+/// The SSTables of an initial load. No reader or writer may have accessed their keys, and the caller must log their key
+/// counts.
+pub struct InitialLoad<S: Storage, R: Runtime, M: Machine> {
     db: RangeDb<S, R, M>,
-    outputs: Outputs<S, R>,
+    outputs: OutputWriter<S, R>,
     table_bytes: u64,
-    /// The size of the separated values of the open table.
+    /// The size of the open SSTable's separated values.
     values_bytes: u64,
 }
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Begins an initial load.
-    pub fn load(&self) -> Load<S, R, M> {
-        Load {
+    pub fn load(&self) -> InitialLoad<S, R, M> {
+        InitialLoad {
             db: self.clone(),
-            outputs: self.covering(&[], 0),
+            outputs: self.ingest_outputs(&[], 0),
             table_bytes: self.core.context.compaction_options().table_bytes,
             values_bytes: 0,
         }
     }
 }
 
-impl<S: Storage, R: Runtime, M: Machine> Load<S, R, M> {
-    /// Adds a record whose key is above all earlier ones.
+impl<S: Storage, R: Runtime, M: Machine> InitialLoad<S, R, M> {
+    /// Adds a record. Keys must be strictly ascending.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     #[inline]
     pub async fn add(&mut self, key: &[u8], value: &[u8], meta: Meta) -> Result<()> {
         let record = Record {
             key,
             seq: 0,
-            kind: Kind::Put(meta.of),
+            kind: Kind::Put(meta.value_type),
             deadline_ms: meta.deadline_ms,
             value,
         };
@@ -59,13 +60,15 @@ impl<S: Storage, R: Runtime, M: Machine> Load<S, R, M> {
         .await
     }
 
-    /// Adds the tables to the store.
+    /// Adds the SSTables to the store.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     pub async fn commit(self) -> Result<()> {
         let (core, mut edit) = (&self.db.core, self.outputs.finish(Ok(())).await?);
-        edit.add.iter_mut().for_each(|(level, _)| *level = LAST);
+        edit.add
+            .iter_mut()
+            .for_each(|(level, _)| *level = LAST_LEVEL);
         let opened = core.tree.open_added(&edit).await?;
         drop(
             core.edit_manifest()
@@ -73,7 +76,7 @@ impl<S: Storage, R: Runtime, M: Machine> Load<S, R, M> {
                 .commit_tables(&edit, opened, &[])
                 .await?,
         );
-        core.tree.tables_changed();
+        core.tree.on_tables_changed();
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Removes from the hash table the records of keys that are gone with their ranges.
+//! Invalidates the hash table entries of ranges that were destroyed or replaced.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -8,7 +8,7 @@ use super::{Machine, RangeDb, Span};
 use crate::sorted::sort_cold;
 use crate::{Result, Runtime, Storage, Work};
 
-/// Disjoint spans, in order, for checking many keys.
+/// Sorted, disjoint spans, for fast membership tests.
 struct Spans(Vec<Span>);
 
 impl Spans {
@@ -17,28 +17,28 @@ impl Spans {
         Self(spans)
     }
 
-    fn cover(&self, key: &[u8]) -> bool {
-        let behind = self.0.partition_point(|span| key >= &span.start[..]);
-        let last = behind.checked_sub(1).and_then(|place| self.0.get(place));
+    fn covers(&self, key: &[u8]) -> bool {
+        let end = self.0.partition_point(|span| key >= &span.start[..]);
+        let last = end.checked_sub(1).and_then(|index| self.0.get(index));
         last.is_some_and(|span| span.covers(key))
     }
 }
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// Removes from the hash table all records of these keys from before `seq`. Readers and writers may have to wait
-    /// for the table's locks, so this does not run with the low priority of long work.
-    pub(super) async fn forget_keys(&self, spans: Vec<Span>, seq: u64) -> Result<()> {
-        // A reader that began before this number was visible may have read the old state.
+    /// Removes all records in `spans` that are older than `seq` from the hash table. Readers and writers may have to wait
+    /// for the hash table's locks, so this does not run at low priority.
+    pub(super) async fn invalidate_spans(&self, spans: Vec<Span>, seq: u64) -> Result<()> {
+        // A reader that began before this sequence number was visible may have read the old state.
         let newest = self
-            .between_entries(|applying| Ok(applying.reserve(1)))
+            .with_apply_lock(|applying| Ok(applying.reserve(1)))
             .await?;
-        let gone = Spans::new(spans);
+        let stale_spans = Spans::new(spans);
         let is_done = Arc::new(AtomicBool::new(false));
         let done = Arc::clone(&is_done);
-        self.core.spawn(Work::Flush, move |this| async move {
-            let is_gone = |key: &[u8], version| version < seq && gone.cover(key);
-            for () in this.tree.memory().sweep(newest, is_gone) {
-                this.context.runtime.breathe().await;
+        self.core.spawn(Work::Flush, move |core| async move {
+            let is_stale = |key: &[u8], version| version < seq && stale_spans.covers(key);
+            for () in core.tree.memory().sweep(newest, is_stale) {
+                core.context.runtime.breathe().await;
             }
             done.store(true, SeqCst);
         });
@@ -47,26 +47,26 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         Ok(())
     }
 
-    /// Removes from the hash table the records of ranges that are back, and with them those of all that are gone: one
-    /// pass over it takes as long for one as for all of them. It is this task's turn, so no other range comes back
-    /// meanwhile.
-    pub(super) async fn forget_left_over(
+    /// Removes the stale records of recreated ranges (`spans`) from the hash table, and those of all other destroyed
+    /// ranges, because one sweep costs the same for any number. The caller holds the request lock, so no other range is
+    /// recreated meanwhile.
+    pub(super) async fn invalidate_stale(
         &self,
         mut spans: Vec<Span>,
-        reserved: &Reservation,
+        reservation: &Reservation,
     ) -> Result<()> {
-        let (gone, theirs): (Vec<u32>, Vec<Span>) = {
+        let (destroyed, destroyed_spans): (Vec<u32>, Vec<Span>) = {
             let table = self.core.layer.table.lock();
             table
-                .left_over()
+                .stale_spans()
                 .map(|(range, span)| (range, span.clone()))
                 .unzip()
         };
-        spans.extend(theirs);
-        self.forget_keys(spans, reserved.seq).await?;
+        spans.extend(destroyed_spans);
+        self.invalidate_spans(spans, reservation.seq).await?;
         let mut table = self.core.layer.table.lock();
-        for range in gone {
-            table.set_left_over(range, None);
+        for range in destroyed {
+            table.set_stale_span(range, None);
         }
         Ok(())
     }
@@ -93,8 +93,8 @@ mod tests {
         let covered = |spans: &[Span]| -> String {
             let spans = Spans::new(spans.to_vec());
             let keys = "abcdefghijklmnopqrstuvwxyz".char_indices();
-            let is_covered = |place: usize| spans.cover(&[b'a' + place as u8]);
-            keys.filter(|&(place, _)| is_covered(place))
+            let is_covered = |index: usize| spans.covers(&[b'a' + index as u8]);
+            keys.filter(|&(index, _)| is_covered(index))
                 .map(|(_, key)| key)
                 .collect()
         };

@@ -1,83 +1,87 @@
-//! Flipped bits: reported by the name of what they are in, or harmless. Never served.
+//! Bit flips in stored data must either be harmless or be reported with the affected object's name. Corrupt data is never
+//! served.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::support::store::{Kind, test_both_kinds};
 use crate::support::workload::{
-    Act, Case, Progress, State, acts, contents, is_long, open, states, work,
+    Action, CaseLabel, Progress, State, contents, expected_states, generate_actions, is_long_run,
+    open, run_workload,
 };
 use trilith::random::Random;
 use trilith::sim::TestRuntime;
 use trilith::storage::faulty::CrashMode;
 use trilith::{Error, ErrorKind, FaultyStorage, Object, Range, Sync};
 
-/// Where a bit is flipped.
+/// The part of the storage in which a bit is flipped.
 #[derive(Clone, Debug, PartialEq)]
-enum Place {
+enum Target {
     Meta,
-    In(Object),
+    Object(Object),
 }
 
-/// A store at rest, and what it holds after each number of writes.
-struct AtRest {
+/// A stopped store's storage, and its expected state after each number of writes.
+struct Fixture {
     kind: Kind,
     storage: FaultyStorage,
     states: Vec<State>,
 }
 
-impl AtRest {
+impl Fixture {
     fn new(kind: Kind, seed: u64, rounds: usize) -> Self {
-        let mut acts = acts(seed, rounds);
-        acts.retain(|act| !matches!(act, Act::Checkpoint));
-        Self::of(kind, acts)
+        let mut actions = generate_actions(seed, rounds);
+        actions.retain(|action| !matches!(action, Action::Checkpoint));
+        Self::from_actions(kind, actions)
     }
 
-    /// As small as a store can be that has every kind of file.
+    /// Builds the smallest store that has every kind of file.
     fn small(kind: Kind) -> Self {
         let value = |n: u8, len: usize| -> Vec<u8> {
             (0..len).map(|i| n.wrapping_mul(i as u8 | 1)).collect()
         };
         use crate::support::workload::{Change, key};
-        let mut acts = vec![
-            Act::Write(vec![
+        let mut actions = vec![
+            Action::Write(vec![
                 Change::Put(key(1), value(1, 40)),
                 Change::Put(key(2), value(2, 600)),
             ]),
-            Act::Write(vec![
+            Action::Write(vec![
                 Change::Put(key(3), value(3, 30)),
                 Change::Put(key(9), value(9, 20)),
             ]),
-            Act::Flush,
-            Act::Write(vec![
+            Action::Flush,
+            Action::Write(vec![
                 Change::Put(key(3), value(4, 25)),
                 Change::Put(key(6), value(6, 30)),
             ]),
-            Act::Flush,
-            // The first two are merged; this one stays in level 0.
-            Act::Write(vec![
+            Action::Flush,
+            // The first two tables are compacted; this one stays in level 0.
+            Action::Write(vec![
                 Change::DeleteRange(key(3), key(5)),
                 Change::Delete(key(9)),
             ]),
-            Act::Write(vec![Change::Put(key(7), value(7, 700))]),
-            Act::Flush,
+            Action::Write(vec![Change::Put(key(7), value(7, 700))]),
+            Action::Flush,
         ];
-        acts.extend((0..6).map(|n| Act::Write(vec![Change::Put(key(10 + n), value(n as u8, 24))])));
-        Self::of(kind, acts)
+        actions.extend(
+            (0..6).map(|n| Action::Write(vec![Change::Put(key(10 + n), value(n as u8, 24))])),
+        );
+        Self::from_actions(kind, actions)
     }
 
-    fn of(kind: Kind, acts: Vec<Act>) -> Self {
+    fn from_actions(kind: Kind, actions: Vec<Action>) -> Self {
         let storage = FaultyStorage::new();
         let runtime = TestRuntime::new(5);
         let progress = Progress::default();
         runtime.block_on(async {
-            // The store is dropped where its last act ends: closing would leave no tail.
-            let db = work(
+            // Drop the store after its last action: closing it would leave no WAL tail.
+            let db = run_workload(
                 kind,
                 &storage,
                 &runtime,
                 Sync::Always,
-                &acts,
+                &actions,
                 Duration::ZERO,
                 &progress,
             )
@@ -89,27 +93,27 @@ impl AtRest {
         Self {
             kind,
             storage: storage.restart(CrashMode::ProcessKilled),
-            states: states(&acts),
+            states: expected_states(&actions),
         }
     }
 
-    fn places(&self) -> Vec<(Place, u64)> {
+    fn targets(&self) -> Vec<(Target, u64)> {
         let meta = self.storage.meta().unwrap().len() as u64;
         let objects = self
             .storage
             .objects()
             .into_iter()
-            .map(|(object, len)| (Place::In(object), len));
-        [(Place::Meta, meta)].into_iter().chain(objects).collect()
+            .map(|(object, len)| (Target::Object(object), len));
+        [(Target::Meta, meta)].into_iter().chain(objects).collect()
     }
 
-    /// Opens a copy with bits flipped and reads everything. `Ok` is how many last writes were cut off.
-    fn read_with(&self, flips: &[(Place, u64, u8)], compact: bool) -> Outcome {
+    /// Opens a copy of the store with the given bits flipped, and reads all of its data.
+    fn read_with_flips(&self, flips: &[(Target, u64, u8)], compact: bool) -> Outcome {
         let storage = self.storage.restart(CrashMode::ProcessKilled);
-        for (place, offset, bit) in flips {
-            assert!(match place {
-                Place::Meta => storage.flip_meta(*offset, *bit),
-                Place::In(object) => storage.flip(object, *offset, *bit),
+        for (target, offset, bit) in flips {
+            assert!(match target {
+                Target::Meta => storage.flip_meta(*offset, *bit),
+                Target::Object(object) => storage.flip(object, *offset, *bit),
             });
         }
         let runtime = TestRuntime::new(3);
@@ -133,25 +137,25 @@ impl AtRest {
         if compact {
             errors.extend(db.compact().await.err());
         }
-        let cuts = db.stats().cuts.len();
-        let all = self.states.len() - 1;
-        // A cut takes what was written last, as no later record vouches for it: one record a flip at most.
-        let candidates = if cuts > 0 {
-            all.saturating_sub(flips)..=all
+        let truncations = db.stats().cuts.len();
+        let total_writes = self.states.len() - 1;
+        // WAL truncation drops the last writes, which no later record proves durable: at most one record per flip.
+        let candidates = if truncations > 0 {
+            total_writes.saturating_sub(flips)..=total_writes
         } else {
-            all..=all
+            total_writes..=total_writes
         };
-        let right = |key: &[u8], value: Option<&[u8]>| {
+        let is_valid = |key: &[u8], value: Option<&[u8]>| {
             candidates
                 .clone()
                 .any(|writes| self.states[writes].get(key).map(Vec::as_slice) == value)
         };
-        for at in 0..70 {
-            let key = crate::support::workload::key(at);
+        for key_id in 0..70 {
+            let key = crate::support::workload::key(key_id);
             match db.get(&key).await {
                 Ok(value) => assert!(
-                    right(&key, value.as_deref()),
-                    "get of {at} is wrong: {value:?}"
+                    is_valid(&key, value.as_deref()),
+                    "get of {key_id} is wrong: {value:?}"
                 ),
                 Err(error) => errors.push(error),
             }
@@ -161,8 +165,8 @@ impl AtRest {
             errors.extend(db.scan(range, &mut found).await.err());
             for (key, value) in found {
                 assert!(
-                    right(&key, Some(&value)),
-                    "a scan gives {key:?} a wrong value"
+                    is_valid(&key, Some(&value)),
+                    "the scan of key {key:?} returned an incorrect value"
                 );
             }
         }
@@ -174,19 +178,19 @@ impl AtRest {
             candidates
                 .clone()
                 .any(|writes| self.states[writes] == found),
-            "a walk is wrong"
+            "the full scan matches no valid state"
         );
-        if cuts > 0 {
-            Outcome::Cut
+        if truncations > 0 {
+            Outcome::Truncated
         } else {
             Outcome::Harmless
         }
     }
 
-    /// Every error says where it is.
-    fn check_named(&self, errors: &[Error], flips: &[(Place, u64, u8)]) {
+    /// Checks that all errors indicate corruption, and that at least one names a corrupted target.
+    fn check_errors(&self, errors: &[Error], flips: &[(Target, u64, u8)]) {
         for error in errors {
-            // A newer format is what a flipped version looks like.
+            // A flipped version number appears as a newer format.
             assert!(
                 matches!(
                     error.kind(),
@@ -195,57 +199,64 @@ impl AtRest {
                 "{error} for {flips:?}"
             );
         }
-        let named = errors.iter().any(|error| {
-            flips.iter().any(|(place, ..)| match place {
-                Place::Meta => error.object().is_none() && error.to_string().contains("manifest"),
-                Place::In(object) => error.object() == Some(object),
+        let names_target = errors.iter().any(|error| {
+            flips.iter().any(|(target, ..)| match target {
+                Target::Meta => error.object().is_none() && error.to_string().contains("manifest"),
+                Target::Object(object) => error.object() == Some(object),
             })
         });
-        assert!(named, "nobody names the place: {errors:?} for {flips:?}");
+        assert!(
+            names_target,
+            "no error names the corrupted target: {errors:?} for {flips:?}"
+        );
     }
 }
 
 #[derive(Debug)]
 enum Outcome {
     Harmless,
-    Cut,
+    Truncated,
     Reported(Vec<Error>),
 }
 
-fn a_flip_of_any_bit_is_reported_or_harmless(kind: Kind) {
-    let at_rest = AtRest::small(kind);
+fn every_bit_flip_is_reported_or_harmless(kind: Kind) {
+    let fixture = Fixture::small(kind);
     let mut tally: BTreeMap<String, [u32; 3]> = BTreeMap::new();
-    for (place, len) in at_rest.places() {
-        let name = match &place {
-            Place::Meta => "meta".to_owned(),
-            Place::In(object) => object.to_string(),
+    for (target, len) in fixture.targets() {
+        let name = match &target {
+            Target::Meta => "meta".to_owned(),
+            Target::Object(object) => object.to_string(),
         };
         for bit in 0..len * 8 {
             let (offset, bit) = (bit / 8, (bit % 8) as u8);
-            let flips = [(place.clone(), offset, bit)];
-            let _case = Case(format!("{flips:?} of {len}"));
-            let outcome = at_rest.read_with(&flips, (offset + u64::from(bit)).is_multiple_of(5));
+            let flips = [(target.clone(), offset, bit)];
+            let _case = CaseLabel(format!("{flips:?} of {len}"));
+            let outcome =
+                fixture.read_with_flips(&flips, (offset + u64::from(bit)).is_multiple_of(5));
             let tally = tally.entry(format!("{name} ({len} bytes)")).or_default();
             match outcome {
                 Outcome::Harmless => tally[0] += 1,
-                Outcome::Cut => {
-                    assert!(matches!(place, Place::In(Object::Segment(_))), "{flips:?}");
+                Outcome::Truncated => {
+                    assert!(
+                        matches!(target, Target::Object(Object::Segment(_))),
+                        "{flips:?}"
+                    );
                     tally[1] += 1;
                 }
                 Outcome::Reported(errors) => {
-                    at_rest.check_named(&errors, &flips);
+                    fixture.check_errors(&errors, &flips);
                     tally[2] += 1;
                 }
             }
         }
     }
-    println!("harmless, cut, reported: {tally:#?}");
+    println!("harmless, truncated, reported: {tally:#?}");
     let harmless: u32 = tally.values().map(|tally| tally[0]).sum();
     let reported: u32 = tally.values().map(|tally| tally[2]).sum();
     assert!(harmless * 20 < reported, "{tally:?}");
     assert!(
         tally.len() >= 6,
-        "meta, a segment, tables and files of values: {tally:?}"
+        "expected the manifest, a segment, tables and value files: {tally:?}"
     );
     assert!(
         tally.values().map(|tally| tally[1]).sum::<u32>() > 0,
@@ -253,18 +264,18 @@ fn a_flip_of_any_bit_is_reported_or_harmless(kind: Kind) {
     );
 }
 
-fn random_flips_of_a_larger_store_are_reported_or_harmless(kind: Kind) {
-    let at_rest = AtRest::new(kind, 23, 12);
-    let places = at_rest.places();
-    let total: u64 = places.iter().map(|(_, len)| len).sum();
-    let cases = if is_long() { 100_000 } else { 10_000 };
+fn random_flips_in_a_larger_store_are_reported_or_harmless(kind: Kind) {
+    let fixture = Fixture::new(kind, 23, 12);
+    let targets = fixture.targets();
+    let total: u64 = targets.iter().map(|(_, len)| len).sum();
+    let cases = if is_long_run() { 100_000 } else { 10_000 };
     let mut random = Random::new(99);
     let mut reported = 0;
     for case in 0..cases {
         let flips: Vec<_> = (0..1 + case % 3)
             .map(|_| {
                 let mut at = random.below(total);
-                let hit = places.iter().find(|(_, len)| {
+                let hit = targets.iter().find(|(_, len)| {
                     let hit = at < *len;
                     at -= if hit { 0 } else { *len };
                     hit
@@ -272,9 +283,9 @@ fn random_flips_of_a_larger_store_are_reported_or_harmless(kind: Kind) {
                 (hit.unwrap().0.clone(), at, random.below(8) as u8)
             })
             .collect();
-        let _case = Case(format!("{case}: {flips:?}"));
-        if let Outcome::Reported(errors) = at_rest.read_with(&flips, case % 5 == 0) {
-            at_rest.check_named(&errors, &flips);
+        let _case = CaseLabel(format!("{case}: {flips:?}"));
+        if let Outcome::Reported(errors) = fixture.read_with_flips(&flips, case % 5 == 0) {
+            fixture.check_errors(&errors, &flips);
             reported += 1;
         }
     }
@@ -282,6 +293,6 @@ fn random_flips_of_a_larger_store_are_reported_or_harmless(kind: Kind) {
 }
 
 test_both_kinds!(
-    a_flip_of_any_bit_is_reported_or_harmless,
-    random_flips_of_a_larger_store_are_reported_or_harmless,
+    every_bit_flip_is_reported_or_harmless,
+    random_flips_in_a_larger_store_are_reported_or_harmless,
 );

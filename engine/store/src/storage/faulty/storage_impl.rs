@@ -1,5 +1,5 @@
-//! The traits that the engine sees. Each operation is numbered, checked against the plan, waits,
-//! and takes effect.
+//! The `Storage`, `Writer` and `Reader` implementations. Each operation gets an index, is matched against the plan, waits
+//! for any injected delay, and then takes effect.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,29 +7,29 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk::FileId;
-use super::plan::{OpKind, Ticket};
-use super::settle::{Settling, pause};
+use super::plan::{OpKind, OpPlan};
+use super::settle::{PendingSettle, pause};
 use super::{Core, FaultyStorage, State};
-use crate::storage::memory::{past_end, slice};
+use crate::storage::memory::{past_end_error, slice};
 use crate::storage::{Contents, Durability, MaybeSend, Object, Operation, Reader, Storage, Writer};
 use crate::{Error, ErrorKind, Result};
 
 impl FaultyStorage {
-    /// Runs one operation that is atomic, or whose `effect` checks the ticket for how far to go.
+    /// Runs one operation. If the operation is not atomic, `effect` must check the `OpPlan` for a crash during it.
     async fn run<T>(
         &self,
         kind: OpKind,
         objects: Vec<Object>,
         bytes: u64,
-        effect: impl FnOnce(&mut State, &Ticket) -> Result<T>,
+        effect: impl FnOnce(&mut State, &OpPlan) -> Result<T>,
     ) -> Result<T> {
-        let ticket = self.core.state.lock().begin(kind, objects, bytes)?;
-        pause(&self.core, &ticket).await;
-        self.core.finish(&ticket, effect)
+        let op_plan = self.core.state.lock().begin(kind, objects, bytes)?;
+        pause(&self.core, &op_plan).await;
+        self.core.finish(&op_plan, effect)
     }
 
     fn handle(&self, object: Object, file: FileId) -> Handle {
-        // The disk has counted this one already.
+        // The disk has already counted this handle.
         Handle {
             core: self.core.clone(),
             object,
@@ -41,18 +41,18 @@ impl FaultyStorage {
 impl Core {
     fn finish<T>(
         &self,
-        ticket: &Ticket,
-        effect: impl FnOnce(&mut State, &Ticket) -> Result<T>,
+        op_plan: &OpPlan,
+        effect: impl FnOnce(&mut State, &OpPlan) -> Result<T>,
     ) -> Result<T> {
         let mut state = self.state.lock();
-        state.finish(ticket, |state| match ticket.planned_error() {
+        state.finish(op_plan, |state| match op_plan.planned_error() {
             Some(error) => Err(error),
-            None => effect(state, ticket),
+            None => effect(state, op_plan),
         })
     }
 }
 
-/// Keeps a file while it is open.
+/// An open file. The file's data is retained while any handle exists.
 pub(super) struct Handle {
     pub(super) core: Arc<Core>,
     pub(super) object: Object,
@@ -88,11 +88,11 @@ impl Storage for FaultyStorage {
     type Place = FaultyStorage;
 
     async fn load(&self) -> Result<Contents> {
-        self.run(OpKind::Load, Vec::new(), 0, |state, ticket| {
-            self.hold.take(&self.core.lock)?;
+        self.run(OpKind::Load, Vec::new(), 0, |state, op_plan| {
+            self.lock_handle.acquire(&self.core.lock)?;
             let meta = state.disk.meta.as_ref().map(|meta| {
                 let mut bytes = meta.to_vec();
-                ticket.spoil(&mut bytes);
+                op_plan.corrupt(&mut bytes);
                 bytes.into()
             });
             Ok(Contents {
@@ -114,7 +114,7 @@ impl Storage for FaultyStorage {
 
     async fn create(&self, object: Object) -> Result<FaultyWriter> {
         let objects = vec![object.clone()];
-        let create = |state: &mut State, _: &Ticket| state.disk.create(object.clone());
+        let create = |state: &mut State, _: &OpPlan| state.disk.create(object.clone());
         let (file, writer) = self.run(OpKind::Create, objects, 0, create).await?;
         Ok(FaultyWriter {
             handle: self.handle(object, file),
@@ -124,7 +124,7 @@ impl Storage for FaultyStorage {
 
     async fn resume(&self, object: Object, cut_at: u64) -> Result<FaultyWriter> {
         let objects = vec![object.clone()];
-        let resume = |state: &mut State, _: &Ticket| state.disk.resume(&object, cut_at);
+        let resume = |state: &mut State, _: &OpPlan| state.disk.resume(&object, cut_at);
         let (file, writer) = self.run(OpKind::Resume, objects, 0, resume).await?;
         Ok(FaultyWriter {
             handle: self.handle(object, file),
@@ -134,7 +134,7 @@ impl Storage for FaultyStorage {
 
     async fn open(&self, object: Object) -> Result<FaultyReader> {
         let objects = vec![object.clone()];
-        let open = |state: &mut State, _: &Ticket| state.disk.open(&object);
+        let open = |state: &mut State, _: &OpPlan| state.disk.open(&object);
         let (file, len) = self.run(OpKind::Open, objects, 0, open).await?;
         Ok(FaultyReader {
             handle: self.handle(object, file),
@@ -151,8 +151,8 @@ impl Storage for FaultyStorage {
     }
 
     async fn remove(&self, objects: Vec<Object>) -> Result<()> {
-        self.run(OpKind::Remove, objects.clone(), 0, |state, ticket| {
-            let end = if ticket.crashes_during() {
+        self.run(OpKind::Remove, objects.clone(), 0, |state, op_plan| {
+            let end = if op_plan.crashes_during() {
                 objects.len() / 2
             } else {
                 objects.len()
@@ -171,7 +171,7 @@ impl Storage for FaultyStorage {
     ) -> Result<()> {
         let names = objects.iter().map(|(object, _)| object.clone()).collect();
         let bytes = objects.iter().map(|(_, len)| len).sum();
-        self.run(OpKind::Checkpoint, names, bytes, |state, ticket| {
+        self.run(OpKind::Checkpoint, names, bytes, |state, op_plan| {
             if Arc::ptr_eq(&self.core, &to.core) {
                 let detail = "source and destination are the same";
                 return Err(Error::new(
@@ -180,9 +180,9 @@ impl Storage for FaultyStorage {
                     detail,
                 ));
             }
-            let copies = state.disk.copies(&objects)?;
-            let meta = (!ticket.crashes_during()).then_some(meta);
-            to.core.state.lock().disk.receive(copies, meta)
+            let copies = state.disk.copy_prefixes(&objects)?;
+            let meta = (!op_plan.crashes_during()).then_some(meta);
+            to.core.state.lock().disk.store_checkpoint(copies, meta)
         })
         .await
     }
@@ -203,8 +203,8 @@ impl Storage for FaultyStorage {
     }
 
     async fn room(&self) -> Result<Option<u64>> {
-        let room = |state: &mut State, _: &Ticket| Ok(state.disk.room());
-        self.run(OpKind::Room, Vec::new(), 0, room).await
+        let free_space = |state: &mut State, _: &OpPlan| Ok(state.disk.free_space());
+        self.run(OpKind::Room, Vec::new(), 0, free_space).await
     }
 }
 
@@ -219,17 +219,19 @@ impl Writer for FaultyWriter {
     fn append(&mut self, bytes: &[u8]) -> Result<u64> {
         let objects = vec![self.handle.object.clone()];
         let core = &self.handle.core;
-        let ticket = core
+        let op_plan = core
             .state
             .lock()
             .begin(OpKind::Append, objects, bytes.len() as u64)?;
-        core.finish(&ticket, |state, ticket| {
+        core.finish(&op_plan, |state, op_plan| {
             let file = state.disk.file(self.handle.file);
-            let refusal = file.refusal(self.writer).or_else(|| file.broken.clone());
-            if let Some(error) = refusal {
+            let rejection = file
+                .superseded_error(self.writer)
+                .or_else(|| file.write_error.clone());
+            if let Some(error) = rejection {
                 return Err(error);
             }
-            if ticket.crashes_during() {
+            if op_plan.crashes_during() {
                 return Ok(file.append(&bytes[..bytes.len() / 2]));
             }
             Ok(file.append(bytes))
@@ -242,13 +244,13 @@ impl Writer for FaultyWriter {
         to: Durability,
     ) -> impl Future<Output = Result<()>> + MaybeSend + use<> {
         let (handle, writer) = (self.handle.clone(), self.writer);
-        let pace = handle.core.state.lock().pace.clone();
-        let paused = pace.map(|pace| pace.draw(to));
+        let latency = handle.core.state.lock().latency.clone();
+        let delay = latency.map(|latency| latency.sample(to));
         async move {
-            if let Some(paused) = paused {
-                paused.await;
+            if let Some(delay) = delay {
+                delay.await;
             }
-            Settling::begin(handle, writer, upto, to)?.wait().await
+            PendingSettle::begin(handle, writer, upto, to)?.wait().await
         }
     }
 }
@@ -261,20 +263,20 @@ pub struct FaultyReader {
 }
 
 impl FaultyReader {
-    fn begin(&self, len: u32) -> Result<Ticket> {
+    fn begin(&self, len: u32) -> Result<OpPlan> {
         let objects = vec![self.handle.object.clone()];
         let mut state = self.handle.core.state.lock();
         state.begin(OpKind::Read, objects, u64::from(len))
     }
 
-    fn finish(&self, ticket: &Ticket, offset: u64, len: u32) -> Result<Bytes> {
-        self.handle.core.finish(ticket, |state, ticket| {
+    fn finish(&self, op_plan: &OpPlan, offset: u64, len: u32) -> Result<Bytes> {
+        self.handle.core.finish(op_plan, |state, op_plan| {
             let live = &state.disk.file(self.handle.file).live;
             let Some(bytes) = slice(live, offset, len) else {
-                return Err(past_end(&self.handle.object, offset, len, live.len()));
+                return Err(past_end_error(&self.handle.object, offset, len, live.len()));
             };
             let mut bytes = bytes.to_vec();
-            ticket.spoil(&mut bytes);
+            op_plan.corrupt(&mut bytes);
             Ok(bytes.into())
         })
     }
@@ -289,13 +291,13 @@ impl Reader for FaultyReader {
         if self.handle.core.state.lock().cold_reads {
             return None;
         }
-        let ticket = self.begin(len);
-        Some(ticket.and_then(|ticket| self.finish(&ticket, offset, len)))
+        let op_plan = self.begin(len);
+        Some(op_plan.and_then(|op_plan| self.finish(&op_plan, offset, len)))
     }
 
     async fn read_at(&self, offset: u64, len: u32) -> Result<Bytes> {
-        let ticket = self.begin(len)?;
-        pause(&self.handle.core, &ticket).await;
-        self.finish(&ticket, offset, len)
+        let op_plan = self.begin(len)?;
+        pause(&self.handle.core, &op_plan).await;
+        self.finish(&op_plan, offset, len)
     }
 }

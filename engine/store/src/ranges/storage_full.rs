@@ -1,69 +1,71 @@
-//! A store of ranges on a full storage that [keeps a reserve](Storage::keeps_reserve).
+//! Handles a full storage that [keeps a reserve](Storage::keeps_reserve).
 //!
-//! Nobody else frees space there, so a log without space can neither wait nor be rewritten, which needs a flush. It is cut
-//! back to its durable part, and the rest is logged again into the space of the reserve. Local entries are *voided*: they
-//! lose their commands, which may never fit, and keep their indexes, so their ranges continue as if nothing had happened.
+//! No other process frees space there, so a full WAL can neither wait nor be rewritten, which needs a flush. It is
+//! truncated to its durable prefix, and the rest is logged again in the reserve's space. Local entries are *voided*: they
+//! lose their commands, which may never fit, but keep their indexes, so their ranges continue without a gap.
 
 use std::time::Duration;
 
 use super::{Machine, RangeCore, RangeDb, Submission};
-use crate::db::context::Effect;
-use crate::db::{Ticket, unless_full};
+use crate::db::context::SpaceEffect;
+use crate::db::{Ticket, ignore_full};
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
-/// The pause between the cut and the next write, in which a flush or compaction that has also run out of space removes its output.
+/// The delay between truncation and the next write, in which a flush or compaction that also ran out of space removes its
+/// output.
 const RELOG_DELAY: Duration = Duration::from_millis(50);
-/// The same if there was no space for the records of the previous repair either.
-const RELOG_RETRY: Duration = Duration::from_millis(500);
+/// Replaces [`RELOG_DELAY`] if the previous repair also ran out of space.
+const RELOG_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long the reserve stays released after a repair. Otherwise it could take the space before voided deletes are retried.
 const REFILL_DELAY: Duration = Duration::from_millis(200);
 /// How long a writer, or the opening of the store, waits for a repair.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
-const REPAIR_POLL: Duration = Duration::from_millis(10);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// See [`Layer::cut_log`](crate::db::Layer::cut_log).
-pub(super) async fn cut_log<S: Storage, R: Runtime, M: Machine>(
+/// See [`Layer::truncate_log`](crate::db::Layer::truncate_log).
+pub(super) async fn truncate_wal<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     cause: &Error,
 ) -> Result<bool> {
-    let allows_cut = || core.layer.table.lock().allows_cut(&core.wal.lock());
-    if !core.keeps_reserve() || !allows_cut() {
+    let can_truncate = || core.layer.table.lock().can_truncate_wal(&core.wal.lock());
+    if !core.keeps_reserve() || !can_truncate() {
         return Ok(false);
     }
     let has_progressed = core.wal.lock().is_last_repair_durable();
-    // The reserve may have been refilled while the log failed.
-    core.give_up_reserve().await;
-    core.run_short(cause);
-    if !core.wal.cut_back(cause).await? {
+    // The reserve may have been refilled while the WAL was failing.
+    core.release_reserve().await;
+    core.reclaim_if_full(cause);
+    if !core.wal.truncate(cause).await? {
         return Ok(false);
     }
-    let voided = core.wal.lock().void_undurable();
+    let voided = core.wal.lock().void_non_durable();
     voided.iter().for_each(Submission::set_void);
     core.context
         .sleep(if has_progressed {
             RELOG_DELAY
         } else {
-            RELOG_RETRY
+            RELOG_RETRY_DELAY
         })
         .await;
-    core.await_space_after_cut().await;
+    core.await_space_after_truncation().await;
     if core.context.is_stopping() {
         return Err(cause.clone());
     }
-    *core.layer.refills_from.lock() = core.context.runtime.monotonic() + REFILL_DELAY;
+    *core.layer.next_refill_time.lock() = core.context.runtime.monotonic() + REFILL_DELAY;
     let mut table = core.layer.table.lock();
     let mut wal = core.wal.lock();
-    if !table.allows_cut(&wal) {
+    if !table.can_truncate_wal(&wal) {
         return Ok(false);
     }
-    wal.resume_after_cut(|wal| table.log_undurable(wal));
+    wal.resume_after_truncation(|wal| table.relog_truncated(wal));
     drop(table);
     let appended = core.end_append(wal);
     core.context.notify();
     appended.map(|_| true)
 }
 
-/// Only a flush records hard states and applied indexes, so this flushes even an empty memtable.
+/// Flushes so that old WAL segments can be removed. Only a flush records hard states and applied indexes, so even an empty
+/// memtable is flushed.
 pub(super) async fn drop_flushed_segments<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
 ) -> Result<()> {
@@ -73,16 +75,16 @@ pub(super) async fn drop_flushed_segments<S: Storage, R: Runtime, M: Machine>(
     core.tree.await_flush_before(u64::MAX).await
 }
 
-/// Waits a few seconds for the log to have space. If it gets none, the store opens read-only.
+/// Waits a few seconds for the WAL to have space. Otherwise the store opens read-only.
 pub(super) async fn await_writable<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
 ) -> Result<()> {
     let health = &core.context.health;
-    poll_repair(core, || health.stopped().is_none()).await;
-    unless_full(health.stopped().map_or(Ok(()), Err))
+    poll_repair(core, || health.read_only_error().is_none()).await;
+    ignore_full(health.read_only_error().map_or(Ok(()), Err))
 }
 
-/// False after the timeout.
+/// Polls until `is_done` is true. Returns `false` on timeout or shutdown.
 async fn poll_repair<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     is_done: impl Fn() -> bool,
@@ -92,7 +94,7 @@ async fn poll_repair<S: Storage, R: Runtime, M: Machine>(
         if core.context.is_stopping() || core.context.runtime.monotonic() >= deadline {
             return false;
         }
-        core.context.sleep(REPAIR_POLL).await;
+        core.context.sleep(REPAIR_POLL_INTERVAL).await;
     }
     true
 }
@@ -104,11 +106,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         self.core.keeps_reserve()
     }
 
-    /// Whether the storage is full and the reserve is in use. The store cannot tell what an entry does, so its owner has to
-    /// reject those that add data.
+    /// Whether the storage is full and the reserve is in use. Entries are opaque to the store, so its owner must reject
+    /// those that add data.
     #[inline]
     pub fn is_delete_only(&self) -> bool {
-        self.keeps_reserve() && self.core.is_short()
+        self.keeps_reserve() && self.core.is_reclaiming()
     }
 
     /// Applies backpressure before `bytes` are appended. With a reserve, a stall for lack of space makes the store
@@ -117,21 +119,21 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     pub async fn admit(&self, bytes: usize) -> Result<()> {
         let core = &*self.core;
         let effect = if self.is_delete_only() {
-            Effect::Frees
+            SpaceEffect::Frees
         } else {
-            Effect::Grows
+            SpaceEffect::Grows
         };
         let admitted = core.admit(bytes, effect).await;
         if admitted.is_err()
             && let Some(error) = core.context.counters.background_error()
         {
-            core.run_short(&error);
+            core.reclaim_if_full(&error);
         }
         admitted
     }
 
-    /// Waits a few seconds for the outcome of an append that was [interrupted](Self::await_interruption), and that another
-    /// task finishes. Returns whether it is known: the entries are applied, or they are [void](Submission::is_void).
+    /// Waits a few seconds for the outcome of an [interrupted](Self::await_interruption) append, which another task
+    /// finishes. Returns whether the outcome is known: the entries were applied or [voided](Submission::is_void).
     pub async fn await_outcome(&self, ticket: Ticket, submission: &Submission<S, R, M>) -> bool {
         let wal = &self.core.wal;
         let is_applied = || {
@@ -141,7 +143,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         poll_repair(&self.core, || submission.is_void() || is_applied()).await
     }
 
-    /// The error of a failing flush, unless deletes are to resolve it.
+    /// Returns the error of a failing flush, unless the storage is full and deletes can resolve it.
     pub(super) fn flush_error(&self) -> Option<Error> {
         let error = self.core.context.counters.flush_error()?;
         (error.kind() != ErrorKind::Full || !self.keeps_reserve()).then_some(error)

@@ -1,8 +1,8 @@
-//! Estimates how much of each table is dead, by sampling its records.
+//! Estimates the dead (deleted or overwritten) data in each SSTable by sampling its records.
 //!
-//! Counts of tombstones cannot tell: one may hide ten bytes, a large value or, as a range delete, the whole store. And
-//! without further writes, no flush or compaction would ever bring them together with what they hide.
-//! Exact accounting would cost every write a lookup of the old size.
+//! Tombstone counts are not enough: a tombstone may shadow ten bytes, a large value or, as a range delete, the whole store.
+//! And without further writes, no flush or compaction would merge tombstones with the records that they shadow. Exact
+//! accounting would cost every write a lookup of the old size.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,34 +17,35 @@ use crate::{Runtime, Storage};
 
 const SAMPLES_PER_TABLE: u64 = 32;
 
-/// A table is compacted for its dead records from this share on.
+/// The share of dead data at which an SSTable is compacted.
 const MIN_DEAD_PERCENT: u64 = 25;
 
-/// Reading so much of a table in full costs as much as sampling one.
-const BYTES_PER_COST: u64 = 256 << 10;
+/// Scanning this many bytes of an SSTable costs as much as sampling one SSTable.
+const BYTES_PER_COST_UNIT: u64 = 256 << 10;
 
-/// The estimates of the tables, by their ids.
+/// Dead-data estimates, by SSTable ID.
 #[derive(Default)]
 pub(super) struct Estimates {
     tables: SortedMap<u64, Estimate>,
-    /// The sequence number at the last survey.
+    /// The visible sequence number at the last refresh.
     seq: u64,
 }
 
-/// The bytes of a table and of its separated values, by what has become of them.
+/// The size of an SSTable and its separated values in bytes, broken down by liveness.
 #[derive(Clone, Copy)]
 struct Estimate {
     total: u64,
     deleted: u64,
     overwritten: u64,
     tombstones: u64,
-    /// When it was made, by the clock and by sequence number.
+    /// The monotonic time and the sequence number at which the estimate was made.
     time: Duration,
     seq: u64,
 }
 
 impl Estimate {
-    /// What a compaction is worth starting for. While writes continue, ordinary ones remove overwritten records.
+    /// Returns the reclaimable bytes, or 0 if they are too few to justify a compaction. Overwritten records count only
+    /// while the store is idle, because ordinary compactions remove them otherwise.
     fn gain(&self, is_idle: bool) -> u64 {
         let bytes = self.deleted + if is_idle { self.overwritten } else { 0 };
         if bytes * 100 >= self.total * MIN_DEAD_PERCENT {
@@ -55,14 +56,14 @@ impl Estimate {
     }
 }
 
-/// The size of a table's separated values, if they are too large a part of it to be ignored.
+/// Returns the size of an SSTable's separated values, unless it is negligible relative to the SSTable.
 fn values_bytes(meta: &TableMeta) -> Option<u64> {
     Some(meta.values.iter().map(|values| values.bytes).sum())
         .filter(|&bytes| bytes > meta.bytes / 4)
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// About how many bytes of the tables and values files no new reader can see.
+    /// Estimates the bytes in SSTables and value files that are invisible to new readers.
     pub(crate) fn dead_bytes(&self) -> u64 {
         let (levels, estimates) = (Arc::clone(&self.view().levels), self.estimates.lock());
         let tables = levels
@@ -74,9 +75,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             .sum()
     }
 
-    /// Renews some estimates. Returns the tables that are worth a compaction and not scheduled for one, if they are enough
-    /// to justify a flush too.
-    pub(crate) async fn survey(&self) -> Result<Vec<u64>> {
+    /// Refreshes some estimates. Returns the unscheduled SSTables that are worth compacting, if their total gain also
+    /// justifies a flush.
+    pub(crate) async fn refresh_estimates(&self) -> Result<Vec<u64>> {
         let seq = self.visible_seq();
         let is_idle = std::mem::replace(&mut self.estimates.lock().seq, seq) == seq;
         let (mut budget, min_age) = match is_idle {
@@ -89,10 +90,10 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                 continue;
             };
             self.estimates.lock().tables.insert(meta.id, estimate);
-            // Work that finds dead records is in proportion to what was deleted.
+            // Sampling that finds dead records is not charged: its cost is proportional to the deleted data.
             if estimate.gain(is_idle) == 0 {
                 budget = budget.saturating_sub(
-                    1 + values_bytes(&meta).map_or(0, |_| meta.bytes / BYTES_PER_COST),
+                    1 + values_bytes(&meta).map_or(0, |_| meta.bytes / BYTES_PER_COST_UNIT),
                 );
             }
             if budget == 0 {
@@ -103,7 +104,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         Ok(self.worth_compacting(is_idle))
     }
 
-    /// The tables whose estimates are out of date, the oldest first.
+    /// Returns the SSTables whose estimates are stale, oldest first.
     fn stale_tables(&self, min_age: Duration) -> Vec<Arc<TableMeta>> {
         let (now, seq, view) = (
             self.context.runtime.monotonic(),
@@ -117,11 +118,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             .filter(|meta| estimates.get(&meta.id).is_none_or(is_stale))
             .cloned()
             .collect();
-        // New tables must not crowd out the others while compactions keep replacing them.
-        let unseen = now.saturating_sub(2 * min_age);
+        // New SSTables must not starve the others while compactions keep replacing them.
+        let default_time = now.saturating_sub(2 * min_age);
         sort_cold_by_key(&mut stale, |meta| {
             (
-                estimates.get(&meta.id).map_or(unseen, |old| old.time),
+                estimates.get(&meta.id).map_or(default_time, |old| old.time),
                 meta.id,
             )
         });
@@ -129,8 +130,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     fn worth_compacting(&self, is_idle: bool) -> Vec<u64> {
-        let present = SortedSet::of(self.view().levels.all().map(|(_, meta)| meta.id).collect());
-        let scheduled = self.compactions.scheduled_among(&present);
+        let present =
+            SortedSet::from_vec(self.view().levels.all().map(|(_, meta)| meta.id).collect());
+        let scheduled = self.compactions.retain_scheduled(&present);
         let tables = &mut self.estimates.lock().tables;
         tables.retain(|id, _| present.contains(id));
         let memtable_bytes = self.context.budget.memtable_bytes() as u64;
@@ -151,18 +153,18 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
     }
 
-    /// `None` if the table is gone.
+    /// Samples an SSTable. Returns `None` if it no longer exists.
     async fn estimate(&self, meta: &TableMeta) -> Option<Estimate> {
         let table = self.view().tables.get(meta.id).ok()?.clone();
         let (seq, values_bytes) = (self.visible_seq(), values_bytes(meta));
-        let mut found = Vec::new();
-        // Reads and compactions report a damaged table. It must not keep the others from being surveyed.
+        let mut results = Vec::new();
+        // Ignore errors: reads and compactions report a corrupt SSTable, and it must not prevent sampling the others.
         for sample in table
             .sample(SAMPLES_PER_TABLE, values_bytes, Random::new(meta.id).next())
             .await
             .unwrap_or_default()
         {
-            found.push(
+            results.push(
                 self.liveness(meta.id, &sample)
                     .await
                     .unwrap_or(Liveness::Live),
@@ -170,8 +172,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
         let total = meta.bytes + values_bytes.unwrap_or(0);
         let bytes = |kind| {
-            total * found.iter().filter(|&&other| other == kind).count() as u64
-                / found.len().max(1) as u64
+            total * results.iter().filter(|&&other| other == kind).count() as u64
+                / results.len().max(1) as u64
         };
         Some(Estimate {
             total,
