@@ -142,7 +142,7 @@ fn parse_scenario(word: &str) -> Result<Scenario, String> {
 }
 
 fn parse_mode(word: &str) -> Result<Mode, String> {
-    Mode::named(word.as_bytes()).ok_or_else(|| "expected cluster or standalone".into())
+    Mode::from_name(word.as_bytes()).ok_or_else(|| "expected cluster or standalone".into())
 }
 
 fn parse_sync(word: &str) -> Result<Sync, String> {

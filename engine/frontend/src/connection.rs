@@ -153,7 +153,7 @@ impl<H: Host> Connection<H> {
         self.closing = self.shared.is_stopping();
         while !self.closing {
             let most = self.read();
-            let more = self.reader.complete() == most;
+            let more = self.reader.complete_count() == most;
             let before = self.wire.input.len();
             self.reader.take(&mut self.wire.input, &mut requests);
             self.query_bytes = before - self.wire.input.len();
@@ -162,7 +162,7 @@ impl<H: Host> Connection<H> {
                 self.round.begin(self.shared.now());
             }
             while !self.closing && requests.next_into(&mut words) {
-                self.request = requests.handed_out() - 1;
+                self.request = requests.consumed() - 1;
                 self.prefetch(&requests);
                 if self.shared.hub.attention.is_for(Cause::SlowLog) {
                     self.take_timed(&mut words).await?;
@@ -238,10 +238,10 @@ impl<H: Host> Connection<H> {
         {
             let next = self.request..self.request + PREFETCH_KEYS.min(1 + requests.len());
             let keys = next
-                .filter_map(|request| requests.head_of(request))
+                .filter_map(|request| requests.first_two_args(request))
                 .filter_map(|[name, key]| Some((find(name)?, key)))
-                .take_while(|(spec, _)| !spec.is(Flag::Write))
-                .filter(|(spec, _)| spec.is(Flag::ReadOnly))
+                .take_while(|(spec, _)| !spec.has_flag(Flag::Write))
+                .filter(|(spec, _)| spec.has_flag(Flag::ReadOnly))
                 .map(|(_, key)| (self.client.database(), key));
             self.host.store().prefetch(keys);
         }
@@ -252,9 +252,9 @@ impl<H: Host> Connection<H> {
         let live = &self.shared.live;
         let is_stranger = self.client.needs_authentication();
         self.reader.limits = RequestLimits {
-            word_bytes: live.size(Setting::ProtoMaxBulkLen),
-            request_bytes: live.size(Setting::QueryBufferLimit),
-            is_stranger,
+            max_arg_bytes: live.size(Setting::ProtoMaxBulkLen),
+            max_request_bytes: live.size(Setting::QueryBufferLimit),
+            is_unauthenticated: is_stranger,
         };
         // What follows a password may be longer than what comes before it.
         let most = if is_stranger { 1 } else { BATCH_MAX };
@@ -264,7 +264,7 @@ impl<H: Host> Connection<H> {
 
     /// Waits for input, or for messages to this client.
     async fn wait(&mut self) -> io::Result<()> {
-        let wanted = self.reader.bytes_wanted(self.wire.input.len());
+        let wanted = self.reader.bytes_needed(self.wire.input.len());
         let idle_s = self.client.entry.idle_s(self.shared.hub.clients.now_s());
         let rests = idle_s >= REST_AFTER_S && self.wire.input.is_empty();
         if rests {

@@ -61,6 +61,6 @@ fn limits(packed: &[u8], node: &[u8]) -> Option<Limits> {
     let most = Limits::default();
     Some(Limits {
         packed_bytes: size(packed, 0, most.packed_bytes)?,
-        node_bytes: size(node, NODE_BYTES_MIN, most.node_bytes)?,
+        chunk_bytes: size(node, NODE_BYTES_MIN, most.chunk_bytes)?,
     })
 }

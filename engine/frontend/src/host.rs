@@ -9,10 +9,10 @@ use bytes::{Bytes, BytesMut};
 use trilith_cluster::ring::driver::{Client, View};
 use trilith_redis::command::table::unknown_command;
 use trilith_redis::command::{Command, Reply, Session, Task};
-use trilith_redis::resp::Foreign;
+use trilith_redis::resp::ForeignProtocol;
 use trilith_session::access::Users;
 use trilith_session::clients::Origin;
-use trilith_session::pubsub::Published;
+use trilith_session::pubsub::PubSubMessage;
 
 use crate::stats::{ClusterInfo, Lines, Process, Stats};
 use crate::{Platform, Shared};
@@ -115,7 +115,7 @@ pub trait Host: Platform {
     }
 
     /// Sends a message to the subscribers on other nodes.
-    fn relay(&self, _published: &Published) -> Backpressure {
+    fn relay(&self, _published: &PubSubMessage) -> Backpressure {
         None
     }
 
@@ -159,5 +159,5 @@ pub trait Host: Platform {
     async fn complete_stats(&self, _stats: &mut Stats) {}
 
     /// Called when a connection is closed because it spoke another protocol.
-    fn report_foreign(_shared: &Shared<Self>, _origin: &Origin, _spoke: Foreign) {}
+    fn report_foreign(_shared: &Shared<Self>, _origin: &Origin, _spoke: ForeignProtocol) {}
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use trilith_redis::command::{Reply, Session};
 use trilith_session::Hub;
-use trilith_session::pubsub::Published;
+use trilith_session::pubsub::PubSubMessage;
 
 use crate::Backpressure;
 use crate::Host;
@@ -15,7 +15,7 @@ pub async fn answer_publish<H: Host>(
     hub: &Hub,
     host: &H,
 ) -> Reply {
-    let (receivers, backlog) = match Published::parse(session, words) {
+    let (receivers, backlog) = match PubSubMessage::parse(session, words) {
         Ok(published) => publish(&published, hub, host),
         Err(reply) => return reply,
     };
@@ -26,7 +26,7 @@ pub async fn answer_publish<H: Host>(
 }
 
 /// Sends a message to the subscribers on all nodes. Returns how many there are on this one, and what to wait for.
-pub fn publish<H: Host>(published: &Published, hub: &Hub, host: &H) -> (usize, Backpressure) {
+pub fn publish<H: Host>(published: &PubSubMessage, hub: &Hub, host: &H) -> (usize, Backpressure) {
     let backlog = host.relay(published);
     (hub.publish(published), backlog)
 }

@@ -147,7 +147,7 @@ fn multiply(number: &str, unit: u128) -> Option<Result<u128, String>> {
 
 /// Parses an RDB version that can be written.
 pub fn parse_rdb_version(text: &str) -> Result<u16, String> {
-    let versions = trilith_redis::archive::rdb::VERSIONS_WRITTEN;
+    let versions = trilith_redis::archive::rdb::WRITABLE_VERSIONS;
     text.parse()
         .ok()
         .filter(|version| versions.contains(version))

@@ -1,19 +1,19 @@
 //! The parts of RESP that replies and the AOF share.
 
-/// Appends a type's mark and a length.
+/// Appends a type marker, a length and CRLF.
 #[inline]
-pub(crate) fn header(out: &mut Vec<u8>, mark: u8, len: usize) {
+pub(crate) fn header(out: &mut Vec<u8>, marker: u8, len: usize) {
     let digit = |number: usize| b'0' + (number % 10) as u8;
-    // Most lengths are small, and a copy of a fixed size needs no call.
+    // Most lengths are small, and a fixed-size copy is inlined.
     match len {
-        0..10 => out.extend_from_slice(&[mark, digit(len), b'\r', b'\n']),
-        10..100 => out.extend_from_slice(&[mark, digit(len / 10), digit(len), b'\r', b'\n']),
+        0..10 => out.extend_from_slice(&[marker, digit(len), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[marker, digit(len / 10), digit(len), b'\r', b'\n']),
         100..1000 => {
             let [a, b, c] = [len / 100, len / 10, len].map(digit);
-            out.extend_from_slice(&[mark, a, b, c, b'\r', b'\n']);
+            out.extend_from_slice(&[marker, a, b, c, b'\r', b'\n']);
         }
         _ => {
-            out.push(mark);
+            out.push(marker);
             out.extend_from_slice(itoa::Buffer::new().format(len).as_bytes());
             out.extend_from_slice(b"\r\n");
         }
@@ -23,7 +23,7 @@ pub(crate) fn header(out: &mut Vec<u8>, mark: u8, len: usize) {
 /// Appends a bulk string.
 #[inline]
 pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
-    // So that the line end does not double the buffer of a large value.
+    // Reserve up front, so that the trailing CRLF does not double the buffer of a large value.
     out.reserve(bytes.len() + 16);
     header(out, b'$', bytes.len());
     out.extend_from_slice(bytes);

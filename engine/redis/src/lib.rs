@@ -1,12 +1,12 @@
-//! Redis's data types, commands, protocol and files, on Trilith's storage engine.
+//! Redis's data types, commands, protocol and file formats, on top of Trilith's storage engine.
 //!
-//! This crate serves Trilith's server and npm package, and its interface may change in any version.
+//! This crate is internal to Trilith's server and npm package, and its API may change in any version.
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(
     target_arch = "wasm32",
     allow(
         clippy::arc_with_non_send_sync,
-        reason = "there is one thread, and what is shared need not be Send there (MaybeSend)"
+        reason = "wasm32 is single-threaded, so shared values need not be Send (MaybeSend)"
     )
 )]
 

@@ -1,7 +1,7 @@
 //! The modes of a cluster, which decide how its keys are divided among ranges.
 //!
-//! Code that places a key, or asks whether keys can be used together, goes through [`Mode`]. The functions of
-//! [`slot`](crate::slot) describe Redis Cluster's slots, whatever the mode.
+//! Code that maps a key to a range, or checks whether keys can be used together, must use [`Mode`]. The functions in
+//! [`slot`](crate::slot) describe Redis Cluster's slots regardless of the mode.
 
 use std::fmt;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::slot::{RANGE_COUNT, range_of_slot, slot_of};
 
-/// How a cluster divides its keys. It is chosen when the cluster is founded, and never changes.
+/// The partitioning scheme of a cluster. It is chosen at bootstrap, and never changes.
 ///
 /// ```
 /// use trilith_redis::Mode;
@@ -31,7 +31,7 @@ impl Mode {
     /// Both modes.
     pub const ALL: [Self; 2] = [Self::Cluster, Self::Standalone];
 
-    /// The mode of a store, which [records](trilith_store::ranges::RangeDb::has_single_range) only this.
+    /// Derives the mode from the flag that a store [persists](trilith_store::ranges::RangeDb::has_single_range).
     #[inline]
     pub fn of_store(has_single_range: bool) -> Self {
         match has_single_range {
@@ -40,7 +40,7 @@ impl Mode {
         }
     }
 
-    /// Its name in options, files and replies.
+    /// The mode's name in options, files and replies.
     pub fn name(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -48,8 +48,8 @@ impl Mode {
         }
     }
 
-    /// The mode with this [name](Self::name).
-    pub fn named(name: &[u8]) -> Option<Self> {
+    /// Looks up a mode by [name](Self::name), ignoring case.
+    pub fn from_name(name: &[u8]) -> Option<Self> {
         (Self::ALL.into_iter()).find(|mode| name.eq_ignore_ascii_case(mode.name().as_bytes()))
     }
 
@@ -62,12 +62,12 @@ impl Mode {
         }
     }
 
-    /// The data ranges.
+    /// The IDs of the data ranges.
     pub fn ranges(self) -> Range<u32> {
         0..self.range_count().into()
     }
 
-    /// The slot that a key counts as being in. Keys with the same slot can be used together in one command.
+    /// The effective slot of a key. Keys in the same slot can be used together in one command.
     #[inline]
     pub fn slot_of(self, key: &[u8]) -> u16 {
         match self {

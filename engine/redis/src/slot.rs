@@ -1,12 +1,12 @@
 //! Maps a key to its slot, and a slot to its range of the ring.
 //!
-//! A slot is CRC-16/XMODEM of the key, or of its hash tag, modulo 16384, as in Redis Cluster, so that clients which
-//! know the table of slots find a key's node by themselves. A range is 64 slots in a row.
+//! As in Redis Cluster, a slot is the CRC-16/XMODEM of the key or its hash tag, modulo 16384, so cluster-aware clients can
+//! route keys themselves. A range is 64 consecutive slots.
 
-/// Slots in all.
+/// The number of hash slots.
 pub const SLOTS: u16 = 16384;
 
-/// Ranges that the ring is cut into in cluster mode. No [`Mode`](crate::Mode) has more.
+/// The number of ranges in cluster mode. No [`Mode`](crate::Mode) has more.
 pub const RANGE_COUNT: u16 = 256;
 
 const SLOTS_PER_RANGE: u16 = SLOTS / RANGE_COUNT;
@@ -27,14 +27,14 @@ pub fn range_of_slot(slot: u16) -> u16 {
     slot / SLOTS_PER_RANGE
 }
 
-/// The position of a slot on the ring of 2^32.
+/// The position of a slot on a ring of 2^32 positions.
 pub fn position_of(slot: u16) -> u32 {
     u32::from(slot) << 18
 }
 
 /// The part between the first `{` and the next `}`, if it is not empty; else the whole key.
 fn hash_tag(key: &[u8]) -> &[u8] {
-    // The common case, for which this is faster than a search for the position.
+    // Most keys have no brace, and this test is faster than searching for its position.
     let (first, mut others) = strides(key);
     if !contains_brace(first) && !others.any(contains_brace) {
         return key;
@@ -42,18 +42,18 @@ fn hash_tag(key: &[u8]) -> &[u8] {
     let Some(open) = key.iter().position(|&byte| byte == b'{') else {
         return key;
     };
-    let behind = &key[open + 1..];
-    match behind.iter().position(|&byte| byte == b'}') {
-        Some(len) if len > 0 => &behind[..len],
+    let after_brace = &key[open + 1..];
+    match after_brace.iter().position(|&byte| byte == b'}') {
+        Some(len) if len > 0 => &after_brace[..len],
         _ => key,
     }
 }
 
-/// `TABLES[n]` has the effect of a byte on a checksum that has `n` bytes behind it: so eight bytes are looked up at
-/// once, and not each after the one before.
+/// Slicing-by-8 tables: `TABLES[n]` holds the CRC contribution of a byte that is followed by `n` more bytes, so eight
+/// lookups can run in parallel.
 #[cfg(not(target_family = "wasm"))]
 static TABLES: Tables = tables();
-/// Computed at first use, because a page would have to download 4 KiB that do not compress.
+/// Computed on first use, to save browsers 4 KiB of incompressible download.
 #[cfg(target_family = "wasm")]
 static TABLES: std::sync::LazyLock<Box<Tables>> = std::sync::LazyLock::new(|| Box::new(tables()));
 
@@ -66,8 +66,8 @@ const fn tables() -> Tables {
     let mut byte = 0;
     while byte < 256 {
         let mut crc = (byte as u16) << 8;
-        let mut behind = 0;
-        while behind < STRIDE {
+        let mut trailing_bytes = 0;
+        while trailing_bytes < STRIDE {
             let mut bit = 0;
             while bit < 8 {
                 crc = if crc & 0x8000 == 0 {
@@ -77,15 +77,15 @@ const fn tables() -> Tables {
                 };
                 bit += 1;
             }
-            tables[behind][byte] = crc;
-            behind += 1;
+            tables[trailing_bytes][byte] = crc;
+            trailing_bytes += 1;
         }
         byte += 1;
     }
     tables
 }
 
-/// Big-endian words of `bytes`: the first, which is padded with leading zeroes, and the others.
+/// Splits `bytes` into big-endian 64-bit words. Returns the first, padded with leading zeros, and the rest.
 #[inline]
 fn strides(bytes: &[u8]) -> (u64, impl Iterator<Item = u64>) {
     let (head, others) = bytes.as_rchunks::<STRIDE>();
@@ -99,8 +99,8 @@ fn strides(bytes: &[u8]) -> (u64, impl Iterator<Item = u64>) {
 fn crc16(bytes: &[u8]) -> u16 {
     let add = |crc: u16, word: u64| {
         let stride = (word ^ u64::from(crc) << 48).to_le_bytes();
-        let places = stride.iter().zip(TABLES.iter());
-        places.fold(0, |crc, (&byte, table)| crc ^ table[usize::from(byte)])
+        let lookups = stride.iter().zip(TABLES.iter());
+        lookups.fold(0, |crc, (&byte, table)| crc ^ table[usize::from(byte)])
     };
     // Leading zeroes do not change this checksum.
     let (first, others) = strides(bytes);
@@ -120,8 +120,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_those_of_redis_cluster() {
-        // The answers of Redis's CLUSTER KEYSLOT.
+    fn slots_match_redis_cluster() {
+        // Expected values are from Redis's CLUSTER KEYSLOT.
         for (key, slot) in [
             ("foo", 12182),
             ("bar", 5061),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_hash_tag_counts_and_only_if_it_holds_something() {
+    fn only_the_first_hash_tag_counts_and_only_if_non_empty() {
         assert_eq!(hash_tag(b"a{b}c{d}"), b"b");
         assert_eq!(hash_tag(b"a{}c{d}"), b"a{}c{d}");
         assert_eq!(hash_tag(b"a{b"), b"a{b");
@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn strides_of_bytes_have_the_checksum_of_bytes_one_by_one() {
+    fn sliced_crc_matches_bytewise_crc() {
         let key: Vec<u8> = (0..=255).rev().collect();
         for len in 0..key.len() {
-            let one_by_one = key[..len].iter().fold(0_u16, |crc, &byte| {
+            let bytewise = key[..len].iter().fold(0_u16, |crc, &byte| {
                 crc << 8 ^ TABLES[0][usize::from((crc >> 8) as u8 ^ byte)]
             });
-            assert_eq!(crc16(&key[..len]), one_by_one, "{len} bytes");
+            assert_eq!(crc16(&key[..len]), bytewise, "{len} bytes");
         }
     }
 

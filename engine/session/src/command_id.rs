@@ -10,7 +10,7 @@ use trilith_redis::command::{Reply, SUBCOMMANDS, Spec, subcommand};
 /// For each command, its rows in [`SUBCOMMANDS`], which are adjacent.
 static SUBCOMMAND_ROWS: LazyLock<Box<[Range<usize>]>> = LazyLock::new(|| {
     let rows = |spec: &Spec| {
-        let first = SUBCOMMANDS.iter().position(|row| row.of == spec.name);
+        let first = SUBCOMMANDS.iter().position(|row| row.parent == spec.name);
         first.map_or(0..0, |first| first..first + spec.subcommands().count())
     };
     TABLE.iter().map(rows).collect()
@@ -19,7 +19,7 @@ static SUBCOMMAND_ROWS: LazyLock<Box<[Range<usize>]>> = LazyLock::new(|| {
 /// The error for an unknown subcommand, or one with the wrong number of arguments. Redis reports these before it checks
 /// permissions or pauses. To Redis, the first argument of DEBUG is no subcommand.
 pub(crate) fn subcommand_error(spec: &'static Spec, words: &[Bytes]) -> Option<Reply> {
-    let has_subcommands = !SUBCOMMAND_ROWS[spec.place()].is_empty() && spec.name != "debug";
+    let has_subcommands = !SUBCOMMAND_ROWS[spec.index()].is_empty() && spec.name != "debug";
     (has_subcommands && words.len() > 1).then(|| subcommand(words).err())?
 }
 
@@ -31,7 +31,7 @@ impl CommandId {
     /// Identifies the request `words`, whose command is `spec`.
     #[inline]
     pub fn new(spec: &'static Spec, words: &[Bytes]) -> Self {
-        let index = spec.place();
+        let index = spec.index();
         let subcommand = SUBCOMMAND_ROWS[index].clone().find(|&row| {
             let name = SUBCOMMANDS[row].name.as_bytes();
             (words.get(1)).is_some_and(|word| word.eq_ignore_ascii_case(name))
@@ -60,7 +60,7 @@ impl CommandId {
 
     /// The command, or the parent of the subcommand.
     pub(crate) fn spec(self) -> Option<&'static Spec> {
-        let parent = || find(SUBCOMMANDS[self.index() - TABLE.len()].of.as_bytes());
+        let parent = || find(SUBCOMMANDS[self.index() - TABLE.len()].parent.as_bytes());
         TABLE.get(self.index()).or_else(parent)
     }
 }

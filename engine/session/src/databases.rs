@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use trilith_redis::Mode;
-use trilith_redis::command::{Command, Reply, check_database, parse_integer};
+use trilith_redis::command::{Command, Reply, parse_database, parse_integer};
 
 const NOT_SUPPORTED: Reply = Reply::error(
     "ERR SWAPDB is not supported in cluster mode: use MOVE or RENAME on the keys instead",
@@ -11,8 +11,8 @@ const NOT_SUPPORTED: Reply = Reply::error(
 /// The store's command for the words of SWAPDB. `None` if [`swap`] answers it instead.
 pub fn swap_command(words: &[Bytes], mode: Mode) -> Option<Command> {
     let pair = [
-        check_database(&words[1]).ok()?,
-        check_database(&words[2]).ok()?,
+        parse_database(&words[1]).ok()?,
+        parse_database(&words[2]).ok()?,
     ];
     (mode == Mode::Standalone && pair[0] != pair[1]).then_some(Command::SwapDatabases(pair))
 }
@@ -27,7 +27,7 @@ pub fn swap(first: &Bytes, second: &Bytes) -> Reply {
             return Reply::error(invalid);
         }
     }
-    match (check_database(first), check_database(second)) {
+    match (parse_database(first), parse_database(second)) {
         (Err(reply), _) | (_, Err(reply)) => reply,
         (Ok(first), Ok(second)) if first == second => Reply::OK,
         _ => NOT_SUPPORTED,

@@ -25,9 +25,9 @@ impl Simulation {
         for node in self.cluster.nodes().filter(|node| !node.is_measuring()) {
             let sizes = node.store().commands().data_size();
             for range in 0..self.setup.ranges() as u16 {
-                if let Some(kept) = sizes.of_range(range)
+                if let Some(kept) = sizes.range_size(range)
                     && let Some(Ok(())) = poll_now(node.store().measure(range))
-                    && let Some(found) = sizes.of_range(range).filter(|&found| found != kept)
+                    && let Some(found) = sizes.range_size(range).filter(|&found| found != kept)
                 {
                     wrong.push(format!(
                         "range {range} has {found} bytes, but a node has counted {kept}"

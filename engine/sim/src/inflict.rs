@@ -293,7 +293,7 @@ impl Simulation {
         let value = random.next().to_string();
         let mut applying = poll_now(store.begin_apply())?.ok()?;
         applying.tamper(
-            &internal_key(node.mode().home_of(0, &key), &key),
+            &internal_key(node.mode().namespace_of(0, &key), &key),
             value.as_bytes(),
         );
         let rot = &mut self.cluster.invariants.rot;

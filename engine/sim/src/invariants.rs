@@ -13,7 +13,7 @@ use trilith_cluster::ring::node::{Packet, Said};
 use trilith_cluster::ring::replica::Recovered;
 use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{Index, LogId, NodeId, RangeId, RequestId, Term};
-use trilith_redis::command::{Reply, is_step_back};
+use trilith_redis::command::{Reply, is_clock_step_back};
 use trilith_store::sorted::SortedMap;
 
 /// Entries that are kept of each range.
@@ -223,7 +223,7 @@ impl Invariants {
                     let Some(before) = before else {
                         continue;
                     };
-                    if entry.time_ms < before_ms && !is_step_back(entry.payload()) {
+                    if entry.time_ms < before_ms && !is_clock_step_back(entry.payload()) {
                         wrong.push(format!(
                             "range {range}: timestamp decreases in the log of {node} at entry {}",
                             entry.id()

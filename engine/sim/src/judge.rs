@@ -12,7 +12,7 @@ use super::report::Report;
 use super::requests::Decoder;
 use super::simulation::Simulation;
 use trilith_cluster::ring::RangeId;
-use trilith_redis::command::{Command, Commands, Reply};
+use trilith_redis::command::{Command, CommandMachine, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// Choices that a search for an order may make.
@@ -67,8 +67,8 @@ impl Simulation {
             acknowledged: self.clients.acknowledged,
             popped: done.popped,
             locked: done.locked,
-            evicted: commands().map(Commands::evicted).sum(),
-            expired_fields: commands().map(Commands::expired_fields).sum(),
+            evicted: commands().map(CommandMachine::evicted).sum(),
+            expired_fields: commands().map(CommandMachine::expired_fields).sum(),
             transactions,
             unknown: self.clients.doubts.len() as u64,
             replaced: (self.cluster.newest_map())

@@ -15,7 +15,7 @@ use super::machine::poll_now;
 use super::named_enum::named_enum;
 use super::workload::parse_line;
 use trilith_cluster::ring::driver::{Imported, Service};
-use trilith_redis::command::{Calls, Interrupt, Reply, Script, Task};
+use trilith_redis::command::{Interrupt, Reply, Script, ScriptContext, Task};
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::{Runtime, Work};
 
@@ -49,7 +49,7 @@ impl Course {
     pub(super) fn proceed(self, may_take_long: bool) -> Result<(), Interrupt> {
         match self {
             Self::Slow if !may_take_long => Err(Interrupt::Slow),
-            Self::Killed => Err(Interrupt::Abort(KILLED)),
+            Self::Killed => Err(Interrupt::Terminated(KILLED)),
             Self::Slow | Self::Quick => Ok(()),
         }
     }
@@ -95,12 +95,12 @@ struct Invocation {
 }
 
 impl Invocation {
-    fn run_commands(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
+    fn run_commands(&self, calls: &mut ScriptContext<'_, '_>) -> Result<Reply, Interrupt> {
         let mut replies = Vec::new();
         for line in &self.arguments {
             replies.push(calls.call(&parse_line(line))?);
             if replies.len() == self.arguments.len().div_ceil(2) {
-                self.course.proceed(calls.may_take_long())?;
+                self.course.proceed(calls.has_own_thread())?;
             }
         }
         Ok(Reply::Array(replies))
@@ -118,11 +118,11 @@ impl Script for Invocation {
         &self.keys
     }
 
-    fn words(&self) -> Vec<Bytes> {
+    fn args(&self) -> Vec<Bytes> {
         self.words.clone()
     }
 
-    fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
+    fn run(&self, calls: &mut ScriptContext<'_, '_>) -> Result<Reply, Interrupt> {
         match self.program {
             Program::Commands => self.run_commands(calls),
             Program::Turn => take_turn(&self.arguments, self.course, calls),

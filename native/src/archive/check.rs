@@ -110,13 +110,13 @@ async fn look(source: Source, mends: bool) -> Result<Place, Problem> {
             .survey(Depth::Whole, None, |progress| bar.show(progress))
             .await;
         let found = found.map_err(fail)?;
-        let newest = log.manifest().increments.last();
+        let newest = log.manifest().incrementals.last();
         for surveyed in &found.files {
             files.push(Checked {
                 name: surveyed.file.name.clone(),
                 kind: match surveyed.file.kind {
                     trilith::archive::aof::Kind::Base => "base",
-                    trilith::archive::aof::Kind::Increment => "incremental",
+                    trilith::archive::aof::Kind::Incremental => "incremental",
                     trilith::archive::aof::Kind::History => "replaced",
                 },
                 bytes: surveyed.bytes,
@@ -175,7 +175,7 @@ async fn mend_file(source: &Source, folder: &Folder, file: &mut Checked) -> Resu
     let fail = |error| failed(source, &error);
     let object = Object::Archive(file.name.as_str().into());
     let whole = if file.is_torn() {
-        file.commands().map_or(0, |scan| scan.whole)
+        file.commands().map_or(0, |scan| scan.valid_len)
     } else if file.ends_in_damage() {
         let reader = folder.open(object.clone()).await.map_err(fail)?;
         let sound = sound_bytes(reader, object.clone()).await;
@@ -198,7 +198,7 @@ impl Checked {
     }
 
     fn has_tear(&self) -> bool {
-        self.commands().is_some_and(|scan| scan.tear.is_some())
+        self.commands().is_some_and(|scan| scan.torn_tail.is_some())
     }
 
     /// Whether its tail is torn as a crash leaves it.
@@ -228,7 +228,7 @@ impl Checked {
             .snapshot
             .as_ref()
             .and_then(|snapshot| snapshot.seconds);
-        let commands = found.commands.as_ref().and_then(|scan| scan.times);
+        let commands = found.commands.as_ref().and_then(|scan| scan.time_span);
         commands.or(snapshot.map(|seconds| (seconds, seconds)))
     }
 
@@ -246,13 +246,13 @@ impl Checked {
             Ok(found) => found,
         };
         if let Some(scan) = &found.commands
-            && let Some(tear) = scan.tear
+            && let Some(tear) = scan.torn_tail
         {
             let text = format!(
                 "{} at byte {} ({} bytes)",
                 tear.describe(),
-                scan.whole,
-                self.bytes - scan.whole
+                scan.valid_len,
+                self.bytes - scan.valid_len
             );
             return Cell::new(
                 text,
@@ -340,7 +340,9 @@ fn unsupported(file: &Checked) -> Vec<(String, u64)> {
 fn place_json(place: &Place) -> Value {
     let file = |file: &Checked| {
         let times = file.times();
-        let tear = file.commands().and_then(|scan| Some((scan, scan.tear?)));
+        let tear = file
+            .commands()
+            .and_then(|scan| Some((scan, scan.torn_tail?)));
         json!({
             "file": file.name,
             "kind": file.kind,
@@ -351,8 +353,8 @@ fn place_json(place: &Place) -> Value {
             "to": times.map(|(_, to)| to),
             "gaps": file.commands().map(|scan| scan.gaps.iter().map(|gap| gap.seconds).collect::<Vec<_>>()),
             "torn": tear.map(|(scan, tear)| json!({
-                "offset": scan.whole,
-                "bytes": file.bytes - scan.whole,
+                "offset": scan.valid_len,
+                "bytes": file.bytes - scan.valid_len,
                 "why": tear.name(),
             })),
             "mended": file.mended.as_ref().map(|mended| name_of(&mended.kept)),

@@ -141,7 +141,7 @@ async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
 
 /// A base, an incremental file that holds nothing yet, and the manifest, which is written last.
 async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
-    let folder = to.join(names::FOLDER);
+    let folder = to.join(names::DIRECTORY);
     fs::create_dir_all(&folder).map_err(|error| {
         Error::new(
             trilith::ErrorKind::Failed,
@@ -149,7 +149,7 @@ async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
             error.to_string(),
         )
     })?;
-    let (base, increment) = (names::base(1), names::increment(1));
+    let (base, increment) = (names::base(1), names::incremental(1));
     let seconds = NativeRuntime::new().wall_ms() / 1000;
     let exported = to_rdb(node, args, &folder.join(&base)).await?;
     let storage = Folder::new(&folder);
@@ -157,11 +157,11 @@ async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
     let manifest = Manifest {
         base: Some(File {
             time: Some(seconds),
-            incr: Some(1),
+            first_incremental: Some(1),
             ..File::new(base, 1, Kind::Base)
         }),
         history: Vec::new(),
-        increments: vec![File::new(increment, 1, Kind::Increment)],
+        incrementals: vec![File::new(increment, 1, Kind::Incremental)],
     };
     write(
         &storage,

@@ -143,7 +143,7 @@ fn log_times(log: &Source) -> Option<Times> {
     let files: Vec<PathBuf> = match log {
         Source::Log(path) => {
             let manifest = Manifest::decode(&fs::read(path).ok()?).ok()?;
-            let newest = manifest.newest();
+            let newest = manifest.newest_chain();
             let files = newest.files().map(|file| path.with_file_name(&file.name));
             files.collect()
         }

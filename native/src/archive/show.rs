@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 use trilith::Runtime;
-use trilith::archive::aof::Covered;
+use trilith::archive::aof::TimeSpan;
 use trilith::restore::{FileReport, Loaded, Report, Survey, describe_skipped};
 use trilith::ring::Mode;
 
@@ -37,7 +37,7 @@ pub fn warn_of_future_timestamps(source: &Source, survey: &Survey) {
 }
 
 /// Covered seconds in words; empty if there are none.
-pub fn covered(all: &[Covered]) -> String {
+pub fn covered(all: &[TimeSpan]) -> String {
     let each = all.iter();
     let each: Vec<String> = each
         .map(|covered| {
@@ -52,8 +52,8 @@ pub fn covered(all: &[Covered]) -> String {
 }
 
 /// Covered seconds for programs.
-pub fn covered_json(all: &[Covered]) -> Value {
-    let one = |covered: &Covered| json!({ "from": covered.from, "to": covered.to });
+pub fn covered_json(all: &[TimeSpan]) -> Value {
+    let one = |covered: &TimeSpan| json!({ "from": covered.from, "to": covered.to });
     all.iter().map(one).collect()
 }
 

@@ -57,7 +57,7 @@ pub use address::{PORT_OFFSET, bus_address};
 pub(crate) use address::{names_host, without_any};
 pub use admission::Gatekeeper;
 pub use peer::{Link, LinkState};
-pub use published::{Backlog, Gap, Published};
+pub use published::{Backlog, Gap, PubSubMessage};
 pub use refusal::Refusal;
 pub use secret::Secret;
 pub(crate) use seek::Found;
@@ -248,14 +248,14 @@ impl Bus {
     /// (`on_gap`). Neither may block. Only the first call has any effect.
     pub fn on_published(
         &self,
-        on_message: impl Fn(Published) + Send + Sync + 'static,
+        on_message: impl Fn(PubSubMessage) + Send + Sync + 'static,
         on_gap: impl Fn(&Gap) + Send + Sync + 'static,
     ) {
         self.0.shared.listener.set(on_message, on_gap);
     }
 
-    /// Queues a message of at most [`Published::MAX_BYTES`] for the other members.
-    pub fn publish(&self, published: &Published) -> Backlog {
+    /// Queues a message of at most [`PubSubMessage::MAX_BYTES`] for the other members.
+    pub fn publish(&self, published: &PubSubMessage) -> Backlog {
         let mut peers = self.0.shared.peers();
         peers.retain(|peer| peer.is_member());
         Backlog::push(published, peers)

@@ -28,7 +28,7 @@ use super::peer::Peer;
 pub use gap::Gap;
 pub(super) use incoming::{Expected, Incoming};
 pub(super) use outgoing::Outgoing;
-pub use trilith_session::pubsub::Published;
+pub use trilith_session::pubsub::PubSubMessage;
 
 /// The first version of the protocol in which messages are numbered and acknowledged.
 pub(super) const ACKNOWLEDGED_SINCE: u16 = 4;
@@ -36,7 +36,7 @@ pub(super) const ACKNOWLEDGED_SINCE: u16 = 4;
 /// In the length of a channel's name: it is a shard channel.
 const SHARD: u32 = 1 << 31;
 
-const _: () = assert!(Published::MAX_BYTES + size_of::<u32>() == PAYLOAD_BYTES_MAX);
+const _: () = assert!(PubSubMessage::MAX_BYTES + size_of::<u32>() == PAYLOAD_BYTES_MAX);
 
 /// The congested peers that a publisher must wait for before publishing again. Waiting on a later backlog also covers
 /// earlier ones.
@@ -46,7 +46,7 @@ pub struct Backlog(Vec<(Arc<Peer>, u64)>);
 
 impl Backlog {
     /// Queues a message for these nodes.
-    pub(super) fn push(published: &Published, peers: Vec<Arc<Peer>>) -> Self {
+    pub(super) fn push(published: &PubSubMessage, peers: Vec<Arc<Peer>>) -> Self {
         let Some(payload) = peers.first().and_then(|_| encode(published)) else {
             return Self::default();
         };
@@ -72,7 +72,7 @@ impl Backlog {
 }
 
 struct Callbacks {
-    on_message: Box<dyn Fn(Published) + Send + Sync>,
+    on_message: Box<dyn Fn(PubSubMessage) + Send + Sync>,
     on_gap: Box<dyn Fn(&Gap) + Send + Sync>,
     since: Instant,
 }
@@ -84,7 +84,7 @@ pub(super) struct Listener(OnceLock<Callbacks>);
 impl Listener {
     pub(super) fn set(
         &self,
-        on_message: impl Fn(Published) + Send + Sync + 'static,
+        on_message: impl Fn(PubSubMessage) + Send + Sync + 'static,
         on_gap: impl Fn(&Gap) + Send + Sync + 'static,
     ) {
         // There is one server for a node.
@@ -138,10 +138,10 @@ fn cost(payload: &[u8]) -> u64 {
     payload.len() as u64 + 256
 }
 
-/// `None` if the message is longer than [`Published::MAX_BYTES`].
-pub(super) fn encode(published: &Published) -> Option<Bytes> {
+/// `None` if the message is longer than [`PubSubMessage::MAX_BYTES`].
+pub(super) fn encode(published: &PubSubMessage) -> Option<Bytes> {
     let len = published.channel.len() + published.message.len();
-    (len <= Published::MAX_BYTES).then(|| {
+    (len <= PubSubMessage::MAX_BYTES).then(|| {
         let mut out = Vec::with_capacity(size_of::<u32>() + len);
         put_channel(&mut out, &published.channel, published.is_shard);
         out.extend_from_slice(&published.message);
@@ -149,9 +149,9 @@ pub(super) fn encode(published: &Published) -> Option<Bytes> {
     })
 }
 
-pub(super) fn decode(mut payload: Bytes) -> Option<Published> {
+pub(super) fn decode(mut payload: Bytes) -> Option<PubSubMessage> {
     let (channel, is_shard) = take_channel(&mut payload)?;
-    Some(Published {
+    Some(PubSubMessage {
         channel,
         message: payload,
         is_shard,

@@ -99,8 +99,8 @@ impl Changes {
         self.apply(copier)?;
         self.copied_at
             .retain(|key, _| database.is_some_and(|database| key.database != u64::from(database)));
-        let clear = database.map_or(Command::Clear, |database| {
-            Command::ClearDatabase.in_database(database)
+        let clear = database.map_or(Command::FlushAll, |database| {
+            Command::FlushDb.in_database(database)
         });
         check_accepted(&copier.ask(&[clear])?)
     }
@@ -164,7 +164,7 @@ fn deadlines_before(batch: &[Command], copier: &mut Copier<'_>) -> Outcome<HashM
 }
 
 fn depends_on_keys(command: &Command) -> bool {
-    match command.unwrapped().1 {
+    match command.split_database().1 {
         Command::Set(set) => set.expiry == Expiry::Keep,
         Command::MSet(_) | Command::Del(_) | Command::Restore(_) => false,
         _ => true,
@@ -173,7 +173,7 @@ fn depends_on_keys(command: &Command) -> bool {
 
 /// The deadline that a command gives its key; 0 if that has passed.
 fn deadline_set_by(command: &Command) -> Option<u64> {
-    let expiry = match command.unwrapped().1 {
+    let expiry = match command.split_database().1 {
         Command::Set(set) => set.expiry,
         Command::Restore(restore) => restore.expiry,
         Command::GetEx { expiry, .. } => *expiry,
@@ -187,12 +187,12 @@ fn deadline_set_by(command: &Command) -> Option<u64> {
 }
 
 fn keys(command: &Command) -> impl Iterator<Item = Key> {
-    let (database, command) = command.unwrapped();
+    let (database, command) = command.split_database();
     in_database(database.into(), command.keys().cloned())
 }
 
 fn written(command: &Command) -> impl Iterator<Item = Key> {
-    let (database, command) = command.unwrapped();
+    let (database, command) = command.split_database();
     in_database(database.into(), written_keys(command))
 }
 

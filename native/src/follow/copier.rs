@@ -6,9 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use trilith::archive::StringCommands;
-use trilith::archive::rdb::{Dumped, DumpedPieces, DumpedString, NotRestored, Piece, read_dump};
+use trilith::archive::rdb::{DumpError, DumpedPieces, DumpedString, DumpedValue, Piece, read_dump};
 use trilith::command::{
-    Command, DATABASES, Deadline, Expire, ExpireCondition, Expiry, KEY_BYTES_MAX, Parsed, Reply,
+    Command, DATABASES, Deadline, Expire, ExpireCondition, Expiry, MAX_KEY_BYTES, Parsed, Reply,
     parse,
 };
 use trilith::restore::{Libraries, describe_skipped};
@@ -60,7 +60,7 @@ pub fn now_ms() -> u64 {
 
 /// What a key is called that Trilith cannot hold.
 pub fn long_key() -> String {
-    format!("key of more than {KEY_BYTES_MAX} bytes")
+    format!("key of more than {MAX_KEY_BYTES} bytes")
 }
 
 /// Fails at the first error among replies of the target.
@@ -155,7 +155,7 @@ impl<'a> Copier<'a> {
         }
         // Writes of the last session may not be counted yet.
         if std::mem::replace(&mut self.run.owns_target, true) || self.target_keys()? > 0 {
-            check_accepted(&self.ask(&[Command::Clear])?)?;
+            check_accepted(&self.ask(&[Command::FlushAll])?)?;
         }
         Ok(())
     }
@@ -234,7 +234,7 @@ impl<'a> Copier<'a> {
 
     /// Whether the target can hold a key. One that it cannot hold is only missed if it exists.
     fn admits(&mut self, key: &Key, value: &Found) -> Outcome<bool> {
-        let what = if key.name.len() > KEY_BYTES_MAX {
+        let what = if key.name.len() > MAX_KEY_BYTES {
             long_key()
         } else if key.database >= u64::from(DATABASES) {
             format!("database {}", key.database)
@@ -268,17 +268,17 @@ impl<'a> Copier<'a> {
         };
         let deadline = (deadline_ms != 0).then_some(Deadline::At(deadline_ms.cast_signed()));
         let is_stream = match read_dump(&payload) {
-            Ok(Dumped::String(value)) => {
+            Ok(DumpedValue::String(value)) => {
                 let expiry = deadline.map_or(Expiry::Clear, Expiry::Set);
                 return self
                     .send(key, Command::set(key.name.clone(), value, expiry))
                     .map(|()| false);
             }
-            Ok(Dumped::LongString(parts)) => {
+            Ok(DumpedValue::LongString(parts)) => {
                 self.send(key, delete)?;
                 self.write_parts(key, parts).map(|()| false)?
             }
-            Ok(Dumped::Collection(pieces)) => {
+            Ok(DumpedValue::Collection(pieces)) => {
                 self.send(key, delete)?;
                 self.write_pieces(key, pieces)?
             }
@@ -331,7 +331,7 @@ impl<'a> Copier<'a> {
     fn send_all(&mut self, key: &Key, commands: Vec<Vec<Bytes>>) -> Outcome<bool> {
         for mut words in commands {
             let Ok(Parsed::Store(command)) = parse(&mut words) else {
-                return self.refuse(key, NotRestored::Nonsense).map(|()| false);
+                return self.refuse(key, DumpError::BadFormat).map(|()| false);
             };
             self.send(key, command)?;
         }
@@ -339,14 +339,14 @@ impl<'a> Copier<'a> {
     }
 
     /// Names a value that cannot be copied. The key is left out, unless it only lacks the deadlines of its elements.
-    fn refuse(&mut self, key: &Key, why: NotRestored) -> Outcome<()> {
+    fn refuse(&mut self, key: &Key, why: DumpError) -> Outcome<()> {
         let what = match why {
-            NotRestored::Deadlines => {
+            DumpError::MemberTtls => {
                 return self.unsupported("deadlines of a key's elements".into(), Some(key));
             }
-            NotRestored::Other(kind) => format!("type {kind}"),
-            NotRestored::LargeElement => "a stream entry that is too large".into(),
-            NotRestored::Damaged | NotRestored::Nonsense => "a value in an unknown encoding".into(),
+            DumpError::UnsupportedType(kind) => format!("type {kind}"),
+            DumpError::ElementTooLarge => "a stream entry that is too large".into(),
+            DumpError::Corrupt | DumpError::BadFormat => "a value in an unknown encoding".into(),
         };
         self.unsupported(what, Some(key))?;
         self.send(key, Command::Del(vec![key.name.clone()]))

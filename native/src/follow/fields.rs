@@ -21,7 +21,7 @@ pub struct FieldDoubts {
 impl FieldDoubts {
     /// Whether the key of a write has to be copied again, given the target's reply.
     pub fn is_in_doubt(&mut self, command: &Command, reply: &Reply, now_ms: u64) -> bool {
-        let (database, Command::Call(call)) = command.unwrapped() else {
+        let (database, Command::Call(call)) = command.split_database() else {
             return false;
         };
         let id = |key: &Bytes, field: &Bytes| self.hasher.hash_one((database, key, field));
@@ -35,7 +35,7 @@ impl FieldDoubts {
                 false
             }
             ("hpersist", _) => misses_field(),
-            _ => FieldArgs::of(call).is_some_and(|(key, args)| {
+            _ => FieldArgs::from_call(call).is_some_and(|(key, args)| {
                 let mut renews_counter = false;
                 for field in args.fields() {
                     for counters in &mut self.counters {

@@ -222,7 +222,7 @@ impl Replica {
         if command.args.is_empty() || IGNORED.iter().any(|name| command.is(name)) {
             return Ok(());
         }
-        if let Some([database]) = command.numbers("select") {
+        if let Some([database]) = command.numeric_args("select") {
             self.position.database = database;
             return Ok(());
         }
@@ -241,8 +241,8 @@ impl Replica {
             .ok()
             .filter(|&database| database < DATABASES);
         match (parse(&mut command.args.clone()), database) {
-            (Ok(Parsed::Store(Command::Clear)), _) => self.changes.clear(None, copier)?,
-            (Ok(Parsed::Store(Command::ClearDatabase)), Some(_)) => {
+            (Ok(Parsed::Store(Command::FlushAll)), _) => self.changes.clear(None, copier)?,
+            (Ok(Parsed::Store(Command::FlushDb)), Some(_)) => {
                 self.changes.clear(database, copier)?
             }
             (Ok(Parsed::Store(write)), Some(database))

@@ -7,7 +7,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 
 use crate::log_limit::LogLimit;
-use crate::resp::Foreign;
+use crate::resp::ForeignProtocol;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -18,16 +18,16 @@ pub struct ForeignConnections {
 
 impl ForeignConnections {
     /// Counts one and logs it, unless another was logged a moment ago.
-    pub fn note(&self, from: &dyn fmt::Display, spoke: Foreign) {
+    pub fn note(&self, from: &dyn fmt::Display, spoke: ForeignProtocol) {
         let count = self.count.fetch_add(1, Relaxed) + 1;
         if !self.logged.lock().is_due(Instant::now()) {
             return;
         }
         let hint = match spoke {
-            Foreign::HttpRequest | Foreign::HttpHeader => {
+            ForeignProtocol::HttpRequest | ForeignProtocol::HttpHeader => {
                 "possible cross-protocol attack from a web page"
             }
-            Foreign::Tls => "TLS clients must connect to --tls-port",
+            ForeignProtocol::Tls => "TLS clients must connect to --tls-port",
         };
         tracing::warn!(%from, count, "closed client connection and discarded its remaining input: {spoke} ({hint})");
     }

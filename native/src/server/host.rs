@@ -20,8 +20,8 @@ use super::process::{processor_seconds, resident_bytes};
 use super::sensible::physical_bytes;
 use super::shared::{Extension, Shared};
 use super::{Member, Stats, access, config_rewrite, live, messages, mode, notify, sentinel};
-use crate::bus::Published;
-use crate::resp::Foreign;
+use crate::bus::PubSubMessage;
+use crate::resp::ForeignProtocol;
 use crate::stream::Stream;
 use crate::{FileStorage, NativeRuntime};
 
@@ -125,7 +125,7 @@ impl Host for Member {
         state.lapse().await;
     }
 
-    fn relay(&self, published: &Published) -> Backpressure {
+    fn relay(&self, published: &PubSubMessage) -> Backpressure {
         let backlog = self.bus.publish(published);
         if backlog.is_empty() {
             None
@@ -208,7 +208,7 @@ impl Host for Member {
         self.add_stats(stats).await;
     }
 
-    fn report_foreign(shared: &Shared, origin: &Origin, spoke: Foreign) {
+    fn report_foreign(shared: &Shared, origin: &Origin, spoke: ForeignProtocol) {
         shared.extension.foreign.note(origin, spoke);
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use trilith::command::{
-    Command, Cursors, Parsed, Position, Published, Reply, SCAN_ISSUERS, Session, issuer_of, parse,
-    subcommand,
+    Command, Cursors, Parsed, Position, PubSubMessage, Reply, SCAN_ISSUERS, Session, issuer_of,
+    parse, subcommand,
 };
 use trilith::ring::Mode;
 use trilith_frontend::{Handshake, acknowledged_offset};
@@ -83,7 +83,7 @@ fn answer(client: &mut Client, session: Session, words: &mut [Bytes]) -> bool {
             acknowledged_offset(words).is_some() || reply == Some(Reply::OK)
         }
         Session::Sentinel => subcommand(words).is_ok(),
-        Session::Publish | Session::SPublish => Published::parse(session, words).is_ok(),
+        Session::Publish | Session::SPublish => PubSubMessage::parse(session, words).is_ok(),
         _ => !matches!(
             client.answer(session, words),
             Answer::Reply(Reply::Error(_))

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use trilith::archive::rdb::{dump_libraries, read_libraries};
 use trilith::collection::{Limits, Type};
 use trilith::command::{
-    BuildStep, Command, Commands, Parsed, Reply, Stamp, Volatile, build_step_payload, command_in,
-    evict_payload, expire_fields_payload, fuzz, is_step_back, parse, prune_payload, receipts_in,
-    removes_expired,
+    BuildIncrement, BuildStamp, Command, CommandMachine, MemoryKeyspace, Parsed, Reply,
+    build_increment_payload, command_in, evict_payload, expire_fields_payload, fuzz,
+    is_clock_step_back, parse, prune_payload, receipts_in, removes_expired,
 };
 use trilith::db::{Content, Entry, Machine};
 use trilith::slot::{range_of_slot, slot_of};
@@ -27,7 +27,7 @@ const QUOTA_BYTES: u64 = 4 << 20;
 /// A few elements make a tree of several levels, and a long one gets nodes of its own.
 pub const TINY: Limits = Limits {
     packed_bytes: 0,
-    node_bytes: 64,
+    chunk_bytes: 64,
 };
 
 /// For each type: the commands that add element number `#` to the key `k`, and commands that read and change it.
@@ -75,7 +75,7 @@ const LONG_STRING: &str = "GETRANGE k 90 2000; GETRANGE k -2000 -1; BITCOUNT k -
     BITFIELD k INCRBY u9 1020 1; APPEND k x; OBJECT ENCODING k; RENAME k {k}r; DEL {k}r";
 
 /// For each row of [`COMMANDS`] and then of [`VARIANTS`], a keyspace in which `k` is packed, and one in which it is large.
-pub static KEYSPACES: LazyLock<Vec<Volatile>> = LazyLock::new(|| {
+pub static KEYSPACES: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
     let both = |add, count| [filled(add, Limits::default(), 9), filled(add, TINY, count)];
     let plain = COMMANDS.into_iter().flat_map(|(add, _)| both(add, 30));
     let variants = VARIANTS.into_iter().flat_map(|(row, change, _)| {
@@ -87,8 +87,8 @@ pub static KEYSPACES: LazyLock<Vec<Volatile>> = LazyLock::new(|| {
     plain.chain(variants).collect()
 });
 
-fn filled(add: &str, limits: Limits, count: u32) -> Volatile {
-    let mut keyspace = Volatile::default();
+fn filled(add: &str, limits: Limits, count: u32) -> MemoryKeyspace {
+    let mut keyspace = MemoryKeyspace::default();
     keyspace.limits = limits;
     for number in 1..=count {
         run(&mut keyspace, &add.replace('#', &number.to_string()));
@@ -119,18 +119,18 @@ fn has_failed(reply: &Reply) -> bool {
 }
 
 /// Runs a command on a keyspace that is intact, and asserts that it finds no corruption.
-pub(crate) fn run_intact(keyspace: &mut Volatile, command: &Command) -> Reply {
+pub(crate) fn run_intact(keyspace: &mut MemoryKeyspace, command: &Command) -> Reply {
     let reply = fuzz::run(keyspace, command, NOW_MS, QUOTA_BYTES);
     assert!(!has_failed(&reply), "{command:?}: {reply:?}");
     reply
 }
 
 /// Runs all commands. Returns whether none has found a corrupt record.
-fn run(keyspace: &mut Volatile, lines: &str) -> bool {
+fn run(keyspace: &mut MemoryKeyspace, lines: &str) -> bool {
     run_at(keyspace, lines, NOW_MS)
 }
 
-fn run_at(keyspace: &mut Volatile, lines: &str, now_ms: u64) -> bool {
+fn run_at(keyspace: &mut MemoryKeyspace, lines: &str, now_ms: u64) -> bool {
     let replies = commands(lines).map(|command| fuzz::run(keyspace, &command, now_ms, QUOTA_BYTES));
     replies.filter(has_failed).count() == 0
 }
@@ -144,20 +144,20 @@ pub fn upkeep() -> [Bytes; 3] {
     ]
 }
 
-fn apply(keyspace: &mut Volatile, payload: &Bytes) -> bool {
+fn apply(keyspace: &mut MemoryKeyspace, payload: &Bytes) -> bool {
     fuzz::apply_entry(keyspace, range(), payload.clone(), FIELD_DEADLINE_MS + 1)
 }
 
 /// Whether a key holds a string that is too long to be read whole in every run. A few bytes of input can describe a valid
 /// string of 512 MiB, because missing extents are zeros.
-pub(crate) fn is_long_string(keyspace: &mut Volatile, key: &Bytes) -> bool {
+pub(crate) fn is_long_string(keyspace: &mut MemoryKeyspace, key: &Bytes) -> bool {
     command(vec!["STRLEN".into(), key.clone()]).is_some_and(
         |strlen| matches!(keyspace.run(&strlen, NOW_MS), Reply::Int(len) if len > 256 << 10),
     )
 }
 
 /// Uses `k` in every way that suits a row of [`KEYSPACES`]. Returns whether its records are intact.
-fn exercise(mut keyspace: Volatile, row: usize) -> bool {
+fn exercise(mut keyspace: MemoryKeyspace, row: usize) -> bool {
     if is_long_string(&mut keyspace, &"k".into()) {
         return run(&mut keyspace, LONG_STRING);
     }
@@ -207,14 +207,14 @@ pub fn records(data: &[u8]) -> bool {
 pub fn dump(data: &[u8]) -> bool {
     let (how, content) = split_first_byte(data);
     // Those of Redis 7.0 to 7.4, Valkey 9, and Redis 8.8.
-    let payload = fuzz::sealed(content, [10, 11, 12, 80, 14][usize::from(how / 4 % 5)]);
+    let payload = fuzz::with_dump_footer(content, [10, 11, 12, 80, 14][usize::from(how / 4 % 5)]);
     if how % 4 == 0 {
         let again = |codes: Vec<Bytes>| {
             assert_eq!(read_libraries(&dump_libraries(&codes)).ok(), Some(codes))
         };
         return read_libraries(&payload).map(again).is_ok();
     }
-    let mut keyspace = Volatile::default();
+    let mut keyspace = MemoryKeyspace::default();
     if how % 4 == 1 {
         keyspace.limits = TINY;
     }
@@ -246,18 +246,21 @@ pub fn range() -> u16 {
 
 /// A step of building a value beside `k`.
 pub fn build_step(steps: u64) -> Bytes {
-    build_step_payload(&BuildStep {
+    build_increment_payload(&BuildIncrement {
         database: 0,
         id: 2,
-        stamp: Stamp { owner: 7, steps },
-        nodes: vec![(1, Some("node".into())), (2, None)],
+        stamp: BuildStamp {
+            owner: 7,
+            increments: steps,
+        },
+        chunks: vec![(1, Some("node".into())), (2, None)],
     })
 }
 
 /// The payload of a log entry, which is applied to the large form of each of [`VARIANTS`] during a build. A command gets
 /// a fixed quota, because its payload may allow it any amount of memory.
 pub fn payload(data: &[u8]) -> bool {
-    static BUILDING: LazyLock<Vec<Volatile>> = LazyLock::new(|| {
+    static BUILDING: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
         let large = KEYSPACES[2 * COMMANDS.len() + 1..].iter().step_by(2);
         let begin = |mut keyspace| {
             assert!(apply(&mut keyspace, &build_step(0)));
@@ -284,6 +287,6 @@ fn inspect(payload: &Bytes) {
         seed: 1,
         content: Content::Command(payload.clone()),
     };
-    let hash = Commands::likely_hash(range().into(), &entry);
-    std::hint::black_box((hash, is_step_back(payload), removes_expired(payload)));
+    let hash = CommandMachine::likely_hash(range().into(), &entry);
+    std::hint::black_box((hash, is_clock_step_back(payload), removes_expired(payload)));
 }

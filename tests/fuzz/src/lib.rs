@@ -61,7 +61,7 @@ fn requests(pieces: &[&[u8]]) -> (Vec<Vec<Bytes>>, Option<String>) {
         input.extend_from_slice(piece);
         loop {
             reader.read(&input, REQUESTS_AT_ONCE);
-            if reader.complete() == 0 {
+            if reader.complete_count() == 0 {
                 break;
             }
             reader.take(&mut input, &mut taken);

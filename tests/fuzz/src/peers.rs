@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures_lite::future::block_on;
 use trilith::command::{
-    Calls, Encoder, Interrupt, Pages, Protocol, Published, Reply, ReplyStream, Script, Task,
-    Watched,
+    Encoder, Interrupt, Pages, Protocol, PubSubMessage, Reply, ReplyStream, Script, ScriptContext,
+    Task, WatchedKey,
 };
 use trilith::ring::NodeId;
 use trilith::ring::driver::fuzz::{self, round_trip};
@@ -36,11 +36,11 @@ impl Script for Stub {
         &[]
     }
 
-    fn words(&self) -> Vec<Bytes> {
+    fn args(&self) -> Vec<Bytes> {
         Vec::new()
     }
 
-    fn run(&self, _: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
+    fn run(&self, _: &mut ScriptContext<'_, '_>) -> Result<Reply, Interrupt> {
         Ok(Reply::Null)
     }
 
@@ -62,8 +62,9 @@ pub(crate) fn call(data: &[u8]) -> bool {
 
 /// The result of a forwarded watch of two keys.
 pub(crate) fn watch_result(data: &[u8]) -> bool {
-    round_trip::<(NodeId, Reply)>(data)
-        .is_some_and(|(_, reply)| Watched::from_reply(0, &["a".into(), "b".into()], reply).is_ok())
+    round_trip::<(NodeId, Reply)>(data).is_some_and(|(_, reply)| {
+        WatchedKey::from_reply(0, &["a".into(), "b".into()], reply).is_ok()
+    })
 }
 
 /// Several requests to all nodes, because announcements of subscribers depend on earlier ones.
@@ -72,7 +73,7 @@ pub(crate) fn broadcasts(data: &[u8]) -> bool {
         return false;
     };
     let channels = &crate::client::hub().channels;
-    let published = Published {
+    let published = PubSubMessage {
         channel: "news".into(),
         message: Bytes::new(),
         is_shard: false,

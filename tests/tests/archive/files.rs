@@ -57,14 +57,14 @@ fn stop(server: Server) -> io::Result<()> {
 
 /// A folder with a manifest of one incremental file that holds `bytes`.
 pub fn folder_of(root: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
-    let folder = root.join(names::FOLDER);
+    let folder = root.join(names::DIRECTORY);
     fs::create_dir_all(&folder)?;
-    let increment = File::new(names::increment(1), 1, Kind::Increment);
+    let increment = File::new(names::incremental(1), 1, Kind::Incremental);
     let manifest = Manifest {
-        increments: vec![increment],
+        incrementals: vec![increment],
         ..Manifest::default()
     };
-    fs::write(folder.join(names::increment(1)), bytes)?;
+    fs::write(folder.join(names::incremental(1)), bytes)?;
     let path = folder.join(names::manifest_name(names::STEM));
     fs::write(&path, manifest.encode())?;
     Ok(path)

@@ -129,7 +129,7 @@ fn joined(folder: &Path) -> io::Result<Vec<u8>> {
     let text = std::fs::read(folder.join("appendonly.aof.manifest"))?;
     let manifest = Manifest::decode(&text).map_err(io::Error::other)?;
     let mut all = Vec::new();
-    for file in manifest.newest().files() {
+    for file in manifest.newest_chain().files() {
         all.extend(std::fs::read(folder.join(&file.name))?);
     }
     Ok(all)

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use trilith::archive::aof::names;
-use trilith::command::{Command, Reply, Volatile};
+use trilith::command::{Command, MemoryKeyspace, Reply};
 use trilith::restore::{Depth, Log, Options, Report, Sink};
 use trilith::sim::TestRuntime;
 use trilith::{MemoryStorage, Object, Result, Storage, Writer};
@@ -13,7 +13,7 @@ use crate::archive::keys::Pairs;
 
 /// Keys at a moment at which nothing has expired.
 #[derive(Default)]
-pub struct Map(Volatile);
+pub struct Map(MemoryKeyspace);
 
 impl Map {
     fn pairs(self) -> Pairs {
@@ -37,7 +37,7 @@ pub fn load(folder: &Path, to: Option<u64>) -> io::Result<(Pairs, Report)> {
         .map(|entry| {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            Ok((names::in_folder(&name), std::fs::read(&path)?))
+            Ok((names::in_directory(&name), std::fs::read(&path)?))
         })
         .collect::<io::Result<_>>()?;
     let loaded = runtime.block_on(async move {

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use trilith::archive::aof::{encode, names};
-use trilith::archive::rdb::{EncodeOptions, Encoder, Sizes};
+use trilith::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 
 use crate::archive::files::{fails, folder_of, served, succeeds, text};
 use crate::archive::keys::now_ms;
@@ -22,7 +22,7 @@ fn folder(root: &Path, log: &[u8]) -> io::Result<()> {
     let aux = aux
         .each_ref()
         .map(|(name, value)| (*name, value.as_bytes()));
-    encoder.header(&mut out, &aux, Sizes::default());
+    encoder.header(&mut out, &aux, KeyCounts::default());
     encoder.entry(&mut out, b"a", b"2", 0);
     encoder.end(&mut out);
     fs::write(root.join("dump.rdb"), out)
@@ -47,7 +47,10 @@ fn imported(root: &Path) -> io::Result<Vec<u8>> {
 fn a_snapshot_that_is_newer_than_the_log_is_loaded() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     folder(root.path(), &log(None))?;
-    let increment = root.path().join(names::FOLDER).join(names::increment(1));
+    let increment = root
+        .path()
+        .join(names::DIRECTORY)
+        .join(names::incremental(1));
     let file = File::options().write(true).open(increment)?;
     file.set_modified(SystemTime::now() - 2 * HOUR)?;
     assert_eq!(imported(root.path())?, b"2");

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use futures_lite::future::block_on;
-use trilith::archive::rdb::{EncodeOptions, Item, Reader, Sizes, Writer};
+use trilith::archive::rdb::{EncodeOptions, Item, KeyCounts, Reader, Writer};
 use trilith::random::Random;
 use trilith::storage::Reader as _;
 use trilith::{Durability, MemoryStorage, Object, Storage, Writer as _};
@@ -111,7 +111,7 @@ pub fn write(file: &Path, options: EncodeOptions, dump: &Dump) -> io::Result<()>
     let written = block_on(async {
         let storage = MemoryStorage::new();
         let expire = dump.values().filter(|(_, deadline_ms)| *deadline_ms > 0);
-        let sizes = Sizes {
+        let sizes = KeyCounts {
             keys: dump.len() as u64,
             keys_with_deadline: expire.count() as u64,
         };
@@ -148,9 +148,9 @@ async fn read_bytes(bytes: &[u8]) -> trilith::Result<Content> {
     while let Some(item) = file.next().await? {
         content.add(item);
     }
-    let ending = file.ending().expect("it has ended");
+    let ending = file.file_end().expect("it has ended");
     assert_eq!(ending.offset, len);
-    content.checked = ending.checked;
+    content.checked = ending.has_checksum;
     Ok(content)
 }
 
@@ -194,9 +194,9 @@ impl Content {
                 let name = String::from_utf8_lossy(name).into_owned();
                 self.aux.insert(name, value.into());
             }
-            Item::Library { .. } | Item::Functions { .. } => self.functions += 1,
+            Item::Library { .. } | Item::LegacyFunctions { .. } => self.functions += 1,
             Item::LongString { .. } => panic!("strings are read whole"),
-            Item::Select(_) | Item::Sizes(_) | Item::Module { .. } | Item::Other { .. } => {}
+            Item::Select(_) | Item::KeyCounts(_) | Item::Module { .. } | Item::Other { .. } => {}
         }
     }
 }

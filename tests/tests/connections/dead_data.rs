@@ -14,7 +14,7 @@ const SIZE: Size = Size {
 
 fn reads_keys(spec: &Spec) -> bool {
     let is_for_store = !matches!(spec.handler, Handler::Session(..));
-    is_for_store && !spec.is(Flag::Write)
+    is_for_store && !spec.has_flag(Flag::Write)
 }
 
 #[test]

@@ -84,7 +84,7 @@ fn what_fuzzers_have_found_is_answered_or_refused_and_others_notice_nothing() {
                     let Ok(command) = Command::decode(input) else {
                         return false;
                     };
-                    assert_ne!(throw(server, &[&encode(&command.words())]), b"");
+                    assert_ne!(throw(server, &[&encode(&command.to_args())]), b"");
                     true
                 });
             }

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use trilith::archive::rdb::{EncodeOptions, Encoder, Item, Reader, Sizes};
+use trilith::archive::rdb::{EncodeOptions, Encoder, Item, KeyCounts, Reader};
 use trilith::db::BatchesOnly;
 use trilith::{
     Batch, Error, ErrorKind, MemoryStorage, Object, Range, Result, Runtime as _, Scan,
@@ -37,7 +37,7 @@ impl Exporter {
         let mut encoder = Encoder::new(EncodeOptions::default())?;
         let seconds = (WebRuntime.wall_ms() / 1000).to_string();
         let mut header = Vec::new();
-        let sizes = Sizes {
+        let sizes = KeyCounts {
             keys: db.stats().records_estimate,
             keys_with_deadline: 0,
         };

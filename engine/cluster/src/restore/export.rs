@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::report::Progress;
 use crate::ring::store::RangeStore;
-use trilith_redis::archive::rdb::{self, Sizes, Written};
+use trilith_redis::archive::rdb::{self, KeyCounts, WriteSummary};
 use trilith_redis::archiver::{KeyWalk, RdbItems, RdbPart};
 use trilith_store::db::Range;
 use trilith_store::{MaybeSend, Result, Runtime, Storage};
@@ -16,7 +16,7 @@ const PART_BYTES: usize = 256 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exported {
     /// What was written.
-    pub written: Written,
+    pub written: WriteSummary,
     /// Keys that were left out because they had expired.
     pub expired: u64,
 }
@@ -36,7 +36,7 @@ pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     mut progress: impl FnMut(Progress) + MaybeSend,
 ) -> Result<Exported> {
     let machine = store.commands();
-    let sizes = Sizes {
+    let sizes = KeyCounts {
         keys: machine.keys(),
         keys_with_deadline: machine.keys_with_deadline(),
     };

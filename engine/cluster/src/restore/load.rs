@@ -7,7 +7,9 @@ use super::ranges::Ranges;
 use super::report::{FileReport, Loaded, Progress, Report, Torn};
 use super::sink::Sink;
 use super::survey::{ELEMENT_DEADLINES, look_at_rdb};
-use trilith_redis::archive::aof::{Command, Item, Line, Positions, Reader, Scan, Scanner};
+use trilith_redis::archive::aof::{
+    AnnotationKind, Command, Item, Positions, Reader, Scan, Scanner,
+};
 use trilith_redis::archive::{POSITIONS_FIELD, StringCommands, rdb};
 use trilith_store::storage::{self, Object};
 use trilith_store::{MaybeSend, Result};
@@ -63,7 +65,7 @@ pub async fn load_aof<R: storage::Reader, K: Sink>(
         let snapshot = look_at_rdb(reader.clone(), object.clone(), true).await?;
         start = snapshot.whole.map_or(0, |whole| whole.end);
     }
-    let scanned = Reader::new(reader.clone(), object.clone()).from(start);
+    let scanned = Reader::new(reader.clone(), object.clone()).start_at(start);
     let scan = Scanner::new(scanned).until(options.to).run(|_| {}).await?;
     loader.foresee(&[&scan]);
     if start > 0 {
@@ -155,8 +157,8 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         let mut rdb = rdb::Reader::open(reader, object.clone()).await?;
         let seconds = self.rdb_items(&mut rdb).await?;
         let (end, checked) = rdb
-            .ending()
-            .map_or((bytes, false), |end| (end.offset, end.checked));
+            .file_end()
+            .map_or((bytes, false), |end| (end.offset, end.has_checksum));
         self.interpreter.flush().await?;
         self.done(end, seconds);
         self.report.files.push(FileReport {
@@ -289,7 +291,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                 interpreter.unsupported(&format!("type {kind}"), &key.to_string())?;
                 interpreter.mark_unknown(&key);
             }
-            rdb::Item::Library { .. } | rdb::Item::Functions { .. } => {
+            rdb::Item::Library { .. } | rdb::Item::LegacyFunctions { .. } => {
                 interpreter.pass_over("library of functions")
             }
             rdb::Item::Module { name, .. } => {
@@ -298,7 +300,9 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                     String::from_utf8_lossy(&name)
                 ));
             }
-            rdb::Item::Other { what, .. } => interpreter.pass_over(what),
+            rdb::Item::Other {
+                description: what, ..
+            } => interpreter.pass_over(what),
             _ => {}
         }
         Ok(())
@@ -315,7 +319,9 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         self.interpreter.begin(object.clone());
         let (bytes, first) = (reader.len(), self.told.items);
         let end = scan.end();
-        let mut commands = Reader::new(reader, object.clone()).from(start).upto(end);
+        let mut commands = Reader::new(reader, object.clone())
+            .start_at(start)
+            .end_at(end);
         let mut times: Option<(u64, u64)> = None;
         while let Some(item) = commands.next().await? {
             match item {
@@ -331,7 +337,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                     self.count(offset);
                 }
                 Item::Annotation {
-                    line: Line::Timestamp(seconds),
+                    kind: AnnotationKind::Timestamp(seconds),
                     ..
                 } => {
                     let (earliest, latest) = times.unwrap_or((seconds, seconds));
@@ -342,11 +348,11 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
             }
         }
         self.interpreter.flush().await?;
-        if scan.reached.is_complete() {
-            self.report.reached = Some(scan.reached.clone());
+        if scan.cutoff_positions.is_complete() {
+            self.report.reached = Some(scan.cutoff_positions.clone());
         }
         self.done(end, times.map(|(_, latest)| latest));
-        let torn = scan.tear.filter(|_| scan.cut.is_none());
+        let torn = scan.torn_tail.filter(|_| scan.cutoff.is_none());
         self.report.files.push(FileReport {
             object,
             loaded: Loaded::Aof,
@@ -355,11 +361,11 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
             times,
             skipped: std::mem::take(&mut self.interpreter.skipped),
             torn: torn.map(|tear| Torn {
-                offset: scan.whole,
-                bytes: bytes - scan.whole,
+                offset: scan.valid_len,
+                bytes: bytes - scan.valid_len,
                 tear,
             }),
-            cut: scan.cut,
+            cut: scan.cutoff,
         });
         Ok(())
     }

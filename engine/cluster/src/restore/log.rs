@@ -7,7 +7,7 @@ use super::report::{Progress, Report};
 use super::sink::Sink;
 use super::standing::Standing;
 use super::survey::{Found, Survey, Surveyed, look};
-use trilith_redis::archive::aof::{self, Chain, Covered, File, Line, Manifest, Scan};
+use trilith_redis::archive::aof::{self, AnnotationKind, Chain, File, Manifest, Scan, TimeSpan};
 use trilith_redis::archive::rdb;
 use trilith_store::storage::{Object, Reader as _};
 use trilith_store::{Error, ErrorKind, MaybeSend, Result, Storage};
@@ -215,7 +215,7 @@ impl<S: Storage> Log<S> {
                     .at(gap.offset));
             }
             loader.aof(reader, object, start, scan).await?;
-            if scan.cut.is_some() {
+            if scan.cutoff.is_some() {
                 break;
             }
         }
@@ -259,7 +259,7 @@ impl<S: Storage> Log<S> {
                 continue;
             };
             loader.aof(reader, object, start, scan).await?;
-            if scan.cut.is_some() {
+            if scan.cutoff.is_some() {
                 break;
             }
         }
@@ -291,20 +291,20 @@ impl<S: Storage> Log<S> {
                 }
                 continue;
             };
-            let mut commands = aof::Reader::new(reader, object).upto(scan.end());
+            let mut commands = aof::Reader::new(reader, object).end_at(scan.end());
             while let Some(item) = commands.next().await? {
                 match item {
                     aof::Item::Command(command) if command.is("function") => {
                         libraries.follow(&command.args);
                     }
                     aof::Item::Annotation {
-                        line: Line::Timestamp(second),
+                        kind: AnnotationKind::Timestamp(second),
                         ..
                     } => last = second,
                     _ => {}
                 }
             }
-            if scan.cut.is_some() {
+            if scan.cutoff.is_some() {
                 break;
             }
         }
@@ -323,7 +323,7 @@ fn scan_of<'a>(survey: &'a Survey, file: &File) -> Option<&'a Scan> {
         .as_ref()
 }
 
-fn not_covered(to: Option<u64>, covered: &[Covered]) -> Error {
+fn not_covered(to: Option<u64>, covered: &[TimeSpan]) -> Error {
     let detail = match to {
         Some(to) => format!(
             "cannot restore to Unix time {to}; restorable times: {}",
@@ -334,7 +334,7 @@ fn not_covered(to: Option<u64>, covered: &[Covered]) -> Error {
     Error::new(ErrorKind::Invalid, DOING, detail)
 }
 
-fn listed(covered: &[Covered]) -> String {
+fn listed(covered: &[TimeSpan]) -> String {
     if covered.is_empty() {
         return "none".to_owned();
     }

@@ -26,7 +26,7 @@ async fn mode_of<R: storage::Reader>(reader: R, object: Object) -> Result<Option
         let mut snapshot = rdb::Reader::open(reader, object).await?;
         while let Some(rdb::Item::Aux { name, value }) = snapshot.next().await? {
             if name == MODE_FIELD.as_bytes() {
-                return Ok(Mode::named(value));
+                return Ok(Mode::from_name(value));
             }
         }
         return Ok(None);

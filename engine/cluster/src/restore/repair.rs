@@ -33,12 +33,12 @@ pub async fn sound_bytes<R: Reader>(reader: R, object: Object) -> Result<u64> {
         let snapshot = look_at_rdb(reader.clone(), object.clone(), true).await?;
         start = snapshot.whole.map_or(0, |whole| whole.end);
     }
-    let mut scanner = Scanner::new(aof::Reader::new(reader, object).from(start));
+    let mut scanner = Scanner::new(aof::Reader::new(reader, object).start_at(start));
     loop {
         match scanner.step().await {
             Ok(Some(_)) => {}
             Err(error) if error.kind() != ErrorKind::Corrupt => return Err(error),
-            Ok(None) | Err(_) => return Ok(scanner.finish().whole),
+            Ok(None) | Err(_) => return Ok(scanner.finish().valid_len),
         }
     }
 }
@@ -56,7 +56,7 @@ pub async fn mend<S: Storage>(storage: &S, object: Object, offset: u64) -> Resul
         let error = Error::new(ErrorKind::Invalid, "truncating the tail", detail);
         return Err(error.on(object).at(offset));
     }
-    let kept = names::cut(&object, offset);
+    let kept = names::truncated_tail(&object, offset);
     let draft = match &kept {
         Object::Archive(name) => draft_of(name),
         other => other.clone(),

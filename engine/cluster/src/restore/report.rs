@@ -3,7 +3,7 @@
 use super::Libraries;
 use super::ranges::Ranges;
 use trilith_redis::Mode;
-use trilith_redis::archive::aof::{Covered, Positions, Tear};
+use trilith_redis::archive::aof::{Positions, TimeSpan, TornTailKind};
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::Object;
 
@@ -26,7 +26,7 @@ pub struct Torn {
     /// Its length.
     pub bytes: u64,
     /// Why it is unusable.
-    pub tear: Tear,
+    pub tear: TornTailKind,
 }
 
 /// How a file was loaded.
@@ -76,7 +76,7 @@ pub struct Report {
     /// The last second in what was loaded.
     pub last: Option<u64>,
     /// The seconds that the log covers; empty for a single file.
-    pub covered: Vec<Covered>,
+    pub covered: Vec<TimeSpan>,
     /// The last entry of each range that was loaded; `None` if the files do not say, as those of Redis
     /// do not.
     pub reached: Option<Positions>,

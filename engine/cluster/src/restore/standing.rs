@@ -6,7 +6,7 @@
 
 use super::survey::Survey;
 use trilith_redis::Mode;
-use trilith_redis::archive::aof::{Chain, Covered, Positions, Scan};
+use trilith_redis::archive::aof::{Chain, Positions, Scan, TimeSpan};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
@@ -56,14 +56,14 @@ impl Survey {
                 return None;
             }
             // If the file's first second is later, it says nothing of this moment.
-            if scan.reached.is_complete() {
-                reached = scan.reached.clone();
+            if scan.cutoff_positions.is_complete() {
+                reached = scan.cutoff_positions.clone();
             }
             missing.extend(missing_in(scan));
-            if let Some(offset) = scan.emptied {
+            if let Some(offset) = scan.flushall_end {
                 standing.emptied = Some((place, offset));
             }
-            if scan.cut.is_some() {
+            if scan.cutoff.is_some() {
                 standing.goes_on = true;
                 break;
             }
@@ -85,19 +85,19 @@ impl Survey {
     }
 
     /// The seconds in which each range is complete, if its last state is valid until `last`.
-    pub fn covered_of_each(&self, last: u64) -> SortedMap<u32, Vec<Covered>> {
-        let mut each: SortedMap<u32, Vec<Covered>> = SortedMap::new();
+    pub fn covered_of_each(&self, last: u64) -> SortedMap<u32, Vec<TimeSpan>> {
+        let mut each: SortedMap<u32, Vec<TimeSpan>> = SortedMap::new();
         for chain in &self.chains {
             let Some(from) = self.covered_by(chain).map(|covered| covered.from) else {
                 continue;
             };
             for (range, to) in self.ends_of_each(chain, last) {
-                each.entry(range).or_default().push(Covered { from, to });
+                each.entry(range).or_default().push(TimeSpan { from, to });
             }
         }
         let merged = each.into_iter();
         merged
-            .map(|(range, covered)| (range, Covered::merged(covered)))
+            .map(|(range, covered)| (range, TimeSpan::merged(covered)))
             .collect()
     }
 
@@ -123,16 +123,16 @@ impl Survey {
             for gap in scan.iter().flat_map(|scan| &scan.gaps) {
                 let until = gap.seconds.saturating_sub(1);
                 for (range, end) in &mut ends {
-                    if gap.of.as_ref().is_none_or(|of| of.contains(range)) {
+                    if gap.ranges.as_ref().is_none_or(|of| of.contains(range)) {
                         *end = until.min(*end);
                     }
                 }
             }
-            let is_last = chain.increments.last() == Some(file);
-            if let Some((scan, _)) = scan.and_then(|scan| Some((scan, scan.tear?)))
+            let is_last = chain.incrementals.last() == Some(file);
+            if let Some((scan, _)) = scan.and_then(|scan| Some((scan, scan.torn_tail?)))
                 && !is_last
             {
-                torn = scan.times.map_or(0, |(_, last)| last.saturating_sub(1));
+                torn = scan.time_span.map_or(0, |(_, last)| last.saturating_sub(1));
                 break;
             }
         }
@@ -145,7 +145,7 @@ impl Survey {
 fn missing_in(scan: &Scan) -> SortedSet<u32> {
     let end = scan.end();
     let gaps = scan.gaps.iter().filter(|gap| gap.offset < end);
-    gaps.flat_map(|gap| match &gap.of {
+    gaps.flat_map(|gap| match &gap.ranges {
         Some(of) => of.clone(),
         None => (0..u32::from(RANGE_COUNT)).collect(),
     })
@@ -153,31 +153,31 @@ fn missing_in(scan: &Scan) -> SortedSet<u32> {
 }
 
 /// The seconds in which every range is complete in one of the surveyed archives.
-pub fn covered_by_all(surveys: &[&Survey], mode: Mode) -> Vec<Covered> {
+pub fn covered_by_all(surveys: &[&Survey], mode: Mode) -> Vec<TimeSpan> {
     let Some(last) = surveys.iter().filter_map(|survey| survey.last()).max() else {
         return Vec::new();
     };
-    let mut each: SortedMap<u32, Vec<Covered>> = SortedMap::new();
+    let mut each: SortedMap<u32, Vec<TimeSpan>> = SortedMap::new();
     for survey in surveys {
         for (range, mut covered) in survey.covered_of_each(last) {
             each.entry(range).or_default().append(&mut covered);
         }
     }
-    let mut common = vec![Covered { from: 0, to: last }];
+    let mut common = vec![TimeSpan { from: 0, to: last }];
     for range in mode.ranges() {
-        let covered = Covered::merged(each.remove(&range).unwrap_or_default());
+        let covered = TimeSpan::merged(each.remove(&range).unwrap_or_default());
         common = in_both(&common, &covered);
     }
     common
 }
 
-fn in_both(one: &[Covered], other: &[Covered]) -> Vec<Covered> {
+fn in_both(one: &[TimeSpan], other: &[TimeSpan]) -> Vec<TimeSpan> {
     let pairs = one
         .iter()
         .flat_map(|one| other.iter().map(move |other| (one, other)));
-    let both = pairs.map(|(one, other)| Covered {
+    let both = pairs.map(|(one, other)| TimeSpan {
         from: one.from.max(other.from),
         to: one.to.min(other.to),
     });
-    Covered::merged(both.collect())
+    TimeSpan::merged(both.collect())
 }

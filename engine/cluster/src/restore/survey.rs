@@ -1,7 +1,7 @@
 //! The contents of a log's files, and the time that they cover.
 
 use super::load::begins_with_rdb;
-use trilith_redis::archive::aof::{Chain, Covered, File, Positions, Reader, Scan, Scanner};
+use trilith_redis::archive::aof::{Chain, File, Positions, Reader, Scan, Scanner, TimeSpan};
 use trilith_redis::archive::{POSITIONS_FIELD, rdb};
 use trilith_redis::command::DATABASES;
 use trilith_store::sorted::SortedMap;
@@ -64,13 +64,15 @@ impl SnapshotCounts {
                 }
             }
             rdb::Item::Unsupported { kind, .. } => self.add_unsupported(kind.to_string()),
-            rdb::Item::Functions { .. } => self.add_unsupported("functions"),
+            rdb::Item::LegacyFunctions { .. } => self.add_unsupported("functions"),
             rdb::Item::Module { .. } => self.add_unsupported("module data"),
-            rdb::Item::Other { what, .. } => self.add_unsupported(what),
+            rdb::Item::Other {
+                description: what, ..
+            } => self.add_unsupported(what),
             rdb::Item::Aux { .. }
             | rdb::Item::Library { .. }
             | rdb::Item::Select(_)
-            | rdb::Item::Sizes(_) => {}
+            | rdb::Item::KeyCounts(_) => {}
         }
     }
 
@@ -92,7 +94,7 @@ impl Found {
     /// The newest second in it.
     pub fn last(&self) -> Option<u64> {
         let snapshot = self.snapshot.as_ref().and_then(|snapshot| snapshot.seconds);
-        let commands = self.commands.as_ref().and_then(|scan| scan.times);
+        let commands = self.commands.as_ref().and_then(|scan| scan.time_span);
         snapshot.max(commands.map(|(_, last)| last))
     }
 }
@@ -128,9 +130,9 @@ impl Survey {
     }
 
     /// The seconds whose state can be loaded.
-    pub fn covered(&self) -> Vec<Covered> {
+    pub fn covered(&self) -> Vec<TimeSpan> {
         let chains = self.chains.iter();
-        Covered::merged(chains.filter_map(|chain| self.covered_by(chain)).collect())
+        TimeSpan::merged(chains.filter_map(|chain| self.covered_by(chain)).collect())
     }
 
     /// The files to load for the state of a second, or for the newest; `None` if that second is not
@@ -141,27 +143,27 @@ impl Survey {
         };
         let covers = |chain: &&Chain| {
             let covered = self.covered_by(chain);
-            covered.is_some_and(|covered| covered.has(seconds))
+            covered.is_some_and(|covered| covered.contains(seconds))
         };
         self.chains.iter().find(covers)
     }
 
     /// The seconds that a chain covers; `None` if its files have no times.
-    pub(super) fn covered_by(&self, chain: &Chain) -> Option<Covered> {
+    pub(super) fn covered_by(&self, chain: &Chain) -> Option<TimeSpan> {
         let mut from = None;
         if let Some(base) = &chain.base {
             let found = self.of(&base.name)?.found.as_ref().ok()?;
             from = base.time.or(found.last());
         }
         let mut to = from;
-        for (place, file) in chain.increments.iter().enumerate() {
+        for (place, file) in chain.incrementals.iter().enumerate() {
             let Some(Ok(found)) = self.of(&file.name).map(|surveyed| &surveyed.found) else {
                 break;
             };
             let Some(scan) = &found.commands else { break };
-            if let Some((first, mut last)) = scan.times {
-                let is_last = place + 1 == chain.increments.len();
-                if scan.tear.is_some() && !is_last {
+            if let Some((first, mut last)) = scan.time_span {
+                let is_last = place + 1 == chain.incrementals.len();
+                if scan.torn_tail.is_some() && !is_last {
                     last = last.saturating_sub(1);
                 }
                 from.get_or_insert(first);
@@ -176,11 +178,11 @@ impl Survey {
                 to = to.max(Some(gap.seconds.saturating_sub(1)));
                 break;
             }
-            if scan.tear.is_some() {
+            if scan.torn_tail.is_some() {
                 break;
             }
         }
-        Some(Covered {
+        Some(TimeSpan {
             from: from?,
             to: to.or(from)?,
         })
@@ -188,7 +190,7 @@ impl Survey {
 
     /// Why a chain cannot be loaded, if it cannot.
     pub(super) fn fault(&self, chain: &Chain, doing: &'static str) -> Option<Error> {
-        let last = chain.increments.last();
+        let last = chain.incrementals.last();
         for file in chain.files() {
             let surveyed = self.of(&file.name)?;
             let found = match &surveyed.found {
@@ -198,14 +200,14 @@ impl Survey {
             let Some(scan) = &found.commands else {
                 continue;
             };
-            if scan.cut.is_some() {
+            if scan.cutoff.is_some() {
                 return None;
             }
-            if let Some(tear) = scan.tear
+            if let Some(tear) = scan.torn_tail
                 && last != Some(file)
             {
                 let why = format!("the file {} but is not the newest AOF", tear.describe());
-                return Some(Error::corrupt(doing, why).at(scan.whole));
+                return Some(Error::corrupt(doing, why).at(scan.valid_len));
             }
         }
         None
@@ -242,7 +244,7 @@ pub(super) async fn look<R: storage::Reader>(
         found.snapshot = Some(snapshot);
     }
     if !is_rdb {
-        let commands = Reader::new(reader, object).from(start);
+        let commands = Reader::new(reader, object).start_at(start);
         found.commands = Some(Scanner::new(commands).until(until).run(progress).await?);
     }
     Ok(found)
@@ -281,8 +283,8 @@ pub(super) async fn look_at_rdb<R: storage::Reader>(
             counts.add_unsupported(ELEMENT_DEADLINES);
         }
     }
-    if let Some(ending) = rdb.ending() {
-        (counts.end, counts.checked) = (ending.offset, ending.checked);
+    if let Some(ending) = rdb.file_end() {
+        (counts.end, counts.checked) = (ending.offset, ending.has_checksum);
     }
     found.whole = Some(counts);
     Ok(found)

@@ -34,7 +34,7 @@ impl MapSink {
         let mut keys = self.store.keyspace.keys();
         keys.retain(|(database, _), value| {
             *database == 0
-                && value.of == Type::String
+                && value.kind == Type::String
                 && is_alive(value.deadline_ms, self.store.now_ms)
         });
         keys.into_iter()
@@ -67,7 +67,7 @@ pub(super) fn folder(manifest: &Manifest, files: &[(&str, &[u8])]) -> MemoryStor
     let storage = MemoryStorage::new();
     store(&storage, names::manifest(), &manifest.encode());
     for (name, bytes) in files {
-        store(&storage, names::in_folder(name), bytes);
+        store(&storage, names::in_directory(name), bytes);
     }
     storage
 }

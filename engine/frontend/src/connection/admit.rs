@@ -136,7 +136,7 @@ impl<H: Host> Connection<H> {
     pub(super) fn note_slow(&mut self, requests: &Requests) {
         for slow in std::mem::take(&mut self.slow) {
             let mut words = Vec::new();
-            if requests.words_into(slow.first, &mut words) {
+            if requests.args_into(slow.first, &mut words) {
                 let entry = &self.client.entry;
                 let who = (entry.origin.to_string(), entry.attributes().name);
                 self.shared.note_slow(&words, slow.commands, slow.took, who);

@@ -204,7 +204,7 @@ async fn send_paged<H: Host>(
             .await
             .map_err(broken)?;
         if wire.out.len() >= SEND_BYTES {
-            wire.set_queued(stream.held_bytes() + queued);
+            wire.set_queued(stream.buffered_bytes() + queued);
             wire.send().await?;
         }
         // Pages in memory and a fast client would keep the thread from other connections.

@@ -86,7 +86,7 @@ impl<H: Host> Connection<H> {
             host: self.host.clone(),
             shared: Arc::clone(&self.shared),
             identity: self.client.identity.clone(),
-            words: command.words(),
+            words: command.to_args(),
             is_write: command.is_write(),
         });
         let (reply, attended) = self.block(command, &permit).await;

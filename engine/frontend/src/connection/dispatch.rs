@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use trilith_redis::command::table::find;
-use trilith_redis::command::{Command, Parsed, parse, restored_key};
+use trilith_redis::command::{Command, Parsed, parse, restore_target_key};
 use trilith_session::pubsub::confirms;
 use trilith_session::{CommandId, Replies};
 
@@ -68,7 +68,7 @@ impl<H: Host> Connection<H> {
         }
         // Its words are gone once it has been read.
         let restore = spec.filter(|spec| spec.name == "restore");
-        let restored = restore.and_then(|_| restored_key(words));
+        let restored = restore.and_then(|_| restore_target_key(words));
         let parsed = match spec {
             Some(spec) => spec.parse(words),
             None => parse(words),

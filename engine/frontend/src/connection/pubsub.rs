@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use trilith_redis::command::{Reply, Session};
-use trilith_session::pubsub::{self, Published};
+use trilith_session::pubsub::{self, PubSubMessage};
 
 use super::{Connection, Slot};
 use crate::Host;
@@ -24,7 +24,7 @@ impl<H: Host> Connection<H> {
         if let Some(error) = self.client.check_subscribed_mode(Some(session), &words[0]) {
             return self.refuse(error);
         }
-        match Published::parse(session, words) {
+        match PubSubMessage::parse(session, words) {
             Ok(published) => {
                 let command = self.shared.hub.channels.logged(published);
                 self.push(command, Slot::Batch(self.last));

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_lite::future::or;
-use trilith_redis::archiver::{Backlog, Ended};
+use trilith_redis::archiver::{Backlog, EndReason};
 use trilith_session::clients::{Entry, Loss};
 
 use super::check_source;
@@ -42,7 +42,7 @@ pub async fn supervise<H: Host>(
     let ended = async {
         match backlog {
             Some(backlog) => {
-                if backlog.ended().await == Ended::Overflow {
+                if backlog.ended().await == EndReason::Overflow {
                     TOO_SLOW
                 } else {
                     GAP

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith_lua::{Function, Library};
-use trilith_redis::archive::rdb::{NotRestored, dump_libraries, read_libraries};
+use trilith_redis::archive::rdb::{DumpError, dump_libraries, read_libraries};
 use trilith_redis::command::{Reply, Session, pattern, subcommand};
 use trilith_session::Hub;
 
@@ -125,8 +125,8 @@ async fn change_of<'a, H: Host>(
         ("restore", [payload, policy @ ..]) if policy.len() <= 1 => {
             let removes = restore_policy(policy.first())?;
             let codes = read_libraries(payload).map_err(|error| match error {
-                NotRestored::Damaged => failed("DUMP payload version or checksum are wrong"),
-                NotRestored::LargeElement => {
+                DumpError::Corrupt => failed("DUMP payload version or checksum are wrong"),
+                DumpError::ElementTooLarge => {
                     failed("the function libraries in the payload are too large")
                 }
                 _ => failed("given type is not a function"),

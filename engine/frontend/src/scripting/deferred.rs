@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use trilith_lua::Stopped;
 use trilith_redis::command::Reply;
-use trilith_session::pubsub::Published;
+use trilith_session::pubsub::PubSubMessage;
 
 use super::Caller;
 use super::reads::ReadKeys;
@@ -17,7 +17,7 @@ const REASONS: [&str; 3] = ["command", "key", "channel"];
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Effect {
-    Publish(#[serde(with = "PublishedFields")] Published),
+    Publish(#[serde(with = "PublishedFields")] PubSubMessage),
     /// `redis.log`, with a level from 0, debug, to 3, warning.
     Log(u8, String),
     /// A line for MONITOR.
@@ -30,7 +30,7 @@ pub(super) enum Effect {
 }
 
 #[derive(Serialize, Deserialize)]
-#[serde(remote = "Published")]
+#[serde(remote = "PubSubMessage")]
 struct PublishedFields {
     channel: Bytes,
     message: Bytes,

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use trilith_lua::Stopped;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
-    Calls, Command, Flag, Interrupt, Parsed, Reply, Session, Spec, answer_command, check_database,
-    subcommand,
+    Command, Flag, Interrupt, Parsed, Reply, ScriptContext, Session, Spec, command_reply,
+    parse_database, subcommand,
 };
 use trilith_redis::slot::slot_of;
 use trilith_session::access::Refusal;
 use trilith_session::databases;
-use trilith_session::pubsub::{self, Published};
+use trilith_session::pubsub::{self, PubSubMessage};
 
 use super::Invocation;
 use super::deferred::{Deferred, Effect};
@@ -33,7 +33,7 @@ const NOTES_BYTES_MAX: usize = 1 << 20;
 /// The server as one run of a script sees it.
 pub(super) struct ScriptHost<'a, 'b, 'c, H: Host> {
     pub(super) invocation: &'a Invocation<H>,
-    pub(super) calls: &'a mut Calls<'b, 'c>,
+    pub(super) calls: &'a mut ScriptContext<'b, 'c>,
     /// SELECT in a script holds until its end.
     pub(super) database: u8,
     pub(super) deferred: Deferred,
@@ -173,7 +173,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
             (Session::Ping | Session::Echo, [message]) => Reply::Bulk(message.clone()),
             (Session::Ping, _) => Reply::wrong_arity("ping"),
             (Session::Time, _) => caller.shared.hub.time(),
-            (Session::Command, _) => answer_command(words),
+            (Session::Command, _) => command_reply(words),
             (Session::PubSub, _) => pubsub::introspect(words, channels),
             (Session::SwapDb, [first, second]) => {
                 match databases::swap_command(words, self.calls.mode()) {
@@ -181,7 +181,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
                     None => databases::swap(first, second),
                 }
             }
-            (Session::Select, [database]) => match check_database(database) {
+            (Session::Select, [database]) => match parse_database(database) {
                 Ok(database) => {
                     self.database = database;
                     Reply::OK
@@ -189,7 +189,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
                 Err(reply) => reply,
             },
             (Session::Publish | Session::SPublish, _) => {
-                let published = match Published::parse(session, words) {
+                let published = match PubSubMessage::parse(session, words) {
                     Ok(published) => published,
                     Err(reply) => return Ok(reply),
                 };
@@ -212,7 +212,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
                     self.run(trilith_redis::command::memory_usage(key.clone()))?,
                 )
             }
-            (Session::Info, sections) if self.calls.may_take_long() => {
+            (Session::Info, sections) if self.calls.has_own_thread() => {
                 H::block_on(info::text(sections, &caller.shared, &caller.host))
                     .map_or(INFO_NOT_READY, Reply::Verbatim)
             }

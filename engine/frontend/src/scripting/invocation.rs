@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use trilith_cluster::ring::Mode;
 use trilith_lua::{Limits, Stopped};
-use trilith_redis::command::{Calls, Interrupt, Reply, Script, Task};
+use trilith_redis::command::{Interrupt, Reply, Script, ScriptContext, Task};
 use trilith_session::access::Identity;
 use trilith_session::clients::Entry;
 use trilith_session::{Cause, Client, PendingReads};
@@ -175,7 +175,7 @@ impl<H: Host> Invocation<H> {
         let run = self.slow.get_or_init(|| {
             Arc::new(Run {
                 kind: self.code.kind(),
-                words: self.words(),
+                words: self.args(),
                 began: self.caller.shared.now(),
                 is_killed: AtomicBool::new(false),
             })
@@ -217,7 +217,7 @@ impl<H: Host> Invocation<H> {
     fn run_within(
         &self,
         limits: &Limits<'_>,
-        calls: &mut Calls<'_, '_>,
+        calls: &mut ScriptContext<'_, '_>,
     ) -> Result<Reply, Interrupt> {
         let mut deferred = Deferred::default();
         deferred.reads = self.context.is_tracked.then(ReadKeys::default);
@@ -240,8 +240,8 @@ impl<H: Host> Invocation<H> {
         };
         match (ran, server.interrupt) {
             (_, Some(interrupt)) => Err(interrupt),
-            (Err(stopped), None) if server.calls.may_take_long() => {
-                Err(Interrupt::Abort(self.aborted(stopped)))
+            (Err(stopped), None) if server.calls.has_own_thread() => {
+                Err(Interrupt::Terminated(self.aborted(stopped)))
             }
             (Err(_), None) => Err(Interrupt::Slow),
             (Ok(reply), None) => {
@@ -272,7 +272,7 @@ impl<H: Host> Script for Invocation<H> {
         &self.words[HEAD_WORDS..][..self.key_count]
     }
 
-    fn words(&self) -> Vec<Bytes> {
+    fn args(&self) -> Vec<Bytes> {
         self.words.clone()
     }
 
@@ -280,9 +280,9 @@ impl<H: Host> Script for Invocation<H> {
         self.words.iter().map(Bytes::len).sum()
     }
 
-    fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
+    fn run(&self, calls: &mut ScriptContext<'_, '_>) -> Result<Reply, Interrupt> {
         let memory_bytes = self.context.memory_bytes;
-        if !calls.may_take_long() {
+        if !calls.has_own_thread() {
             let limits = Limits {
                 time: INLINE_TIME,
                 processor_time: None,
@@ -322,7 +322,7 @@ impl<H: Host> Script for Invocation<H> {
         *self.deferred.lock() = Deferred::decode(output);
     }
 
-    fn runs_remotely(&self) -> Box<dyn MaybeSend> {
+    fn mark_running_remotely(&self) -> Box<dyn MaybeSend> {
         Box::new(self.list())
     }
 }

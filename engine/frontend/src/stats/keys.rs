@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use trilith_cluster::ring::{Mode, RangeId};
-use trilith_redis::command::{Databases, HashCounts, Reply};
+use trilith_redis::command::{DatabaseCounts, HashCounts, Reply};
 
 use crate::Platform;
 use crate::broadcast::Broadcast;
@@ -17,7 +17,7 @@ const READ_TIMEOUT: Duration = Duration::from_millis(250);
 /// The counts of each database.
 #[derive(Default)]
 pub struct Keyspace {
-    pub databases: Databases,
+    pub databases: DatabaseCounts,
     /// The hashes that have a field with a deadline. `None` until they are counted.
     pub expiring_hashes: Option<HashCounts>,
 }
@@ -69,7 +69,7 @@ fn databases_in(reply: &Reply) -> Option<Keyspace> {
     let Reply::Array(numbers) = reply else {
         return None;
     };
-    let mut databases = Databases::default();
+    let mut databases = DatabaseCounts::default();
     for (counts, pair) in databases.iter_mut().zip(numbers.chunks(2)) {
         let &[Reply::Int(keys), Reply::Int(with_deadline)] = pair else {
             return None;

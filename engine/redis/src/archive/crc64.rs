@@ -1,4 +1,4 @@
-//! The checksum of RDB files and DUMP payloads.
+//! The CRC-64 checksum of RDB files and `DUMP` payloads.
 
 use std::sync::LazyLock;
 
@@ -6,10 +6,10 @@ use crc::{CRC_64_REDIS, Crc, Table};
 
 type Tables = Crc<u64, Table<16>>;
 
-/// Computed at first use, because a page would have to download 32 KiB that do not compress.
+/// Computed on first use, because constant tables would add 32 KiB of incompressible data to the browser's download.
 static CRC: LazyLock<Box<Tables>> = LazyLock::new(|| Box::new(Tables::new(&CRC_64_REDIS)));
 
-/// The checksum of `bytes` that follow bytes with the checksum `crc` (0 for none).
+/// Extends the checksum `crc` (initially 0) with `bytes`.
 pub(crate) fn update(crc: u64, bytes: &[u8]) -> u64 {
     // The algorithm is reflected, so the library reverses the initial value.
     let mut digest = CRC.digest_with_initial(crc.reverse_bits());

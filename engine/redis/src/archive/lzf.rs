@@ -1,60 +1,58 @@
-//! LZF, the compression of strings in an RDB file.
+//! LZF, the compression algorithm for strings in RDB files.
 //!
 //! ```text
-//! compressed = part (each)
-//! part = 000nnnnn · n + 1 bytes                       those bytes
-//!      | lllooooo · oooooooo                          l + 2 bytes that stand o + 1 bytes back; l is 1 to 6
-//!      | 111ooooo · llllllll · oooooooo               l + 9 bytes that stand o + 1 bytes back
+//! compressed = token*
+//! token = 000nnnnn · n + 1 bytes            a run of literals
+//!       | lllooooo · oooooooo               a back-reference of l + 2 bytes at distance o + 1; l is 1 to 6
+//!       | 111ooooo · llllllll · oooooooo    a back-reference of l + 9 bytes at distance o + 1
 //! ```
 //!
-//! A copy may overlap the bytes that it makes: one byte back makes a run.
+//! A back-reference may overlap its own output: a distance of 1 repeats a single byte.
 
-/// Bytes that one part can hold as they are.
-const LITERALS_MAX: usize = 32;
-/// How far back a copy can reach.
-const DISTANCE_MAX: usize = 1 << 13;
-/// The longest copy.
-const COPY_MAX: usize = 264;
-/// The shortest copy: its encoding takes two bytes.
-const COPY_MIN: usize = 3;
-/// A compressed string must save at least so many bytes.
-const SAVED_MIN: usize = 4;
-/// The table has at most so many bits.
-const TABLE_BITS_MAX: u32 = 13;
-/// Longer inputs are left as they are.
-const INPUT_MAX: usize = 1 << 30;
+const MAX_LITERAL_RUN: usize = 32;
+/// Maximum distance of a back-reference.
+const MAX_DISTANCE: usize = 1 << 13;
+const MAX_MATCH_LEN: usize = 264;
+/// Shorter matches save nothing, because a back-reference takes two bytes.
+const MIN_MATCH_LEN: usize = 3;
+/// Compression is used only if it saves at least this many bytes.
+const MIN_SAVED_BYTES: usize = 4;
+/// Base-2 logarithm of the hash table's maximum size.
+const MAX_TABLE_BITS: u32 = 13;
+/// Longer inputs are not compressed.
+const MAX_INPUT_BYTES: usize = 1 << 30;
 
-/// Compresses one string after the other; keeps its table from one to the next.
+/// An LZF compressor that reuses its hash table across inputs.
 pub(crate) struct Compressor {
-    /// By a hash of three bytes: their last place, counted over all inputs.
-    places: Vec<u32>,
-    /// The place of the input's first byte. Places of earlier inputs lie before it, so the table need not be cleared.
+    /// Maps the hash of three bytes to their most recent position, counted across all inputs.
+    table: Vec<u32>,
+    /// Position of the current input's first byte. Earlier inputs have lower positions, so the table need not be cleared.
     base: u32,
 }
 
 impl Default for Compressor {
     fn default() -> Self {
         Self {
-            places: vec![0; 1 << TABLE_BITS_MAX],
+            table: vec![0; 1 << MAX_TABLE_BITS],
             base: 1,
         }
     }
 }
 
 impl Compressor {
-    /// Appends `input` compressed to `out`; appends nothing and returns `false` where that would not save at least four
-    /// bytes.
+    /// Compresses `input` and appends the result to `out`. Appends nothing and returns `false` if that would save fewer
+    /// than four bytes.
     pub(crate) fn compress(&mut self, input: &[u8], out: &mut Vec<u8>) -> bool {
-        if input.len() <= SAVED_MIN || input.len() > INPUT_MAX {
+        if input.len() <= MIN_SAVED_BYTES || input.len() > MAX_INPUT_BYTES {
             return false;
         }
-        self.make_room(input.len());
+        self.reset_on_overflow(input.len());
         let begin = out.len();
         let mut packer = Packer {
             input,
             out,
-            end: begin + input.len() - SAVED_MIN,
-            literals: 0,
+            max_out_len: begin + input.len() - MIN_SAVED_BYTES,
+            literals_start: 0,
         };
         let fits = self.pack(&mut packer);
         self.base += input.len() as u32;
@@ -64,53 +62,54 @@ impl Compressor {
         fits
     }
 
-    /// Places are 32 bits wide: begins anew before they run out.
-    fn make_room(&mut self, len: usize) {
+    /// Resets the table if `len` more bytes would overflow the 32-bit positions.
+    fn reset_on_overflow(&mut self, len: usize) {
         if self.base.checked_add(len as u32).is_none() {
             *self = Self::default();
         }
     }
 
-    /// Returns whether all of it had room.
+    /// Compresses the packer's input. Returns whether the output fits within its size limit.
     fn pack(&mut self, packer: &mut Packer<'_>) -> bool {
         let input = packer.input;
-        // A short input in a small table stays within few cache lines.
-        let bits = (usize::BITS - input.len().leading_zeros() + 1).clamp(8, TABLE_BITS_MAX);
+        // Short inputs use only part of the table, to touch fewer cache lines.
+        let bits = (usize::BITS - input.len().leading_zeros() + 1).clamp(8, MAX_TABLE_BITS);
         let mut at = 0;
         let mut misses = 0;
         while let Some(word) = word_at(input, at) {
-            let here = self.base + at as u32;
-            let place = &mut self.places[hash(word, bits)];
-            let distance = (here - *place) as usize;
-            *place = here;
-            // Places before the input's beginning belong to an earlier input.
-            if distance <= at.min(DISTANCE_MAX)
-                && word_at(input, at - distance).is_some_and(|seen| (seen ^ word) << 8 == 0)
+            let position = self.base + at as u32;
+            let slot = &mut self.table[hash(word, bits)];
+            let distance = (position - *slot) as usize;
+            *slot = position;
+            // Positions before the start of this input belong to an earlier input.
+            if distance <= at.min(MAX_DISTANCE)
+                && word_at(input, at - distance)
+                    .is_some_and(|candidate| (candidate ^ word) << 8 == 0)
             {
                 let len = match_len(input, at - distance, at);
-                if !packer.copy(at, distance, len) {
+                if !packer.emit_match(at, distance, len) {
                     return false;
                 }
                 at += len;
-                self.note(input, at - 1, bits);
+                self.record_position(input, at - 1, bits);
                 misses = 0;
             } else {
-                // Input that has not compressed for long is searched faster.
+                // Skip ahead faster after many misses, as the input is probably incompressible.
                 at += 1 + (misses >> 5);
                 misses += 1;
             }
         }
-        packer.literals_upto(input.len())
+        packer.emit_literals(input.len())
     }
 
-    fn note(&mut self, input: &[u8], at: usize, bits: u32) {
+    fn record_position(&mut self, input: &[u8], at: usize, bits: u32) {
         if let Some(word) = word_at(input, at) {
-            self.places[hash(word, bits)] = self.base + at as u32;
+            self.table[hash(word, bits)] = self.base + at as u32;
         }
     }
 }
 
-/// Four bytes, of which the first three count.
+/// Loads four bytes at `at`. Only the first three are used for matching.
 #[inline]
 fn word_at(input: &[u8], at: usize) -> Option<u32> {
     let bytes = input.get(at..)?.first_chunk()?;
@@ -122,65 +121,68 @@ fn hash(word: u32, bits: u32) -> usize {
     ((word << 8).wrapping_mul(0x9e37_79b1) >> (32 - bits)) as usize
 }
 
-/// How many bytes at `from` and at `at` are the same, up to what one copy can hold; the first three are.
+/// Returns the length of the match between offsets `from` and `at`, up to `MAX_MATCH_LEN`. The first three bytes must
+/// match.
 #[inline]
 fn match_len(input: &[u8], from: usize, at: usize) -> usize {
-    let upto = (input.len() - at).min(COPY_MAX);
-    let (old, new) = (&input[from..from + upto], &input[at..at + upto]);
-    let mut len = COPY_MIN;
+    let max_len = (input.len() - at).min(MAX_MATCH_LEN);
+    let (old, new) = (&input[from..from + max_len], &input[at..at + max_len]);
+    let mut len = MIN_MATCH_LEN;
     while let (Some(a), Some(b)) = (old[len..].first_chunk(), new[len..].first_chunk()) {
-        let differ = u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b);
-        if differ != 0 {
-            return len + (differ.trailing_zeros() / 8) as usize;
+        let diff = u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b);
+        if diff != 0 {
+            return len + (diff.trailing_zeros() / 8) as usize;
         }
         len += 8;
     }
-    while len < upto && old[len] == new[len] {
+    while len < max_len && old[len] == new[len] {
         len += 1;
     }
     len
 }
 
-/// Appends parts to the output.
+/// Encodes literal runs and back-references into a bounded output.
 struct Packer<'a> {
     input: &'a [u8],
     out: &'a mut Vec<u8>,
-    /// The output must not get longer than this.
-    end: usize,
-    /// Where the bytes begin that are not yet in any part.
-    literals: usize,
+    /// Maximum length of `out`.
+    max_out_len: usize,
+    /// Offset of the first input byte that has not been encoded yet.
+    literals_start: usize,
 }
 
 impl Packer<'_> {
-    /// Adds the bytes up to `at` as they are; returns whether they had room.
-    fn literals_upto(&mut self, at: usize) -> bool {
-        let literals = &self.input[self.literals..at];
-        self.literals = at;
-        let bytes = literals.len() + literals.len().div_ceil(LITERALS_MAX);
-        if self.out.len() + bytes > self.end {
+    /// Emits the pending input up to `at` as literals. Returns whether they fit.
+    fn emit_literals(&mut self, at: usize) -> bool {
+        let literals = &self.input[self.literals_start..at];
+        self.literals_start = at;
+        let bytes = literals.len() + literals.len().div_ceil(MAX_LITERAL_RUN);
+        if self.out.len() + bytes > self.max_out_len {
             return false;
         }
-        for run in literals.chunks(LITERALS_MAX) {
+        for run in literals.chunks(MAX_LITERAL_RUN) {
             self.out.push(run.len() as u8 - 1);
             self.out.extend_from_slice(run);
         }
         true
     }
 
-    /// Adds the bytes before `at`, then a copy; returns whether they had room.
-    fn copy(&mut self, at: usize, distance: usize, len: usize) -> bool {
-        if !self.literals_upto(at) || self.out.len() + 3 > self.end {
+    /// Emits the pending literals before `at`, then a back-reference. Returns whether they fit.
+    fn emit_match(&mut self, at: usize, distance: usize, len: usize) -> bool {
+        if !self.emit_literals(at) || self.out.len() + 3 > self.max_out_len {
             return false;
         }
-        self.literals = at + len;
-        let [back, back_high] = (distance as u16 - 1).to_le_bytes();
+        self.literals_start = at + len;
+        let [distance_low, distance_high] = (distance as u16 - 1).to_le_bytes();
         match len - 2 {
             short @ ..7 => self
                 .out
-                .extend_from_slice(&[(short as u8) << 5 | back_high, back]),
-            long => self
-                .out
-                .extend_from_slice(&[7 << 5 | back_high, (long - 7) as u8, back]),
+                .extend_from_slice(&[(short as u8) << 5 | distance_high, distance_low]),
+            long => self.out.extend_from_slice(&[
+                7 << 5 | distance_high,
+                (long - 7) as u8,
+                distance_low,
+            ]),
         }
         true
     }
@@ -188,14 +190,14 @@ impl Packer<'_> {
 
 /// Appends `input` as runs of literals.
 pub(crate) fn put_uncompressed(input: &[u8], out: &mut Vec<u8>) {
-    for run in input.chunks(LITERALS_MAX) {
+    for run in input.chunks(MAX_LITERAL_RUN) {
         out.push(run.len() as u8 - 1);
         out.extend_from_slice(run);
     }
 }
 
-/// Decompresses `compressed` to the end of `out`. The result has to be `len` bytes; `None` if it is not, and then some
-/// of it may be left in `out`. Takes memory for no more than so many bytes can hold.
+/// Decompresses `compressed` and appends the result to `out`. Returns `None`, possibly leaving partial output, unless the
+/// result is exactly `len` bytes. The allocation is bounded by what `compressed` can expand to.
 pub(crate) fn decompress(compressed: &[u8], len: usize, out: &mut Vec<u8>) -> Option<()> {
     if len > max_output_bytes(compressed.len()) {
         return None;
@@ -206,83 +208,84 @@ pub(crate) fn decompress(compressed: &[u8], len: usize, out: &mut Vec<u8>) -> Op
     (rest.is_empty() && out.len() == begin + len).then_some(())
 }
 
-/// Decompresses parts from the front of `input` until `out` has at least `end` bytes. Its string starts at `begin`.
+/// Consumes tokens from `input` until `out` has at least `end` bytes. The current string starts at `begin` in `out`.
 fn decompress_until(input: &mut &[u8], out: &mut Vec<u8>, begin: usize, end: usize) -> Option<()> {
     while out.len() < end {
         let control = *input.split_off_first()?;
-        if control < LITERALS_MAX as u8 {
+        if control < MAX_LITERAL_RUN as u8 {
             out.extend_from_slice(input.split_off(..usize::from(control) + 1)?);
         } else {
-            Copy::read(control, input)?.append(out, begin)?;
+            BackReference::read(control, input)?.append(out, begin)?;
         }
     }
     Some(())
 }
 
-/// The most output that `len` bytes of input can make.
+/// Returns an upper bound on the decompressed size of `len` compressed bytes.
 pub(crate) fn max_output_bytes(len: usize) -> usize {
-    len.saturating_mul(COPY_MAX / COPY_MIN)
+    len.saturating_mul(MAX_MATCH_LEN / MIN_MATCH_LEN)
 }
 
-/// The most input that `len` bytes of output can take: a literal for each, and then the longest part.
+/// Returns an upper bound on the input needed for `len` bytes of output: a one-byte literal run each, plus the longest
+/// token.
 pub(crate) fn max_input_bytes(len: usize) -> usize {
-    2 * len + LITERALS_MAX
+    2 * len + MAX_LITERAL_RUN
 }
 
-/// Decompresses one string piece by piece.
+/// A streaming decompressor for one string.
 #[derive(Debug, Default)]
 pub(crate) struct Decompressor {
-    /// The output that later copies can refer to, and then output that has not been read yet.
+    /// Recent output that back-references can refer to, followed by output that has not been read yet.
     window: Vec<u8>,
-    read: usize,
+    read_offset: usize,
 }
 
 impl Decompressor {
-    /// Appends the next `len` bytes to `out`, and returns how much of `input` it has used. `input` is the rest of the
-    /// compressed string, or at least [`max_input_bytes`] of it. `None` if it is invalid or too short.
+    /// Appends the next `len` decompressed bytes to `out`, and returns the number of input bytes consumed. `input` is the
+    /// rest of the compressed string, or at least [`max_input_bytes`] of it. Returns `None` if it is invalid or truncated.
     pub(crate) fn read(&mut self, input: &[u8], len: usize, out: &mut Vec<u8>) -> Option<usize> {
-        let (end, mut rest) = (self.read + len, input);
+        let (end, mut rest) = (self.read_offset + len, input);
         decompress_until(&mut rest, &mut self.window, 0, end)?;
-        out.extend_from_slice(&self.window[self.read..end]);
-        self.read = end.min(DISTANCE_MAX);
-        self.window.drain(..end - self.read);
+        out.extend_from_slice(&self.window[self.read_offset..end]);
+        self.read_offset = end.min(MAX_DISTANCE);
+        self.window.drain(..end - self.read_offset);
         Some(input.len() - rest.len())
     }
 
-    /// Whether the input so far has made more bytes than were read.
+    /// Whether decompressed bytes remain that have not been read.
     pub(crate) fn has_output(&self) -> bool {
-        self.window.len() > self.read
+        self.window.len() > self.read_offset
     }
 }
 
-struct Copy {
+struct BackReference {
     distance: usize,
     len: usize,
 }
 
-impl Copy {
+impl BackReference {
     fn read(control: u8, rest: &mut &[u8]) -> Option<Self> {
         let mut len = usize::from(control >> 5) + 2;
         if len == 9 {
             len += usize::from(*rest.split_off_first()?);
         }
-        let back = rest.split_off_first()?;
-        let distance = usize::from(u16::from_le_bytes([*back, control & 0x1f])) + 1;
+        let distance_low = rest.split_off_first()?;
+        let distance = usize::from(u16::from_le_bytes([*distance_low, control & 0x1f])) + 1;
         Some(Self { distance, len })
     }
 
-    /// Copies within `out`, not from before `begin`.
+    /// Appends the referenced bytes to `out`. Returns `None` if they start before `begin`.
     fn append(&self, out: &mut Vec<u8>, begin: usize) -> Option<()> {
         let from = out.len().checked_sub(self.distance)?;
         if from < begin {
             return None;
         }
-        let mut left = self.len;
-        // Each round can copy what the ones before it made.
-        while left > 0 {
-            let piece = left.min(out.len() - from);
+        let mut remaining = self.len;
+        // The source may overlap the output, so each iteration can also copy what earlier ones appended.
+        while remaining > 0 {
+            let piece = remaining.min(out.len() - from);
             out.extend_from_within(from..from + piece);
-            left -= piece;
+            remaining -= piece;
         }
         Some(())
     }

@@ -1,7 +1,7 @@
-//! The archive: files that a store writes besides its own, which Redis's tools, and people, can read.
+//! The archive: AOF and RDB files that a store writes in addition to its own, readable by Redis's tools and by humans.
 //!
-//! It is the second way to restore the data when the store's own files are lost, and the way to move data from and to
-//! Redis. Everything here runs on [`Storage`](trilith_store::Storage) alone: the formats, and the files they are kept in.
+//! The archive is a fallback for restoring data when the store's own files are lost, and the means of migrating to and from
+//! Redis. This module has the formats and the file handling, and depends only on [`Storage`](trilith_store::Storage).
 
 pub mod aof;
 mod appender;
@@ -13,18 +13,18 @@ mod retain;
 mod sparse;
 mod timed;
 
-pub(crate) use appender::{Appender, Found};
-pub(crate) use feed::{Batch, Feed};
+pub(crate) use appender::{AofState, Appender};
+pub(crate) use feed::{Feed, FeedBatch};
 pub use sparse::StringCommands;
 pub(crate) use sparse::data_ranges;
 pub(crate) use timed::TimedStorage;
 pub use trilith_store::archive::*;
 
-/// The field of a snapshot with the entry of each range up to which it has everything, as `range=index,range=index`.
+/// RDB auxiliary field with the log index up to which the snapshot covers each range, as `range=index,range=index`.
 pub const POSITIONS_FIELD: &str = "trilith-at";
 
-/// The field of a snapshot with the name of its cluster's mode. Absent in cluster mode.
+/// RDB auxiliary field with the name of the cluster's mode. Absent in cluster mode.
 pub const MODE_FIELD: &str = "trilith-mode";
 
-/// The field of a snapshot that says that it includes the libraries of functions. Older versions left them out.
+/// RDB auxiliary field that marks a snapshot as including the function libraries. Older versions omitted them.
 pub const LIBRARIES_FIELD: &str = "trilith-functions";

@@ -1,17 +1,17 @@
-//! Writes a string part by part and leaves out its runs of zeros, so that a sparse bitmap stays sparse.
+//! Writes a string in parts and omits its runs of zeros, so that a sparse bitmap stays sparse.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-/// The length of every part of a long string but the last. It is that of an extent, so a part is stored as one node.
+/// The length of every part of a long string but the last. Equals the extent size, so each part is stored as one chunk.
 pub(super) const STRING_PART_BYTES: usize = 64 << 10;
 
 /// The size of the pages in which a sparse extent is stored.
 const PAGE_BYTES: usize = 2048;
 static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
 
-/// The ranges of `part` outside of which it has only zeros. If most of its pages have data, that is the whole part.
+/// Returns the byte ranges that cover all non-zero data in `part`, or the whole part if most of its pages have data.
 pub(crate) fn data_ranges(part: &[u8]) -> Vec<Range<usize>> {
     let (mut ranges, mut data_bytes) = (Vec::<Range<usize>>::new(), 0);
     for (page, start) in part.chunks(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
@@ -38,14 +38,14 @@ pub(crate) fn data_ranges(part: &[u8]) -> Vec<Range<usize>> {
 /// Generates the SETRANGE commands that create a string under a key that does not exist.
 #[derive(Default)]
 pub struct StringCommands {
-    /// The length of the parts so far.
+    /// The total length of the parts so far.
     len: usize,
-    /// The length that the commands so far give the string.
+    /// The length of the string after the commands generated so far.
     written_len: usize,
 }
 
 impl StringCommands {
-    /// The commands for the next part, or for the end of the string.
+    /// Returns the commands for the next part, or for the end of the string if `part` is `None`.
     pub fn commands(&mut self, key: &Bytes, part: Option<&Bytes>) -> Vec<Vec<Bytes>> {
         match part {
             Some(part) => self.add(key, part),
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zeros_are_left_out_unless_most_of_a_part_has_data() {
+    fn zeros_are_omitted_unless_most_of_a_part_has_data() {
         let mut sparse = vec![0; 8 * PAGE_BYTES];
         for at in [5, PAGE_BYTES + 1, 6 * PAGE_BYTES] {
             sparse[at] = 1;
@@ -100,7 +100,7 @@ mod tests {
             commands.extend(string.add(&key, &part.into()));
         }
         commands.extend(string.finish(&key));
-        let written = commands.iter().map(|words| (&words[2][..], words[3].len()));
+        let written = commands.iter().map(|args| (&args[2][..], args[3].len()));
         assert_eq!(
             Vec::from_iter(written),
             [

@@ -1,7 +1,7 @@
-//! A storage whose operations fail when they exceed the stall timeout.
+//! A storage wrapper whose operations fail when they exceed the stall timeout.
 //!
-//! An operation cannot be cancelled, and may take effect long after its timeout. It is therefore kept, and all later
-//! operations fail at once until [`TimedStorage::try_resume`] finds it complete. No operation ever overtakes another.
+//! An operation cannot be cancelled, and may take effect long after its timeout. It is therefore retained, and all later
+//! operations fail immediately until [`TimedStorage::try_resume`] finds it complete. Operations are never reordered.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -68,26 +68,33 @@ impl Monitor {
 
     async fn run<T: 'static>(
         &self,
-        doing: &'static str,
+        context: &'static str,
         object: &Object,
         mut operation: Pin<Box<dyn Task<Result<T>>>>,
     ) -> Result<T> {
         self.check()?;
-        let mut timer = self.timers.start(self.timeout_of(doing));
+        let mut timer = self.timers.start(self.timeout_of(context));
         match with_timeout(operation.as_mut(), timer.as_mut()).await {
             Some(result) => result,
-            None => Err(self.record(doing, object, Box::pin(async { _ = operation.await }))),
+            None => {
+                Err(self.record_stall(context, object, Box::pin(async { _ = operation.await })))
+            }
         }
     }
 
-    fn timeout_of(&self, doing: &str) -> Option<Duration> {
-        Some(self.timeout? * if doing == REOPENING { 2 } else { 1 })
+    fn timeout_of(&self, context: &str) -> Option<Duration> {
+        Some(self.timeout? * if context == REOPENING { 2 } else { 1 })
     }
 
-    fn record(&self, doing: &'static str, object: &Object, operation: Pin<Box<dyn Task>>) -> Error {
-        let seconds = self.timeout_of(doing).unwrap_or_default().as_secs();
+    fn record_stall(
+        &self,
+        context: &'static str,
+        object: &Object,
+        operation: Pin<Box<dyn Task>>,
+    ) -> Error {
+        let seconds = self.timeout_of(context).unwrap_or_default().as_secs();
         let detail = format!("the disk has not responded for {seconds} s (stall-timeout)");
-        let error = Error::new(ErrorKind::Failed, doing, detail).on(object.clone());
+        let error = Error::new(ErrorKind::Failed, context, detail).on(object.clone());
         tracing::warn!(%error, "the archive is stalled; continuing without it");
         *self.stall.lock() = Some(Stall {
             error: error.clone(),
@@ -126,26 +133,26 @@ impl<S: Storage> TimedStorage<S> {
         self.check().is_err()
     }
 
-    /// Ends a stall if its operation has completed. Returns whether this call has ended one.
+    /// Ends a stall if its operation has completed. Returns whether it did.
     pub fn try_resume(&self) -> bool {
         self.monitor.try_resume()
     }
 
     async fn open_file<F: 'static>(
         &self,
-        doing: &'static str,
+        context: &'static str,
         object: Object,
         operation: Pin<Box<dyn Task<Result<F>>>>,
     ) -> Result<TimedFile<F>> {
         Ok(TimedFile {
-            inner: self.monitor.run(doing, &object, operation).await?,
+            inner: self.monitor.run(context, &object, operation).await?,
             object,
             monitor: Arc::clone(&self.monitor),
         })
     }
 }
 
-/// Operations that concern no archive file are not timed.
+/// Operations that do not involve an archive file are not timed.
 impl<S: Storage> Storage for TimedStorage<S> {
     type Writer = TimedFile<S::Writer>;
     type Reader = TimedFile<S::Reader>;
@@ -160,10 +167,10 @@ impl<S: Storage> Storage for TimedStorage<S> {
     fn resume(
         &self,
         object: Object,
-        cut_at: u64,
+        truncate_at: u64,
     ) -> impl Future<Output = Result<Self::Writer>> + MaybeSend {
         let (inner, name) = (self.inner.clone(), object.clone());
-        let operation = Box::pin(async move { inner.resume(name, cut_at).await });
+        let operation = Box::pin(async move { inner.resume(name, truncate_at).await });
         self.open_file(REOPENING, object, operation)
     }
 
@@ -222,13 +229,13 @@ impl<W: Writer> Writer for TimedFile<W> {
         upto: u64,
         to: Durability,
     ) -> impl Future<Output = Result<()>> + MaybeSend + use<W> {
-        let doing = match to {
+        let context = match to {
             Durability::Written => "writing",
             Durability::Synced => "syncing",
         };
         let (monitor, object) = (Arc::clone(&self.monitor), self.object.clone());
         let operation = Box::pin(self.inner.settle(upto, to));
-        async move { monitor.run(doing, &object, operation).await }
+        async move { monitor.run(context, &object, operation).await }
     }
 }
 

@@ -1,58 +1,58 @@
-//! Writes the state at one moment as an RDB file: the base of a new AOF, or a snapshot.
+//! Writes a point-in-time state as an RDB file: the base of a new AOF, or a snapshot.
 
 use std::time::Duration;
 
 use super::Archiver;
-use super::job::Kind;
+use super::job::JobKind;
 use super::{KeyWalk, RdbItems, RdbPart};
 use crate::Mode;
 use crate::archive::Appender;
 use crate::archive::aof::names;
-use crate::archive::rdb::{EncodeOptions, Sizes, Writer, Written, library_items};
-use crate::archive::{Batch, LIBRARIES_FIELD, MODE_FIELD, POSITIONS_FIELD, draft_of};
+use crate::archive::rdb::{EncodeOptions, KeyCounts, WriteSummary, Writer, library_items};
+use crate::archive::{FeedBatch, LIBRARIES_FIELD, MODE_FIELD, POSITIONS_FIELD, draft_of};
 use trilith_store::db::{MIN_FREE_BYTES, Pin, Range, closing};
 use trilith_store::ranges::Counts;
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, ErrorKind, MaybeSend, Object, Result, Runtime, Storage};
 
-/// Bytes that are written between two checks of the time.
+/// The bytes written between two checks of the clock.
 const PART_BYTES: usize = 32 << 10;
-/// While clients write, a file is written for so long at a time,
-const SLICE: Duration = Duration::from_millis(2);
-/// followed by a pause of so many times as long: a snapshot is not urgent, and where processors are few, clients wait
-/// for whatever runs beside them.
-const PAUSE: u32 = 2;
+/// While clients are writing, the file is written in time slices of this length.
+const TIME_SLICE: Duration = Duration::from_millis(2);
+/// The pause after a time slice, as a multiple of its length. A snapshot is not urgent, and with few CPUs it delays
+/// clients.
+const PAUSE_FACTOR: u32 = 2;
 
-/// The time between two checks whether the log has been applied as far as the files go.
-const CATCH_UP: Duration = Duration::from_millis(100);
+/// The interval for polling whether apply has caught up with the AOF.
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A slice of background work.
-struct Slice {
-    since: Duration,
-    /// How far entries had been applied.
+/// A time slice of background work.
+struct TimeSlice {
+    started_at: Duration,
+    /// The applied position at the start of the slice.
     applied: u64,
 }
 
-/// A moment between two entries.
-pub(super) struct Start<S: Storage, R: Runtime> {
+/// The store's state, pinned between two entries.
+pub(super) struct PinnedState<S: Storage, R: Runtime> {
     pub pin: Pin<S, R>,
-    /// The last entry of each range.
-    pub at: SortedMap<u32, u64>,
+    /// The index of each range's last applied entry.
+    pub positions: SortedMap<u32, u64>,
     counts: Counts,
-    /// The newest entry's time.
+    /// The newest entry's timestamp.
     pub time_ms: u64,
 }
 
-impl<S: Storage, R: Runtime> Start<S, R> {
-    /// The newest entry's time, in seconds.
+impl<S: Storage, R: Runtime> PinnedState<S, R> {
+    /// The newest entry's timestamp, in seconds.
     pub fn time_s(&self) -> u64 {
         self.time_ms / 1000
     }
 
-    /// The numbers of keys, for the header of an RDB file.
-    pub fn sizes(&self) -> Sizes {
+    /// The key counts for the header of an RDB file.
+    pub fn key_counts(&self) -> KeyCounts {
         let count = |count: i64| u64::try_from(count).unwrap_or(0);
-        Sizes {
+        KeyCounts {
             keys: count(self.counts.keys),
             keys_with_deadline: count(self.counts.with_deadline),
         }
@@ -60,21 +60,21 @@ impl<S: Storage, R: Runtime> Start<S, R> {
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
-    /// The present moment. The caller holds the right to apply.
-    pub(super) fn start(&self) -> Result<Start<S, R>> {
+    /// Pins the current state. The caller must hold the apply lock.
+    pub(super) fn pin_state(&self) -> Result<PinnedState<S, R>> {
         let db = self.db.upgrade()?;
         let (pin, counts, progress) = (db.pin(), db.total_counts(), self.progress()?);
         let times = progress.values().map(|progress| progress.applied.time_ms);
         let time_ms = times.max().unwrap_or(0);
-        let at = progress
+        let positions = progress
             .iter()
             .map(|(&range, progress)| (range, progress.applied.index))
             .collect();
-        Ok(Start {
+        Ok(PinnedState {
             pin,
-            at,
+            positions,
             counts,
-            // Before its first entry a store has the time of its host.
+            // Before its first entry, a store uses the host's wall clock.
             time_ms: self.feed.advance_time(match time_ms {
                 0 => self.context.runtime().wall_ms(),
                 time_ms => time_ms.max(self.libraries.lock().changed_ms),
@@ -82,10 +82,10 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         })
     }
 
-    /// Fails if a file as large as the state could leave the store without room.
-    pub(super) async fn check_room(&self) -> Result<()> {
-        let room = match self.context.storage().room().await {
-            Ok(Some(room)) => room,
+    /// Fails if writing a file as large as the store could exhaust the free space.
+    pub(super) async fn check_free_space(&self) -> Result<()> {
+        let free_bytes = match self.context.storage().room().await {
+            Ok(Some(free_bytes)) => free_bytes,
             Ok(None) => return Ok(()),
             Err(error) => {
                 tracing::warn!(%error, "cannot determine free disk space");
@@ -94,102 +94,107 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         };
         let base_bytes = self.status.lock().base_bytes;
         let needed = base_bytes.max(self.db.upgrade()?.stored_bytes()) + MIN_FREE_BYTES;
-        if room >= needed {
+        if free_bytes >= needed {
             return Ok(());
         }
         let detail = format!(
-            "not enough disk space: {room} bytes free, but {needed} are needed for the snapshot and a reserve"
+            "not enough disk space: {free_bytes} bytes free, but {needed} are needed for the snapshot and a reserve"
         );
         Err(Error::new(ErrorKind::Full, "writing a snapshot", detail))
     }
 
-    /// Writes the state at `start` to the file `name`, which is complete and synced when this returns.
+    /// Writes `state` to the file `name`, which is complete and synced on success.
     pub(super) async fn write_rdb(
         &self,
-        kind: Kind,
+        kind: JobKind,
         name: &str,
-        start: &Start<S, R>,
-    ) -> Result<Written> {
-        let written = self.try_to_write_rdb(kind, name, start).await;
-        if written.is_err()
+        state: &PinnedState<S, R>,
+    ) -> Result<WriteSummary> {
+        let result = self.try_write_rdb(kind, name, state).await;
+        if result.is_err()
             && let Err(error) = self.files.rdb.remove(vec![draft_of(name)]).await
         {
             tracing::debug!(%error, "cannot remove temporary snapshot file");
         }
-        written
+        result
     }
 
-    async fn try_to_write_rdb(
+    async fn try_write_rdb(
         &self,
-        kind: Kind,
+        kind: JobKind,
         name: &str,
-        start: &Start<S, R>,
-    ) -> Result<Written> {
-        let sizes = start.sizes();
-        let at = start
-            .at
+        state: &PinnedState<S, R>,
+    ) -> Result<WriteSummary> {
+        let key_counts = state.key_counts();
+        let positions = state
+            .positions
             .iter()
             .map(|(range, index)| format!("{range}={index}"));
-        let at = at.collect::<Vec<_>>().join(",");
-        let time_s = start.time_s().to_string();
+        let positions = positions.collect::<Vec<_>>().join(",");
+        let time_s = state.time_s().to_string();
         let mut aux: Vec<(&str, &[u8])> = vec![
             ("ctime", time_s.as_bytes()),
-            ("aof-base", if kind == Kind::Rewrite { b"1" } else { b"0" }),
+            (
+                "aof-base",
+                if kind == JobKind::Rewrite { b"1" } else { b"0" },
+            ),
             ("trilith-ver", env!("CARGO_PKG_VERSION").as_bytes()),
-            (POSITIONS_FIELD, at.as_bytes()),
+            (POSITIONS_FIELD, positions.as_bytes()),
         ];
         if self.mode() == Mode::Standalone {
             aux.push((MODE_FIELD, Mode::Standalone.name().as_bytes()));
         }
-        let libraries = self.libraries.lock().codes.clone();
-        // Libraries that are not known yet follow a base as commands.
-        if libraries.is_some() || kind == Kind::Rewrite {
+        let libraries = self.libraries.lock().sources.clone();
+        // If the libraries are not loaded yet, they follow a base as commands.
+        if libraries.is_some() || kind == JobKind::Rewrite {
             aux.push((LIBRARIES_FIELD, b"1"));
         }
         let storage = self.files.rdb.clone();
         let mut writer =
-            Writer::create(storage, name, EncodeOptions::default(), &aux, sizes).await?;
+            Writer::create(storage, name, EncodeOptions::default(), &aux, key_counts).await?;
         if let Some(codes) = libraries.filter(|codes| !codes.is_empty()) {
             writer.items(&library_items(codes), 0).await?;
         }
-        let walk = KeyWalk::new(start.pin.clone(), Range::all());
-        // With expired keys: commands behind a base may be about them.
+        let walk = KeyWalk::new(state.pin.clone(), Range::all());
+        // Include expired keys, because commands after a base may refer to them.
         let mut items = RdbItems::new(self.db.upgrade()?, walk, 0);
         let (mut part, mut keys) = (RdbPart::default(), 0);
         let mut slice = self.begin_slice();
         while items.next(&mut part, PART_BYTES).await? {
             writer.items(&part.bytes, part.keys).await?;
             keys += part.keys;
-            self.jobs.lock().note_keys(kind, keys, sizes.keys);
+            self.jobs
+                .lock()
+                .record_progress(kind, keys, key_counts.keys);
             self.context.check_running()?;
-            self.pause_after(&mut slice).await;
+            self.throttle(&mut slice).await;
         }
         writer.finish().await
     }
 
-    fn begin_slice(&self) -> Slice {
-        Slice {
-            since: self.context.runtime().monotonic(),
+    fn begin_slice(&self) -> TimeSlice {
+        TimeSlice {
+            started_at: self.context.runtime().monotonic(),
             applied: self.applied_position(),
         }
     }
 
-    /// Pauses after a slice of work, if anything was written meanwhile.
-    async fn pause_after(&self, slice: &mut Slice) {
+    /// Pauses at the end of a time slice, if any entries were applied during it.
+    async fn throttle(&self, slice: &mut TimeSlice) {
         self.context.runtime().breathe().await;
-        let took = self
+        let elapsed = self
             .context
             .runtime()
             .monotonic()
-            .saturating_sub(slice.since);
-        if took < SLICE {
+            .saturating_sub(slice.started_at);
+        if elapsed < TIME_SLICE {
             return;
         }
         if self.applied_position() != slice.applied {
-            // A slice that took much longer has waited for a processor. That was a pause already.
+            // A slice that took much longer was descheduled, which already counts as a pause.
             self.context
                 .runtime()
-                .sleep(took.min(2 * SLICE) * PAUSE)
+                .sleep(elapsed.min(2 * TIME_SLICE) * PAUSE_FACTOR)
                 .await;
         }
         *slice = self.begin_slice();
@@ -199,23 +204,27 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.db.upgrade().map_or(0, |db| db.applied_position())
     }
 
-    /// The moment at which the AOF begins anew. `None` while the present files have entries that are not applied yet,
-    /// or lack one that is: it would be missing behind the base, or be repeated. The caller holds the right to apply.
-    fn cut(&self, is_on: bool) -> Result<Option<Start<S, R>>> {
+    /// Pins the state for a new base, and starts a new file in the feed. Returns `None` while the current files have
+    /// unapplied entries or lack an applied one, which would be repeated or missing after the base. The caller must hold
+    /// the apply lock.
+    fn begin_rewrite(&self, is_on: bool) -> Result<Option<PinnedState<S, R>>> {
         let feed = &self.feed;
-        let start = self.start()?;
+        let state = self.pin_state()?;
         if !is_on {
-            let at = start.at.iter().map(|(&range, &index)| (range, index));
-            feed.begin(at, start.time_ms);
-        } else if feed.is_ahead_of(&start.at) || feed.any_held() {
+            let positions = state
+                .positions
+                .iter()
+                .map(|(&range, &index)| (range, index));
+            feed.start(positions, state.time_ms);
+        } else if feed.is_ahead_of(&state.positions) || feed.has_held_ranges() {
             return Ok(None);
         } else {
-            feed.cut();
+            feed.rotate();
         }
-        Ok(Some(start))
+        Ok(Some(state))
     }
 
-    /// Tries `begin` between two entries until it gives something. No snapshot may be taken within an atomic batch, where
+    /// Retries `begin` between two entries until it returns `Some`. No snapshot may be taken within an atomic batch, where
     /// replay may pause, or while a range is being replaced.
     pub(super) async fn between_batches<T: MaybeSend + 'static>(
         &self,
@@ -225,106 +234,117 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             self.await_clears().await;
             let (db, this) = (
                 self.db.upgrade()?,
-                self.myself.upgrade().ok_or_else(closing)?,
+                self.weak_self.upgrade().ok_or_else(closing)?,
             );
-            let tried = db.with_apply_lock(move |_| {
+            let attempt = db.with_apply_lock(move |_| {
                 match this.feed.is_in_batch() || this.db.upgrade()?.is_replacing_any() {
                     true => Ok(None),
                     false => begin(&this),
                 }
             });
-            if let Some(begun) = tried.await? {
-                return Ok(begun);
+            if let Some(value) = attempt.await? {
+                return Ok(value);
             }
-            self.context.sleep(CATCH_UP).await;
+            self.context.sleep(CATCH_UP_POLL_INTERVAL).await;
             self.context.check_running()?;
         }
     }
 
-    /// Begins the AOF anew: with the state at one moment, and the entries since.
+    /// Rewrites the AOF as a base with the current state, followed by the later entries.
     pub(super) async fn rewrite(&self) -> Result<()> {
         self.files.aof.check().and(self.files.rdb.check())?;
         self.db.upgrade()?.await_counts().await?;
-        self.check_room().await?;
-        let breaks = self.status.lock().breaks;
-        let is_on = self.feed.is_on();
-        // The feed starts before it has a file. The writer has to wait for that, or it would drop the feed at a shutdown.
-        let held = if is_on {
+        self.check_free_space().await?;
+        let failures = self.status.lock().aof_failures;
+        let is_on = self.feed.is_enabled();
+        // The feed starts before it has a file. Block the writer task until then, or it would drop the feed at shutdown.
+        let guard = if is_on {
             None
         } else {
             Some(self.appender.lock().await)
         };
-        let start = self.between_batches(move |this| this.cut(is_on)).await?;
-        let changed = {
-            let mut appender = match held {
-                Some(held) => held,
+        let state = self
+            .between_batches(move |this| this.begin_rewrite(is_on))
+            .await?;
+        let switched = {
+            let mut appender = match guard {
+                Some(guard) => guard,
                 None => self.appender.lock().await,
             };
-            self.change_files(appender.as_mut(), &start, is_on).await
+            self.switch_files(appender.as_mut(), &state, is_on).await
         };
-        let (first, name, seq) = match changed {
-            Ok(changed) => changed,
+        let (first_incr, name, seq) = match switched {
+            Ok(switched) => switched,
             Err(error) => {
-                self.break_archive(error.clone()).await;
+                self.suspend_aof(error.clone()).await;
                 return Err(error);
             }
         };
-        let object = names::in_folder(&name);
-        let path = format!("{}/{name}", names::FOLDER);
-        let mut done = self.write_rdb(Kind::Rewrite, &path, &start).await;
-        if self.status.lock().breaks != breaks {
-            done = done.and(Err(broken_off()));
+        let object = names::in_directory(&name);
+        let path = format!("{}/{name}", names::DIRECTORY);
+        let mut result = self.write_rdb(JobKind::Rewrite, &path, &state).await;
+        if self.status.lock().aof_failures != failures {
+            result = result.and(Err(rewrite_interrupted()));
         }
-        let installed = match done {
-            Ok(written) => self.install_base(seq, written.bytes, &start, first).await,
+        let installed = match result {
+            Ok(written) => {
+                self.install_base(seq, written.bytes, &state, first_incr)
+                    .await
+            }
             Err(error) => Err(error),
         };
         if let Err(error) = installed {
-            self.give_base_up(object, is_on, breaks, &error).await;
+            self.abandon_base(object, is_on, failures, &error).await;
             return Err(error);
         }
         Ok(())
     }
 
-    /// Sends the effects of entries from now on to another file. Returns its number, and the name and number of the
-    /// base before it.
-    async fn change_files(
+    /// Directs further effects to a new incremental file. Returns its sequence number, and the name and sequence number of
+    /// the base that will precede it.
+    async fn switch_files(
         &self,
         appender: Option<&mut Appender<S>>,
-        start: &Start<S, R>,
+        state: &PinnedState<S, R>,
         is_on: bool,
     ) -> Result<(u64, String, u64)> {
-        let appender = appender.ok_or_else(broken_off)?;
+        let appender = appender.ok_or_else(rewrite_interrupted)?;
         self.files.aof.check()?;
         appender.restore_manifest().await?;
         if is_on {
-            self.write_out(appender, &mut Batch::default()).await?;
+            self.drain_feed(appender, &mut FeedBatch::default()).await?;
         } else {
-            appender.begin(start.at.clone(), start.time_s()).await?;
+            appender
+                .start_unlisted_file(state.positions.clone(), state.time_s())
+                .await?;
         }
-        let first = appender.take_cut().ok_or_else(broken_off)?;
+        let first_incr = appender
+            .take_rewrite_seq()
+            .ok_or_else(rewrite_interrupted)?;
         let (name, seq) = appender.next_base();
-        Ok((first, name, seq))
+        Ok((first_incr, name, seq))
     }
 
     async fn install_base(
         &self,
         seq: u64,
         bytes: u64,
-        start: &Start<S, R>,
-        first: u64,
+        state: &PinnedState<S, R>,
+        first_incr: u64,
     ) -> Result<()> {
         let mut appender = self.appender.lock().await;
-        let appender = appender.as_mut().ok_or_else(broken_off)?;
+        let appender = appender.as_mut().ok_or_else(rewrite_interrupted)?;
         if !appender.is_open() {
-            return Err(broken_off());
+            return Err(rewrite_interrupted());
         }
-        let time_s = start.time_s();
-        appender.install_base(seq, bytes, time_s, first).await?;
-        self.note_files(appender);
+        let time_s = state.time_s();
+        appender
+            .install_base(seq, bytes, time_s, first_incr)
+            .await?;
+        self.update_file_status(appender);
         let mut status = self.status.lock();
         status.rewritten_bytes = status.bytes;
-        status.trouble = None;
+        status.aof_error = None;
         Ok(())
     }
 
@@ -336,31 +356,31 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.files.rdb.remove(vec![base]).await
     }
 
-    /// The base could not be written: the AOF goes on as it was, if it can.
-    async fn give_base_up(&self, base: Object, was_on: bool, breaks: u64, error: &Error) {
+    /// Cleans up after a base could not be written, and continues with the existing AOF if possible.
+    async fn abandon_base(&self, base: Object, was_on: bool, failures: u64, error: &Error) {
         if let Err(error) = self.remove_base(base).await {
             tracing::debug!(%error, "cannot remove unused AOF base file");
         }
-        if self.status.lock().breaks != breaks {
+        if self.status.lock().aof_failures != failures {
             return;
         }
         if !was_on {
-            return self.break_archive(error.clone()).await;
+            return self.suspend_aof(error.clone()).await;
         }
-        let went_on = {
+        let continued = {
             let mut appender = self.appender.lock().await;
             match appender.as_mut().filter(|appender| appender.is_open()) {
-                Some(appender) => appender.go_on_without_base().await,
+                Some(appender) => appender.continue_without_base().await,
                 None => Ok(()),
             }
         };
-        if let Err(error) = went_on {
-            self.break_archive(error).await;
+        if let Err(error) = continued {
+            self.suspend_aof(error).await;
         }
     }
 }
 
-fn broken_off() -> Error {
+fn rewrite_interrupted() -> Error {
     let detail = "an AOF write failed during the rewrite";
     Error::new(ErrorKind::Failed, "rewriting the AOF", detail)
 }

@@ -1,42 +1,41 @@
-//! Finds out which keys a range had when all of them, or all of a database, were removed at once.
+//! Enumerates the keys that a *clear* (FLUSHALL or FLUSHDB) has removed from a range.
 //!
-//! FLUSHALL and FLUSHDB are an entry in each range, and none of them says which keys it removes. If the store has no
-//! key left when all of these have been applied, one FLUSHALL is archived. Otherwise each key gets a DEL of its own, from
-//! a snapshot that was taken before, and the entry's other commands follow those. Writes of the same range wait for
-//! that, and all writes do while the DELs are an open unit of the feed.
+//! FLUSHALL and FLUSHDB are one entry per range, and the entries do not list the keys that they remove. If the store is
+//! empty once all of them are applied, a single FLUSHALL is archived. Otherwise each key gets a DEL, read from a snapshot
+//! taken beforehand, and the entry's other commands follow. Writes to the same range wait for this, and all writes wait
+//! while the DELs form an open unit of the feed.
 //!
-//! None of that is needed in standalone mode, where one entry flushes the whole store: see [`flushes_of`].
+//! Standalone mode needs none of this, because one entry flushes the whole store: see [`flush_commands`].
 
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::Archiver;
 use super::KeyWalk;
-use super::task::WRITE_BYTES;
+use super::task::WRITE_THRESHOLD_BYTES;
 use crate::archive::aof::encode;
-use crate::archive::{Appender, Batch};
+use crate::archive::{Appender, FeedBatch};
 use crate::command::split_key;
 use trilith_store::db::{Pin, Range};
 use trilith_store::ranges::Changes;
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Result, Runtime, Storage};
 
-/// Keys that are archived at a time.
-const KEYS_AT_ONCE: usize = 256;
+const MAX_DELETES_PER_BATCH: usize = 256;
 
-/// The clears whose keys are yet to be archived, by range.
-pub(super) type Clears<S, R> = SortedMap<u32, Clear<S, R>>;
+/// The clears whose keys have yet to be archived, by range.
+pub(super) type PendingClears<S, R> = SortedMap<u32, PendingClear<S, R>>;
 
-/// A range as it was before an entry removed its keys.
-pub(super) struct Clear<S: Storage, R: Runtime> {
+/// A range's state before an entry removed its keys.
+pub(super) struct PendingClear<S: Storage, R: Runtime> {
     pin: Pin<S, R>,
-    /// The entry's index.
+    /// The log index of the entry.
     index: u64,
-    /// The internal keys that it removed.
+    /// The spans of internal keys that the entry removed.
     spans: Vec<Range>,
 }
 
-impl<S: Storage, R: Runtime> Clear<S, R> {
-    /// `pin` holds the state before the `changes` of the entry `index`.
+impl<S: Storage, R: Runtime> PendingClear<S, R> {
+    /// `pin` holds the state before the entry at `index` made its `changes`.
     pub(super) fn new(pin: Pin<S, R>, index: u64, changes: &Changes) -> Self {
         let spans = changes
             .deleted_ranges()
@@ -49,8 +48,8 @@ impl<S: Storage, R: Runtime> Clear<S, R> {
     }
 }
 
-/// The FLUSHALL and FLUSHDB commands that remove what `changes` do, in a store with one range.
-pub(super) fn flushes_of(changes: &Changes) -> Vec<u8> {
+/// Encodes the spans cleared by `changes` as FLUSHALL and FLUSHDB commands, for a store with a single range.
+pub(super) fn flush_commands(changes: &Changes) -> Vec<u8> {
     let mut commands = Vec::new();
     for (start, _) in changes.deleted_ranges() {
         if let Some((database, _)) = split_key(start) {
@@ -58,7 +57,7 @@ pub(super) fn flushes_of(changes: &Changes) -> Vec<u8> {
                 encode::command(out, &["FLUSHDB"])
             });
         } else if start.len() == size_of::<u16>() {
-            // It names the range alone. Any other span is that of a database's collection nodes.
+            // The prefix is just the range number. Any other span covers a database's collection chunks.
             encode::flush_all(&mut commands);
         }
     }
@@ -66,10 +65,10 @@ pub(super) fn flushes_of(changes: &Changes) -> Vec<u8> {
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
-    /// Has the ranges that are held resolved, and waits for that.
+    /// Requests that all pending clears be resolved, and waits until they are.
     pub(super) async fn await_clears(&self) {
         let is_resolved = || {
-            if !self.feed.any_held() {
+            if !self.feed.has_held_ranges() {
                 return Some(());
             }
             self.must_resolve.store(true, SeqCst);
@@ -79,18 +78,21 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.context.wait_until(is_resolved).await;
     }
 
-    /// Archives a DEL for the keys of all ranges that are held.
+    /// Archives a DEL for each key of every pending clear, and releases its range in the feed.
     pub(super) async fn resolve_clears(
         &self,
         appender: &mut Appender<S>,
-        batch: &mut Batch,
+        batch: &mut FeedBatch,
     ) -> Result<()> {
         while let Some((range, clear)) = self.take_clear() {
             for span in &clear.spans {
                 let mut walk = KeyWalk::new(clear.pin.clone(), span.clone());
-                while self.delete_some(range, clear.index, &mut walk).await? {
-                    if self.feed.waiting() >= WRITE_BYTES {
-                        self.write_out(appender, batch).await?;
+                while self
+                    .archive_next_deletes(range, clear.index, &mut walk)
+                    .await?
+                {
+                    if self.feed.pending_bytes() >= WRITE_THRESHOLD_BYTES {
+                        self.drain_feed(appender, batch).await?;
                     }
                     self.context.runtime().breathe().await;
                 }
@@ -101,32 +103,37 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         Ok(())
     }
 
-    fn take_clear(&self) -> Option<(u32, Clear<S, R>)> {
+    fn take_clear(&self) -> Option<(u32, PendingClear<S, R>)> {
         let mut clears = self.clears.lock();
         let range = *clears.keys().next()?;
         Some((range, clears.remove(&range)?))
     }
 
-    /// Archives a DEL for the next keys that the entry `index` has removed; false if there were none.
-    async fn delete_some(&self, range: u32, index: u64, walk: &mut KeyWalk<S, R>) -> Result<bool> {
+    /// Archives DELs for the next keys that the entry at `index` removed. Returns false if there were none.
+    async fn archive_next_deletes(
+        &self,
+        range: u32,
+        index: u64,
+        walk: &mut KeyWalk<S, R>,
+    ) -> Result<bool> {
         let mut commands = Vec::new();
         let keys = put_deletes(walk, &mut commands).await?;
-        Ok(keys > 0 && self.feed.delete(range, index, &commands, keys))
+        Ok(keys > 0 && self.feed.add_deletes(range, index, &commands, keys))
     }
 }
 
-/// Appends a DEL for each of the next keys of a walk, and returns their number.
+/// Appends a DEL for each of the iterator's next keys, and returns their number.
 pub(super) async fn put_deletes<S: Storage, R: Runtime>(
     walk: &mut KeyWalk<S, R>,
     out: &mut Vec<u8>,
 ) -> Result<u64> {
     let mut keys = Vec::new();
-    while keys.len() < KEYS_AT_ONCE
+    while keys.len() < MAX_DELETES_PER_BATCH
         && let Some(record) = walk.next().await?
     {
         keys.push((record.home.database, record.key.to_vec()));
     }
-    for run in keys.chunk_by(|one, other| one.0 == other.0) {
+    for run in keys.chunk_by(|a, b| a.0 == b.0) {
         encode::in_database(out, run[0].0, |out| {
             run.iter().for_each(|(_, key)| encode::del(out, key));
         });

@@ -1,47 +1,47 @@
-//! Encodes a pinned state as the items of an RDB file, a part at a time: for bases, snapshots, exports and backups.
+//! Incrementally encodes a pinned state as RDB items, for bases, snapshots, exports and backups.
 //!
-//! Keys come range by range, so a database is selected again in each. A part may end within a large collection.
+//! Keys are ordered by range, so each range selects its databases again. A part may end within a large collection.
 
 use bytes::Bytes;
 
 use super::keys::KeyWalk;
-use crate::archive::rdb::{EncodeOptions, Strings, put_select, value_type};
-use crate::collection::{ByteString, Collection, Context, Dump, Home, Stored, Type};
-use crate::command::Commands;
+use crate::archive::rdb::{EncodeOptions, StringEncoder, put_select, value_type};
+use crate::collection::{ByteString, Collection, Context, Dump, Namespace, StoredValue, Type};
+use crate::command::CommandMachine;
 use trilith_store::abort::Abort;
 use trilith_store::ranges::RangeDb;
 use trilith_store::{Error, Result, Runtime, Storage};
 
-/// The next bytes of the items of an RDB file, which begin in database 0.
+/// One part of a sequence of encoded RDB items. The sequence starts in database 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RdbPart {
-    /// The bytes; none after the last part.
+    /// The encoded bytes; empty after the last part.
     pub bytes: Vec<u8>,
-    /// How many keys begin in them.
+    /// The number of keys that start in this part.
     pub keys: u64,
 }
 
-/// Encodes the keys of a walk as the items of an RDB file.
+/// Encodes the keys of a [`KeyWalk`] as RDB items.
 pub struct RdbItems<S: Storage, R: Runtime> {
-    db: RangeDb<S, R, Commands>,
+    db: RangeDb<S, R, CommandMachine>,
     pub walk: KeyWalk<S, R>,
-    /// Keys with a deadline up to this are left out.
+    /// Keys that expire at or before this time are omitted.
     now_ms: u64,
-    /// How many were.
+    /// The number of expired keys that were omitted.
     pub expired: u64,
-    /// Whether a hash so far had a field with a deadline.
+    /// Whether any hash encoded so far has a field with a TTL.
     pub has_field_deadlines: bool,
-    strings: Strings,
+    strings: StringEncoder,
     version: u16,
     database: u8,
-    /// The collection that is being written.
+    /// The collection currently being encoded.
     collection: Option<Dump>,
 }
 
 impl<S: Storage, R: Runtime> RdbItems<S, R> {
-    /// The items for the keys of `walk` that have not expired at `now_ms`; with 0 for all.
-    pub fn new(db: RangeDb<S, R, Commands>, walk: KeyWalk<S, R>, now_ms: u64) -> Self {
-        let strings = Strings::new(EncodeOptions::default().compress);
+    /// Creates an encoder for the keys of `walk` that have not expired at `now_ms`. With 0, all keys are included.
+    pub fn new(db: RangeDb<S, R, CommandMachine>, walk: KeyWalk<S, R>, now_ms: u64) -> Self {
+        let strings = StringEncoder::new(EncodeOptions::default().compress);
         Self {
             db,
             walk,
@@ -55,14 +55,14 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
         }
     }
 
-    /// The same for a file with other than the default options.
+    /// Overrides the default RDB version and compression.
     pub fn with_options(mut self, options: EncodeOptions) -> Self {
-        self.strings = Strings::new(options.compress);
+        self.strings = StringEncoder::new(options.compress);
         self.version = options.version;
         self
     }
 
-    /// Replaces `part` by the next, which has at least `bytes` unless it is the last. False if there is none.
+    /// Replaces `part` with the next one, which has at least `bytes` unless it is the last. Returns false at the end.
     pub async fn next(&mut self, part: &mut RdbPart, bytes: usize) -> Result<bool> {
         part.bytes.clear();
         part.keys = 0;
@@ -74,41 +74,45 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             }
         }
         if part.keys == 0 {
-            // A large collection is being written, which may take long.
+            // Encoding a large collection may take long, so release the scan's memtables and files.
             self.walk.pause();
         }
         Ok(!part.bytes.is_empty())
     }
 
-    /// The internal key at which the items continue; `None` within a collection and after the last.
-    pub fn rest(&mut self) -> Option<Bytes> {
+    /// The internal key at which encoding resumes; `None` within a collection and at the end.
+    pub fn resume_key(&mut self) -> Option<Bytes> {
         self.walk.pause();
         self.walk
-            .rest()
+            .resume_key()
             .filter(|_| self.collection.is_none())
             .cloned()
     }
 
-    /// Reads the whole of a chunked string, given the record that the walk returned for it.
-    pub async fn read_chunked(&mut self, home: Home, record: Bytes) -> Result<Bytes> {
+    /// Reads a whole chunked string, given the record that the walk returned for it.
+    pub async fn read_chunked(&mut self, namespace: Namespace, record: Bytes) -> Result<Bytes> {
         let context = Context {
-            home,
+            namespace,
             ..Context::default()
         };
-        let stored = Stored {
+        let stored = StoredValue {
             bytes: record,
             is_large: true,
         };
         let string = ByteString::open(context, stored).map_err(Abort::into_error)?;
-        let (mut value, mut left) = (Vec::with_capacity(string.size()), 0..string.size());
-        while !left.is_empty() {
-            let mut nodes = self.db.lookups(self.walk.pin.seq());
-            value.extend_from_slice(&nodes.run(|nodes| string.page(nodes, &mut left)).await?);
+        let (mut value, mut remaining) = (Vec::with_capacity(string.size()), 0..string.size());
+        while !remaining.is_empty() {
+            let mut chunks = self.db.lookups(self.walk.pin.seq());
+            value.extend_from_slice(
+                &chunks
+                    .run(|chunks| string.page(chunks, &mut remaining))
+                    .await?,
+            );
         }
         Ok(value.into())
     }
 
-    /// Appends the next string, or begins the next collection. False after the last.
+    /// Appends the next string, or starts the next collection. Returns false at the end.
     async fn put_key(&mut self, part: &mut RdbPart) -> Result<bool> {
         let Some(record) = self.walk.next().await? else {
             return Ok(false);
@@ -123,38 +127,38 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             self.database = record.home.database;
             put_select(out, self.database);
         }
-        let (of, is_large) = Type::of(record.of)?;
-        if of == Type::String && !is_large {
+        let (data_type, is_large) = Type::decode(record.value_type)?;
+        if data_type == Type::String && !is_large {
             strings.put_key(out, value_type::STRING, record.key, record.deadline_ms);
             strings.put(out, record.value);
             return Ok(true);
         }
-        self.has_field_deadlines |= Type::has_field_deadlines(record.of);
+        self.has_field_deadlines |= Type::has_field_deadlines(record.value_type);
         let context = Context {
-            home: record.home,
+            namespace: record.home,
             ..Context::default()
         };
-        let stored = Stored {
+        let stored = StoredValue {
             bytes: Bytes::copy_from_slice(record.value),
             is_large,
         };
-        let dump = Dump::open(of, context, stored).map_err(|halt| match halt {
+        let dump = Dump::open(data_type, context, stored).map_err(|abort| match abort {
             Abort::Failed(error) => error,
             _ => Error::corrupt("writing a snapshot", "cannot decode a collection record"),
         })?;
-        let dump = dump.with_bounded_pages().in_version(self.version);
+        let dump = dump.with_bounded_pages().with_version(self.version);
         strings.put_key(out, dump.value_type(), record.key, record.deadline_ms);
-        dump.put_head(out);
+        dump.put_header(out);
         self.collection = Some(dump);
         Ok(true)
     }
 
     async fn put_page(&mut self, out: &mut Vec<u8>) -> Result<()> {
-        // New for each page, as it keeps the nodes that it loads.
-        let mut nodes = self.db.lookups(self.walk.pin.seq());
+        // A fresh lookup for each page, because it caches the chunks that it loads.
+        let mut chunks = self.db.lookups(self.walk.pin.seq());
         if let Some(dump) = &mut self.collection
-            && !nodes
-                .run(|nodes| dump.put_page(nodes, &mut self.strings, out))
+            && !chunks
+                .run(|chunks| dump.put_page(chunks, &mut self.strings, out))
                 .await?
         {
             self.collection = None;

@@ -1,4 +1,4 @@
-//! Long jobs of the archive, one at a time: writing a snapshot, and rewriting the AOF.
+//! The archive's background jobs, which run one at a time: RDB snapshots and AOF rewrites.
 
 use std::time::Duration;
 
@@ -7,22 +7,21 @@ use crate::archive::{JobConflict, JobStart, JobStats};
 use trilith_store::db::closing;
 use trilith_store::{Result, Runtime, Storage, Work};
 
-/// How long a job that was not requested waits after it has failed: twice as long each time, within these limits.
-const RETRY_LEAST: Duration = Duration::from_secs(1);
-const RETRY_MOST: Duration = Duration::from_secs(60);
+/// Bounds of the exponential backoff after which a failed job is retried automatically.
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// How long a rewrite that closes a gap waits after the previous one, which wrote `base_bytes`.
+/// The delay before a rewrite that closes a gap, after the previous rewrite wrote `base_bytes`.
 ///
-/// Each range that moves leaves a gap. The delay keeps a node from rewriting a large AOF for every one, and is short for a
-/// small AOF, so that a new node is soon restorable.
+/// Each range that moves leaves a gap. The delay avoids rewriting a large AOF for every gap, and is short for a small AOF,
+/// so that a new node soon becomes restorable.
 fn gap_rewrite_delay(base_bytes: u64) -> Duration {
     const BYTES_PER_SECOND: u64 = 1 << 20;
     Duration::from_secs((base_bytes / BYTES_PER_SECOND).clamp(2, 60))
 }
 
-/// A kind of job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum JobKind {
     /// Writes a snapshot.
     Save,
     /// Rewrites the AOF.
@@ -32,26 +31,27 @@ pub(super) enum Kind {
 /// The running job, and the results of earlier ones.
 #[derive(Default)]
 pub(super) struct Jobs {
-    running: Option<(Kind, Duration)>,
+    running: Option<(JobKind, Duration)>,
     save: JobStats,
     rewrite: JobStats,
 }
 
 impl Jobs {
-    fn of(&mut self, kind: Kind) -> &mut JobStats {
+    fn stats_mut(&mut self, kind: JobKind) -> &mut JobStats {
         match kind {
-            Kind::Save => &mut self.save,
-            Kind::Rewrite => &mut self.rewrite,
+            JobKind::Save => &mut self.save,
+            JobKind::Rewrite => &mut self.rewrite,
         }
     }
 
-    pub(super) fn stats(&self, kind: Kind, now: Duration) -> JobStats {
+    pub(super) fn stats(&self, kind: JobKind, now: Duration) -> JobStats {
         let mut stats = match kind {
-            Kind::Save => self.save.clone(),
-            Kind::Rewrite => self.rewrite.clone(),
+            JobKind::Save => self.save.clone(),
+            JobKind::Rewrite => self.rewrite.clone(),
         };
         let running = self.running.filter(|&(running, _)| running == kind);
-        stats.running_ms = running.map(|(_, since)| now.saturating_sub(since).as_millis() as u64);
+        stats.running_ms =
+            running.map(|(_, started_at)| now.saturating_sub(started_at).as_millis() as u64);
         stats
     }
 
@@ -59,33 +59,37 @@ impl Jobs {
         self.running.is_none()
     }
 
-    pub(super) fn note_keys(&mut self, kind: Kind, keys: u64, total: u64) {
-        let stats = self.of(kind);
+    pub(super) fn record_progress(&mut self, kind: JobKind, keys: u64, total: u64) {
+        let stats = self.stats_mut(kind);
         (stats.keys, stats.keys_total) = (keys, total);
     }
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
-    /// Begins a job. Fails while one is running, unless that is of the other kind and this one is `scheduled`: then it
-    /// begins afterwards.
-    pub(super) fn begin_job(&self, kind: Kind, scheduled: bool) -> Result<JobStart, JobConflict> {
+    /// Starts a job. Fails if one is already running, unless it is of the other kind and `scheduled` is set, which queues
+    /// this job after it.
+    pub(super) fn begin_job(
+        &self,
+        kind: JobKind,
+        scheduled: bool,
+    ) -> Result<JobStart, JobConflict> {
         let mut jobs = self.jobs.lock();
         if let Some((running, _)) = jobs.running {
             if running != kind && scheduled {
-                jobs.of(kind).is_scheduled = true;
+                jobs.stats_mut(kind).is_scheduled = true;
                 return Ok(JobStart::Later);
             }
             return Err(match running {
-                Kind::Save => JobConflict::Saving,
-                Kind::Rewrite => JobConflict::Rewriting,
+                JobKind::Save => JobConflict::Saving,
+                JobKind::Rewrite => JobConflict::Rewriting,
             });
         }
         jobs.running = Some((kind, self.context.runtime().monotonic()));
-        jobs.of(kind).is_scheduled = false;
+        jobs.stats_mut(kind).is_scheduled = false;
         drop(jobs);
-        // Nothing can be recovered before the first base exists. That of a new store is tiny, so it does not wait for an
-        // idle processor.
-        let is_first = kind == Kind::Rewrite && self.status.lock().base_bytes == 0;
+        // Nothing can be recovered until the first base exists. A new store's base is tiny, so it does not wait for an idle
+        // CPU.
+        let is_first = kind == JobKind::Rewrite && self.status.lock().base_bytes == 0;
         let work = match is_first
             && self
                 .db
@@ -97,24 +101,27 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         };
         self.spawn(work, move |this| async move {
             this.files.rdb.try_resume();
-            let done = match kind {
-                Kind::Save => this.write_dump().await,
-                Kind::Rewrite => this.rewrite().await,
+            let result = match kind {
+                JobKind::Save => this.write_snapshot().await,
+                JobKind::Rewrite => this.rewrite().await,
             };
-            this.end_job(kind, done);
+            this.end_job(kind, result);
         });
         Ok(JobStart::Now)
     }
 
-    fn end_job(&self, kind: Kind, done: Result<()>) {
+    fn end_job(&self, kind: JobKind, result: Result<()>) {
         let now = self.context.runtime().monotonic();
         let next = {
             let mut jobs = self.jobs.lock();
-            let since = jobs.running.take().map_or(now, |(_, since)| since);
-            let stats = jobs.of(kind);
-            stats.last_ms = Some(now.saturating_sub(since).as_millis() as u64);
+            let started_at = jobs
+                .running
+                .take()
+                .map_or(now, |(_, started_at)| started_at);
+            let stats = jobs.stats_mut(kind);
+            stats.last_ms = Some(now.saturating_sub(started_at).as_millis() as u64);
             (stats.keys, stats.keys_total) = (0, 0);
-            match &done {
+            match &result {
                 Ok(()) => {
                     stats.successes += 1;
                     (stats.error, stats.failures) = (None, 0);
@@ -124,62 +131,63 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
                     stats.failures += 1;
                 }
             }
-            let wait = match stats.failures {
+            let backoff = match stats.failures {
                 0 => Duration::ZERO,
-                failures => RETRY_LEAST
+                failures => MIN_RETRY_DELAY
                     .saturating_mul(1 << failures.min(10))
-                    .min(RETRY_MOST),
+                    .min(MAX_RETRY_DELAY),
             };
-            self.put_off(kind, now, wait);
+            self.schedule_next(kind, now, backoff);
             let other = match kind {
-                Kind::Save => Kind::Rewrite,
-                Kind::Rewrite => Kind::Save,
+                JobKind::Save => JobKind::Rewrite,
+                JobKind::Rewrite => JobKind::Save,
             };
-            jobs.of(other).is_scheduled.then_some(other)
+            jobs.stats_mut(other).is_scheduled.then_some(other)
         };
-        if let Err(error) = done
+        if let Err(error) = result
             && !self.context.is_stopping()
         {
             match kind {
-                Kind::Save => tracing::error!(%error, "cannot write RDB snapshot"),
-                Kind::Rewrite => tracing::error!(%error, "cannot rewrite the AOF"),
+                JobKind::Save => tracing::error!(%error, "cannot write RDB snapshot"),
+                JobKind::Rewrite => tracing::error!(%error, "cannot rewrite the AOF"),
             }
         }
         if let Some(next) = next
             && !self.context.is_stopping()
         {
-            let _begun = self.begin_job(next, false);
+            let _started = self.begin_job(next, false);
         }
         self.context.notify();
     }
 
-    /// Sets when a job may begin again without being requested.
-    fn put_off(&self, kind: Kind, now: Duration, wait: Duration) {
+    /// Sets the earliest time at which a job may next start automatically.
+    fn schedule_next(&self, kind: JobKind, now: Duration, backoff: Duration) {
         let mut status = self.status.lock();
         match kind {
-            Kind::Save => {
-                if wait.is_zero() {
-                    status.saved = (Duration::ZERO, now);
+            JobKind::Save => {
+                if backoff.is_zero() {
+                    status.saved_age_at = (Duration::ZERO, now);
                 }
-                status.save_from = now + wait;
+                status.save_not_before = now + backoff;
             }
-            Kind::Rewrite => {
-                status.rewrite_from = now + wait;
-                status.gap_from = now + wait.max(gap_rewrite_delay(status.base_bytes));
+            JobKind::Rewrite => {
+                status.rewrite_not_before = now + backoff;
+                status.gap_rewrite_not_before =
+                    now + backoff.max(gap_rewrite_delay(status.base_bytes));
             }
         }
     }
 
-    /// Writes a snapshot, once the AOF is not being rewritten, and waits for it.
+    /// Writes a snapshot, after any running AOF rewrite, and waits for it to finish.
     ///
     /// # Errors
-    /// A snapshot is being written; or what kept it from being written.
+    /// `JobConflict` if a snapshot is already being written. The inner error is the snapshot's own failure.
     pub async fn save(&self) -> Result<Result<()>, JobConflict> {
         let _urgent = self.context.runtime().expedite(Work::Dump);
-        self.begin_job(Kind::Save, true)?;
-        let ended = || {
+        self.begin_job(JobKind::Save, true)?;
+        let outcome = || {
             let jobs = self.jobs.lock();
-            let is_running = matches!(jobs.running, Some((Kind::Save, _)));
+            let is_running = matches!(jobs.running, Some((JobKind::Save, _)));
             if is_running || (jobs.save.is_scheduled && !self.context.is_stopping()) {
                 return None;
             }
@@ -189,6 +197,6 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
                 None => Ok(()),
             })
         };
-        Ok(self.context.wait_until(ended).await)
+        Ok(self.context.wait_until(outcome).await)
     }
 }

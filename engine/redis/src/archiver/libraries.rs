@@ -1,7 +1,7 @@
-//! Libraries of functions in the archive. They live in the cluster's map and in no range, so the node reports them.
+//! Function libraries in the archive. They are stored in the cluster map rather than in a range, so the node reports them.
 //!
-//! Every change is archived as the complete set, FUNCTION FLUSH and then one FUNCTION LOAD for each library. Repeating
-//! these commands is harmless, so they need no position.
+//! Every change is archived as the complete set: FUNCTION FLUSH, then one FUNCTION LOAD per library. These commands are
+//! idempotent, so they need no log position.
 
 use bytes::Bytes;
 
@@ -9,42 +9,42 @@ use super::Archiver;
 use crate::archive::aof::encode;
 use trilith_store::{Runtime, Storage};
 
-/// The libraries that were reported last.
+/// The most recently reported function libraries.
 #[derive(Default)]
 pub(super) struct Libraries {
-    /// The code of each; `None` until the first report.
-    pub codes: Option<Vec<Bytes>>,
-    /// When they last changed while the store was open; 0 if they have not.
+    /// The source code of each library; `None` until the first report.
+    pub sources: Option<Vec<Bytes>>,
+    /// The time of the last change since the store was opened, or 0 if there was none.
     pub changed_ms: u64,
-    /// The AOF was written before the store was opened, and may have other libraries.
+    /// Whether the AOF predates the opening of the store, and so may contain different libraries.
     pub may_be_stale: bool,
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
-    /// Reports the code of all libraries, and archives it if it differs from what was reported before. `now_ms` reads
-    /// the cluster's clock: the host's may be ahead, and the archive's time never goes back.
-    pub fn set_libraries(&self, codes: Vec<Bytes>, now_ms: impl FnOnce() -> u64) {
+    /// Records the source code of all libraries, and archives it if it has changed. `now_ms` must read the cluster's clock:
+    /// the host's may be ahead, and the archive's time never decreases.
+    pub fn set_libraries(&self, sources: Vec<Bytes>, now_ms: impl FnOnce() -> u64) {
         let mut libraries = self.libraries.lock();
-        let is_news = match &libraries.codes {
-            Some(before) if *before == codes => false,
+        let must_archive = match &libraries.sources {
+            Some(before) if *before == sources => false,
             Some(_) => {
                 libraries.changed_ms = now_ms();
-                self.feed.note_changes(1);
+                self.feed.count_changes(1);
                 true
             }
-            None => libraries.may_be_stale || !codes.is_empty(),
+            None => libraries.may_be_stale || !sources.is_empty(),
         };
-        if is_news {
+        if must_archive {
             let mut commands = Vec::new();
             encode::command(&mut commands, &[&b"FUNCTION"[..], b"FLUSH"]);
-            for code in &codes {
+            for code in &sources {
                 encode::command(&mut commands, &[&b"FUNCTION"[..], b"LOAD", code]);
             }
             self.stream.add_commands(&commands);
             let feed = &self.feed;
-            feed.add_absolute(libraries.changed_ms, commands);
-            self.wake_writer_for(feed.waiting());
+            feed.add_idempotent(libraries.changed_ms, commands);
+            self.wake_writer_for(feed.pending_bytes());
         }
-        libraries.codes = Some(codes);
+        libraries.sources = Some(sources);
     }
 }

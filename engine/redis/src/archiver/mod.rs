@@ -1,13 +1,12 @@
-//! The archive of a node's store: what is applied goes to an AOF, and from time to time to a snapshot (RDB).
+//! The archiver of a node's store: appends applied writes to an AOF, and periodically writes RDB snapshots.
 //!
-//! The task that applies an entry adds its effects to a feed (`tap`). Another task writes what has gathered
-//! (`task`), and has the AOF rewritten and snapshots written where they are due (`job`, `base`). No client's
-//! answer waits for it. Apply waits only while too much is yet to be written, or while the store finds out which keys a
-//! range had that were all removed at once (`clear`).
+//! The task that applies an entry adds its effects to a feed (`tap`). A writer task writes out the feed (`task`), and
+//! starts AOF rewrites and snapshots when they are due (`job`, `base`). Replies to clients never wait for it. Apply waits
+//! only while the backlog is too large, or while the keys of a cleared range are being enumerated (`clear`).
 //!
-//! A flush is committed only once everything in the memtable is in the AOF and synced: so the AOF has every entry that
-//! the log no longer has. If the AOF cannot be written the store goes on without it, reports that, and begins it anew
-//! from a snapshot when that is possible. An operation that exceeds the stall timeout counts as such an error (`stall`).
+//! A memtable flush is committed only once all of its writes are synced to the AOF, so the AOF has every entry that the WAL
+//! has dropped. If the AOF cannot be written, the store continues without it, reports the error, and restarts the AOF from
+//! a snapshot when possible. An operation that exceeds the stall timeout counts as such an error (`stall`).
 //!
 //! Redis replicas get the same commands and snapshots (`replication`).
 
@@ -35,7 +34,7 @@ use parking_lot::Mutex;
 
 use crate::Mode;
 use crate::archive::{Appender, ArchiveOptions, Feed, SavePoint};
-use crate::command::Commands;
+use crate::command::CommandMachine;
 use crate::slot::RANGE_COUNT;
 use trilith_store::db::Context;
 use trilith_store::fifo_lock::FifoMutex;
@@ -47,79 +46,79 @@ use trilith_store::{Error, MaybeSend, Result, Runtime, Storage, Work};
 pub use items::{RdbItems, RdbPart};
 pub use keys::KeyWalk;
 pub use replication::{
-    Backlog, Ended, ReplicaSnapshot, SnapshotReader, StreamPosition, Subscription,
+    Backlog, EndReason, ReplicaSnapshot, SnapshotReader, StreamPosition, Subscription,
 };
 
-/// The effects that wait to be written may take this part of the store's memory: one in so many bytes.
-const WAITING_SHARE: usize = 16;
-/// But not more than this.
-const WAITING_MOST: usize = 64 << 20;
+/// Unwritten effects may use the store's memory budget divided by this.
+const BACKLOG_MEMORY_DIVISOR: usize = 16;
+const MAX_BACKLOG_BYTES: usize = 64 << 20;
 
-/// See the [module](self).
+/// A node's apply hook, which writes the AOF and RDB snapshots and feeds Redis replicas.
 pub struct Archiver<S: Storage, R: Runtime> {
-    myself: Weak<Self>,
-    db: WeakRangeDb<S, R, Commands>,
+    weak_self: Weak<Self>,
+    db: WeakRangeDb<S, R, CommandMachine>,
     context: Arc<Context<S, R>>,
     options: ArchiveOptions,
     files: stall::Files<S>,
     feed: Feed,
     stream: replication::Stream<S, R>,
     appender: FifoMutex<Option<Appender<S>>>,
-    /// Ranges whose keys are being found out.
-    clears: Mutex<clear::Clears<S, R>>,
-    /// They are to be found out now.
+    /// Cleared ranges whose keys have yet to be enumerated.
+    clears: Mutex<clear::PendingClears<S, R>>,
+    /// Set to have the writer task resolve `clears` immediately.
     must_resolve: AtomicBool,
-    pinned: Mutex<Vec<placeholders::Pinned<S, R>>>,
-    /// All of the first so many entries of the feed are synced.
+    pinned: Mutex<Vec<placeholders::PinnedPlaceholder<S, R>>>,
+    /// The feed position, in entries, up to which the AOF is synced.
     synced: AtomicU64,
-    /// A task waits until so many are.
-    sync_wanted: AtomicU64,
-    /// The task has something to do.
-    wanted: Signal,
-    /// So many bytes may wait to be written.
-    waiting_most: usize,
+    /// The highest feed position that a task is waiting to have synced.
+    sync_target: AtomicU64,
+    /// Wakes the writer task.
+    wakeup: Signal,
+    /// The limit on unwritten bytes in the feed.
+    max_backlog_bytes: usize,
     libraries: Mutex<libraries::Libraries>,
     jobs: Mutex<job::Jobs>,
     status: Mutex<Status>,
 }
 
-/// The state of the files.
+/// The state of the archive's files, and the schedule of rewrites and snapshots.
 #[derive(Default)]
 struct Status {
-    /// Why the AOF cannot be written, if it cannot.
-    trouble: Option<Error>,
-    /// Counts how often that has happened.
-    breaks: u64,
+    /// The error that currently prevents writing the AOF, if any.
+    aof_error: Option<Error>,
+    /// The number of times that the AOF has failed.
+    aof_failures: u64,
     gap_s: Option<u64>,
     base_bytes: u64,
     bytes: u64,
     rewritten_bytes: u64,
     history_bytes: u64,
     written_bytes: u64,
-    /// When the last snapshot was complete, by the host's clock.
+    /// The wall-clock time at which the last snapshot completed.
     saved_s: u64,
-    /// The feed's count of changes at that snapshot.
+    /// The feed's change count at the last snapshot.
     saved_changes: u64,
-    /// The store had changed since the last snapshot when it was opened.
-    was_changed: bool,
-    /// When the AOF may next be rewritten without being requested, by the monotonic clock.
-    rewrite_from: Duration,
-    /// The same for a rewrite because of a gap in it.
-    gap_from: Duration,
-    /// When snapshots are written without being requested; empty for never.
+    /// Whether the store had changes since the last snapshot when it was opened.
+    was_dirty_at_open: bool,
+    /// The earliest monotonic time for an automatic AOF rewrite.
+    rewrite_not_before: Duration,
+    /// The earliest monotonic time for a rewrite that repairs a gap in the AOF.
+    gap_rewrite_not_before: Duration,
+    /// The triggers for automatic snapshots; empty to disable them.
     save_points: Vec<SavePoint>,
-    /// Whether a large store may put them off.
+    /// Whether a large store may defer automatic snapshots.
     may_defer: bool,
-    /// How much had been logged at the last snapshot.
+    /// The total bytes logged at the time of the last snapshot.
     saved_logged_bytes: u64,
-    /// How old the last snapshot was at a moment of the monotonic clock.
-    saved: (Duration, Duration),
-    /// When the next snapshot may be written without being requested: later than it is due if the last one failed.
-    save_from: Duration,
+    /// The age of the last snapshot, and the monotonic time at which that age was measured.
+    saved_age_at: (Duration, Duration),
+    /// The earliest monotonic time for an automatic snapshot. Delays the retry after a failure.
+    save_not_before: Duration,
 }
 
 impl Status {
-    /// Whether a snapshot would cost more than the writes since the last one have. That is ignored once a day.
+    /// Whether to defer a snapshot because it would write more than was logged since the last one. Never defers beyond a
+    /// day.
     fn defers_save(&self, now: Duration, stored_bytes: u64, logged_bytes: u64) -> bool {
         const MIN_STORED_BYTES: u64 = 256 << 20;
         const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
@@ -130,24 +129,24 @@ impl Status {
     }
 
     fn saved_age(&self, now: Duration) -> Duration {
-        self.saved.0 + now.saturating_sub(self.saved.1)
+        self.saved_age_at.0 + now.saturating_sub(self.saved_age_at.1)
     }
 
-    /// Whether a snapshot is due at one of the save points, with their times multiplied by `share`.
-    fn is_save_due(&self, now: Duration, changes: u64, share: f64) -> bool {
+    /// Whether any save point has been reached, with its interval multiplied by `factor`.
+    fn is_save_due(&self, now: Duration, changes: u64, factor: f64) -> bool {
         let age = self.saved_age(now);
         let is_reached =
-            |point: &SavePoint| age >= point.after.mul_f64(share) && changes >= point.changes;
-        now >= self.save_from && self.save_points.iter().any(is_reached)
+            |point: &SavePoint| age >= point.after.mul_f64(factor) && changes >= point.changes;
+        now >= self.save_not_before && self.save_points.iter().any(is_reached)
     }
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
-    /// Opens the archive of a store that is being opened, and becomes its apply hook.
-    pub async fn open(store: &OpeningRanges<S, R, Commands>) -> Arc<Self> {
+    /// Opens the archive of a store that is being opened, and installs the archiver as its apply hook.
+    pub async fn open(store: &OpeningRanges<S, R, CommandMachine>) -> Arc<Self> {
         let db = store.ranges();
-        let this = Arc::new_cyclic(|myself| {
-            Self::new(myself.clone(), db.downgrade(), Arc::clone(db.context()))
+        let this = Arc::new_cyclic(|weak_self| {
+            Self::new(weak_self.clone(), db.downgrade(), Arc::clone(db.context()))
         });
         store.set_hook(this.clone());
         this.open_files(store.contents()).await;
@@ -155,8 +154,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     }
 
     fn new(
-        myself: Weak<Self>,
-        db: WeakRangeDb<S, R, Commands>,
+        weak_self: Weak<Self>,
+        db: WeakRangeDb<S, R, CommandMachine>,
         context: Arc<Context<S, R>>,
     ) -> Self {
         let (options, memory_bytes) = (
@@ -172,7 +171,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             ..Status::default()
         };
         Self {
-            myself,
+            weak_self,
             db,
             files: stall::Files::new(&context),
             context,
@@ -184,27 +183,27 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             pinned: Mutex::default(),
             must_resolve: AtomicBool::new(false),
             synced: AtomicU64::new(0),
-            sync_wanted: AtomicU64::new(0),
-            wanted: Signal::default(),
-            waiting_most: (memory_bytes / WAITING_SHARE).min(WAITING_MOST),
+            sync_target: AtomicU64::new(0),
+            wakeup: Signal::default(),
+            max_backlog_bytes: (memory_bytes / BACKLOG_MEMORY_DIVISOR).min(MAX_BACKLOG_BYTES),
             libraries: Mutex::default(),
             jobs: Mutex::default(),
             status: Mutex::new(status),
         }
     }
 
-    /// Has the task check for work, also for its end.
+    /// Wakes the writer task to check for work or shutdown.
     fn wake(&self) {
-        self.wanted.notify();
+        self.wakeup.notify();
     }
 
-    /// Runs a background task that holds the archive and its store until it ends.
+    /// Spawns a background task that keeps the archiver and its store alive until it ends.
     fn spawn<F: Future<Output = ()> + MaybeSend + 'static>(
         &self,
         work: Work,
         task: impl FnOnce(Arc<Self>) -> F,
     ) {
-        if let (Some(this), Ok(db)) = (self.myself.upgrade(), self.db.upgrade()) {
+        if let (Some(this), Ok(db)) = (self.weak_self.upgrade(), self.db.upgrade()) {
             let task = task(this);
             self.context.spawn(work, async move {
                 task.await;
@@ -217,14 +216,14 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         Mode::of_store(self.db.upgrade().is_ok_and(|db| db.has_single_range()))
     }
 
-    /// How far each archived range has come.
+    /// Returns the progress of each archived range.
     fn progress(&self) -> Result<SortedMap<u32, Progress>> {
         let all = self.db.upgrade()?.progress().into_iter();
         Ok(all.filter(|(range, _)| is_archived(*range)).collect())
     }
 }
 
-/// Whether a range holds clients' keys.
+/// Whether a range holds client keys.
 fn is_archived(range: u32) -> bool {
     range < u32::from(RANGE_COUNT)
 }

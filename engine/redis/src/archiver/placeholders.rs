@@ -1,65 +1,65 @@
-//! Replaces each [`Placeholder`] in the feed by the commands that create its value.
+//! Replaces each [`Placeholder`] in the feed with the commands that create its value.
 //!
-//! They are written in parts with no annotation in between, so readers load all of them or none. Later entries wait in the
-//! feed meanwhile.
+//! The commands are written in parts with no annotation in between, so readers load all of them or none. Later entries wait
+//! in the feed meanwhile.
 
 use trilith_store::db::Pin;
 use trilith_store::{Error, Result, Runtime, Storage};
 
 use super::Archiver;
-use super::task::WRITE_BYTES;
+use super::task::WRITE_THRESHOLD_BYTES;
 use super::value_commands::ValueCommands;
-use crate::archive::{Appender, Batch};
+use crate::archive::{Appender, FeedBatch};
 use crate::command::Placeholder;
 
-/// The state that has the value of a placeholder.
-pub(super) struct Pinned<S: Storage, R: Runtime> {
+/// A placeholder, and the pinned state that contains its value.
+pub(super) struct PinnedPlaceholder<S: Storage, R: Runtime> {
     placeholder: Placeholder,
     pin: Pin<S, R>,
-    /// The number of entries in the feed before the placeholder's.
-    after: u64,
+    /// The number of entries in the feed before the placeholder's entry.
+    entries_before: u64,
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
-    /// Pins the present state for the journal of the next entry.
+    /// Pins the current state for each placeholder in the next entry's journal.
     pub(super) fn pin_placeholders(&self, journal: &[u8]) {
         if let Ok(db) = self.db.upgrade() {
-            let (pin, after) = (db.pin(), self.feed.entries());
-            let all = Placeholder::all_in(journal).map(|(_, placeholder)| Pinned {
+            let (pin, entries_before) = (db.pin(), self.feed.entries());
+            let all = Placeholder::find_all(journal).map(|(_, placeholder)| PinnedPlaceholder {
                 placeholder,
                 pin: pin.clone(),
-                after,
+                entries_before,
             });
             self.pinned.lock().extend(all);
         }
     }
 
-    /// Writes a batch up to the end of its last placeholder, and leaves the rest in it.
+    /// Writes a batch up to the end of its last placeholder, and leaves the remainder in `batch`.
     pub(super) async fn write_placeholders(
         &self,
         appender: &mut Appender<S>,
-        batch: &mut Batch,
+        batch: &mut FeedBatch,
     ) -> Result<()> {
         if self.pinned.lock().is_empty() {
             return Ok(());
         }
-        let (mut part, mut done) = (
-            Batch {
+        let (mut part, mut copied) = (
+            FeedBatch {
                 is_partial: true,
-                ..Batch::default()
+                ..FeedBatch::default()
             },
             0,
         );
-        for (position, placeholder) in Vec::from_iter(Placeholder::all_in(&batch.bytes)) {
+        for (position, placeholder) in Vec::from_iter(Placeholder::find_all(&batch.bytes)) {
             part.bytes
-                .extend_from_slice(&batch.bytes[done..position.start]);
+                .extend_from_slice(&batch.bytes[copied..position.start]);
             self.write_value(appender, placeholder, &mut part).await?;
-            done = position.end;
+            copied = position.end;
         }
-        batch.bytes.splice(..done, part.bytes);
+        batch.bytes.splice(..copied, part.bytes);
         self.pinned
             .lock()
-            .retain(|pinned| pinned.after >= batch.entries);
+            .retain(|pinned| pinned.entries_before >= batch.entries);
         Ok(())
     }
 
@@ -67,7 +67,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         &self,
         appender: &mut Appender<S>,
         placeholder: Placeholder,
-        part: &mut Batch,
+        part: &mut FeedBatch,
     ) -> Result<()> {
         let pin = self
             .pinned
@@ -79,7 +79,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             .ok_or_else(|| Error::corrupt("archiving a large value", "its state is not pinned"))?;
         let (db, mut value) = (self.db.upgrade()?, ValueCommands::new(&placeholder, pin)?);
         while value.put_next(&db, &mut part.bytes).await? {
-            if part.bytes.len() >= WRITE_BYTES {
+            if part.bytes.len() >= WRITE_THRESHOLD_BYTES {
                 appender.write(part, self.mode()).await?;
                 self.status.lock().written_bytes += part.bytes.len() as u64;
                 part.bytes.clear();

@@ -1,4 +1,4 @@
-//! Stalls of the archive's disk, and resuming after them.
+//! Handles stalls of the archive's disk, and resumes after them.
 //!
 //! An operation that exceeds the stall timeout fails, and the usual error handling drops the feed and the pinned states.
 //! Nothing is retried until the operation has completed. The AOF then gets its gap annotation, and a rewrite follows.
@@ -16,7 +16,7 @@ pub(super) struct Files<S> {
     pub aof: TimedStorage<S>,
     /// Snapshots and bases.
     pub rdb: TimedStorage<S>,
-    /// The storage's objects at startup, while a stall keeps the AOF from being opened.
+    /// The objects listed at startup, kept while a stall prevents opening the AOF.
     pub unopened: Mutex<Option<Vec<(Object, u64)>>>,
 }
 
@@ -46,8 +46,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     /// Ends the stalls whose operations have completed, and records the gap in the AOF.
     pub(super) async fn resume_after_stall(&self) {
         self.files.rdb.try_resume();
-        // The feed has to stop first: the file may end with a part of the failed write.
-        if self.feed.is_on() || !self.files.aof.try_resume() {
+        // The feed must stop first, because the file may end with part of the failed write.
+        if self.feed.is_enabled() || !self.files.aof.try_resume() {
             return;
         }
         let mut appender = self.appender.lock().await;
@@ -59,8 +59,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             appender.insert(opened).close(found.time_s).await;
         }
         if let Some(appender) = &mut *appender {
-            appender.end_file().await;
-            self.note_files(appender);
+            appender.finalise_file().await;
+            self.update_file_status(appender);
         }
     }
 }

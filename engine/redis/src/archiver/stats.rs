@@ -1,20 +1,23 @@
-//! The archive's numbers, and requests to it.
+//! The archive's statistics and control operations.
 
 use super::Archiver;
-use super::job::Kind;
+use super::job::JobKind;
 use crate::archive::{AofStats, ArchiveStats, JobConflict, JobStart, RdbStats, SavePoint};
 use trilith_store::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
-    /// The state of the archive.
+    /// Returns the archive's current statistics.
     pub fn stats(&self) -> ArchiveStats {
         let now = self.context.runtime().monotonic();
         let (rewrites, saves) = {
             let jobs = self.jobs.lock();
-            (jobs.stats(Kind::Rewrite, now), jobs.stats(Kind::Save, now))
+            (
+                jobs.stats(JobKind::Rewrite, now),
+                jobs.stats(JobKind::Save, now),
+            )
         };
         let changes = self.changes_since_saved();
-        // With the archive disabled, no task would notice the end of a stalled SAVE.
+        // With the archive disabled, no task would detect the end of a stalled SAVE.
         self.files.rdb.try_resume();
         let is_stalled = self.files.is_stalled();
         let status = self.status.lock();
@@ -22,13 +25,13 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             is_stalled,
             aof: AofStats {
                 is_enabled: self.options.aof,
-                write_error: status.trouble.clone(),
+                write_error: status.aof_error.clone(),
                 gap_s: status.gap_s,
                 base_bytes: status.base_bytes,
                 bytes: status.bytes,
                 rewritten_bytes: status.rewritten_bytes,
                 history_bytes: status.history_bytes,
-                waiting_bytes: self.feed.waiting() as u64,
+                waiting_bytes: self.feed.pending_bytes() as u64,
                 written_bytes: status.written_bytes,
                 rewrites,
             },
@@ -40,32 +43,31 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
     }
 
-    /// Has a snapshot written in the background. While the AOF is being rewritten it begins afterwards if `scheduled`.
+    /// Starts a background snapshot. During an AOF rewrite, the snapshot is queued if `scheduled` is set.
     ///
     /// # Errors
-    /// The job that is running.
+    /// `JobConflict`, naming the job that is running.
     pub fn save_in_background(&self, scheduled: bool) -> Result<JobStart, JobConflict> {
-        self.begin_job(Kind::Save, scheduled)
+        self.begin_job(JobKind::Save, scheduled)
     }
 
-    /// Has a snapshot written whenever one of these points is reached; none for only on request. False if the store was
-    /// opened without an archive: then nothing writes any. With `may_defer`, a large store waits until much has changed.
+    /// Sets the save points that trigger automatic snapshots; an empty list disables them. With `may_defer`, a large store
+    /// waits until enough has changed. Returns false if there are points but the store was opened without an archive.
     pub fn set_save_points(&self, points: Vec<SavePoint>, may_defer: bool) -> bool {
-        let is_on = self.options.aof || self.options.save_every.is_some();
-        let is_taken = is_on || points.is_empty();
-        if is_on {
+        let is_enabled = self.options.aof || self.options.save_every.is_some();
+        let is_accepted = is_enabled || points.is_empty();
+        if is_enabled {
             let mut status = self.status.lock();
             (status.save_points, status.may_defer) = (points, may_defer);
         }
-        is_taken
+        is_accepted
     }
 
-    /// Has the AOF rewritten in the background, as soon as nothing else is under way. Does nothing unless there is
-    /// one.
+    /// Starts a background AOF rewrite as soon as no other job is running. Does nothing without an AOF.
     ///
     /// # Errors
-    /// It is being rewritten.
+    /// `JobConflict` if a rewrite is already running.
     pub fn rewrite_aof(&self) -> Result<JobStart, JobConflict> {
-        self.begin_job(Kind::Rewrite, true)
+        self.begin_job(JobKind::Rewrite, true)
     }
 }

@@ -10,16 +10,16 @@ use crate::archive::StringCommands;
 use crate::archive::aof::encode;
 use crate::archive::rdb::Piece;
 use crate::archive::rdb::stream::{Id, StandIns};
-use crate::collection::{Collection, Context, Nodes, Page, ReadPages, Stream, Type, pages};
-use crate::command::{Commands, Placeholder};
+use crate::collection::{Chunks, Collection, Context, Page, ReadPages, Stream, Type, pages};
+use crate::command::{CommandMachine, Placeholder};
 
-type ReadIds = Box<dyn FnMut(&dyn Nodes) -> Result<Option<Vec<Id>>, Abort> + Send + Sync>;
+type ReadIds = Box<dyn FnMut(&dyn Chunks) -> Result<Option<Vec<Id>>, Abort> + Send + Sync>;
 
-/// The position in a pinned value.
+/// A cursor that generates the commands for a pinned value.
 pub(super) struct ValueCommands<S: Storage, R: Runtime> {
     key: Bytes,
     pin: Pin<S, R>,
-    /// The pass over a stream that finds its deleted pending entries, and those so far. It precedes the pages.
+    /// The pass that finds a stream's deleted pending entries, and the IDs found so far. It runs before the first page.
     deleted: Option<(ReadIds, Vec<Id>)>,
     stand_ins: StandIns,
     /// `None` after the last page.
@@ -31,16 +31,16 @@ impl<S: Storage, R: Runtime> ValueCommands<S, R> {
     pub fn new(placeholder: &Placeholder, pin: Pin<S, R>) -> Result<Self> {
         let Placeholder {
             key,
-            home,
-            of,
+            namespace,
+            kind: data_type,
             record,
         } = placeholder;
         let context = Context {
-            home: *home,
+            namespace: *namespace,
             ..Context::default()
         };
         let mut deleted = None;
-        if *of == Type::Stream {
+        if *data_type == Type::Stream {
             let stream =
                 Stream::open(context.clone(), record.clone()).map_err(Abort::into_error)?;
             deleted = Some((Box::new(stream.deleted_pending()) as ReadIds, Vec::new()));
@@ -50,20 +50,20 @@ impl<S: Storage, R: Runtime> ValueCommands<S, R> {
             pin,
             deleted,
             stand_ins: StandIns::default(),
-            next_page: Some(pages(*of, context, record.clone()).map_err(Abort::into_error)?),
+            next_page: Some(pages(*data_type, context, record.clone()).map_err(Abort::into_error)?),
             string: StringCommands::default(),
         })
     }
 
-    /// Takes a bounded step, and appends its commands, which may be none. False if no step was left.
+    /// Does a bounded amount of work, and appends the resulting commands, if any. Returns false once the value is complete.
     pub async fn put_next(
         &mut self,
-        db: &RangeDb<S, R, Commands>,
+        db: &RangeDb<S, R, CommandMachine>,
         out: &mut Vec<u8>,
     ) -> Result<bool> {
-        let mut nodes = db.lookups(self.pin.seq());
+        let mut chunks = db.lookups(self.pin.seq());
         if let Some((read, ids)) = &mut self.deleted {
-            if let Some(more) = nodes.run(|nodes| read(nodes)).await? {
+            if let Some(more) = chunks.run(|chunks| read(chunks)).await? {
                 ids.extend(more);
                 db.context().runtime().let_others_go().await;
                 return Ok(true);
@@ -74,13 +74,13 @@ impl<S: Storage, R: Runtime> ValueCommands<S, R> {
         let commands = match (self.stand_ins.pop(), &mut self.next_page) {
             (Some(piece), _) => piece.commands(&self.key),
             (None, Some(read)) => {
-                let page = nodes.run(|nodes| read(nodes)).await?;
+                let page = chunks.run(|chunks| read(chunks)).await?;
                 self.commands_of(page)
             }
             (None, None) => return Ok(false),
         };
-        for words in commands {
-            encode::command(out, &words);
+        for args in commands {
+            encode::command(out, &args);
         }
         Ok(true)
     }

@@ -1,60 +1,60 @@
-//! What all handles have in common: the nodes that they changed, their journal, and the start of the header.
+//! State common to all handles: the modified chunks, the journal, and the start of the header.
 //!
 //! ```text
-//! header = id u64 · changes varint · [0 · detached varint] · next node varint · bytes of all nodes varint · body
+//! header = id u64 · changes varint · [0 · detached varint] · next chunk varint · bytes of all chunks varint · body
 //! ```
 //!
-//! `changes` grows with every command that saves, so that WATCH sees a change of any node in the key's record. The
-//! optional part is present from a command that detaches subtrees until the first one after they are pruned.
+//! `changes` increases with every command that saves, so that WATCH can detect a change to any chunk from the key's record.
+//! The optional part is present from a command that detaches subtrees until the first command after they are pruned.
 
 use bytes::Bytes;
 
-use super::changed::ChangedNodes;
+use super::changed::ChangedChunks;
 use super::journal::Journal;
 use super::run::Run;
-use super::{Context, Damaged, Limits, NodeKey, NodeWrites, Nodes, Saved, Stored};
+use super::{ChunkKey, ChunkWrites, Chunks, Context, Corrupt, Limits, SavedChanges, StoredValue};
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::sorted::sort_long;
 
-/// Node numbers from here on are computed: the buckets of a hash table, or the chunks of a string.
-/// Lower ones are handed out in turn, from 1.
+/// The first computed chunk number, used for the buckets of a hash table or the chunks of a string. Lower numbers are
+/// allocated sequentially from 1.
 pub(super) const FIRST_BUCKET: u64 = 1 << 63;
 
-/// What a changed node takes in memory besides its bytes.
-const NODE_BYTES: u64 = 96;
-/// What a word takes in the journal besides its bytes.
-const WORD_BYTES: usize = 12;
+/// The memory overhead of each modified chunk.
+const CHUNK_OVERHEAD_BYTES: u64 = 96;
+/// The journal's overhead for each argument.
+const ARG_OVERHEAD_BYTES: usize = 12;
 
-/// See the module. It is boxed, because a command moves its handle several times.
+/// A handle's write buffer and common header fields. Boxed, because a command moves its handle several times.
 #[derive(Clone, Debug)]
 pub(super) struct Buffer {
     context: Context,
-    /// `None` until the collection has been saved as a large one.
+    /// `None` until the collection has been saved in the large layout.
     id: Option<u64>,
     changes: u64,
-    /// The first node of the chain of detached subtrees; 0 for none.
+    /// The first chunk in the chain of detached subtrees; 0 for none.
     pub(super) detached: u64,
-    /// Whether the handle only prunes, which is no change of the value.
+    /// Whether the handle is only pruning, which does not count as a change to the value.
     pub(super) is_pruning: bool,
-    next_node: u64,
-    /// The first number that this handle handed out.
-    first_new_node: u64,
-    node_bytes: u64,
+    next_chunk: u64,
+    /// The first chunk number that this handle allocates.
+    first_new_chunk: u64,
+    chunk_bytes: u64,
     header_bytes: usize,
-    changed: ChangedNodes,
+    changed: ChangedChunks,
     is_changed: bool,
     journal: Journal,
-    /// About the length of the journal, whether or not it is kept.
+    /// The approximate size of the journal, tracked even if it is disabled.
     journal_bytes: usize,
-    /// The length of the changed nodes.
+    /// The total size of the modified chunks.
     changed_bytes: u64,
-    /// The memory that has been charged for the changed nodes and the journal.
+    /// The memory that has been charged for the changed chunks and the journal.
     charged_bytes: u64,
 }
 
 impl Buffer {
-    /// The buffer of a collection that has no nodes.
+    /// Creates the buffer of a collection without chunks.
     #[inline]
     pub(super) fn new(context: Context) -> Box<Self> {
         // Allocating first lets the fields be written in place.
@@ -66,11 +66,11 @@ impl Buffer {
                 changes: 0,
                 detached: 0,
                 is_pruning: false,
-                next_node: 1,
-                first_new_node: 1,
-                node_bytes: 0,
+                next_chunk: 1,
+                first_new_chunk: 1,
+                chunk_bytes: 0,
                 header_bytes: 0,
-                changed: ChangedNodes::default(),
+                changed: ChangedChunks::default(),
                 is_changed: false,
                 journal: Journal::default(),
                 journal_bytes: 0,
@@ -80,20 +80,20 @@ impl Buffer {
         )
     }
 
-    /// The buffer of a large collection, and the type's own part of the header.
+    /// Parses a large collection's header. Returns the buffer, and a decoder for the type-specific rest.
     #[inline]
     pub(super) fn open(context: Context, header: &[u8]) -> Result<(Box<Self>, Decoder<'_>), Abort> {
         let mut decoder = Decoder::new(header);
         let mut buffer = Self::new(context);
-        buffer.id = Some(decoder.u64().ok_or(Damaged)?);
+        buffer.id = Some(decoder.u64().ok_or(Corrupt)?);
         buffer.changes = read_count(&mut decoder)?;
-        buffer.next_node = read_count(&mut decoder)?;
-        if buffer.next_node == 0 {
+        buffer.next_chunk = read_count(&mut decoder)?;
+        if buffer.next_chunk == 0 {
             buffer.detached = read_count(&mut decoder)?;
-            buffer.next_node = read_count(&mut decoder)?;
+            buffer.next_chunk = read_count(&mut decoder)?;
         }
-        buffer.first_new_node = buffer.next_node;
-        buffer.node_bytes = read_count(&mut decoder)?;
+        buffer.first_new_chunk = buffer.next_chunk;
+        buffer.chunk_bytes = read_count(&mut decoder)?;
         buffer.header_bytes = header.len();
         Ok((buffer, decoder))
     }
@@ -118,12 +118,12 @@ impl Buffer {
         self.context.seed
     }
 
-    /// The bytes of all nodes.
-    pub(super) fn node_bytes(&self) -> u64 {
-        self.node_bytes
+    /// The total size of all chunks.
+    pub(super) fn chunk_bytes(&self) -> u64 {
+        self.chunk_bytes
     }
 
-    pub(super) fn changed_nodes(&self) -> usize {
+    pub(super) fn changed_chunks(&self) -> usize {
         self.changed.len()
     }
 
@@ -135,56 +135,57 @@ impl Buffer {
         self.is_changed = true;
     }
 
-    /// Charges for what the handle has grown by. Every change is journaled, and that calls this.
-    pub(super) fn charge(&mut self, nodes: &dyn Nodes) -> Result<(), Abort> {
-        let held =
-            self.changed_bytes + NODE_BYTES * self.changed.len() as u64 + self.journal_bytes as u64;
-        let growth = held.saturating_sub(self.charged_bytes);
+    /// Charges the handle's growth since the last call to the quota. Journalling calls this for every change.
+    pub(super) fn charge(&mut self, chunks: &dyn Chunks) -> Result<(), Abort> {
+        let used_bytes = self.changed_bytes
+            + CHUNK_OVERHEAD_BYTES * self.changed.len() as u64
+            + self.journal_bytes as u64;
+        let growth = used_bytes.saturating_sub(self.charged_bytes);
         self.charged_bytes += growth;
-        nodes.charge(growth)
+        chunks.charge(growth)
     }
 
-    /// Marks the collection as changed by a command that takes so many bytes in the journal.
-    fn note_change(&mut self, nodes: &dyn Nodes, bytes: usize) -> Result<(), Abort> {
+    /// Marks the collection as modified by a command that adds `bytes` to the journal.
+    fn record_change(&mut self, chunks: &dyn Chunks, bytes: usize) -> Result<(), Abort> {
         self.mark_changed();
         self.journal_bytes += bytes;
-        self.charge(nodes)
+        self.charge(chunks)
     }
 
     /// Records a change as the command `name key arguments`, which has at most three arguments.
     pub(super) fn journal(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         name: &str,
         arguments: &[&[u8]],
     ) -> Result<(), Abort> {
-        let mut words = [name.as_bytes(), &self.context.key, &[], &[], &[]];
-        let words = &mut words[..2 + arguments.len()];
-        words[2..].copy_from_slice(arguments);
-        if self.context.journals {
-            self.journal.push(words);
+        let mut args = [name.as_bytes(), &self.context.key, &[], &[], &[]];
+        let args = &mut args[..2 + arguments.len()];
+        args[2..].copy_from_slice(arguments);
+        if self.context.has_journal {
+            self.journal.push(args);
         }
-        let bytes = journal_bytes(words);
-        self.note_change(nodes, bytes)
+        let bytes = journal_bytes(args);
+        self.record_change(chunks, bytes)
     }
 
-    /// Records a change as the command of these words.
-    pub(super) fn journal_words(
+    /// Records a change as the command `args`, which starts with the command name.
+    pub(super) fn journal_command(
         &mut self,
-        nodes: &dyn Nodes,
-        words: &[impl AsRef<[u8]>],
+        chunks: &dyn Chunks,
+        args: &[impl AsRef<[u8]>],
     ) -> Result<(), Abort> {
-        self.note_change(nodes, journal_bytes(words))?;
-        if self.context.journals {
-            self.journal.push(words);
+        self.record_change(chunks, journal_bytes(args))?;
+        if self.context.has_journal {
+            self.journal.push(args);
         }
         Ok(())
     }
 
-    /// Records a change as more arguments of the variadic command `name key`.
+    /// Records a change as additional arguments of the variadic command `name key`.
     pub(super) fn journal_variadic(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         name: &'static str,
         arguments: &[&[u8]],
     ) -> Result<(), Abort> {
@@ -193,48 +194,48 @@ impl Buffer {
             true => self.key().len() / 512,
             false => self.key().len(),
         };
-        self.note_change(nodes, journal_bytes(arguments))?;
-        if self.context.journals {
+        self.record_change(chunks, journal_bytes(arguments))?;
+        if self.context.has_journal {
             self.journal.extend(name, &self.context.key, arguments);
         }
         Ok(())
     }
 
-    fn node_key(&self, node: u64) -> Option<NodeKey> {
-        Some(NodeKey {
-            home: self.context.home,
+    fn chunk_key(&self, chunk: u64) -> Option<ChunkKey> {
+        Some(ChunkKey {
+            namespace: self.context.namespace,
             collection: self.id?,
-            node,
+            chunk,
         })
     }
 
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub(super) fn read(&self, nodes: &dyn Nodes, number: u64) -> Result<Bytes, Abort> {
+    pub(super) fn read(&self, chunks: &dyn Chunks, number: u64) -> Result<Bytes, Abort> {
         match self.changed.get(number) {
-            Some(changed) => Ok(changed.clone().ok_or(Damaged)?),
-            None => nodes.node(self.node_key(number).ok_or(Damaged)?),
+            Some(changed) => Ok(changed.clone().ok_or(Corrupt)?),
+            None => chunks.chunk(self.chunk_key(number).ok_or(Corrupt)?),
         }
     }
 
-    /// Reads a node that need not exist.
-    pub(super) fn find(&self, nodes: &dyn Nodes, number: u64) -> Result<Option<Bytes>, Abort> {
+    /// Reads a chunk, or returns `None` if it does not exist.
+    pub(super) fn find(&self, chunks: &dyn Chunks, number: u64) -> Result<Option<Bytes>, Abort> {
         match self.changed.get(number) {
             Some(changed) => Ok(changed.clone()),
             None => self
-                .node_key(number)
-                .map_or(Ok(None), |key| nodes.find(key)),
+                .chunk_key(number)
+                .map_or(Ok(None), |key| chunks.find(key)),
         }
     }
 
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub(super) fn read_run(&self, nodes: &dyn Nodes, number: u64) -> Result<Run, Abort> {
-        Ok(Run::decode(self.read(nodes, number)?)?)
+    pub(super) fn read_run(&self, chunks: &dyn Chunks, number: u64) -> Result<Run, Abort> {
+        Ok(Run::decode(self.read(chunks, number)?)?)
     }
 
-    /// Has one halt load all of these nodes. A single node is left to its read.
+    /// Prefetches these chunks with a single cache miss. Does nothing for one chunk, which its read will load.
     pub(super) fn prefetch(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         numbers: impl IntoIterator<Item = u64>,
     ) -> Result<(), Abort> {
         let numbers = numbers.into_iter();
@@ -242,38 +243,38 @@ impl Buffer {
             return Ok(());
         }
         let stored = numbers.filter(|&number| self.changed.get(number).is_none());
-        let mut keys: Vec<_> = stored.filter_map(|number| self.node_key(number)).collect();
-        sort_long(&mut keys, |a, b| a.node.cmp(&b.node));
+        let mut keys: Vec<_> = stored.filter_map(|number| self.chunk_key(number)).collect();
+        sort_long(&mut keys, |a, b| a.chunk.cmp(&b.chunk));
         keys.dedup();
-        nodes.prefetch(&keys)
+        chunks.prefetch(&keys)
     }
 
-    /// See [`Nodes::hint`].
-    pub(super) fn hint(&self, nodes: &dyn Nodes, numbers: [u64; 2]) {
-        if let [Some(one), Some(other)] = numbers.map(|number| self.node_key(number)) {
-            nodes.hint([one, other]);
+    /// See [`Chunks::hint`].
+    pub(super) fn hint(&self, chunks: &dyn Chunks, numbers: [u64; 2]) {
+        if let [Some(one), Some(other)] = numbers.map(|number| self.chunk_key(number)) {
+            chunks.hint([one, other]);
         }
     }
 
-    /// Writes a new node and returns its number.
+    /// Writes a new chunk and returns its number.
     pub(super) fn add(&mut self, bytes: Bytes) -> u64 {
-        let number = self.next_node;
-        self.next_node += 1;
+        let number = self.next_chunk;
+        self.next_chunk += 1;
         self.replace(number, 0, bytes);
         number
     }
 
     pub(super) fn replace(&mut self, number: u64, old_len: usize, bytes: Bytes) {
-        self.node_bytes = self.node_bytes.saturating_sub(old_len as u64) + bytes.len() as u64;
+        self.chunk_bytes = self.chunk_bytes.saturating_sub(old_len as u64) + bytes.len() as u64;
         self.changed_bytes += bytes.len() as u64;
         let old = self.changed.insert(number, Some(bytes));
         self.release(old);
     }
 
     pub(super) fn remove(&mut self, number: u64, old_len: usize) {
-        self.node_bytes = self.node_bytes.saturating_sub(old_len as u64);
-        // A node that was never stored needs no tombstone.
-        let old = if self.id.is_none() || (self.first_new_node..FIRST_BUCKET).contains(&number) {
+        self.chunk_bytes = self.chunk_bytes.saturating_sub(old_len as u64);
+        // A chunk that was never stored needs no tombstone.
+        let old = if self.id.is_none() || (self.first_new_chunk..FIRST_BUCKET).contains(&number) {
             self.changed.remove(number)
         } else {
             self.changed.insert(number, None)
@@ -281,56 +282,56 @@ impl Buffer {
         self.release(old);
     }
 
-    /// Drops the change of a node that has changed again.
+    /// Subtracts the size of a superseded chunk write.
     fn release(&mut self, old: Option<Option<Bytes>>) {
         self.changed_bytes -= old.flatten().map_or(0, |bytes| bytes.len() as u64);
     }
 
-    /// Gives up the id, which leaves all nodes to the background sweep.
-    pub(super) fn abandon_nodes(&mut self) {
+    /// Drops the collection's id, leaving all its chunks to the background sweep.
+    pub(super) fn abandon_chunks(&mut self) {
         self.id = None;
         self.detached = 0;
-        self.node_bytes = 0;
-        self.changed = ChangedNodes::default();
+        self.chunk_bytes = 0;
+        self.changed = ChangedChunks::default();
         self.changed_bytes = 0;
     }
 
-    /// Whether a command may rebuild the collection from the elements that it keeps. Their size `by_mean` is not enough to
-    /// tell, as they may be the few long ones.
+    /// Whether a command may rebuild the collection from its remaining elements. `estimated_bytes`, derived from the mean
+    /// element size, is not sufficient, because the remaining elements may be the few long ones.
     pub(super) fn may_rebuild(
         &self,
-        by_mean: u64,
+        estimated_bytes: u64,
         overflow_bytes: impl FnOnce() -> Result<u64, Abort>,
     ) -> Result<bool, Abort> {
-        let max_bytes = self.limits().step_bytes() / 4;
-        Ok(self.is_legacy() || (by_mean <= max_bytes && overflow_bytes()? <= max_bytes))
+        let max_bytes = self.limits().increment_bytes() / 4;
+        Ok(self.is_legacy() || (estimated_bytes <= max_bytes && overflow_bytes()? <= max_bytes))
     }
 
-    /// Takes the changed nodes, which the caller stores under this id before the handle reads any.
-    pub(super) fn take_changed(&mut self, id: u64) -> NodeWrites {
-        (self.id, self.first_new_node, self.changed_bytes) = (Some(id), self.next_node, 0);
+    /// Takes the modified chunks. The caller must store them under `id` before the handle reads any chunk.
+    pub(super) fn take_changed(&mut self, id: u64) -> ChunkWrites {
+        (self.id, self.first_new_chunk, self.changed_bytes) = (Some(id), self.next_chunk, 0);
         self.changed.take_sorted()
     }
 
     /// Saves a packed collection. An empty run removes the key.
-    pub(super) fn save_packed(mut self: Box<Self>, run: Run) -> Saved {
-        Saved {
-            record: (!run.is_empty()).then(|| Stored {
+    pub(super) fn save_packed(mut self: Box<Self>, run: Run) -> SavedChanges {
+        SavedChanges {
+            record: (!run.is_empty()).then(|| StoredValue {
                 bytes: run.into_bytes(),
                 is_large: false,
             }),
-            nodes: Vec::new(),
+            chunks: Vec::new(),
             journal: self.journal.finish(),
             journal_bytes: self.journal_bytes,
         }
     }
 
-    /// Saves a large collection. `body` appends the type's own part of the header.
+    /// Saves a large collection. `body` appends the type-specific part of the header.
     pub(super) fn save_large(
         mut self: Box<Self>,
         new_id: &mut dyn FnMut() -> Result<u64, Abort>,
         body: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<Saved, Abort> {
+    ) -> Result<SavedChanges, Abort> {
         let id = self.id.map_or_else(new_id, Ok)?;
         let mut header = Vec::with_capacity(self.header_bytes + 160);
         header.extend_from_slice(&id.to_le_bytes());
@@ -339,26 +340,26 @@ impl Buffer {
             header.push(0);
             put_varint(&mut header, self.detached);
         }
-        for number in [self.next_node, self.node_bytes] {
+        for number in [self.next_chunk, self.chunk_bytes] {
             put_varint(&mut header, number);
         }
         body(&mut header);
-        Ok(Saved {
-            record: Some(Stored {
+        Ok(SavedChanges {
+            record: Some(StoredValue {
                 bytes: header.into(),
                 is_large: true,
             }),
-            nodes: self.changed.take_sorted(),
+            chunks: self.changed.take_sorted(),
             journal: self.journal.finish(),
             journal_bytes: self.journal_bytes,
         })
     }
 }
 
-/// If a header has the optional part: the bytes before that, which pruning leaves alone, and whether anything is left to
-/// prune.
+/// If the header has the optional `detached` part, returns the prefix before it, which pruning does not change, and whether
+/// anything is left to prune.
 #[inline]
-pub(crate) fn detached_in(header: &[u8]) -> Option<(&[u8], bool)> {
+pub(crate) fn parse_detached(header: &[u8]) -> Option<(&[u8], bool)> {
     let mut decoder = Decoder::new(header);
     decoder.u64().and(decoder.varint())?;
     match decoder.rest() {
@@ -367,21 +368,23 @@ pub(crate) fn detached_in(header: &[u8]) -> Option<(&[u8], bool)> {
     }
 }
 
-fn journal_bytes(words: &[impl AsRef<[u8]>]) -> usize {
-    let lengths = words.iter().map(|word| word.as_ref().len() + WORD_BYTES);
+fn journal_bytes(args: &[impl AsRef<[u8]>]) -> usize {
+    let lengths = args
+        .iter()
+        .map(|arg| arg.as_ref().len() + ARG_OVERHEAD_BYTES);
     lengths.sum()
 }
 
-/// Reads a varint that is small enough for sums of a few not to overflow.
+/// Reads a varint, rejecting values so large that a sum of a few could overflow.
 #[inline]
-pub(super) fn read_count(decoder: &mut Decoder<'_>) -> Result<u64, Damaged> {
+pub(super) fn read_count(decoder: &mut Decoder<'_>) -> Result<u64, Corrupt> {
     decoder
         .varint()
         .filter(|&count| count < 1 << 56)
-        .ok_or(Damaged)
+        .ok_or(Corrupt)
 }
 
-/// Whether there are too few items for a prefetch to save a halt.
+/// Whether there are too few items for a prefetch to save a cache miss.
 pub(super) fn at_most_one(items: &impl Iterator) -> bool {
     matches!(items.size_hint().1, Some(0 | 1))
 }

@@ -1,84 +1,84 @@
-//! The nodes that a handle has changed, by their numbers. Most commands change a few, and some change millions.
+//! A handle's modified chunks, by chunk number. Most commands modify a few chunks, but some modify millions.
 
 use bytes::Bytes;
 use hashbrown::HashMap;
 use trilith_store::sorted::{sort_cold_by_key, sort_short};
 
-/// From so many nodes on they are looked up in a hash table.
-const MANY: usize = 24;
+/// The number of chunks from which lookups use a hash table.
+const INDEX_THRESHOLD: usize = 24;
 
-/// A node's new content; `None` deletes it.
+/// A chunk's new content; `None` is a deletion.
 type Change = Option<Bytes>;
 
-/// See the module.
+/// A map from chunk number to change, searched linearly while it is small.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ChangedNodes {
-    nodes: Vec<(u64, Change)>,
-    /// Positions in `nodes`: of all of them, or of none.
+pub(super) struct ChangedChunks {
+    chunks: Vec<(u64, Change)>,
+    /// Positions in `chunks` by chunk number. Either complete or empty.
     index: HashMap<u64, usize, foldhash::fast::FixedState>,
 }
 
-impl ChangedNodes {
+impl ChangedChunks {
     pub(super) fn len(&self) -> usize {
-        self.nodes.len()
+        self.chunks.len()
     }
 
     #[inline]
     fn position(&self, number: u64) -> Option<usize> {
         match self.index.is_empty() {
-            true => self.nodes.iter().position(|&(other, _)| other == number),
+            true => self.chunks.iter().position(|&(other, _)| other == number),
             false => self.index.get(&number).copied(),
         }
     }
 
     #[inline]
     pub(super) fn get(&self, number: u64) -> Option<&Change> {
-        Some(&self.nodes[self.position(number)?].1)
+        Some(&self.chunks[self.position(number)?].1)
     }
 
-    /// Returns the change that this one replaces.
+    /// Inserts a change, and returns the previous change to the same chunk.
     #[inline]
     pub(super) fn insert(&mut self, number: u64, change: Change) -> Option<Change> {
         if let Some(at) = self.position(number) {
-            return Some(std::mem::replace(&mut self.nodes[at].1, change));
+            return Some(std::mem::replace(&mut self.chunks[at].1, change));
         }
-        if self.nodes.is_empty() {
-            self.nodes.reserve(MANY / 2);
+        if self.chunks.is_empty() {
+            self.chunks.reserve(INDEX_THRESHOLD / 2);
         }
-        self.nodes.push((number, change));
-        if self.nodes.len() >= MANY || !self.index.is_empty() {
-            self.index_new();
+        self.chunks.push((number, change));
+        if self.chunks.len() >= INDEX_THRESHOLD || !self.index.is_empty() {
+            self.extend_index();
         }
         None
     }
 
     #[inline(never)]
-    fn index_new(&mut self) {
-        let new = self.nodes.iter().enumerate().skip(self.index.len());
+    fn extend_index(&mut self) {
+        let new = self.chunks.iter().enumerate().skip(self.index.len());
         self.index
             .extend(new.map(|(at, &(number, _))| (number, at)));
     }
 
     pub(super) fn remove(&mut self, number: u64) -> Option<Change> {
         let at = self.position(number)?;
-        let (_, change) = self.nodes.swap_remove(at);
+        let (_, change) = self.chunks.swap_remove(at);
         if self.index.remove(&number).is_some()
-            && let Some(&(moved, _)) = self.nodes.get(at)
+            && let Some(&(moved, _)) = self.chunks.get(at)
         {
             self.index.insert(moved, at);
         }
         Some(change)
     }
 
-    /// Removes all changes, and returns them by ascending number.
+    /// Removes all changes, and returns them in ascending order of chunk number.
     #[inline]
     pub(super) fn take_sorted(&mut self) -> Vec<(u64, Change)> {
-        match self.nodes.len() < MANY {
-            true => sort_short(&mut self.nodes, |&(number, _)| number),
-            false => sort_cold_by_key(&mut self.nodes, |&(number, _)| number),
+        match self.chunks.len() < INDEX_THRESHOLD {
+            true => sort_short(&mut self.chunks, |&(number, _)| number),
+            false => sort_cold_by_key(&mut self.chunks, |&(number, _)| number),
         }
         self.index.clear();
-        std::mem::take(&mut self.nodes)
+        std::mem::take(&mut self.chunks)
     }
 }
 
@@ -90,24 +90,24 @@ mod tests {
     use trilith_store::random::Random;
 
     #[test]
-    fn behaves_as_a_map_with_few_nodes_and_with_many() {
+    fn behaves_as_a_map_with_few_chunks_and_with_many() {
         let mut random = Random::new(1);
-        for numbers in [4, 2 * MANY as u64, 300] {
-            let (mut nodes, mut model) = (ChangedNodes::default(), BTreeMap::new());
-            for step in 0..3_000_u32 {
-                let number = random.below(numbers);
-                let change = Some(Bytes::from(step.to_string()));
-                match random.below(2 + u64::from(step / 500 % 2) * 20) {
+        for number_limit in [4, 2 * INDEX_THRESHOLD as u64, 300] {
+            let (mut chunks, mut model) = (ChangedChunks::default(), BTreeMap::new());
+            for iteration in 0..3_000_u32 {
+                let number = random.below(number_limit);
+                let change = Some(Bytes::from(iteration.to_string()));
+                match random.below(2 + u64::from(iteration / 500 % 2) * 20) {
                     0 => assert_eq!(
-                        nodes.insert(number, change.clone()),
+                        chunks.insert(number, change.clone()),
                         model.insert(number, change)
                     ),
-                    _ => assert_eq!(nodes.remove(number), model.remove(&number)),
+                    _ => assert_eq!(chunks.remove(number), model.remove(&number)),
                 }
-                let number = random.below(numbers);
-                assert_eq!(nodes.get(number), model.get(&number));
+                let number = random.below(number_limit);
+                assert_eq!(chunks.get(number), model.get(&number));
             }
-            assert_eq!(nodes.take_sorted(), Vec::from_iter(model));
+            assert_eq!(chunks.take_sorted(), Vec::from_iter(model));
         }
     }
 }

@@ -1,74 +1,74 @@
 //! Copies a collection to another key, database or range.
 
 use super::{
-    Collection, Context, Damaged, End, Hash, List, Nodes, Saved, Set, SortedSet, Stored, Stream,
-    Type,
+    Chunks, Collection, Context, Corrupt, End, Hash, List, SavedChanges, Set, SortedSet,
+    StoredValue, Stream, Type,
 };
 use trilith_store::abort::Abort;
 
-/// The records of a copy of the collection `stored`, and a journal that makes it. `None` if it has over `bytes_max`.
+/// Copies the collection `stored`. Returns the copy's records and journal, or `None` if the source exceeds `max_bytes`.
 ///
 /// # Errors
-/// Those of `nodes` and `new_id`; `Failed` if `stored` is not a collection of the type `of`.
+/// Any error from `chunks` or `new_id`; `Failed` if `stored` is not a collection of type `kind`.
 pub fn copy(
-    of: Type,
-    nodes: &dyn Nodes,
+    kind: Type,
+    chunks: &dyn Chunks,
     from: Context,
-    stored: Stored,
+    stored: StoredValue,
     to: Context,
-    bytes_max: usize,
+    max_bytes: usize,
     new_id: &mut dyn FnMut() -> Result<u64, Abort>,
-) -> Result<Option<Saved>, Abort> {
-    let job = Job {
+) -> Result<Option<SavedChanges>, Abort> {
+    let task = CopyTask {
         from,
         stored,
         to,
-        bytes_max,
+        max_bytes,
         new_id,
     };
-    match of {
-        Type::Hash => job.run(|source: &Hash, target| {
-            let fields = source.with_deadlines(nodes, source.all(nodes)?)?;
-            target.insert_fields(nodes, &fields).map(drop)
+    match kind {
+        Type::Hash => task.run(|source: &Hash, target| {
+            let fields = source.with_deadlines(chunks, source.all(chunks)?)?;
+            target.insert_fields(chunks, &fields).map(drop)
         }),
-        Type::Set => job.run(|source: &Set, target| {
+        Type::Set => task.run(|source: &Set, target| {
             source
-                .all(nodes)?
+                .all(chunks)?
                 .iter()
-                .try_for_each(|member| target.insert(nodes, member).map(drop))
+                .try_for_each(|member| target.insert(chunks, member).map(drop))
         }),
-        Type::List => job.run(|source: &List, target| {
-            let elements = source.range(nodes, 0..source.len())?;
+        Type::List => task.run(|source: &List, target| {
+            let elements = source.range(chunks, 0..source.len())?;
             elements
                 .iter()
-                .try_for_each(|element| target.push(nodes, End::Back, element))
+                .try_for_each(|element| target.push(chunks, End::Back, element))
         }),
-        Type::SortedSet => job.run(|source: &SortedSet, target| {
-            let elements = source.range(nodes, 0..source.len())?;
+        Type::SortedSet => task.run(|source: &SortedSet, target| {
+            let elements = source.range(chunks, 0..source.len())?;
             elements
                 .iter()
-                .try_for_each(|(member, score)| target.insert(nodes, member, *score).map(drop))
+                .try_for_each(|(member, score)| target.insert(chunks, member, *score).map(drop))
         }),
-        Type::Stream => job.run(|source: &Stream, target| source.copy_to(nodes, target)),
-        Type::String => Err(Damaged.into()),
+        Type::Stream => task.run(|source: &Stream, target| source.copy_to(chunks, target)),
+        Type::String => Err(Corrupt.into()),
     }
 }
 
-struct Job<'a> {
+struct CopyTask<'a> {
     from: Context,
-    stored: Stored,
+    stored: StoredValue,
     to: Context,
-    bytes_max: usize,
+    max_bytes: usize,
     new_id: &'a mut dyn FnMut() -> Result<u64, Abort>,
 }
 
-impl Job<'_> {
+impl CopyTask<'_> {
     fn run<C: Collection>(
         self,
         fill: impl FnOnce(&C, &mut C) -> Result<(), Abort>,
-    ) -> Result<Option<Saved>, Abort> {
+    ) -> Result<Option<SavedChanges>, Abort> {
         let source = C::open(self.from, self.stored)?;
-        if source.bytes() > self.bytes_max as u64 {
+        if source.bytes() > self.max_bytes as u64 {
             return Ok(None);
         }
         let mut target = C::new(self.to);

@@ -1,11 +1,11 @@
-//! A tree whose first and last entries lie in the header.
+//! A tree whose first and last entries are stored in the header.
 //!
 //! ```text
 //! descriptor = tree · length varint · head run · length varint · tail run
 //! ```
 //!
-//! Most pushes and pops change only the header. A full end becomes a leaf of the tree, and an empty end takes a leaf
-//! back when it is popped from, so the tree changes once a leaf.
+//! Most pushes and pops change only the header. A full end becomes a leaf of the tree, and a pop from an empty end refills
+//! it from a leaf, so the tree changes only once per leaf.
 
 use std::ops::Range;
 
@@ -13,28 +13,29 @@ use bytes::{Buf, Bytes};
 
 use super::buffer::Buffer;
 use super::overflow::{Contents, NewPart};
-use super::paging::within;
+use super::paging::relative_range;
 use super::run::{Pair, Part, Run, Visitor};
 use super::tree::{Tree, new_key, search};
-use super::{Damaged, End, Nodes};
+use super::{Chunks, Corrupt, End};
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_bytes};
 
-/// An end has at most this many entries: a pop at the back walks all of them.
-const END_LEN_MAX: usize = 48;
+/// The maximum number of entries in the head or tail. A pop at the back scans all of them.
+const MAX_END_LEN: usize = 48;
 
-/// With both ends full, the header is still too short for the store to separate it from its key.
-fn end_bytes_max(buffer: &Buffer) -> usize {
+/// The maximum size of the head or tail. Even with both full, the header stays below the store's threshold for key-value
+/// separation.
+fn max_end_bytes(buffer: &Buffer) -> usize {
     let eighths = if buffer.is_legacy() { 3 } else { 12 };
-    buffer.limits().node_bytes / 8 * eighths
+    buffer.limits().chunk_bytes / 8 * eighths
 }
 
-/// Values overflow early: an inline one is rewritten with every change while it is in an end.
+/// Encodes a value with a low overflow threshold, because every change rewrites the inline values of the head and tail.
 fn new_value<'a>(buffer: &mut Buffer, value: &'a [u8]) -> NewPart<'a> {
-    buffer.new_part(value, buffer.limits().node_bytes / 8, &[])
+    buffer.new_part(value, buffer.limits().chunk_bytes / 8, &[])
 }
 
-/// See the module.
+/// A sequence of entries: a head and a tail in the header, and a tree between them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Deque {
     head: Run,
@@ -43,13 +44,13 @@ pub(super) struct Deque {
 }
 
 impl Deque {
-    /// Reads the descriptor that begins `left` bytes before the end of `header`.
+    /// Decodes the descriptor that begins `remaining` bytes before the end of `header`.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub(super) fn decode(mut header: Bytes, left: usize) -> Result<Self, Damaged> {
-        let mut decoder = Decoder::new(&header[header.len() - left..]);
+    pub(super) fn decode(mut header: Bytes, remaining: usize) -> Result<Self, Corrupt> {
+        let mut decoder = Decoder::new(&header[header.len() - remaining..]);
         let middle = Tree::decode(&mut decoder)?;
-        let head = header.slice_ref(decoder.bytes().ok_or(Damaged)?);
-        let tail_len = decoder.bytes().ok_or(Damaged)?.len();
+        let head = header.slice_ref(decoder.bytes().ok_or(Corrupt)?);
+        let tail_len = decoder.bytes().ok_or(Corrupt)?.len();
         // Another slice would cost two atomic operations.
         header.advance(header.len() - decoder.rest().len() - tail_len);
         header.truncate(tail_len);
@@ -70,7 +71,7 @@ impl Deque {
         self.tail_rank() + self.tail.len() as u64
     }
 
-    /// The bytes of its ends.
+    /// The combined size of the head and tail.
     pub(super) fn inline_bytes(&self) -> u64 {
         (self.head.size() + self.tail.size()) as u64
     }
@@ -86,77 +87,77 @@ impl Deque {
         }
     }
 
-    /// The shares of `ranks` in the head, the middle and the tail.
-    fn shares(&self, ranks: &Range<u64>) -> [Range<u64>; 3] {
+    /// Splits `ranks` into relative ranges within the head, the middle and the tail.
+    fn split_ranks(&self, ranks: &Range<u64>) -> [Range<u64>; 3] {
         let head = self.head.len() as u64;
         [
-            within(ranks, 0, head),
-            within(ranks, head, self.middle.len()),
-            within(ranks, self.tail_rank(), self.tail.len() as u64),
+            relative_range(ranks, 0, head),
+            relative_range(ranks, head, self.middle.len()),
+            relative_range(ranks, self.tail_rank(), self.tail.len() as u64),
         ]
     }
 
-    /// The number of keys below `key`, and whether it is there itself.
+    /// Returns the number of keys below `key`, and whether `key` exists.
     pub(super) fn rank(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         key: &[u8],
     ) -> Result<(u64, bool), Abort> {
-        let span = search(nodes, buffer, &self.tail, key)?;
+        let span = search(chunks, buffer, &self.tail, key)?;
         if span.index + span.len > 0 {
             return Ok((self.tail_rank() + span.index as u64, span.len == 1));
         }
-        let span = search(nodes, buffer, &self.head, key)?;
+        let span = search(chunks, buffer, &self.head, key)?;
         if span.index < self.head.len() {
             return Ok((span.index as u64, span.len == 1));
         }
-        let (rank, is_there) = self.middle.rank(nodes, buffer, key)?;
-        Ok((self.head.len() as u64 + rank, is_there))
+        let (rank, exists) = self.middle.rank(chunks, buffer, key)?;
+        Ok((self.head.len() as u64 + rank, exists))
     }
 
-    /// Loads the paths to these keys.
+    /// Prefetches the tree paths to `keys`.
     pub(super) fn prefetch(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         keys: &[impl AsRef<[u8]>],
     ) -> Result<(), Abort> {
-        self.middle.prefetch(nodes, buffer, keys)
+        self.middle.prefetch(chunks, buffer, keys)
     }
 
     /// Visits the entries at `ranks`, in order.
     pub(super) fn visit(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: Range<u64>,
         visitor: &mut Visitor<'_>,
     ) -> Result<(), Abort> {
-        let [head, middle, tail] = self.shares(&ranks);
+        let [head, middle, tail] = self.split_ranks(&ranks);
         self.head.visit(head, visitor)?;
-        self.middle.visit(nodes, buffer, middle, visitor)?;
+        self.middle.visit(chunks, buffer, middle, visitor)?;
         Ok(self.tail.visit(tail, visitor)?)
     }
 
-    /// The keys and values at `ranks`, before overflow nodes are read.
+    /// Returns the keys and values at `ranks`, without reading overflow chunks yet.
     pub(super) fn contents(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: Range<u64>,
     ) -> Result<Contents, Abort> {
-        let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
-        self.visit(nodes, buffer, ranks, &mut |run, entry| {
+        let mut contents = Contents::for_ranks(chunks, &ranks, self.len())?;
+        self.visit(chunks, buffer, ranks, &mut |run, entry| {
             contents.push(run, entry)
         })?;
         Ok(contents)
     }
 
-    /// Adds an entry at one end. Its key must lie beyond all others, unless all are empty.
+    /// Adds an entry at one end. Its key must sort beyond all others at that end, unless all keys are empty.
     pub(super) fn push(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         end: End,
         key: &[u8],
@@ -164,58 +165,59 @@ impl Deque {
     ) -> Result<(), Abort> {
         let (key, value) = (new_key(buffer, key), new_value(buffer, value));
         let (key, value) = (key.part(), value.part());
-        self.make_room(nodes, buffer, end, key.size() + value.size())?;
+        self.ensure_capacity(chunks, buffer, end, key.size() + value.size())?;
         let run = self.end(end);
         *run = run.splice(run.end(end), &[(key, value)]);
         Ok(())
     }
 
-    /// Removes the entry at one end and returns its value, as [`Self::remove_range`] would, with one search for it.
+    /// Removes the entry at one end and returns its value. Like a read and [`Self::remove_range`], but with a single
+    /// search.
     pub(super) fn pop(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         end: End,
     ) -> Result<Bytes, Abort> {
-        self.refill(nodes, buffer, end)?;
+        self.refill(chunks, buffer, end)?;
         let run = match (end, self.head.is_empty(), self.tail.is_empty()) {
             (End::Front, false, _) | (End::Back, _, true) => &mut self.head,
             _ => &mut self.tail,
         };
-        pop(nodes, buffer, run, end)
+        pop(chunks, buffer, run, end)
     }
 
-    /// Takes a leaf back from the tree if an end is empty.
+    /// Refills an empty end with a leaf from the tree.
     #[inline]
-    fn refill(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer, end: End) -> Result<(), Abort> {
+    fn refill(&mut self, chunks: &dyn Chunks, buffer: &mut Buffer, end: End) -> Result<(), Abort> {
         if self.end(end).is_empty() && !self.middle.is_empty() {
-            *self.end(end) = self.middle.pop_leaf(nodes, buffer, end)?;
+            *self.end(end) = self.middle.pop_leaf(chunks, buffer, end)?;
         }
         Ok(())
     }
 
-    /// Moves an end into the tree unless it has room for `bytes` more.
-    fn make_room(
+    /// Moves an end into the tree unless it has capacity for `bytes` more.
+    fn ensure_capacity(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         end: End,
         bytes: usize,
     ) -> Result<(), Abort> {
         let run = self.end(end);
         if run.is_empty()
-            || (run.len() < END_LEN_MAX && run.size() + bytes <= end_bytes_max(buffer))
+            || (run.len() < MAX_END_LEN && run.size() + bytes <= max_end_bytes(buffer))
         {
             return Ok(());
         }
         let leaf = std::mem::take(run);
-        self.middle.push_leaf(nodes, buffer, end, leaf)
+        self.middle.push_leaf(chunks, buffer, end, leaf)
     }
 
-    /// Puts a value without a key before the entry at `rank`, or in its place.
+    /// Inserts a keyless value before the entry at `rank`, or replaces that entry.
     pub(super) fn put(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         rank: u64,
         replaces: bool,
@@ -226,7 +228,7 @@ impl Deque {
         let (end, index) = match rank.checked_sub(self.head.len() as u64) {
             None => (End::Front, rank),
             Some(rank) if rank < self.middle.len() => {
-                return self.middle.put(nodes, buffer, rank, replaces, pair);
+                return self.middle.put(chunks, buffer, rank, replaces, pair);
             }
             Some(rank) => (End::Back, rank - self.middle.len()),
         };
@@ -236,12 +238,12 @@ impl Deque {
             index..index + u64::from(replaces),
             &[pair],
         )?;
-        self.make_room(nodes, buffer, end, 0)
+        self.ensure_capacity(chunks, buffer, end, 0)
     }
 
     pub(super) fn remove_range(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         ranks: Range<u64>,
     ) -> Result<(), Abort> {
@@ -253,19 +255,19 @@ impl Deque {
             (End::Back, ranks.end >= self.len()),
         ] {
             if is_reached {
-                self.refill(nodes, buffer, end)?;
+                self.refill(chunks, buffer, end)?;
             }
         }
-        let [head, middle, tail] = self.shares(&ranks);
+        let [head, middle, tail] = self.split_ranks(&ranks);
         splice(buffer, &mut self.head, head, &[])?;
         splice(buffer, &mut self.tail, tail, &[])?;
-        self.middle.remove_range(nodes, buffer, middle)
+        self.middle.remove_range(chunks, buffer, middle)
     }
 }
 
-/// Removes the entry at one end of a run that lies in the key's record, and returns its value.
+/// Removes the entry at one end of a run stored in the key's record, and returns its value.
 pub(super) fn pop(
-    nodes: &dyn Nodes,
+    chunks: &dyn Chunks,
     buffer: &mut Buffer,
     run: &mut Run,
     end: End,
@@ -276,7 +278,7 @@ pub(super) fn pop(
     })?;
     // A slice would keep the whole record in memory until the reply is sent.
     let value = match entry.value.overflows {
-        true => buffer.content(nodes, run, entry.value)?,
+        true => buffer.content(chunks, run, entry.value)?,
         false => Bytes::copy_from_slice(entry.value.bytes),
     };
     buffer.free(entry.key)?;
@@ -285,13 +287,13 @@ pub(super) fn pop(
     Ok(value)
 }
 
-/// Replaces the entries at `indexes` of a run that lies in the key's record.
+/// Replaces the entries at `indexes` of a run stored in the key's record.
 pub(super) fn splice(
     buffer: &mut Buffer,
     run: &mut Run,
     indexes: Range<u64>,
     pairs: &[Pair<'_>],
-) -> Result<(), Damaged> {
+) -> Result<(), Corrupt> {
     if !(indexes.is_empty() && pairs.is_empty()) {
         let span = run.span(indexes.start, indexes.end - indexes.start)?;
         buffer.free_entries(run, span)?;

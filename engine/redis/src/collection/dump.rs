@@ -1,55 +1,55 @@
-//! Writes a collection as the value of an RDB file or of DUMP, a page at a time.
+//! Serialises a collection as an RDB value, for an RDB file or DUMP, a page at a time.
 
 use std::ops::Range;
 
 use super::dump_string::StringDump;
 use super::{
-    ByteString, Collection, Context, End, Hash, List, Nodes, Pager, Set, SortedSet, Stored, Stream,
-    Type, stream,
+    ByteString, Chunks, Collection, Context, End, Hash, List, Pager, Set, SortedSet, StoredValue,
+    Stream, Type, stream,
 };
 use crate::archive::rdb::stream::BackLength;
 use crate::archive::rdb::{
-    Field, REDIS_8_VERSION, Strings, VALKEY_9_VERSION, put_length, value_type,
+    Field, REDIS_8_VERSION, StringEncoder, VALKEY_9_VERSION, put_length, value_type,
 };
 use trilith_store::abort::Abort;
 
-/// The number of elements that one halt loads.
+/// The number of elements to load per cache miss.
 const PREFETCH_LEN: usize = 1 << 16;
 
-/// A collection that does not change, and how far it has been written.
+/// An immutable collection that is being serialised, with the current position.
 pub(crate) enum Dump {
     String(StringDump),
     List(List, Range<u64>),
     Set(Set, Pager),
     SortedSet(SortedSet, Range<u64>),
     Hash(Hash, Pager),
-    /// A hash with deadlines, in the dialect of Valkey.
+    /// A hash with field deadlines, in Valkey's encoding.
     ValkeyHash(Hash, Pager),
     Stream(Stream, Box<stream::Dump>),
 }
 
 impl Dump {
-    /// Begins with a key's record.
-    pub(crate) fn open(of: Type, context: Context, stored: Stored) -> Result<Self, Abort> {
-        Ok(match of {
+    /// Starts a dump from a key's record.
+    pub(crate) fn open(kind: Type, context: Context, stored: StoredValue) -> Result<Self, Abort> {
+        Ok(match kind {
             Type::String => Self::String(StringDump::new(ByteString::open(context, stored)?)),
             Type::List => {
                 let list = List::open(context, stored)?;
-                let left = 0..list.len();
-                Self::List(list, left)
+                let remaining = 0..list.len();
+                Self::List(list, remaining)
             }
             Type::Set => Self::Set(Set::open(context, stored)?, Pager::default()),
             Type::SortedSet => {
                 let set = SortedSet::open(context, stored)?;
-                let left = 0..set.len();
-                Self::SortedSet(set, left)
+                let remaining = 0..set.len();
+                Self::SortedSet(set, remaining)
             }
             Type::Hash => Self::Hash(Hash::open(context, stored)?, Pager::default()),
             Type::Stream => Self::Stream(Stream::open(context, stored)?, Box::default()),
         })
     }
 
-    /// Limits the size of its pages. DUMP does not, because that would change what its entries are charged.
+    /// Limits the page size. DUMP does not use this, because it would change the quota charges of its log entries.
     pub(crate) fn with_bounded_pages(mut self) -> Self {
         if let Self::Set(_, pager) | Self::Hash(_, pager) = &mut self {
             *pager = Pager::BOUNDED;
@@ -57,8 +57,8 @@ impl Dump {
         self
     }
 
-    /// Uses the encodings that the readers of an RDB version require.
-    pub(crate) fn in_version(self, version: u16) -> Self {
+    /// Selects the encodings that readers of an RDB version require.
+    pub(crate) fn with_version(self, version: u16) -> Self {
         match self {
             Self::Hash(hash, pager)
                 if version == VALKEY_9_VERSION && hash.first_deadline_ms().is_some() =>
@@ -73,7 +73,7 @@ impl Dump {
         }
     }
 
-    /// The number of its type in the format.
+    /// The RDB type code of the value.
     pub(crate) fn value_type(&self) -> u8 {
         match self {
             Self::String(_) => value_type::STRING,
@@ -87,7 +87,7 @@ impl Dump {
         }
     }
 
-    /// About how many bytes the collection has in the store.
+    /// The approximate size of the collection in the store.
     pub(crate) fn bytes(&self) -> u64 {
         match self {
             Self::String(dump) => dump.string.bytes(),
@@ -99,9 +99,9 @@ impl Dump {
         }
     }
 
-    /// Halts until all elements are in memory. A command that writes all pages would otherwise halt for each of them,
-    /// and begin again with the first.
-    pub(crate) fn prefetch(&self, nodes: &dyn Nodes) -> Result<(), Abort> {
+    /// Aborts with a cache miss until all elements are in memory. Otherwise a command that writes all pages would abort at
+    /// each page, and restart from the first.
+    pub(crate) fn prefetch(&self, chunks: &dyn Chunks) -> Result<(), Abort> {
         let by_rank = |len: u64, read: &dyn Fn(Range<u64>) -> Result<(), Abort>| {
             let mut starts = (0..len).step_by(PREFETCH_LEN);
             starts.try_for_each(|start| read(start..start + PREFETCH_LEN as u64))
@@ -116,68 +116,70 @@ impl Dump {
         match self {
             Self::String(dump) => dump
                 .string
-                .search(nodes, 0..dump.string.size(), |_, _| None::<()>)
+                .search(chunks, 0..dump.string.size(), |_, _| None::<()>)
                 .map(drop),
-            Self::List(list, _) => by_rank(list.len(), &|ranks| list.range(nodes, ranks).map(drop)),
-            Self::Set(set, _) => by_cursor(&|cursor| Ok(set.scan(nodes, cursor, PREFETCH_LEN)?.0)),
+            Self::List(list, _) => {
+                by_rank(list.len(), &|ranks| list.range(chunks, ranks).map(drop))
+            }
+            Self::Set(set, _) => by_cursor(&|cursor| Ok(set.scan(chunks, cursor, PREFETCH_LEN)?.0)),
             Self::SortedSet(set, _) => {
-                by_rank(set.len(), &|ranks| set.range(nodes, ranks).map(drop))
+                by_rank(set.len(), &|ranks| set.range(chunks, ranks).map(drop))
             }
             Self::Hash(hash, _) | Self::ValkeyHash(hash, _) => by_cursor(&|cursor| {
-                let (cursor, pairs) = hash.scan(nodes, cursor, PREFETCH_LEN)?;
-                hash.with_deadlines(nodes, pairs).map(|_| cursor)
+                let (cursor, pairs) = hash.scan(chunks, cursor, PREFETCH_LEN)?;
+                hash.with_deadlines(chunks, pairs).map(|_| cursor)
             }),
             Self::Stream(stream, _) => {
-                by_rank(stream.len(), &|ranks| stream.range(nodes, ranks).map(drop))
+                by_rank(stream.len(), &|ranks| stream.range(chunks, ranks).map(drop))
             }
         }
     }
 
-    /// Appends what stands before the first page.
-    pub(crate) fn put_head(&self, out: &mut Vec<u8>) {
+    /// Appends the header that precedes the first page.
+    pub(crate) fn put_header(&self, out: &mut Vec<u8>) {
         match self {
             Self::List(list, _) => put_length(out, list.len()),
             Self::Set(set, _) => put_length(out, set.len()),
             Self::SortedSet(set, _) => put_length(out, set.len()),
-            Self::Hash(hash, _) => put_hash_head(out, hash.len(), hash.first_deadline_ms()),
+            Self::Hash(hash, _) => put_hash_header(out, hash.len(), hash.first_deadline_ms()),
             Self::ValkeyHash(hash, _) => put_length(out, hash.len()),
             Self::String(_) | Self::Stream(..) => {}
         }
     }
 
-    /// Appends the next page, and returns whether there may be more. After a halt nothing has changed.
+    /// Appends the next page, and returns whether there may be more. An abort leaves the position and `out` unchanged.
     pub(crate) fn put_page(
         &mut self,
-        nodes: &dyn Nodes,
-        strings: &mut Strings,
+        chunks: &dyn Chunks,
+        strings: &mut StringEncoder,
         out: &mut Vec<u8>,
     ) -> Result<bool, Abort> {
         let begin = out.len();
         match self {
-            Self::String(dump) => return dump.next(nodes, strings, out),
-            Self::List(list, left) => {
-                for element in list.page(nodes, left, End::Front)? {
+            Self::String(dump) => return dump.next(chunks, strings, out),
+            Self::List(list, remaining) => {
+                for element in list.page(chunks, remaining, End::Front)? {
                     strings.put(out, &element);
                 }
             }
             Self::Set(set, pager) => {
-                for member in set.page(nodes, pager)? {
+                for member in set.page(chunks, pager)? {
                     strings.put(out, &member);
                 }
             }
-            Self::SortedSet(set, left) => {
-                for (member, score) in set.page(nodes, left, End::Front)? {
+            Self::SortedSet(set, remaining) => {
+                for (member, score) in set.page(chunks, remaining, End::Front)? {
                     strings.put(out, &member);
                     out.extend_from_slice(&score.to_le_bytes());
                 }
             }
             Self::Hash(hash, pager) => {
-                for field in hash.page_of_fields(nodes, pager)? {
+                for field in hash.page_with_deadlines(chunks, pager)? {
                     put_field(out, strings, &field, hash.first_deadline_ms());
                 }
             }
             Self::ValkeyHash(hash, pager) => {
-                for field in hash.page_of_fields(nodes, pager)? {
+                for field in hash.page_with_deadlines(chunks, pager)? {
                     strings.put(out, &field.name);
                     strings.put(out, &field.value);
                     let stored = if field.deadline_ms == 0 {
@@ -190,7 +192,7 @@ impl Dump {
             }
             Self::Stream(stream, dump) => {
                 return dump
-                    .next(stream, nodes, out)
+                    .next(stream, chunks, out)
                     .inspect_err(|_| out.truncate(begin));
             }
         }
@@ -198,27 +200,27 @@ impl Dump {
     }
 }
 
-/// The type and the value of a hash with these fields.
-pub(crate) fn dump_fields(fields: &[Field], strings: &mut Strings) -> Vec<u8> {
+/// Encodes the RDB type code and value of a hash with these fields.
+pub(crate) fn dump_fields(fields: &[Field], strings: &mut StringEncoder) -> Vec<u8> {
     let deadlines = fields.iter().map(|field| field.deadline_ms);
     let first_ms = deadlines.filter(|&deadline_ms| deadline_ms != 0).min();
     let mut out = vec![first_ms.map_or(value_type::HASH, |_| value_type::EXPIRING_HASH)];
-    put_hash_head(&mut out, fields.len() as u64, first_ms);
+    put_hash_header(&mut out, fields.len() as u64, first_ms);
     for field in fields {
         put_field(&mut out, strings, field, first_ms);
     }
     out
 }
 
-fn put_hash_head(out: &mut Vec<u8>, len: u64, first_ms: Option<u64>) {
+fn put_hash_header(out: &mut Vec<u8>, len: u64, first_ms: Option<u64>) {
     out.extend(first_ms.into_iter().flat_map(u64::to_le_bytes));
     put_length(out, len);
 }
 
 /// Appends a field of a hash whose earliest deadline is `first_ms`.
-fn put_field(out: &mut Vec<u8>, strings: &mut Strings, field: &Field, first_ms: Option<u64>) {
+fn put_field(out: &mut Vec<u8>, strings: &mut StringEncoder, field: &Field, first_ms: Option<u64>) {
     if let Some(first_ms) = first_ms {
-        // 0 is no deadline, and 1 the earliest.
+        // Deadlines are relative: 0 means none, and 1 means `first_ms`.
         put_length(
             out,
             field.deadline_ms.saturating_sub(first_ms.saturating_sub(1)),

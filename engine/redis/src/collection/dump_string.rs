@@ -1,18 +1,18 @@
-//! Writes a chunked string as the value of an RDB file, an extent at a time.
+//! Serialises a chunked string as an RDB value, an extent at a time.
 //!
-//! LZF blocks can be concatenated, but their total length comes first. So one pass measures, and a second one writes.
+//! LZF blocks can be concatenated, but their total length comes first. So one pass measures, and a second pass writes.
 
 use std::ops::Range;
 
 use trilith_store::abort::Abort;
 
-use super::{ByteString, Collection, Nodes};
-use crate::archive::rdb::{Strings, put_length, put_lzf_head};
+use super::{ByteString, Chunks, Collection};
+use crate::archive::rdb::{StringEncoder, put_length, put_lzf_header};
 
-/// A string that does not change, and how far it has been written.
+/// An immutable string that is being serialised, with the current position.
 pub(crate) struct StringDump {
     pub(super) string: ByteString,
-    left: Range<usize>,
+    remaining: Range<usize>,
     pass: Pass,
 }
 
@@ -26,7 +26,7 @@ enum Pass {
 impl StringDump {
     pub(super) fn new(string: ByteString) -> Self {
         Self {
-            left: 0..string.size(),
+            remaining: 0..string.size(),
             string,
             pass: Pass::Measure {
                 compressed_bytes: 0,
@@ -34,36 +34,36 @@ impl StringDump {
         }
     }
 
-    /// Handles the next extent, and returns whether there are more. After a halt nothing has changed.
+    /// Processes the next extent, and returns whether there are more. An abort leaves the position and `out` unchanged.
     pub(super) fn next(
         &mut self,
-        nodes: &dyn Nodes,
-        strings: &mut Strings,
+        chunks: &dyn Chunks,
+        strings: &mut StringEncoder,
         out: &mut Vec<u8>,
     ) -> Result<bool, Abort> {
-        let extent = self.string.page(nodes, &mut self.left)?;
+        let extent = self.string.page(chunks, &mut self.remaining)?;
         match self.pass {
             Pass::Plain => out.extend_from_slice(&extent),
             Pass::Compressed => strings.put_lzf_block(out, &extent),
             Pass::Measure { compressed_bytes } => {
                 let mut block = Vec::new();
                 strings.put_lzf_block(&mut block, &extent);
-                self.pass = self.after_measuring(compressed_bytes + block.len(), out);
+                self.pass = self.next_pass(compressed_bytes + block.len(), out);
             }
         }
-        Ok(!self.left.is_empty())
+        Ok(!self.remaining.is_empty())
     }
 
-    fn after_measuring(&mut self, compressed_bytes: usize, out: &mut Vec<u8>) -> Pass {
-        let (len, saves) = (self.string.size(), compressed_bytes < self.left.start);
-        // An incompressible start ends the attempt, unless most of the string is holes.
+    fn next_pass(&mut self, compressed_bytes: usize, out: &mut Vec<u8>) -> Pass {
+        let (len, is_smaller) = (self.string.size(), compressed_bytes < self.remaining.start);
+        // Give up on compression if the prefix is incompressible, unless the string is mostly holes.
         let is_sparse = self.string.bytes() < self.string.len() / 2;
-        if (saves || is_sparse) && !self.left.is_empty() {
+        if (is_smaller || is_sparse) && !self.remaining.is_empty() {
             return Pass::Measure { compressed_bytes };
         }
-        self.left = 0..len;
-        if saves {
-            put_lzf_head(out, compressed_bytes, len);
+        self.remaining = 0..len;
+        if is_smaller {
+            put_lzf_header(out, compressed_bytes, len);
             return Pass::Compressed;
         }
         put_length(out, len as u64);

@@ -1,20 +1,20 @@
 //! A handle's changes as commands for the AOF.
 //!
-//! Handles generate these, not the commands that use the handles. The AOF then has few kinds of commands, each on one
-//! slot, with random choices resolved.
+//! The handles generate the journal, not the commands that use them. The AOF therefore has only a few kinds of command,
+//! each on one slot, with random choices resolved.
 
 use std::ops::Range;
 
 use crate::archive::aof::encode;
 use crate::frame::{bulk, header};
 
-/// A variadic command ends once it has this many arguments or bytes, which bounds what a reader has to buffer.
-const ARGUMENTS_MAX: usize = 1024;
-const BYTES_MAX: usize = 1 << 20;
-/// About what a word takes in RESP besides its bytes.
-const WORD_BYTES: usize = 16;
+/// A variadic command is closed at this many arguments or bytes, which bounds what a reader has to buffer.
+const MAX_ARGUMENTS: usize = 1024;
+const MAX_BYTES: usize = 1 << 20;
+/// The approximate RESP framing overhead of each argument.
+const ARG_OVERHEAD_BYTES: usize = 16;
 
-/// Commands in RESP. Consecutive changes of one kind share a command, so that the key is not repeated for each.
+/// A buffer of RESP commands. Consecutive changes of one kind share a command, so that the key is not repeated.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Journal {
     encoded: Vec<u8>,
@@ -25,36 +25,39 @@ pub(super) struct Journal {
 #[derive(Clone, Debug)]
 struct Variadic {
     name: &'static str,
-    /// Where its header lies, and the number of arguments that the header has.
+    /// The position of the RESP array header; `encoded_arguments` is the argument count written there, without name and
+    /// key.
     header: Range<usize>,
-    announced: usize,
+    encoded_arguments: usize,
     arguments: usize,
     bytes: usize,
 }
 
-fn len_of(words: &[impl AsRef<[u8]>]) -> usize {
-    words.iter().map(|word| word.as_ref().len()).sum()
+fn total_len(args: &[impl AsRef<[u8]>]) -> usize {
+    args.iter().map(|arg| arg.as_ref().len()).sum()
 }
 
 impl Journal {
     /// Appends a whole command.
-    pub(super) fn push(&mut self, words: &[impl AsRef<[u8]>]) {
+    pub(super) fn push(&mut self, args: &[impl AsRef<[u8]>]) {
         self.close();
-        (self.encoded).reserve(len_of(words) + WORD_BYTES * (words.len() + 1));
-        encode::command(&mut self.encoded, words);
+        (self.encoded).reserve(total_len(args) + ARG_OVERHEAD_BYTES * (args.len() + 1));
+        encode::command(&mut self.encoded, args);
     }
 
-    /// Appends arguments to the last command if that is `name`, and to a new one otherwise.
+    /// Appends arguments to the last command if its name is `name` and it is not full; otherwise starts a new command.
     pub(super) fn extend(&mut self, name: &'static str, key: &[u8], arguments: &[&[u8]]) {
-        let has_room = |open: &Variadic| {
-            open.name == name && open.arguments < ARGUMENTS_MAX && open.bytes < BYTES_MAX
+        let can_extend = |open: &Variadic| {
+            open.name == name && open.arguments < MAX_ARGUMENTS && open.bytes < MAX_BYTES
         };
-        if !self.open.as_ref().is_some_and(has_room) {
+        if !self.open.as_ref().is_some_and(can_extend) {
             self.close();
         }
-        let (out, bytes) = (&mut self.encoded, len_of(arguments));
+        let (out, bytes) = (&mut self.encoded, total_len(arguments));
         let open = self.open.get_or_insert_with(|| {
-            out.reserve(name.len() + key.len() + bytes + WORD_BYTES * (arguments.len() + 3));
+            out.reserve(
+                name.len() + key.len() + bytes + ARG_OVERHEAD_BYTES * (arguments.len() + 3),
+            );
             let start = out.len();
             header(out, b'*', 2 + arguments.len());
             let header = start..out.len();
@@ -63,7 +66,7 @@ impl Journal {
             Variadic {
                 name,
                 header,
-                announced: arguments.len(),
+                encoded_arguments: arguments.len(),
                 arguments: 0,
                 bytes: 0,
             }
@@ -73,11 +76,11 @@ impl Journal {
         open.bytes += bytes;
     }
 
-    /// Corrects the header of the last command if it has got more arguments.
+    /// Closes the last command, correcting its array header if arguments were added.
     #[inline]
     fn close(&mut self) {
         if let Some(open) = self.open.take()
-            && open.arguments != open.announced
+            && open.arguments != open.encoded_arguments
         {
             let mut corrected = Vec::with_capacity(8);
             header(&mut corrected, b'*', 2 + open.arguments);

@@ -1,34 +1,36 @@
-//! A map from keys to values, packed or in a hash table: what hashes, sets and sorted sets have in common.
+//! The key-value map that underlies hashes, sets and sorted sets.
 
 use bytes::Bytes;
 
 use super::buffer::{Buffer, at_most_one};
 use super::overflow::Contents;
-use super::run::{Entry, Run, same};
+use super::run::{Entry, Run, keys_equal};
 use super::table::Table;
-use super::{Context, Damaged, NoNodes, Nodes, Pager, Picks, Saved, Stored, page_len};
+use super::{
+    Chunks, Context, Corrupt, NoChunks, Pager, Sampling, SavedChanges, StoredValue, page_len,
+};
 use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
 use trilith_store::random::Random;
 
 #[derive(Clone, Debug)]
 pub(super) enum Layout {
-    /// Each type has its own order of the entries, and so its own insertion.
+    /// Each collection type orders the entries differently, and so implements its own insertion.
     Packed(Run),
     Large(Table),
 }
 
-/// See the module.
+/// A map that is either packed into its key's record or stored in a hash table of chunks.
 #[derive(Clone, Debug)]
 pub(super) struct Map {
     pub(super) buffer: Box<Buffer>,
     pub(super) layout: Layout,
 }
 
-/// The entry of `key` in a packed map.
+/// Finds the entry for `key` in a packed map.
 #[cfg_attr(not(target_family = "wasm"), inline(always))]
-pub(super) fn find<'a>(run: &'a Run, key: &[u8]) -> Result<Option<Entry<'a>>, Damaged> {
-    let (_, position) = run.skip_while(|_, stored| !same(stored.bytes, key))?;
+pub(super) fn find<'a>(run: &'a Run, key: &[u8]) -> Result<Option<Entry<'a>>, Corrupt> {
+    let (_, position) = run.skip_while(|_, stored| !keys_equal(stored.bytes, key))?;
     run.entry_after(position)
 }
 
@@ -40,12 +42,12 @@ impl Map {
         }
     }
 
-    /// `rest` reads what follows the table in a header.
+    /// Opens a map from its key's record. `rest` decodes the part of the header that follows the table.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn open(
         context: Context,
-        stored: Stored,
-        rest: impl FnOnce(&mut Decoder<'_>) -> Result<(), Damaged>,
+        stored: StoredValue,
+        rest: impl FnOnce(&mut Decoder<'_>) -> Result<(), Corrupt>,
     ) -> Result<Self, Abort> {
         if !stored.is_large {
             let layout = Layout::Packed(Run::decode(stored.bytes)?);
@@ -60,12 +62,12 @@ impl Map {
         Ok(Self { buffer, layout })
     }
 
-    /// `rest` writes what follows the table in a header.
+    /// Saves the map. `rest` encodes the part of the header that follows the table.
     pub(super) fn save(
         self,
         new_id: &mut dyn FnMut() -> Result<u64, Abort>,
         rest: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<Saved, Abort> {
+    ) -> Result<SavedChanges, Abort> {
         match self.layout {
             Layout::Packed(run) => Ok(self.buffer.save_packed(run)),
             Layout::Large(table) if table.len() == 0 => Ok(self.buffer.save_packed(Run::default())),
@@ -86,7 +88,7 @@ impl Map {
     pub(super) fn bytes(&self) -> u64 {
         match &self.layout {
             Layout::Packed(run) => run.size() as u64,
-            Layout::Large(_) => self.buffer.node_bytes(),
+            Layout::Large(_) => self.buffer.chunk_bytes(),
         }
     }
 
@@ -94,15 +96,15 @@ impl Map {
         matches!(self.layout, Layout::Large(_))
     }
 
-    /// Moves the entries of a packed map that is over the limit into a table, and returns them if it did.
+    /// Converts a packed map that exceeds the size limit into a table. Returns the old run if it was converted.
     pub(super) fn unpack_if_full(&mut self) -> Result<Option<Run>, Abort> {
-        self.unpack_unless_room(0)
+        self.unpack_if_full_with(0)
     }
 
-    /// The same for a record that has `other_bytes` besides the map.
-    pub(super) fn unpack_unless_room(&mut self, other_bytes: usize) -> Result<Option<Run>, Abort> {
+    /// Like [`Self::unpack_if_full`], for a record that contains `extra_bytes` besides the map.
+    pub(super) fn unpack_if_full_with(&mut self, extra_bytes: usize) -> Result<Option<Run>, Abort> {
         let run = match &mut self.layout {
-            Layout::Packed(run) if run.size() + other_bytes > self.buffer.limits().packed_bytes => {
+            Layout::Packed(run) if run.size() + extra_bytes > self.buffer.limits().packed_bytes => {
                 std::mem::take(run)
             }
             _ => return Ok(None),
@@ -110,36 +112,36 @@ impl Map {
         let mut table = Table::new(&mut self.buffer);
         for entry in run.entries() {
             let Entry { key, value, .. } = entry?;
-            table.insert(&NoNodes, &mut self.buffer, key.bytes, value.bytes)?;
+            table.insert(&NoChunks, &mut self.buffer, key.bytes, value.bytes)?;
         }
         self.layout = Layout::Large(table);
         Ok(Some(run))
     }
 
-    pub(super) fn contains(&self, nodes: &dyn Nodes, key: &[u8]) -> Result<bool, Abort> {
+    pub(super) fn contains(&self, chunks: &dyn Chunks, key: &[u8]) -> Result<bool, Abort> {
         match &self.layout {
             Layout::Packed(run) => Ok(find(run, key)?.is_some()),
-            Layout::Large(table) => table.contains(nodes, &self.buffer, key),
+            Layout::Large(table) => table.contains(chunks, &self.buffer, key),
         }
     }
 
-    pub(super) fn get(&self, nodes: &dyn Nodes, key: &[u8]) -> Result<Option<Bytes>, Abort> {
+    pub(super) fn get(&self, chunks: &dyn Chunks, key: &[u8]) -> Result<Option<Bytes>, Abort> {
         match &self.layout {
             Layout::Packed(run) => {
                 Ok(find(run, key)?.map(|entry| run.bytes().slice_ref(entry.value.bytes)))
             }
-            Layout::Large(table) => table.get(nodes, &self.buffer, key),
+            Layout::Large(table) => table.get(chunks, &self.buffer, key),
         }
     }
 
-    /// Removes `key` and journals that as `command`. Returns whether it was there.
+    /// Removes `key` and journals the removal as `command`. Returns whether the key existed.
     pub(super) fn remove(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         command: &'static str,
         key: &[u8],
     ) -> Result<bool, Abort> {
-        let was_there = match &mut self.layout {
+        let existed = match &mut self.layout {
             Layout::Packed(run) => match find(run, key)? {
                 Some(old) => {
                     *run = run.splice(old.span, &[]);
@@ -147,42 +149,42 @@ impl Map {
                 }
                 None => false,
             },
-            Layout::Large(table) => table.remove(nodes, &mut self.buffer, key)?,
+            Layout::Large(table) => table.remove(chunks, &mut self.buffer, key)?,
         };
-        if was_there {
-            self.buffer.journal_variadic(nodes, command, &[key])?;
+        if existed {
+            self.buffer.journal_variadic(chunks, command, &[key])?;
         }
-        Ok(was_there)
+        Ok(existed)
     }
 
     pub(super) fn prefetch(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<(), Abort> {
         let keys = keys.into_iter();
         match &self.layout {
             Layout::Large(table) if !at_most_one(&keys) => {
-                table.prefetch(nodes, &self.buffer, keys)
+                table.prefetch(chunks, &self.buffer, keys)
             }
             _ => Ok(()),
         }
     }
 
-    pub(super) fn all(&self, nodes: &dyn Nodes) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    pub(super) fn all(&self, chunks: &dyn Chunks) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         match &self.layout {
             Layout::Packed(run) => {
-                let mut contents = Contents::for_len(nodes, 0)?;
-                contents.push_all(nodes, run)?;
-                contents.finish(nodes, &self.buffer)
+                let mut contents = Contents::for_len(chunks, 0)?;
+                contents.push_all(chunks, run)?;
+                contents.finish(chunks, &self.buffer)
             }
             Layout::Large(table) => {
-                table.page(nodes, &self.buffer, &mut Pager::default(), u64::MAX)
+                table.page(chunks, &self.buffer, &mut Pager::default(), u64::MAX)
             }
         }
     }
 
-    /// Visits the keys and values of a packed map. False if it is large.
+    /// Visits the keys and values of a packed map. Returns false if the map is large.
     pub(super) fn visit_packed(&self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Abort> {
         let Layout::Packed(run) = &self.layout else {
             return Ok(false);
@@ -196,14 +198,14 @@ impl Map {
 
     pub(super) fn page(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         pager: &mut Pager,
     ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         match &self.layout {
             Layout::Packed(_) if pager.bucket > 0 => Ok(Vec::new()),
-            Layout::Packed(_) => self.all(nodes).inspect(|_| pager.bucket = 1),
+            Layout::Packed(_) => self.all(chunks).inspect(|_| pager.bucket = 1),
             Layout::Large(table) => table.page(
-                nodes,
+                chunks,
                 &self.buffer,
                 pager,
                 page_len(self.bytes(), self.len()),
@@ -213,32 +215,34 @@ impl Map {
 
     pub(super) fn scan(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         cursor: u64,
         count: usize,
     ) -> Result<(u64, Vec<(Bytes, Bytes)>), Abort> {
         match &self.layout {
-            Layout::Packed(_) => Ok((0, self.all(nodes)?)),
-            Layout::Large(table) => table.scan(nodes, &self.buffer, cursor, count),
+            Layout::Packed(_) => Ok((0, self.all(chunks)?)),
+            Layout::Large(table) => table.scan(chunks, &self.buffer, cursor, count),
         }
     }
 
     pub(super) fn random(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         random: &mut Random,
         count: usize,
-        picks: Picks,
+        sampling: Sampling,
     ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         let run = match &self.layout {
             Layout::Packed(run) => run,
-            Layout::Large(table) => return table.random(nodes, &self.buffer, random, count, picks),
+            Layout::Large(table) => {
+                return table.random(chunks, &self.buffer, random, count, sampling);
+            }
         };
         if count != 1 || run.is_empty() {
-            return picks.among(nodes, self.all(nodes)?, random, count);
+            return sampling.sample(chunks, self.all(chunks)?, random, count);
         }
-        let mut contents = Contents::for_len(nodes, 1)?;
+        let mut contents = Contents::for_len(chunks, 1)?;
         contents.push(run, run.entry(random.index(run.len()))?)?;
-        contents.finish(nodes, &self.buffer)
+        contents.finish(chunks, &self.buffer)
     }
 }

@@ -1,36 +1,36 @@
-//! Builds a large hash, set or sorted set from sorted entries, so that each node is written once.
+//! Builds a large hash, set or sorted set from sorted entries, so that each chunk is written once.
 //!
-//! The caller sorts the entries by their position in the table, and passes them twice: to be counted, and to fill the
-//! table. The tree of a sorted set, or of a hash's deadlines, is then filled from keys that the caller has sorted too.
+//! The caller sorts the entries by their position in the table, and passes them twice: once to count them, and once to fill
+//! the table. The tree of a sorted set, or of a hash's deadlines, is then filled from keys that the caller has also sorted.
 
 use bytes::Bytes;
 use trilith_store::abort::Abort;
 
 use super::buffer::Buffer;
-use super::hash::{DEADLINE_BYTES, Deadlines, deadline_in};
+use super::hash::{DEADLINE_BYTES, Deadlines, decode_deadline};
 use super::map::Layout;
 use super::run::{Part, Run};
 use super::score::Score;
-use super::table::TableFiller;
+use super::table::TableBuilder;
 use super::tree::{Tree, new_key};
-use super::{Damaged, Draft, End, NodeWrites, Nodes, Page, Type};
+use super::{ChunkWrites, Chunks, Corrupt, Draft, End, Page, Type};
 use crate::archive::rdb::{Field, Piece};
 
-/// The length of the position that precedes a field or member in the key of an entry.
+/// The size of the table position that precedes the field or member in an entry's key.
 const POSITION_BYTES: usize = 8;
 
 /// Combines the scores of a member that occurs twice.
 pub type Merge = fn(f64, f64) -> f64;
 
-/// See the module.
+/// A bulk loader for a large hash, set or sorted set.
 #[derive(Clone)]
 pub struct MapDraft {
     draft: Draft,
     buffer: Box<Buffer>,
-    /// The length of the counted fields, members and values, and what they take in buckets.
+    /// The total length of the counted fields, members and values; `bucket_bytes` is their encoded size in buckets.
     bytes: u64,
     bucket_bytes: u64,
-    table: Option<TableFiller>,
+    table: Option<TableBuilder>,
     tree: Tree,
     deadlines: DeadlineDraft,
 }
@@ -41,19 +41,19 @@ struct DeadlineDraft {
     len: u64,
     bucket_bytes: u64,
     first_ms: Option<u64>,
-    table: Option<TableFiller>,
+    table: Option<TableBuilder>,
 }
 
-/// The deadline and the stored value in the value of an entry. Only those of a hash begin with a deadline.
-fn split_value(of: Type, value: &[u8]) -> (u64, &[u8]) {
-    match (of, deadline_in(value)) {
+/// Splits an entry's value into its deadline and the stored value. Only a hash's entries begin with a deadline.
+fn split_value(kind: Type, value: &[u8]) -> (u64, &[u8]) {
+    match (kind, decode_deadline(value)) {
         (Type::Hash, Ok(deadline_ms)) => (deadline_ms, &value[DEADLINE_BYTES..]),
         _ => (0, value),
     }
 }
 
 impl MapDraft {
-    /// Continues an empty draft.
+    /// Creates a bulk loader from an empty draft.
     pub fn new(draft: Draft) -> Self {
         Self {
             buffer: Buffer::new(draft.context.clone()),
@@ -66,32 +66,34 @@ impl MapDraft {
         }
     }
 
-    /// Passes the entries of a page to `add`: the two parts of the key to sort by, and the value.
+    /// Calls `add` for each entry of a page, with the two parts of its sort key, and its value.
     pub fn entries(&self, page: &Page, mut add: impl FnMut(&[&[u8]], &[u8])) {
         let mut add = |name: &[u8], value: &[u8]| {
             add(
-                &[&TableFiller::position(self.buffer.seed(), name), name],
+                &[&TableBuilder::position(self.buffer.seed(), name), name],
                 value,
             )
         };
         match page {
-            Page::Elements(Piece::Set(all)) => all.iter().for_each(|member| add(member, &[])),
-            Page::Elements(Piece::Hash(all)) => all.iter().for_each(|field| {
+            Page::Elements(Piece::Set(elements)) => {
+                elements.iter().for_each(|member| add(member, &[]))
+            }
+            Page::Elements(Piece::Hash(elements)) => elements.iter().for_each(|field| {
                 add(
                     &field.name,
                     &[&field.deadline_ms.to_be_bytes(), &field.value[..]].concat(),
                 )
             }),
-            Page::Elements(Piece::SortedSet(all)) => all
+            Page::Elements(Piece::SortedSet(elements)) => elements
                 .iter()
                 .for_each(|(member, score)| add(member, Score::new(*score).short())),
             _ => debug_assert!(false, "not a page of a map"),
         }
     }
 
-    /// The value for two entries with the same key.
+    /// Merges the values of two entries with the same key.
     pub fn merge(&self, merge: Merge, first: &Bytes, second: &[u8]) -> Bytes {
-        match (self.draft.of, Score::decode(first), Score::decode(second)) {
+        match (self.draft.kind, Score::decode(first), Score::decode(second)) {
             (Type::SortedSet, Ok(first), Ok(second)) => {
                 Bytes::copy_from_slice(Score::new(merge(first.get(), second.get())).short())
             }
@@ -99,69 +101,70 @@ impl MapDraft {
         }
     }
 
-    /// Counts entries. Passes their keys in the tree to `add`, if there is a tree.
+    /// Counts entries (the first pass), and calls `add` with the tree key of each entry that has one.
     pub fn count(&mut self, entries: &[(Bytes, Bytes)], mut add: impl FnMut(&[&[u8]])) {
         for (key, value) in entries {
             let name = &key[POSITION_BYTES..];
-            let (deadline_ms, value) = split_value(self.draft.of, value);
+            let (deadline_ms, value) = split_value(self.draft.kind, value);
             if deadline_ms != 0 {
-                let (deadlines, stored) = (&mut self.deadlines, deadline_ms.to_be_bytes());
+                let (deadlines, encoded_deadline) =
+                    (&mut self.deadlines, deadline_ms.to_be_bytes());
                 deadlines.len += 1;
                 deadlines.bucket_bytes +=
-                    TableFiller::entry_bytes(self.buffer.limits(), name, &stored);
+                    TableBuilder::entry_bytes(self.buffer.limits(), name, &encoded_deadline);
                 deadlines.first_ms = Some(deadline_ms.min(deadlines.first_ms.unwrap_or(u64::MAX)));
-                add(&[&stored, name]);
+                add(&[&encoded_deadline, name]);
             }
             self.draft.len += 1;
             self.bytes += (name.len() + value.len()) as u64;
-            self.bucket_bytes += TableFiller::entry_bytes(self.buffer.limits(), name, value);
-            if self.draft.of == Type::SortedSet {
+            self.bucket_bytes += TableBuilder::entry_bytes(self.buffer.limits(), name, value);
+            if self.draft.kind == Type::SortedSet {
                 add(&[value, &[0; size_of::<Score>()][value.len()..], name]);
             }
         }
     }
 
-    /// Whether the counted entries may fit a packed record. They are then to be [appended](Draft::append) instead.
+    /// Whether the counted entries may fit in a packed record. If so, the caller must use [`Draft::append`] instead.
     pub fn may_be_packed(&self) -> bool {
         self.bytes <= self.buffer.limits().packed_bytes as u64
     }
 
-    /// The page with these entries.
+    /// Converts entries back into a page.
     ///
     /// # Errors
-    /// `Failed`: they are not of this draft.
-    pub fn page_of(&self, entries: &[(Bytes, Bytes)]) -> Result<Page, Abort> {
+    /// `Failed` if the entries do not belong to this draft.
+    pub fn to_page(&self, entries: &[(Bytes, Bytes)]) -> Result<Page, Abort> {
         let pairs = entries
             .iter()
             .map(|(key, value)| (key.slice(POSITION_BYTES..), value.clone()));
-        let field = |(name, both): (Bytes, Bytes)| {
-            let (deadline_ms, value) = split_value(Type::Hash, &both);
+        let field = |(name, encoded): (Bytes, Bytes)| {
+            let (deadline_ms, value) = split_value(Type::Hash, &encoded);
             Field {
                 name,
-                value: both.slice_ref(value),
+                value: encoded.slice_ref(value),
                 deadline_ms,
             }
         };
-        Ok(Page::Elements(match self.draft.of {
+        Ok(Page::Elements(match self.draft.kind {
             Type::Hash => Piece::Hash(pairs.map(field).collect()),
-            Type::SortedSet => Piece::SortedSet(super::sorted_set::scored(pairs.collect())?),
+            Type::SortedSet => Piece::SortedSet(super::sorted_set::decode_scores(pairs.collect())?),
             _ => Piece::Set(pairs.map(|(member, _)| member).collect()),
         }))
     }
 
-    /// Adds the next entries to the table, and returns the nodes to store.
-    pub fn fill_table(&mut self, entries: &[(Bytes, Bytes)]) -> NodeWrites {
+    /// Adds the next entries to the table, and returns the chunks to store.
+    pub fn fill_table(&mut self, entries: &[(Bytes, Bytes)]) -> ChunkWrites {
         let table = self.table.get_or_insert_with(|| {
-            TableFiller::new(&self.buffer, self.draft.len, self.bucket_bytes)
+            TableBuilder::new(&self.buffer, self.draft.len, self.bucket_bytes)
         });
         for (key, value) in entries {
             let (name, (deadline_ms, value)) =
-                (&key[POSITION_BYTES..], split_value(self.draft.of, value));
+                (&key[POSITION_BYTES..], split_value(self.draft.kind, value));
             table.add(&mut self.buffer, name, value);
             if deadline_ms != 0 {
                 let (len, bytes) = (self.deadlines.len, self.deadlines.bucket_bytes);
                 let table = self.deadlines.table.get_or_insert_with(|| {
-                    TableFiller::new(&self.buffer, len, bytes).into_second()
+                    TableBuilder::new(&self.buffer, len, bytes).into_second()
                 });
                 table.add(&mut self.buffer, name, &deadline_ms.to_be_bytes());
             }
@@ -169,15 +172,15 @@ impl MapDraft {
         self.buffer.take_changed(self.draft.id)
     }
 
-    /// Adds the next keys to the tree, as [`Draft::append`] adds pages.
+    /// Appends the next keys to the tree, and returns the chunks to store, like [`Draft::append`].
     ///
     /// # Errors
-    /// Those of `nodes`.
+    /// Any error from `chunks`.
     pub fn fill_tree(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         entries: &[(Bytes, Bytes)],
-    ) -> Result<NodeWrites, Abort> {
+    ) -> Result<ChunkWrites, Abort> {
         let (mut buffer, mut tree) = (self.buffer.clone(), self.tree);
         let keys: Vec<_> = entries
             .iter()
@@ -187,9 +190,9 @@ impl MapDraft {
         for (index, key) in keys.iter().enumerate() {
             leaf.push((key.part(), Part::EMPTY));
             bytes += key.part().size() + 1;
-            // Leaves keep some room, so that the first insertion does not split them.
-            if bytes >= buffer.limits().node_bytes / 4 * 3 || index + 1 == keys.len() {
-                tree.push_leaf(nodes, &mut buffer, End::Back, Run::of(&leaf))?;
+            // Leave free space in each leaf, so that the first insertion does not split it.
+            if bytes >= buffer.limits().chunk_bytes / 4 * 3 || index + 1 == keys.len() {
+                tree.push_leaf(chunks, &mut buffer, End::Back, Run::from_pairs(&leaf))?;
                 leaf.clear();
                 bytes = 0;
             }
@@ -198,18 +201,18 @@ impl MapDraft {
         Ok(self.buffer.take_changed(self.draft.id))
     }
 
-    /// The complete draft, and its last nodes.
+    /// Returns the completed draft and the last chunks to store.
     ///
     /// # Errors
-    /// `Failed`: the table was not filled.
-    pub fn finish(self) -> Result<(Draft, NodeWrites), Abort> {
+    /// `Failed` if the table was not filled.
+    pub fn finish(self) -> Result<(Draft, ChunkWrites), Abort> {
         let Self {
             mut draft,
             mut buffer,
             tree,
             ..
         } = self;
-        let table = self.table.ok_or(Damaged)?.finish(&mut buffer);
+        let table = self.table.ok_or(Corrupt)?.finish(&mut buffer);
         let deadlines = self.deadlines.table.zip(self.deadlines.first_ms);
         let deadlines = deadlines.map(|(table, first_ms)| Deadlines {
             first_ms,
@@ -218,13 +221,13 @@ impl MapDraft {
         });
         let saved = buffer.save_large(&mut || Ok(draft.id), |header| {
             table.encode(header);
-            if draft.of == Type::SortedSet {
+            if draft.kind == Type::SortedSet {
                 tree.encode(header);
             } else if let Some(deadlines) = deadlines {
                 deadlines.encode(header);
             }
         })?;
         draft.record = saved.record;
-        Ok((draft, saved.nodes))
+        Ok((draft, saved.chunks))
     }
 }

@@ -1,21 +1,21 @@
-//! Hashes, sets, lists, sorted sets, streams and long strings: how they lie in the store's records.
+//! The storage layout of hashes, sets, lists, sorted sets, streams and long strings.
 //!
-//! A small collection is *packed* into its key's record. A *large* one has a header there, and its elements in *nodes*:
-//! records of their own under the collection's id. A handle ([`Hash`](struct@Hash), [`Set`], [`List`], [`SortedSet`])
-//! hides the difference. It reads through [`Nodes`], and keeps its changes until it is [saved](Collection::save).
+//! A small collection is *packed* into its key's record. A *large* one has a header there, and its elements in *chunks*:
+//! separate records under the collection's id. A handle ([`Hash`](struct@Hash), [`Set`], [`List`], [`SortedSet`]) hides the
+//! difference. It reads through [`Chunks`], and buffers its changes until it is [saved](Collection::save).
 //!
-//! Every method that takes [`Nodes`] may halt: `Cold` if a node is not in memory, `Failed` if one is damaged,
-//! `OverQuota` if the command takes too much memory. A read
-//! can then be repeated on the same handle. After a write has halted, the handle must be dropped.
+//! Every method that takes [`Chunks`] may abort: `CacheMiss` if a chunk is not in memory, `Failed` if one is corrupt,
+//! `OverQuota` if the command exceeds its memory quota. A read can be retried on the same handle; after an aborted write,
+//! the handle must be dropped.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `run` | entries one after another: the content of every packed record and node |
-//! | `buffer`, `changed`, `journal` | a handle's changed nodes, and its changes as commands for the AOF |
-//! | `overflow` | long keys and values, in nodes of their own |
+//! | `run` | a sequence of entries: the content of every packed record and chunk |
+//! | `buffer`, `changed`, `journal` | a handle's modified chunks, and its changes as commands for the AOF |
+//! | `overflow` | long keys and values, in separate chunks |
 //! | `table` | linear hashing: large hashes and sets, and a sorted set's index by member |
 //! | `tree` | a B+ tree with a count per child |
-//! | `deque` | a tree whose ends lie in the header: large lists, and a stream's entries |
+//! | `deque` | a tree whose ends are stored in the header: large lists, and a stream's entries |
 //! | `pages`, `draft`, `map_draft` | reading and building a value that does not fit in memory |
 
 mod buffer;
@@ -33,9 +33,9 @@ mod map_draft;
 mod overflow;
 mod pages;
 mod paging;
-mod picks;
 mod records;
 mod run;
+mod sampling;
 mod score;
 mod set;
 mod sorted_set;
@@ -49,20 +49,20 @@ mod types;
 
 use bytes::Bytes;
 
-pub(crate) use buffer::detached_in;
+pub(crate) use buffer::parse_detached;
 pub use copy::copy;
+pub(crate) use draft::AppendPage;
 pub use draft::Draft;
-pub(crate) use draft::Fill;
 pub(crate) use dump::{Dump, dump_fields};
 pub use hash::{FieldSearch, Hash, LiveFields, PersistentFields, first_field_deadline};
 pub use list::List;
 pub use map_draft::{MapDraft, Merge};
 pub use pages::{Page, ReadPages, pages};
 pub use paging::Pager;
-pub(crate) use paging::{PageByPage, split_off};
+pub(crate) use paging::{PagedChunks, split_off};
 use paging::{Transient, page_len, take_page};
-pub use picks::Picks;
-pub(crate) use records::prefetch_nodes;
+pub(crate) use records::prefetch_chunks;
+pub use sampling::Sampling;
 pub(crate) use score::Score;
 pub use set::Set;
 pub use sorted_set::SortedSet;
@@ -74,135 +74,135 @@ use trilith_store::Error;
 use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
 
-/// The sizes that a write aims at. They may differ from write to write; reads do not depend on them.
+/// Target sizes for writes. They may differ from write to write; reads do not depend on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The longest packed record.
+    /// The maximum size of a packed record.
     pub packed_bytes: usize,
-    /// The longest leaf of a tree. The sizes of the other nodes are fractions of it.
-    pub node_bytes: usize,
+    /// The maximum size of a tree's leaf chunk. The sizes of other chunks are fractions of it.
+    pub chunk_bytes: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
             packed_bytes: 4095,
-            node_bytes: 1024,
+            chunk_bytes: 1024,
         }
     }
 }
 
 impl Limits {
-    /// About how many bytes one step of a long operation handles: 1 MiB by default.
-    pub fn step_bytes(self) -> u64 {
-        (self.node_bytes as u64).clamp(16, 1024).pow(2)
+    /// The approximate number of bytes that one increment of a long operation processes: 1 MiB by default.
+    pub fn increment_bytes(self) -> u64 {
+        (self.chunk_bytes as u64).clamp(16, 1024).pow(2)
     }
 }
 
-/// Where a collection's key and nodes are.
+/// The range and database that contain a key and its chunks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Home {
+pub struct Namespace {
     /// The key's range.
     pub range: u16,
     /// The key's database.
     pub database: u8,
 }
 
-/// The address of a node.
+/// The address of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeKey {
-    /// Where its collection is.
-    pub home: Home,
+pub struct ChunkKey {
+    /// The collection's range and database.
+    pub namespace: Namespace,
     /// The collection's id.
     pub collection: u64,
-    /// Its number in the collection. Numbers are sparse.
-    /// They have 64 bits, because a busy queue would exhaust 32.
-    pub node: u64,
+    /// The chunk's number within the collection. Numbers are sparse, and have 64 bits because a busy queue would exhaust
+    /// 32.
+    pub chunk: u64,
 }
 
-impl NodeKey {
-    /// The address in an internal key, if that is a node's.
-    pub fn of(internal_key: &[u8]) -> Option<Self> {
+impl ChunkKey {
+    /// Parses an internal key. Returns `None` if it is not a chunk's key.
+    pub fn parse(internal_key: &[u8]) -> Option<Self> {
         let (&[high, low, kind], numbers) = internal_key.split_first_chunk()?;
-        let (&[collection, node], []) = numbers.as_chunks() else {
+        let (&[collection, chunk], []) = numbers.as_chunks() else {
             return None;
         };
         Some(Self {
-            home: Home {
+            namespace: Namespace {
                 range: u16::from_be_bytes([high, low]),
                 database: kind.checked_sub(64)?,
             },
             collection: u64::from_be_bytes(collection),
-            node: u64::from_be_bytes(node),
+            chunk: u64::from_be_bytes(chunk),
         })
     }
 
-    /// The internal keys of this node and of the later ones of its value.
+    /// The range of internal keys from this chunk to the last chunk of the same value.
     pub fn rest_of_value(self) -> trilith_store::Range {
         let end = Self {
             collection: self.collection + 1,
-            node: 0,
+            chunk: 0,
             ..self
         };
         trilith_store::Range::between(&self.internal_key(), &end.internal_key())
     }
 
-    /// The key of its record: range, 64 + database, collection and node, all big-endian.
+    /// Encodes the key of the chunk's record: range, 64 + database, collection and chunk number, all big-endian.
     pub fn internal_key(&self) -> [u8; 19] {
         let mut key = [0; 19];
-        key[..2].copy_from_slice(&self.home.range.to_be_bytes());
-        key[2] = 64 | self.home.database;
+        key[..2].copy_from_slice(&self.namespace.range.to_be_bytes());
+        key[2] = 64 | self.namespace.database;
         key[3..11].copy_from_slice(&self.collection.to_be_bytes());
-        key[11..].copy_from_slice(&self.node.to_be_bytes());
+        key[11..].copy_from_slice(&self.chunk.to_be_bytes());
         key
     }
 }
 
-/// The stored nodes of all collections.
-pub trait Nodes {
-    /// The bytes of a node that need not exist.
+/// Read access to the stored chunks of all collections.
+pub trait Chunks {
+    /// Reads a chunk, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// `Cold` if it is not in memory.
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort>;
+    /// `CacheMiss` if the chunk is not in memory.
+    fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort>;
 
-    /// The bytes of a node.
+    /// Reads a chunk that must exist.
     ///
     /// # Errors
-    /// `Cold` if it is not in memory, `Failed` if it does not exist.
-    fn node(&self, key: NodeKey) -> Result<Bytes, Abort> {
-        self.find(key)?.ok_or_else(|| records::missing(key))
+    /// `CacheMiss` if the chunk is not in memory, `Failed` if it does not exist.
+    fn chunk(&self, key: ChunkKey) -> Result<Bytes, Abort> {
+        self.find(key)?.ok_or_else(|| records::missing_chunk(key))
     }
 
-    /// Announces that these nodes are about to be read, so that one halt loads them all.
+    /// Declares that these chunks are about to be read, so that a single cache miss loads them all.
     ///
     /// # Errors
-    /// `Cold`, with all that are not in memory.
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort>;
+    /// `CacheMiss`, listing all the chunks that are not in memory.
+    fn prefetch(&self, keys: &[ChunkKey]) -> Result<(), Abort>;
 
-    /// As [`Self::find`], for a node that the caller only inspects. It is neither charged nor retained.
+    /// Like [`Self::find`], for a chunk that the caller only inspects. The chunk is neither charged to the quota nor
+    /// retained.
     ///
     /// # Errors
     /// As [`Self::find`].
-    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
+    fn find_transient(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         self.find(key)
     }
 
-    /// As [`Self::prefetch`], for [transient](Self::find_transient) nodes.
+    /// Like [`Self::prefetch`], for [transient](Self::find_transient) reads.
     ///
     /// # Errors
     /// As [`Self::prefetch`].
-    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Abort> {
+    fn prefetch_transient(&self, keys: &[ChunkKey]) -> Result<(), Abort> {
         self.prefetch(keys)
     }
 
-    /// Hints that two nodes are about to be read, so that their cache misses overlap. Nothing is loaded from disk.
-    fn hint(&self, keys: [NodeKey; 2]) {
+    /// Hints that two chunks are about to be read, so that their CPU cache misses overlap. Nothing is loaded from disk.
+    fn hint(&self, keys: [ChunkKey; 2]) {
         let _ = keys;
     }
 
-    /// Accounts for memory that a handle takes for decoded elements, changed nodes or its journal. Readers that go
-    /// page by page have no limit.
+    /// Charges a handle's memory (decoded elements, modified chunks or journal) to the quota. Paged readers have no quota.
     ///
     /// # Errors
     /// `OverQuota`.
@@ -212,50 +212,51 @@ pub trait Nodes {
     }
 }
 
-/// The [`Nodes`] for a handle that is new or packed, which reads none.
+/// The [`Chunks`] for a new or packed collection, which has no stored chunks.
 #[derive(Clone, Copy, Debug)]
-pub struct NoNodes;
+pub struct NoChunks;
 
-impl Nodes for NoNodes {
-    fn find(&self, _: NodeKey) -> Result<Option<Bytes>, Abort> {
-        Err(Damaged.into())
+impl Chunks for NoChunks {
+    fn find(&self, _: ChunkKey) -> Result<Option<Bytes>, Abort> {
+        Err(Corrupt.into())
     }
 
-    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Abort> {
+    fn prefetch(&self, _: &[ChunkKey]) -> Result<(), Abort> {
         Ok(())
     }
 }
 
-/// What a handle needs to know besides its record.
+/// The parameters that a handle needs besides its record.
 #[derive(Clone, Debug, Default)]
 pub struct Context {
-    /// The key, as the journal names it.
+    /// The key name to use in the journal.
     pub key: Bytes,
-    /// Where the nodes are.
-    pub home: Home,
-    /// The sizes that writes aim at.
+    /// The range and database of the chunks.
+    pub namespace: Namespace,
+    /// Target sizes for writes.
     pub limits: Limits,
-    /// Salts a new hash table.
+    /// The hash seed for a new hash table.
     pub seed: u64,
     /// Whether changes are also written as commands for the AOF.
-    pub journals: bool,
-    /// Whether a stream is copied with [stand-ins](crate::archive::rdb::stream::StandIns), as it is from semantics 5 on.
+    pub has_journal: bool,
+    /// Whether a stream is copied with [placeholder entries](crate::archive::rdb::stream::StandIns), as from semantics 5
+    /// on.
     pub has_stand_ins: bool,
-    /// Whether writes keep to the shapes from before semantics 4.
+    /// Whether writes use the layouts from before semantics 4.
     pub is_legacy: bool,
 }
 
 /// The record of a collection's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stored {
+pub struct StoredValue {
     /// The packed elements, or the header.
     pub bytes: Bytes,
-    /// Whether it is a header.
+    /// Whether `bytes` is a header.
     pub is_large: bool,
 }
 
-impl Stored {
-    /// The same header with another id.
+impl StoredValue {
+    /// Returns a copy of this header with another collection id.
     #[must_use]
     pub fn with_id(&self, id: u64) -> Self {
         let rest = self.bytes.get(size_of::<u64>()..).unwrap_or_default();
@@ -265,8 +266,8 @@ impl Stored {
         }
     }
 
-    /// Whether this header equals another, apart from its count of changes.
-    pub fn has_shape_of(&self, other: &[u8]) -> bool {
+    /// Whether this header equals `other`, ignoring the change counter.
+    pub fn eq_ignoring_changes(&self, other: &[u8]) -> bool {
         let [this, other] = [&self.bytes[..], other].map(|header| {
             let mut decoder = Decoder::new(header);
             (decoder.u64(), decoder.varint().map(|_| decoder.rest()))
@@ -274,13 +275,13 @@ impl Stored {
         this == other
     }
 
-    /// The size of the record and its nodes.
+    /// The size of the record and its chunks.
     pub fn total_bytes(&self) -> u64 {
         let header = self
             .is_large
             .then(|| buffer::Buffer::open(Context::default(), &self.bytes).ok())
             .flatten();
-        self.bytes.len() as u64 + header.map_or(0, |(buffer, _)| buffer.node_bytes())
+        self.bytes.len() as u64 + header.map_or(0, |(buffer, _)| buffer.chunk_bytes())
     }
 
     /// The id of a large collection.
@@ -289,59 +290,59 @@ impl Stored {
     }
 }
 
-/// Nodes by their numbers; `None` deletes one.
-pub type NodeWrites = Vec<(u64, Option<Bytes>)>;
+/// Chunk writes by chunk number; `None` is a deletion.
+pub type ChunkWrites = Vec<(u64, Option<Bytes>)>;
 
-/// What a handle has to write. If the record's id is no longer the old one, all old nodes are garbage.
+/// The writes that saving a handle produces. If the record's id has changed, all chunks under the old id are garbage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Saved {
-    /// The key's record; `None` if the collection is empty and the key goes.
-    pub record: Option<Stored>,
-    /// The changed nodes under the record's id, by ascending number.
-    pub nodes: NodeWrites,
-    /// The changes as RESP commands, if the context asked for them.
+pub struct SavedChanges {
+    /// The key's record; `None` if the collection is empty and the key must be deleted.
+    pub record: Option<StoredValue>,
+    /// The modified chunks under the record's id, in ascending order of number.
+    pub chunks: ChunkWrites,
+    /// The changes as RESP commands, if the context enables the journal.
     pub journal: Vec<u8>,
-    /// About the length of these commands, whether or not they were asked for.
+    /// The approximate size of the journal, computed even if it is disabled.
     pub journal_bytes: usize,
 }
 
-/// How the elements of a collection depend on the time.
+/// The expiry status of a collection's elements.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Expiring {
-    /// The number of those that are hidden because they have expired.
+pub struct ElementExpiry {
+    /// The number of elements that are hidden because they have expired.
     pub expired: u64,
-    /// The earliest deadline, passed or not; 0 for none.
+    /// The earliest deadline, even if it has passed; 0 for none.
     pub first_ms: u64,
-    /// When the next one expires.
+    /// The earliest deadline that has not passed.
     pub next_ms: Option<u64>,
 }
 
-impl Expiring {
-    /// Whether any elements are hidden.
+impl ElementExpiry {
+    /// Whether any elements have expired and are hidden.
     #[inline]
     pub fn has_expired(self) -> bool {
         self.expired > 0
     }
 }
 
-/// A handle of a collection.
+/// A handle for reading and modifying a collection.
 pub trait Collection: Sized {
-    /// The type of its key.
+    /// The Redis type of the collection.
     const TYPE: Type;
 
-    /// An empty collection.
+    /// Creates an empty collection.
     fn new(context: Context) -> Self;
 
-    /// The collection with this record.
+    /// Opens a collection from its key's record.
     ///
     /// # Errors
-    /// `Failed`: the record is damaged.
-    fn open(context: Context, stored: Stored) -> Result<Self, Abort>;
+    /// `Failed` if the record is corrupt.
+    fn open(context: Context, stored: StoredValue) -> Result<Self, Abort>;
 
     /// Hides the elements that have expired by `now_ms`. Only the fields of a hash can expire.
     #[inline]
-    fn hide_expired(&mut self, _nodes: &dyn Nodes, _now_ms: u64) -> Result<Expiring, Abort> {
-        Ok(Expiring::default())
+    fn hide_expired(&mut self, _chunks: &dyn Chunks, _now_ms: u64) -> Result<ElementExpiry, Abort> {
+        Ok(ElementExpiry::default())
     }
 
     /// The number of elements.
@@ -352,34 +353,34 @@ pub trait Collection: Sized {
         self.len() == 0
     }
 
-    /// About how many bytes its record and nodes have.
+    /// The approximate total size of the collection's record and chunks.
     fn bytes(&self) -> u64;
 
-    /// Whether there is anything to save.
+    /// Whether there are unsaved changes.
     fn is_changed(&self) -> bool;
 
-    /// The records to write. Calls `new_id` if the collection is large and has no id yet.
+    /// Returns the records to write. Calls `new_id` if the collection is large and has no id yet.
     ///
     /// # Errors
-    /// Those of `new_id`.
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort>;
+    /// Any error from `new_id`.
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<SavedChanges, Abort>;
 }
 
-/// Frees a bounded part of what removals have detached from a collection. Its elements stay the same.
+/// Frees a bounded part of the subtrees that removals have detached from a collection. Its elements do not change.
 pub(crate) fn prune(
-    of: Type,
-    nodes: &dyn Nodes,
+    kind: Type,
+    chunks: &dyn Chunks,
     context: Context,
-    stored: Stored,
-) -> Result<Saved, Abort> {
-    let no_id = &mut || Err(Damaged.into());
-    if of == Type::SortedSet {
+    stored: StoredValue,
+) -> Result<SavedChanges, Abort> {
+    let no_id = &mut || Err(Corrupt.into());
+    if kind == Type::SortedSet {
         let mut set = SortedSet::open(context, stored)?;
-        set.prune(nodes)?;
+        set.prune(chunks)?;
         return set.save(no_id);
     }
     let (mut buffer, body) = buffer::Buffer::open(context, &stored.bytes)?;
-    tree::Tree::prune(nodes, &mut buffer)?;
+    tree::Tree::prune(chunks, &mut buffer)?;
     buffer.save_large(no_id, |header| header.extend_from_slice(body.rest()))
 }
 
@@ -392,13 +393,13 @@ pub enum End {
     Back,
 }
 
-/// Bytes that are not a valid record or node.
+/// The error for a malformed record or chunk.
 #[derive(Clone, Copy, Debug)]
-struct Damaged;
+struct Corrupt;
 
-impl From<Damaged> for Abort {
+impl From<Corrupt> for Abort {
     #[cold]
-    fn from(_: Damaged) -> Self {
+    fn from(_: Corrupt) -> Self {
         Error::corrupt("reading a collection", "a record or node is malformed").into()
     }
 }

@@ -1,7 +1,7 @@
-//! Overflow nodes: a long key or value lies in a node of its own, so that changes of its neighbours do not rewrite it.
+//! Overflow chunks: a long key or value is stored in a separate chunk, so that changes to its neighbours do not rewrite it.
 //!
-//! The run then holds `node varint · length varint · hint`. The hint answers most comparisons without the node: it is
-//! the key's hash in a hash table, the key's first bytes in a tree, and empty for a value.
+//! The run then contains `chunk varint · length varint · hint`. The hint decides most comparisons without reading the
+//! chunk: it is the key's hash in a hash table, the key's prefix in a tree, and empty for a value.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -9,49 +9,49 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::buffer::Buffer;
-use super::paging::{MAX_PAGE_BYTES, within};
+use super::paging::{MAX_PAGE_BYTES, relative_range};
 use super::run::{Entry, Part, Run, Span};
-use super::{Collection, Damaged, End, Nodes};
+use super::{Chunks, Collection, Corrupt, End};
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
 
-/// What an element takes in memory once it is decoded, besides its bytes.
-pub(super) const ELEMENT_BYTES: u64 = 96;
+/// The memory overhead of each decoded element.
+pub(super) const ELEMENT_OVERHEAD_BYTES: u64 = 96;
 
-/// A reference to an overflow node.
+/// A reference to an overflow chunk.
 pub(super) struct Overflow<'a> {
-    pub(super) node: u64,
+    pub(super) chunk: u64,
     pub(super) len: usize,
     pub(super) hint: &'a [u8],
 }
 
 impl<'a> Part<'a> {
-    /// The reference, unless the content is inline.
+    /// Decodes the overflow reference, or returns `None` if the content is inline.
     #[inline]
-    pub(super) fn overflow(self) -> Result<Option<Overflow<'a>>, Damaged> {
+    pub(super) fn overflow(self) -> Result<Option<Overflow<'a>>, Corrupt> {
         if !self.overflows {
             return Ok(None);
         }
         let mut decoder = Decoder::new(self.bytes);
-        let node = decoder.varint().ok_or(Damaged)?;
-        let len = usize::try_from(decoder.varint().ok_or(Damaged)?).map_err(|_| Damaged)?;
+        let chunk = decoder.varint().ok_or(Corrupt)?;
+        let len = usize::try_from(decoder.varint().ok_or(Corrupt)?).map_err(|_| Corrupt)?;
         Ok(Some(Overflow {
-            node,
+            chunk,
             len,
             hint: decoder.rest(),
         }))
     }
 }
 
-/// A part that is ready to go into a run. Its overflow node, if it needs one, is written.
+/// A key or value that is ready for insertion into a run. Its overflow chunk, if any, has been written.
 pub(super) struct NewPart<'a> {
     bytes: Cow<'a, [u8]>,
     overflows: bool,
 }
 
 impl NewPart<'_> {
-    /// Takes over a part, with its overflow node.
-    pub(super) fn moved(part: Part<'_>) -> Self {
+    /// Takes ownership of an existing part, including its overflow chunk.
+    pub(super) fn adopt(part: Part<'_>) -> Self {
         Self {
             bytes: part.bytes.to_vec().into(),
             overflows: part.overflows,
@@ -67,14 +67,14 @@ impl NewPart<'_> {
 }
 
 impl Buffer {
-    /// The part for `content`, which overflows if it is longer than `inline_max`.
+    /// Encodes `content` as a part, writing an overflow chunk if it is longer than `max_inline`.
     pub(super) fn new_part<'a>(
         &mut self,
         content: &'a [u8],
-        inline_max: usize,
+        max_inline: usize,
         hint: &[u8],
     ) -> NewPart<'a> {
-        if content.len() <= inline_max {
+        if content.len() <= max_inline {
             return NewPart {
                 bytes: content.into(),
                 overflows: false,
@@ -90,44 +90,46 @@ impl Buffer {
         }
     }
 
-    /// The content of a part of `run`.
+    /// Returns the content of a key or value in `run`, reading its overflow chunk if necessary.
     pub(super) fn content(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         run: &Run,
         part: Part<'_>,
     ) -> Result<Bytes, Abort> {
         match part.overflow()? {
-            Some(overflow) => self.read(nodes, overflow.node),
+            Some(overflow) => self.read(chunks, overflow.chunk),
             None => Ok(run.bytes().slice_ref(part.bytes)),
         }
     }
 
-    /// About the size of `count` elements of `whole`. If their mean size suggests that they fit one step, their `contents`
-    /// have to confirm that.
+    /// Estimates the size of `count` elements of `collection`. If the mean size suggests that they fit in one increment,
+    /// this checks the actual size of their overflow chunks with `contents`.
     pub(super) fn estimate_bytes(
         &self,
-        whole: &impl Collection,
+        collection: &impl Collection,
         count: u64,
         contents: impl FnOnce() -> Result<Contents, Abort>,
     ) -> Result<u64, Abort> {
-        let by_mean = whole.bytes() / whole.len().max(1) * count;
-        if self.is_legacy() || !(by_mean..whole.bytes()).contains(&self.limits().step_bytes()) {
-            return Ok(by_mean);
+        let estimate = collection.bytes() / collection.len().max(1) * count;
+        if self.is_legacy()
+            || !(estimate..collection.bytes()).contains(&self.limits().increment_bytes())
+        {
+            return Ok(estimate);
         }
-        Ok(by_mean.max(contents()?.overflow_bytes()))
+        Ok(estimate.max(contents()?.overflow_bytes()))
     }
 
-    /// Removes the part's overflow node, if it has one.
-    pub(super) fn free(&mut self, part: Part<'_>) -> Result<(), Damaged> {
+    /// Removes the part's overflow chunk, if it has one.
+    pub(super) fn free(&mut self, part: Part<'_>) -> Result<(), Corrupt> {
         if let Some(overflow) = part.overflow()? {
-            self.remove(overflow.node, overflow.len);
+            self.remove(overflow.chunk, overflow.len);
         }
         Ok(())
     }
 
-    /// Removes the overflow nodes of these entries.
-    pub(super) fn free_entries(&mut self, run: &Run, span: Span) -> Result<(), Damaged> {
+    /// Removes the overflow chunks of these entries.
+    pub(super) fn free_entries(&mut self, run: &Run, span: Span) -> Result<(), Corrupt> {
         for entry in run.entries_in(span) {
             let entry = entry?;
             self.free(entry.key)?;
@@ -137,143 +139,156 @@ impl Buffer {
     }
 }
 
-/// Collects the contents of entries. Overflow nodes are read at the end, so that one halt loads them all.
+/// Collects the keys and values of entries. Overflow chunks are read at the end, so that one cache miss loads them all.
 pub(super) struct Contents {
     pairs: Vec<(Bytes, Bytes)>,
-    missing: Vec<Missing>,
+    pending: Vec<PendingRead>,
 }
 
-/// A part that is still to be read.
-struct Missing {
-    pair: usize,
+/// An overflow chunk that has not been read yet.
+struct PendingRead {
+    pair_index: usize,
     is_key: bool,
-    node: u64,
+    chunk: u64,
     len: usize,
 }
 
 impl Contents {
-    /// Charges for `len` entries that are going to be [pushed](Self::push).
+    /// Creates an empty collector, and charges the quota for the `len` entries that will be [pushed](Self::push).
     #[inline]
-    pub(super) fn for_len(nodes: &dyn Nodes, len: u64) -> Result<Self, Abort> {
-        nodes.charge(len.saturating_mul(ELEMENT_BYTES))?;
+    pub(super) fn for_len(chunks: &dyn Chunks, len: u64) -> Result<Self, Abort> {
+        chunks.charge(len.saturating_mul(ELEMENT_OVERHEAD_BYTES))?;
         Ok(Self {
             pairs: Vec::new(),
-            missing: Vec::new(),
+            pending: Vec::new(),
         })
     }
 
-    /// Charges for those of `ranks` that a collection of `len` entries has.
+    /// Like [`Self::for_len`], for `ranks` clamped to a collection of `len` entries.
     #[inline]
     pub(super) fn for_ranks(
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         ranks: &Range<u64>,
         len: u64,
     ) -> Result<Self, Abort> {
-        let ranks = within(ranks, 0, len);
-        Self::for_len(nodes, ranks.end - ranks.start)
+        let ranks = relative_range(ranks, 0, len);
+        Self::for_len(chunks, ranks.end - ranks.start)
     }
 
     pub(super) fn len(&self) -> usize {
         self.pairs.len()
     }
 
-    /// The size of the long parts, which have not been read yet.
+    /// The total size of the overflow chunks that are still to be read.
     pub(super) fn overflow_bytes(&self) -> u64 {
-        self.missing
+        self.pending
             .iter()
             .map(|part| part.len as u64)
             .fold(0, u64::saturating_add)
     }
 
-    pub(super) fn push(&mut self, run: &Run, entry: Entry<'_>) -> Result<(), Damaged> {
+    pub(super) fn push(&mut self, run: &Run, entry: Entry<'_>) -> Result<(), Corrupt> {
         let pair = (
-            self.inline(run, entry.key, true)?,
-            self.inline(run, entry.value, false)?,
+            self.inline_or_defer(run, entry.key, true)?,
+            self.inline_or_defer(run, entry.value, false)?,
         );
         self.pairs.push(pair);
         Ok(())
     }
 
-    /// Charges for the entries of a run, and adds them.
-    pub(super) fn push_all(&mut self, nodes: &dyn Nodes, run: &Run) -> Result<(), Abort> {
-        nodes.charge(run.len() as u64 * ELEMENT_BYTES)?;
+    /// Adds all entries of a run, and charges them to the quota.
+    pub(super) fn push_all(&mut self, chunks: &dyn Chunks, run: &Run) -> Result<(), Abort> {
+        chunks.charge(run.len() as u64 * ELEMENT_OVERHEAD_BYTES)?;
         self.pairs.reserve(run.len());
         Ok(run.entries().try_for_each(|entry| self.push(run, entry?))?)
     }
 
     #[inline]
-    fn inline(&mut self, run: &Run, part: Part<'_>, is_key: bool) -> Result<Bytes, Damaged> {
+    fn inline_or_defer(
+        &mut self,
+        run: &Run,
+        part: Part<'_>,
+        is_key: bool,
+    ) -> Result<Bytes, Corrupt> {
         let Some(overflow) = part.overflow()? else {
             return Ok(run.bytes().slice_ref(part.bytes));
         };
-        self.missing.push(Missing {
-            pair: self.pairs.len(),
+        self.pending.push(PendingRead {
+            pair_index: self.pairs.len(),
             is_key,
-            node: overflow.node,
+            chunk: overflow.chunk,
             len: overflow.len,
         });
         Ok(Bytes::new())
     }
 
-    /// Keeps only as many entries at one end as a page may load. Legacy entries are charged by the page, and keep theirs.
+    /// Truncates to the entries at one end that fit in a page. Log entries from before semantics 4 are charged per page, so
+    /// their pages are not truncated.
     pub(super) fn page(self, buffer: &Buffer, from: End) -> Self {
         let mut bytes = 0_usize;
-        let fills = |part: &&Missing| {
+        let fills_page = |part: &&PendingRead| {
             bytes = bytes.saturating_add(part.len);
             bytes >= MAX_PAGE_BYTES
         };
         let kept = match from {
             _ if buffer.is_legacy() => None,
-            End::Front => self.missing.iter().find(fills).map(|last| 0..last.pair + 1),
-            End::Back => self
-                .missing
+            End::Front => self
+                .pending
                 .iter()
-                .rfind(fills)
-                .map(|first| first.pair..self.len()),
+                .find(fills_page)
+                .map(|last| 0..last.pair_index + 1),
+            End::Back => self
+                .pending
+                .iter()
+                .rfind(fills_page)
+                .map(|first| first.pair_index..self.len()),
         };
         match kept {
-            Some(kept) => self.only(kept),
+            Some(kept) => self.retain_range(kept),
             None => self,
         }
     }
 
-    /// Keeps only the entries at these places.
-    pub(super) fn only(mut self, kept: Range<usize>) -> Self {
-        self.missing.retain(|part| kept.contains(&part.pair));
-        self.missing
+    /// Keeps only the entries at these indexes.
+    pub(super) fn retain_range(mut self, kept: Range<usize>) -> Self {
+        self.pending.retain(|part| kept.contains(&part.pair_index));
+        self.pending
             .iter_mut()
-            .for_each(|part| part.pair -= kept.start);
+            .for_each(|part| part.pair_index -= kept.start);
         self.pairs = self.pairs.drain(kept).collect();
         self
     }
 
-    /// Copies the inline parts and charges for them, so that they do not keep their nodes in memory.
-    pub(super) fn copied(mut self, nodes: &dyn Nodes) -> Result<Self, Abort> {
+    /// Copies the inline keys and values and charges them to the quota, so that they do not keep their chunks in memory.
+    pub(super) fn copied(mut self, chunks: &dyn Chunks) -> Result<Self, Abort> {
         for (key, value) in &mut self.pairs {
-            nodes.charge((key.len() + value.len()) as u64)?;
+            chunks.charge((key.len() + value.len()) as u64)?;
             (*key, *value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
         }
         Ok(self)
     }
 
-    /// Leaves the values in overflow nodes empty.
+    /// Skips the values that are in overflow chunks, leaving them empty.
     pub(super) fn without_long_values(mut self) -> Self {
-        self.missing.retain(|part| part.is_key);
+        self.pending.retain(|part| part.is_key);
         self
     }
 
     pub(super) fn finish(
         mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
     ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
-        buffer.prefetch(nodes, self.missing.iter().map(|part| part.node))?;
-        for Missing {
-            pair, is_key, node, ..
-        } in self.missing
+        buffer.prefetch(chunks, self.pending.iter().map(|part| part.chunk))?;
+        for PendingRead {
+            pair_index,
+            is_key,
+            chunk,
+            ..
+        } in self.pending
         {
-            let (key, value) = &mut self.pairs[pair];
-            *(if is_key { key } else { value }) = buffer.read(nodes, node)?;
+            let (key, value) = &mut self.pairs[pair_index];
+            *(if is_key { key } else { value }) = buffer.read(chunks, chunk)?;
         }
         Ok(self.pairs)
     }

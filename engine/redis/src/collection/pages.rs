@@ -1,65 +1,69 @@
-//! Reads a value of any type as a series of bounded pages, from which it can be built again.
+//! Reads a value of any type as a series of bounded pages, from which it can be rebuilt.
 
 use bytes::Bytes;
 use trilith_store::abort::Abort;
 
 use super::{
-    ByteString, Collection, Context, End, Hash, List, Nodes, Pager, Set, SortedSet, Stored, Stream,
-    Type, page_len,
+    ByteString, Chunks, Collection, Context, End, Hash, List, Pager, Set, SortedSet, StoredValue,
+    Stream, Type, page_len,
 };
 use crate::archive::rdb::{Piece, stream};
 
-/// What an element takes in memory besides its bytes.
-const ITEM_BYTES: usize = 32;
+/// The memory overhead of each element.
+const ITEM_OVERHEAD_BYTES: usize = 32;
 
-/// The next part of a value.
+/// A bounded portion of a value.
 #[derive(Clone, Debug)]
 pub enum Page {
     /// Bytes of a string.
     Bytes(Bytes),
-    /// Elements of a collection. There may be none.
+    /// Elements of a collection; may be empty.
     Elements(Piece),
 }
 
-/// Reads the next page; `None` after the last. If it halts, the same page is read again.
-pub trait ReadPages: FnMut(&dyn Nodes) -> Result<Option<Page>, Abort> + Send + Sync {}
+/// A closure that reads the next page, or `None` after the last. After an abort, the next call reads the same page.
+pub trait ReadPages: FnMut(&dyn Chunks) -> Result<Option<Page>, Abort> + Send + Sync {}
 
-impl<F: FnMut(&dyn Nodes) -> Result<Option<Page>, Abort> + Send + Sync> ReadPages for F {}
+impl<F: FnMut(&dyn Chunks) -> Result<Option<Page>, Abort> + Send + Sync> ReadPages for F {}
 
 impl Page {
-    /// The page with these elements, unless there are none.
-    pub(crate) fn of<T>(piece: fn(Vec<T>) -> Piece, elements: Vec<T>) -> Option<Self> {
+    /// Creates a page of `elements`, or returns `None` if there are none.
+    pub(crate) fn from_elements<T>(piece: fn(Vec<T>) -> Piece, elements: Vec<T>) -> Option<Self> {
         (!elements.is_empty()).then(|| Self::Elements(piece(elements)))
     }
 
     /// The elements of a list, or the members of a set or sorted set.
     pub fn into_members(self) -> Vec<Bytes> {
         match self {
-            Self::Elements(Piece::List(all) | Piece::Set(all)) => all,
-            Self::Elements(Piece::SortedSet(all)) => {
-                all.into_iter().map(|(member, _)| member).collect()
+            Self::Elements(Piece::List(elements) | Piece::Set(elements)) => elements,
+            Self::Elements(Piece::SortedSet(elements)) => {
+                elements.into_iter().map(|(member, _)| member).collect()
             }
             _ => Vec::new(),
         }
     }
 
-    /// About how much memory it takes to add it to a value.
+    /// The approximate memory needed to add this page to a value.
     pub fn cost(&self) -> u64 {
-        let size = |bytes: &Bytes| ITEM_BYTES + bytes.len();
+        let size = |bytes: &Bytes| ITEM_OVERHEAD_BYTES + bytes.len();
         let bytes: usize = match self {
             Self::Bytes(bytes) => bytes.len(),
-            Self::Elements(Piece::List(all) | Piece::Set(all)) => all.iter().map(size).sum(),
-            Self::Elements(Piece::SortedSet(all)) => {
-                all.iter().map(|(member, _)| size(member)).sum()
+            Self::Elements(Piece::List(elements) | Piece::Set(elements)) => {
+                elements.iter().map(size).sum()
             }
-            Self::Elements(Piece::Hash(all)) => all
+            Self::Elements(Piece::SortedSet(elements)) => {
+                elements.iter().map(|(member, _)| size(member)).sum()
+            }
+            Self::Elements(Piece::Hash(elements)) => elements
                 .iter()
                 .map(|field| size(&field.name) + size(&field.value))
                 .sum(),
             Self::Elements(Piece::Stream(piece)) => match piece {
-                stream::Piece::Entries(all) => {
-                    all.iter().flat_map(|entry| &entry.fields).map(size).sum()
-                }
+                stream::Piece::Entries(elements) => elements
+                    .iter()
+                    .flat_map(|entry| &entry.fields)
+                    .map(size)
+                    .sum(),
                 // Each delivery may change another leaf of its group's tree.
                 stream::Piece::Consumer {
                     group,
@@ -73,64 +77,71 @@ impl Page {
                 | stream::Piece::Trim { .. } => 0,
             },
         };
-        (ITEM_BYTES + bytes) as u64
+        (ITEM_OVERHEAD_BYTES + bytes) as u64
     }
 }
 
-/// The pages of the value with this record.
+/// Returns a page reader for the value with this record.
 ///
 /// # Errors
-/// `Failed`: the record is damaged.
-pub fn pages(of: Type, context: Context, stored: Stored) -> Result<Box<dyn ReadPages>, Abort> {
-    let (mut left, mut pager) = (0..u64::MAX, Pager::BOUNDED);
-    Ok(match of {
+/// `Failed` if the record is corrupt.
+pub fn pages(
+    kind: Type,
+    context: Context,
+    stored: StoredValue,
+) -> Result<Box<dyn ReadPages>, Abort> {
+    let (mut remaining, mut pager) = (0..u64::MAX, Pager::BOUNDED);
+    Ok(match kind {
         Type::String => {
             let string = ByteString::open(context, stored)?;
-            let mut left = 0..string.size();
-            Box::new(move |nodes: &dyn Nodes| {
-                let bytes = string.page(nodes, &mut left)?;
+            let mut remaining = 0..string.size();
+            Box::new(move |chunks: &dyn Chunks| {
+                let bytes = string.page(chunks, &mut remaining)?;
                 Ok((!bytes.is_empty()).then_some(Page::Bytes(bytes)))
             })
         }
         Type::List => {
             let list = List::open(context, stored)?;
-            Box::new(move |nodes: &dyn Nodes| {
-                Ok(Page::of(
+            Box::new(move |chunks: &dyn Chunks| {
+                Ok(Page::from_elements(
                     Piece::List,
-                    list.page(nodes, &mut left, End::Front)?,
+                    list.page(chunks, &mut remaining, End::Front)?,
                 ))
             })
         }
         Type::Set => {
             let set = Set::open(context, stored)?;
-            Box::new(move |nodes: &dyn Nodes| {
-                Ok(Page::of(Piece::Set, set.page(nodes, &mut pager)?))
+            Box::new(move |chunks: &dyn Chunks| {
+                Ok(Page::from_elements(
+                    Piece::Set,
+                    set.page(chunks, &mut pager)?,
+                ))
             })
         }
         Type::SortedSet => {
             let set = SortedSet::open(context, stored)?;
-            Box::new(move |nodes: &dyn Nodes| {
-                Ok(Page::of(
+            Box::new(move |chunks: &dyn Chunks| {
+                Ok(Page::from_elements(
                     Piece::SortedSet,
-                    set.page(nodes, &mut left, End::Front)?,
+                    set.page(chunks, &mut remaining, End::Front)?,
                 ))
             })
         }
         Type::Hash => {
             let hash = Hash::open(context, stored)?;
-            Box::new(move |nodes: &dyn Nodes| {
-                Ok(Page::of(
+            Box::new(move |chunks: &dyn Chunks| {
+                Ok(Page::from_elements(
                     Piece::Hash,
-                    hash.page_of_fields(nodes, &mut pager)?,
+                    hash.page_with_deadlines(chunks, &mut pager)?,
                 ))
             })
         }
         Type::Stream => {
             let (stream, mut next) = (Stream::open(context, stored)?, Default::default());
             let len = page_len(stream.bytes(), stream.len());
-            Box::new(move |nodes: &dyn Nodes| {
+            Box::new(move |chunks: &dyn Chunks| {
                 Ok(stream
-                    .piece(nodes, &mut next, len)?
+                    .read_piece(chunks, &mut next, len)?
                     .map(Piece::Stream)
                     .map(Page::Elements))
             })

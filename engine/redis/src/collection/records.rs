@@ -1,26 +1,26 @@
-//! The nodes of collections as records of a store.
+//! Reads the chunks of collections from the records of a store.
 
 use bytes::Bytes;
 
-use super::{NodeKey, Nodes};
+use super::{ChunkKey, Chunks};
 use trilith_store::abort::Abort;
 use trilith_store::ranges::{Lookups, Machine, Records};
 use trilith_store::{Error, Runtime, Storage};
 
-impl<S: Storage, R: Runtime, M: Machine> Nodes for Lookups<'_, S, R, M> {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
+impl<S: Storage, R: Runtime, M: Machine> Chunks for Lookups<'_, S, R, M> {
+    fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         Ok(self.get(&key.internal_key())?.map(|(bytes, _)| bytes))
     }
 
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort> {
-        prefetch_nodes(self, keys, u64::MAX)
+    fn prefetch(&self, keys: &[ChunkKey]) -> Result<(), Abort> {
+        prefetch_chunks(self, keys, u64::MAX)
     }
 }
 
-/// [`Records::prefetch`] for nodes.
-pub(crate) fn prefetch_nodes(
+/// [`Records::prefetch`] for chunks.
+pub(crate) fn prefetch_chunks(
     records: &dyn Records,
-    keys: &[NodeKey],
+    keys: &[ChunkKey],
     max_bytes: u64,
 ) -> Result<(), Abort> {
     let mut keys = keys
@@ -30,10 +30,10 @@ pub(crate) fn prefetch_nodes(
 }
 
 #[cold]
-pub(super) fn missing(key: NodeKey) -> Abort {
+pub(super) fn missing_chunk(key: ChunkKey) -> Abort {
     let detail = format!(
         "node {} of collection {} in range {} is missing",
-        key.node, key.collection, key.home.range
+        key.chunk, key.collection, key.namespace.range
     );
     Error::corrupt("reading a collection", detail).into()
 }

@@ -1,25 +1,25 @@
-//! A run: entries one after another. Packed records, buckets, leaves and inner nodes are all runs.
+//! A run is an encoded sequence of key-value entries. Packed records, buckets, leaves and inner chunks are all runs.
 //!
 //! ```text
-//! run   = count varint · entry*          no bytes at all are an empty run too
+//! run   = count varint · entry*          zero bytes are also an empty run
 //! entry = part (key) · part (value)
 //! part  = varint (length · 2 + overflows) · that many bytes
 //! ```
 //!
-//! A run is searched where it lies. A change copies it once, into an allocation of the exact size.
+//! A run is searched in place, without decoding it first. A change copies it once, into an allocation of the exact size.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{Damaged, End};
+use super::{Corrupt, End};
 use trilith_store::codec::{Decoder, put_varint};
 
 /// A key or a value in a run.
 #[derive(Clone, Copy)]
 pub(super) struct Part<'a> {
     pub(super) bytes: &'a [u8],
-    /// Whether `bytes` only refer to a node that has the content: see [`super::overflow`].
+    /// Whether `bytes` is a reference to an overflow chunk instead of the content: see [`super::overflow`].
     pub(super) overflows: bool,
 }
 
@@ -49,11 +49,11 @@ impl<'a> Part<'a> {
 
     #[inline(always)]
     fn decode(decoder: &mut Decoder<'a>) -> Option<Self> {
-        Self::take(decoder.varint()?, decoder)
+        Self::decode_with_tag(decoder.varint()?, decoder)
     }
 
     #[inline(always)]
-    fn take(tag: u64, decoder: &mut Decoder<'a>) -> Option<Self> {
+    fn decode_with_tag(tag: u64, decoder: &mut Decoder<'a>) -> Option<Self> {
         let bytes = decoder.take(usize::try_from(tag >> 1).ok()?)?;
         Some(Self {
             bytes,
@@ -69,10 +69,10 @@ fn varint_size(value: u64) -> usize {
     (value | 1).ilog2() as usize / 7 + 1
 }
 
-/// Adjacent entries of a run; without entries, a position between two.
+/// A range of adjacent entries in a run. An empty span is a position between two entries.
 #[derive(Clone, Copy)]
 pub(super) struct Span {
-    /// The number of entries before it.
+    /// The index of the span's first entry.
     pub(super) index: usize,
     pub(super) len: usize,
     start: usize,
@@ -80,7 +80,7 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// The position before its first entry.
+    /// The position before the span's first entry.
     pub(super) fn before(self) -> Self {
         Self {
             len: 0,
@@ -89,7 +89,7 @@ impl Span {
         }
     }
 
-    /// The position after its last entry.
+    /// The position after the span's last entry.
     pub(super) fn after(self) -> Self {
         Self {
             index: self.index + self.len,
@@ -100,7 +100,7 @@ impl Span {
     }
 }
 
-/// An entry, and where it lies.
+/// A decoded entry and its position in the run.
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'a> {
     pub(super) key: Part<'a>,
@@ -113,16 +113,16 @@ impl<'a> Entry<'a> {
         (self.key, self.value)
     }
 
-    /// Where the bytes of its value begin in the run.
+    /// The offset of the value's bytes in the run.
     pub(super) fn value_offset(&self) -> usize {
         self.span.end - self.value.bytes.len()
     }
 }
 
-/// Receives entries, each with the run that it lies in.
-pub(super) type Visitor<'a> = dyn FnMut(&Run, Entry<'_>) -> Result<(), Damaged> + 'a;
+/// A callback that receives each entry with the run that contains it.
+pub(super) type Visitor<'a> = dyn FnMut(&Run, Entry<'_>) -> Result<(), Corrupt> + 'a;
 
-/// See the module.
+/// An immutable, encoded sequence of key-value entries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Run {
     bytes: Bytes,
@@ -132,16 +132,16 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// Checks the count only. Entries are checked as they are read.
-    pub(super) fn decode(bytes: Bytes) -> Result<Self, Damaged> {
+    /// Decodes a run, validating only its count. Entries are validated as they are read.
+    pub(super) fn decode(bytes: Bytes) -> Result<Self, Corrupt> {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
         let mut decoder = Decoder::new(&bytes);
-        let len = decoder.varint().ok_or(Damaged)?;
+        let len = decoder.varint().ok_or(Corrupt)?;
         let rest = decoder.rest().len();
         if len > rest as u64 / 2 {
-            return Err(Damaged);
+            return Err(Corrupt);
         }
         Ok(Self {
             len: len as usize,
@@ -150,11 +150,11 @@ impl Run {
         })
     }
 
-    pub(super) fn of(pairs: &[Pair<'_>]) -> Self {
+    pub(super) fn from_pairs(pairs: &[Pair<'_>]) -> Self {
         Self::assemble(pairs.len(), [], pairs, [])
     }
 
-    /// The run of `len` entries: the encoded ones `before`, then `pairs`, then the encoded ones `after`.
+    /// Builds a run of `len` entries: the encoded entries `before`, then `pairs`, then the encoded entries `after`.
     #[inline]
     fn assemble<const B: usize, const A: usize>(
         len: usize,
@@ -163,9 +163,9 @@ impl Run {
         after: [&[u8]; A],
     ) -> Self {
         let start = varint_size(len as u64);
-        let len_of = |kept: &[&[u8]]| kept.iter().map(|bytes| bytes.len()).sum::<usize>();
+        let total_len = |slices: &[&[u8]]| slices.iter().map(|bytes| bytes.len()).sum::<usize>();
         let added = pairs.iter().map(|(key, value)| key.size() + value.size());
-        let size = start + len_of(&before) + added.sum::<usize>() + len_of(&after);
+        let size = start + total_len(&before) + added.sum::<usize>() + total_len(&after);
         let mut out = Vec::with_capacity(size);
         put_varint(&mut out, len as u64);
         before.iter().for_each(|bytes| out.extend_from_slice(bytes));
@@ -189,7 +189,7 @@ impl Run {
         self.len == 0
     }
 
-    /// The number of its bytes.
+    /// The encoded size in bytes.
     pub(super) fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -221,18 +221,18 @@ impl Run {
     }
 
     /// The first entry of `span`.
-    pub(super) fn entry_at(&self, span: Span) -> Result<Entry<'_>, Damaged> {
-        self.entries_in(span).next().ok_or(Damaged)?
+    pub(super) fn entry_at(&self, span: Span) -> Result<Entry<'_>, Corrupt> {
+        self.entries_in(span).next().ok_or(Corrupt)?
     }
 
-    pub(super) fn entry(&self, index: usize) -> Result<Entry<'_>, Damaged> {
+    pub(super) fn entry(&self, index: usize) -> Result<Entry<'_>, Corrupt> {
         let (_, before) = self.skip_while(|at, _| at < index)?;
-        self.entry_after(before)?.ok_or(Damaged)
+        self.entry_after(before)?.ok_or(Corrupt)
     }
 
-    /// The entry at a position, unless that is the end.
+    /// The entry that starts at `position`, or `None` at the end of the run.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub(super) fn entry_after(&self, position: Span) -> Result<Option<Entry<'_>>, Damaged> {
+    pub(super) fn entry_after(&self, position: Span) -> Result<Option<Entry<'_>>, Corrupt> {
         let rest = Span {
             len: self.len - position.index,
             end: self.size(),
@@ -241,50 +241,55 @@ impl Run {
         self.entries_in(rest).next().transpose()
     }
 
-    /// Skips the entries for whose index and key `passes` is true. Returns the positions before and after the last of
-    /// them. Most of a search is spent here, so this decodes no more than it has to.
+    /// Skips entries while `predicate` is true for their index and key. Returns the positions before and after the last
+    /// skipped entry. This is the hot loop of a search, so it decodes as little as possible.
     #[inline(always)]
     pub(super) fn skip_while(
         &self,
-        mut passes: impl FnMut(usize, Part<'_>) -> bool,
-    ) -> Result<(Span, Span), Damaged> {
-        self.skip(|index, key, _| passes(index, key))
+        mut predicate: impl FnMut(usize, Part<'_>) -> bool,
+    ) -> Result<(Span, Span), Corrupt> {
+        self.skip(|index, key, _| predicate(index, key))
     }
 
-    /// Skips `first` entries, and then those whose first bytes show that they are below `key`. It may stop early.
+    /// Skips `first` entries, and then those whose 8-byte prefix is below that of `key`. May stop before the last entry
+    /// below `key`.
     #[inline(always)]
-    pub(super) fn skip_below(&self, first: usize, key: &[u8]) -> Result<(Span, Span), Damaged> {
+    pub(super) fn skip_below(&self, first: usize, key: &[u8]) -> Result<(Span, Span), Corrupt> {
         let bound = prefix(key);
-        // Separators are short, and branches on their length would be mispredicted. The bytes after one can only raise
-        // its prefix.
-        self.skip(|index, stored, onwards| {
-            index < first || (!stored.overflows && prefix(onwards) < bound)
+        // Separators are short, and branching on their length would be mispredicted. So the prefix includes the bytes that
+        // follow a separator, which can only increase it.
+        self.skip(|index, stored, tail| {
+            index < first || (!stored.overflows && prefix(tail) < bound)
         })
     }
 
-    /// `passes` also gets the bytes from the key to the end of the run.
+    /// Like [`Self::skip_while`], but `predicate` also receives the bytes from the key to the end of the run.
     #[inline(always)]
     fn skip(
         &self,
-        mut passes: impl FnMut(usize, Part<'_>, &[u8]) -> bool,
-    ) -> Result<(Span, Span), Damaged> {
+        mut predicate: impl FnMut(usize, Part<'_>, &[u8]) -> bool,
+    ) -> Result<(Span, Span), Corrupt> {
         let (mut rest, mut index) = (Decoder::new(&self.bytes[self.start..]), 0);
         let mut last_len = rest.rest().len();
         while index < self.len {
             let mut next = rest;
-            let tag = next.varint().ok_or(Damaged)?;
-            let onwards = next.rest();
-            if !passes(index, Part::take(tag, &mut next).ok_or(Damaged)?, onwards) {
+            let tag = next.varint().ok_or(Corrupt)?;
+            let tail = next.rest();
+            if !predicate(
+                index,
+                Part::decode_with_tag(tag, &mut next).ok_or(Corrupt)?,
+                tail,
+            ) {
                 break;
             }
-            Part::decode(&mut next).ok_or(Damaged)?;
+            Part::decode(&mut next).ok_or(Corrupt)?;
             (last_len, rest, index) = (rest.rest().len(), next, index + 1);
         }
-        let position = |index, left| Span {
+        let position = |index, remaining| Span {
             index,
             len: 0,
-            start: self.size() - left,
-            end: self.size() - left,
+            start: self.size() - remaining,
+            end: self.size() - remaining,
         };
         let before = position(index.saturating_sub(1), last_len);
         Ok((before, position(index, rest.rest().len())))
@@ -293,23 +298,23 @@ impl Run {
     #[inline]
     pub(super) fn find(
         &self,
-        mut is_it: impl FnMut(&Entry<'_>) -> bool,
-    ) -> Result<Option<Entry<'_>>, Damaged> {
+        mut predicate: impl FnMut(&Entry<'_>) -> bool,
+    ) -> Result<Option<Entry<'_>>, Corrupt> {
         for entry in self.entries() {
             let entry = entry?;
-            if is_it(&entry) {
+            if predicate(&entry) {
                 return Ok(Some(entry));
             }
         }
         Ok(None)
     }
 
-    /// Visits the entries at those of `indexes` that it has.
+    /// Visits the entries at `indexes`, clamped to the run's length.
     pub(super) fn visit(
         &self,
         indexes: Range<u64>,
         visitor: &mut Visitor<'_>,
-    ) -> Result<(), Damaged> {
+    ) -> Result<(), Corrupt> {
         let end = indexes.end.min(self.len as u64);
         if indexes.start >= end {
             return Ok(());
@@ -337,8 +342,8 @@ impl Run {
         }
     }
 
-    /// Up to `len` entries from `index` on.
-    pub(super) fn span(&self, index: u64, len: u64) -> Result<Span, Damaged> {
+    /// The span of up to `len` entries starting at `index`.
+    pub(super) fn span(&self, index: u64, len: u64) -> Result<Span, Corrupt> {
         if index >= self.len as u64 {
             return Ok(self.end(End::Back));
         }
@@ -355,14 +360,14 @@ impl Run {
         Ok(Span { len, end, ..first })
     }
 
-    /// A copy with `pairs` in the place of `span`.
+    /// Returns a copy with `span` replaced by `pairs`.
     #[must_use]
     pub(super) fn splice(&self, span: Span, pairs: &[Pair<'_>]) -> Self {
         let (before, after) = (&self.bytes[self.start..span.start], &self.bytes[span.end..]);
         Self::assemble(self.len - span.len + pairs.len(), [before], pairs, [after])
     }
 
-    /// A copy without the entry `old`, and with `pair` at the position `to`.
+    /// Returns a copy with the entry `old` removed and `pair` inserted at the position `to`.
     #[must_use]
     pub(super) fn relocate(&self, old: Span, to: Span, pair: Pair<'_>) -> Self {
         let bytes = &self.bytes[..];
@@ -375,7 +380,7 @@ impl Run {
         }
     }
 
-    /// The entries before `at`, and the others.
+    /// Splits the run into the entries before `at` and the rest.
     pub(super) fn split(&self, at: Span) -> (Self, Self) {
         (
             Self::assemble(at.index, [&self.bytes[self.start..at.start]], &[], []),
@@ -391,12 +396,12 @@ impl Run {
 
     #[must_use]
     pub(super) fn concat(&self, other: &Self) -> Self {
-        let both = [&self.bytes[self.start..], &other.bytes[other.start..]];
-        Self::assemble(self.len + other.len, both, &[], [])
+        let slices = [&self.bytes[self.start..], &other.bytes[other.start..]];
+        Self::assemble(self.len + other.len, slices, &[], [])
     }
 }
 
-/// Entries of a run, in order.
+/// An iterator over the entries of a run.
 pub(super) struct Entries<'a> {
     decoder: Decoder<'a>,
     indexes: Range<usize>,
@@ -405,7 +410,7 @@ pub(super) struct Entries<'a> {
 }
 
 impl<'a> Iterator for Entries<'a> {
-    type Item = Result<Entry<'a>, Damaged>;
+    type Item = Result<Entry<'a>, Corrupt>;
 
     #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
@@ -415,7 +420,7 @@ impl<'a> Iterator for Entries<'a> {
             Part::decode(&mut self.decoder),
             Part::decode(&mut self.decoder),
         ) else {
-            return Some(Err(Damaged));
+            return Some(Err(Corrupt));
         };
         let end = self.end - self.decoder.rest().len();
         let span = Span {
@@ -428,20 +433,22 @@ impl<'a> Iterator for Entries<'a> {
     }
 }
 
-/// Whether two keys are equal. The keys of a run mostly differ in their last byte, which saves the call to `memcmp`.
+/// Whether two keys are equal. Keys in a run usually differ in their last byte, so checking it first avoids a `memcmp`
+/// call.
 #[inline]
-pub(super) fn same(one: &[u8], other: &[u8]) -> bool {
-    one.len() == other.len() && one.last() == other.last() && one == other
+pub(super) fn keys_equal(a: &[u8], b: &[u8]) -> bool {
+    a.len() == b.len() && a.last() == b.last() && a == b
 }
 
-/// The order of two keys. Those of a tree mostly differ in their first eight bytes: a score, or a time.
+/// Compares two keys bytewise. Tree keys usually differ in their first eight bytes (a score or a time), so those come
+/// first.
 #[inline(always)]
-pub(super) fn order(one: &[u8], other: &[u8]) -> std::cmp::Ordering {
-    (prefix(one).cmp(&prefix(other))).then_with(|| one.cmp(other))
+pub(super) fn compare_keys(a: &[u8], b: &[u8]) -> std::cmp::Ordering {
+    (prefix(a).cmp(&prefix(b))).then_with(|| a.cmp(b))
 }
 
-/// The first eight bytes as a big-endian number, padded with zeroes. Separators are shorter, and of varying length,
-/// which a loop would mispredict.
+/// The first eight bytes as a big-endian number, padded with zeroes. There is no loop, because separators are short and
+/// vary in length, which would cause branch mispredictions.
 #[inline(always)]
 fn prefix(key: &[u8]) -> u64 {
     if let Some(first) = key.first_chunk() {
@@ -467,10 +474,10 @@ mod tests {
     proptest! {
         #[test]
         fn keys_are_in_the_order_of_their_bytes(
-            one in prop::collection::vec(0_u8..2, 0..11),
-            other in prop::collection::vec(0_u8..2, 0..11),
+            a in prop::collection::vec(0_u8..2, 0..11),
+            b in prop::collection::vec(0_u8..2, 0..11),
         ) {
-            prop_assert_eq!(order(&one, &other), one.cmp(&other));
+            prop_assert_eq!(compare_keys(&a, &b), a.cmp(&b));
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Scores as bytes that sort as the numbers do.
+//! An order-preserving byte encoding of sorted set scores.
 
-use super::Damaged;
+use super::Corrupt;
 
 const SIGN: u64 = 1 << 63;
 
@@ -10,21 +10,21 @@ pub(crate) struct Score([u8; 8]);
 
 impl Score {
     pub(crate) fn new(score: f64) -> Self {
-        // Adding 0 turns -0 into 0: the two are one score.
+        // Adding 0 normalises -0 to 0, because they are the same score.
         let bits = (score + 0.0).to_bits();
         Self(if bits & SIGN == 0 { bits | SIGN } else { !bits }.to_be_bytes())
     }
 
-    /// Reads the whole or the [short](Self::short) form.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Damaged> {
+    /// Decodes the full or the [short](Self::short) form.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Corrupt> {
         let mut score = Self([0; 8]);
         score
             .0
             .get_mut(..bytes.len())
-            .ok_or(Damaged)?
+            .ok_or(Corrupt)?
             .copy_from_slice(bytes);
         if score.get().is_nan() {
-            Err(Damaged)
+            Err(Corrupt)
         } else {
             Ok(score)
         }
@@ -35,12 +35,12 @@ impl Score {
         f64::from_bits(if bits & SIGN == 0 { !bits } else { bits ^ SIGN })
     }
 
-    /// The lowest bound above this score.
+    /// The next encoding after this score, for use as an exclusive upper bound.
     pub(super) fn successor(self) -> Self {
         Self(u64::from_be_bytes(self.0).saturating_add(1).to_be_bytes())
     }
 
-    /// The bytes without trailing zeros, which sort the same way. Small integers have two or three.
+    /// The encoding without trailing zeros, which preserves the order. Small integers need two or three bytes.
     pub(super) fn short(&self) -> &[u8] {
         &self.0[..8 - u64::from_be_bytes(self.0).trailing_zeros() as usize / 8]
     }

@@ -1,17 +1,17 @@
-//! A set: members, each once.
+//! The Redis set type.
 
 use std::cmp::Ordering;
 
 use bytes::Bytes;
 
 use super::map::{Layout, Map};
-use super::run::{Part, order};
-use super::{Collection, Context, End, Nodes, Pager, Picks, Saved, Stored, Type};
+use super::run::{Part, compare_keys};
+use super::{Chunks, Collection, Context, End, Pager, Sampling, SavedChanges, StoredValue, Type};
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 use trilith_store::sorted::sort_cold;
 
-/// Members, each once. A small set of integers is read in numeric order, as it is in Redis.
+/// A handle for a set. A small set of integers is read in numeric order, as in Redis.
 #[derive(Clone, Debug)]
 pub struct Set(Map);
 
@@ -22,7 +22,7 @@ impl Collection for Set {
         Self(Map::new(context))
     }
 
-    fn open(context: Context, stored: Stored) -> Result<Self, Abort> {
+    fn open(context: Context, stored: StoredValue) -> Result<Self, Abort> {
         Map::open(context, stored, |_| Ok(())).map(Self)
     }
 
@@ -38,22 +38,22 @@ impl Collection for Set {
         self.0.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<SavedChanges, Abort> {
         self.0.save(new_id, |_| {})
     }
 }
 
 impl Set {
     /// Redis keeps sets of up to this many integers in order: its default `set-max-intset-entries`.
-    pub const ORDERED_LEN_MAX: u64 = 512;
+    pub const MAX_ORDERED_LEN: u64 = 512;
 
-    /// Whether `member` is there.
-    pub fn contains(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Abort> {
-        self.0.contains(nodes, member)
+    /// Whether `member` is in the set.
+    pub fn contains(&self, chunks: &dyn Chunks, member: &[u8]) -> Result<bool, Abort> {
+        self.0.contains(chunks, member)
     }
 
     /// Adds `member`. Returns whether it is new.
-    pub fn insert(&mut self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Abort> {
+    pub fn insert(&mut self, chunks: &dyn Chunks, member: &[u8]) -> Result<bool, Abort> {
         let is_new = match &mut self.0.layout {
             Layout::Packed(run) => {
                 let span = match run.find(|entry| numeric_order(entry.key.bytes, member).is_ge())? {
@@ -65,69 +65,69 @@ impl Set {
                 self.0.unpack_if_full()?;
                 true
             }
-            Layout::Large(table) => table.insert(nodes, &mut self.0.buffer, member, &[])?,
+            Layout::Large(table) => table.insert(chunks, &mut self.0.buffer, member, &[])?,
         };
         if is_new {
-            self.0.buffer.journal_variadic(nodes, "SADD", &[member])?;
+            self.0.buffer.journal_variadic(chunks, "SADD", &[member])?;
         }
         Ok(is_new)
     }
 
-    /// Removes `member`. Returns whether it was there.
-    pub fn remove(&mut self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Abort> {
-        self.0.remove(nodes, "SREM", member)
+    /// Removes `member`, and returns whether it existed.
+    pub fn remove(&mut self, chunks: &dyn Chunks, member: &[u8]) -> Result<bool, Abort> {
+        self.0.remove(chunks, "SREM", member)
     }
 
-    /// Loads what reads and writes of these members need, so that they do not halt one by one.
+    /// Prefetches the chunks needed to read or write `members`, to avoid a cache miss per member.
     pub fn prefetch(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         members: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<(), Abort> {
-        self.0.prefetch(nodes, members)
+        self.0.prefetch(chunks, members)
     }
 
-    /// The next cursor and about `count` members, as [`Hash::scan`](super::Hash::scan).
+    /// Returns the next cursor and about `count` members, like [`Hash::scan`](super::Hash::scan).
     pub fn scan(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         cursor: u64,
         count: usize,
     ) -> Result<(u64, Vec<Bytes>), Abort> {
-        let (cursor, pairs) = self.0.scan(nodes, cursor, count)?;
+        let (cursor, pairs) = self.0.scan(chunks, cursor, count)?;
         Ok((cursor, members(pairs)))
     }
 
-    /// Visits the members if the set is packed. Returns whether it is.
+    /// Visits the members if the set is packed. Returns false otherwise.
     pub fn visit_packed(&self, mut visit: impl FnMut(&[u8])) -> Result<bool, Abort> {
         self.0.visit_packed(|member, _| visit(member))
     }
 
     /// The next page of members, which is empty at the end. `pager` advances only on success.
-    pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Vec<Bytes>, Abort> {
-        Ok(self.ordered_if_few(members(self.0.page(nodes, pager)?)))
+    pub fn page(&self, chunks: &dyn Chunks, pager: &mut Pager) -> Result<Vec<Bytes>, Abort> {
+        Ok(self.sort_if_small(members(self.0.page(chunks, pager)?)))
     }
 
     /// All members.
-    pub fn all(&self, nodes: &dyn Nodes) -> Result<Vec<Bytes>, Abort> {
-        Ok(self.ordered_if_few(members(self.0.all(nodes)?)))
+    pub fn all(&self, chunks: &dyn Chunks) -> Result<Vec<Bytes>, Abort> {
+        Ok(self.sort_if_small(members(self.0.all(chunks)?)))
     }
 
-    /// `count` members, each equally likely.
+    /// Samples `count` members uniformly.
     pub fn random(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         random: &mut Random,
         count: usize,
-        picks: Picks,
+        sampling: Sampling,
     ) -> Result<Vec<Bytes>, Abort> {
-        self.0.random(nodes, random, count, picks).map(members)
+        self.0.random(chunks, random, count, sampling).map(members)
     }
 
-    /// A few hundred long integers are too many bytes to be packed, but clients still expect their order.
-    fn ordered_if_few(&self, mut members: Vec<Bytes>) -> Vec<Bytes> {
-        if self.0.is_large() && self.len() <= Self::ORDERED_LEN_MAX {
-            sort_cold(&mut members, |one, other| numeric_order(one, other));
+    /// Sorts the members of a set that is too big to pack but has few members, because clients expect integers in order.
+    fn sort_if_small(&self, mut members: Vec<Bytes>) -> Vec<Bytes> {
+        if self.0.is_large() && self.len() <= Self::MAX_ORDERED_LEN {
+            sort_cold(&mut members, |a, b| numeric_order(a, b));
         }
         members
     }
@@ -137,11 +137,11 @@ fn members(pairs: Vec<(Bytes, Bytes)>) -> Vec<Bytes> {
     pairs.into_iter().map(|(member, _)| member).collect()
 }
 
-/// The order of a packed set: an order of all strings that is numeric for integers, without parsing them.
+/// The order of a packed set: a total order on strings that is numeric for integers, without parsing them.
 #[inline]
-fn numeric_order(one: &[u8], other: &[u8]) -> Ordering {
-    let magnitude = || one.len().cmp(&other.len()).then_with(|| order(one, other));
-    match (one, other) {
+fn numeric_order(a: &[u8], b: &[u8]) -> Ordering {
+    let magnitude = || a.len().cmp(&b.len()).then_with(|| compare_keys(a, b));
+    match (a, b) {
         ([b'-', ..], [b'-', ..]) => magnitude().reverse(),
         ([b'-', ..], _) => Ordering::Less,
         (_, [b'-', ..]) => Ordering::Greater,

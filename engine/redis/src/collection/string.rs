@@ -1,12 +1,12 @@
-//! A string that can be read and changed in parts.
+//! A string that supports partial reads and writes.
 //!
 //! ```text
 //! descriptor = length varint · page size varint
 //! ```
 //!
-//! A long string is divided into *extents* of 32 pages. An extent that is written at once is one node, which the store
-//! keeps out of compactions. The first change to a part of it splits it into pages, which are small enough to be
-//! overwritten in memory, and leaves its own node empty. Missing nodes, and bytes past the end of a node, are zeros.
+//! A long string is divided into *extents* of 32 pages. An extent that is written in one piece is one chunk, which the
+//! store keeps out of compactions. The first partial write splits it into pages, which are small enough to be overwritten
+//! in memory, and leaves the extent's chunk empty. Missing chunks, and bytes past the end of a chunk, read as zeros.
 
 use std::ops::Range;
 
@@ -16,10 +16,12 @@ use trilith_store::codec::put_varint;
 use trilith_store::record::MAX_VALUE_BYTES;
 
 use super::buffer::{Buffer, FIRST_BUCKET, read_count};
-use super::{Collection, Context, Damaged, Limits, Nodes, PageByPage, Saved, Stored, Type};
+use super::{
+    Chunks, Collection, Context, Corrupt, Limits, PagedChunks, SavedChanges, StoredValue, Type,
+};
 
-/// A string of up to this length that has a deadline is always archived whole, so a loader may drop it as soon as it
-/// sees that the deadline has passed. It must keep longer ones to the end, as a later command may extend the deadline.
+/// A string of up to this length that has a deadline is always archived whole, so a loader may drop it as soon as the
+/// deadline has passed. Longer strings must be kept until loading ends, as a later command may extend the deadline.
 pub const SHORT_STRING_BYTES: usize = 1024;
 
 const PAGES_PER_EXTENT: usize = 32;
@@ -27,52 +29,52 @@ const MAX_PAGE_BYTES: usize = 1 << 16;
 
 impl Limits {
     fn page_bytes(self) -> usize {
-        self.node_bytes.saturating_mul(2).clamp(16, MAX_PAGE_BYTES)
+        self.chunk_bytes.saturating_mul(2).clamp(16, MAX_PAGE_BYTES)
     }
 
-    /// The longest string that is stored whole when it is set.
+    /// The maximum length of a string that stays in one record when it is set.
     #[inline]
-    pub(crate) fn max_whole_bytes(self) -> usize {
+    pub(crate) fn max_unchunked_bytes(self) -> usize {
         2 * PAGES_PER_EXTENT * self.page_bytes()
     }
 
-    /// The longest string that stays whole when a part of it changes.
+    /// The maximum length of a string that stays in one record after a partial write.
     pub(crate) fn max_edited_bytes(self) -> usize {
         self.packed_bytes.max(SHORT_STRING_BYTES)
     }
 }
 
-/// A handle of a string. Its elements are its bytes, and it keeps no journal.
+/// A handle for a string. Its elements are bytes, and it does not write a journal.
 #[derive(Clone, Debug)]
 pub struct ByteString {
     buffer: Box<Buffer>,
     len: usize,
     page_bytes: usize,
-    /// `None` if it is chunked.
-    whole: Option<Bytes>,
+    /// The entire string, or `None` if it is chunked.
+    inline: Option<Bytes>,
 }
 
 impl Collection for ByteString {
     const TYPE: Type = Type::String;
 
     fn new(context: Context) -> Self {
-        Self::of(context, Bytes::new())
+        Self::from_bytes(context, Bytes::new())
     }
 
-    fn open(context: Context, stored: Stored) -> Result<Self, Abort> {
+    fn open(context: Context, stored: StoredValue) -> Result<Self, Abort> {
         if !stored.is_large {
-            return Ok(Self::of(context, stored.bytes));
+            return Ok(Self::from_bytes(context, stored.bytes));
         }
         let (buffer, mut body) = Buffer::open(context, &stored.bytes)?;
         let mut size = |max: usize| match read_count(&mut body)? {
             size if (1..=max as u64).contains(&size) => Ok(size as usize),
-            _ => Err(Damaged),
+            _ => Err(Corrupt),
         };
         Ok(Self {
             buffer,
             len: size(MAX_VALUE_BYTES)?,
             page_bytes: size(MAX_PAGE_BYTES)?,
-            whole: None,
+            inline: None,
         })
     }
 
@@ -81,23 +83,23 @@ impl Collection for ByteString {
     }
 
     fn bytes(&self) -> u64 {
-        self.whole
+        self.inline
             .as_ref()
-            .map_or(self.buffer.node_bytes(), |whole| whole.len() as u64)
+            .map_or(self.buffer.chunk_bytes(), |inline| inline.len() as u64)
     }
 
     fn is_changed(&self) -> bool {
         self.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
-        match self.whole {
-            Some(bytes) => Ok(Saved {
-                record: Some(Stored {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<SavedChanges, Abort> {
+        match self.inline {
+            Some(bytes) => Ok(SavedChanges {
+                record: Some(StoredValue {
                     bytes,
                     is_large: false,
                 }),
-                ..Saved::default()
+                ..SavedChanges::default()
             }),
             None => self.buffer.save_large(new_id, |header| {
                 put_varint(header, self.len as u64);
@@ -108,56 +110,56 @@ impl Collection for ByteString {
 }
 
 impl ByteString {
-    /// A string that is not chunked yet.
-    pub(crate) fn of(context: Context, bytes: Bytes) -> Self {
+    /// Creates an unchunked string.
+    pub(crate) fn from_bytes(context: Context, bytes: Bytes) -> Self {
         Self {
             page_bytes: context.limits.page_bytes(),
             buffer: Buffer::new(context),
             len: bytes.len(),
-            whole: Some(bytes),
+            inline: Some(bytes),
         }
     }
 
-    /// Its length in bytes.
+    /// The length in bytes.
     pub(crate) fn size(&self) -> usize {
         self.len
     }
 
-    /// A good size for the parts in which all of it is read.
+    /// The size of an extent, which is also an efficient read size for the whole string.
     pub(crate) fn extent_bytes(&self) -> usize {
         PAGES_PER_EXTENT * self.page_bytes
     }
 
-    /// Divides it into extents, which share the memory of the whole.
-    pub(crate) fn chunk(&mut self) {
-        let whole = self.whole.take().unwrap_or_default();
-        for part in aligned(0..whole.len(), self.extent_bytes()) {
+    /// Splits an unchunked string into extents, without copying it.
+    pub(crate) fn split_into_extents(&mut self) {
+        let inline = self.inline.take().unwrap_or_default();
+        for part in split_aligned(0..inline.len(), self.extent_bytes()) {
             self.buffer
-                .replace(self.extent_at(part.start), 0, whole.slice(part));
+                .replace(self.extent_at(part.start), 0, inline.slice(part));
         }
     }
 
-    /// Those of the bytes at `range` that it has.
-    pub(crate) fn read(&self, nodes: &dyn Nodes, range: Range<usize>) -> Result<Bytes, Abort> {
+    /// Reads the bytes in `range`, clamped to the string's length.
+    pub(crate) fn read(&self, chunks: &dyn Chunks, range: Range<usize>) -> Result<Bytes, Abort> {
         let range = range.start.min(self.len)..range.end.min(self.len);
-        if let Some(whole) = &self.whole {
-            return Ok(whole.slice(range));
+        if let Some(inline) = &self.inline {
+            return Ok(inline.slice(range));
         }
         let offset = range.start % self.extent_bytes();
         if offset + range.len() <= self.extent_bytes()
-            && let Some(extent) = self.buffer.find(nodes, self.extent_at(range.start))?
+            && let Some(extent) = self.buffer.find(chunks, self.extent_at(range.start))?
             && offset + range.len() <= extent.len()
         {
             return Ok(extent.slice(offset..offset + range.len()));
         }
-        nodes.charge(range.len() as u64)?;
-        self.prefetch(nodes, range.clone())?;
+        chunks.charge(range.len() as u64)?;
+        self.prefetch(chunks, range.clone())?;
         let mut out = Vec::with_capacity(range.len());
-        for part in aligned(range, self.extent_bytes()) {
-            match self.buffer.find(nodes, self.extent_at(part.start))? {
+        for part in split_aligned(range, self.extent_bytes()) {
+            match self.buffer.find(chunks, self.extent_at(part.start))? {
                 Some(extent) if extent.is_empty() => {
-                    for part in aligned(part, self.page_bytes) {
-                        let page = self.buffer.find(nodes, self.page_at(part.start))?;
+                    for part in split_aligned(part, self.page_bytes) {
+                        let page = self.buffer.find(chunks, self.page_at(part.start))?;
                         copy_padded(page, part.start % self.page_bytes, part.len(), &mut out);
                     }
                 }
@@ -172,78 +174,82 @@ impl ByteString {
         Ok(out.into())
     }
 
-    /// Takes the first extent off the bytes `left`. It is empty once they are used up.
-    pub(crate) fn page(&self, nodes: &dyn Nodes, left: &mut Range<usize>) -> Result<Bytes, Abort> {
-        let part = aligned(left.clone(), self.extent_bytes())
+    /// Reads the first extent of `remaining`, and advances `remaining`. The result is empty at the end.
+    pub(crate) fn page(
+        &self,
+        chunks: &dyn Chunks,
+        remaining: &mut Range<usize>,
+    ) -> Result<Bytes, Abort> {
+        let part = split_aligned(remaining.clone(), self.extent_bytes())
             .next()
             .unwrap_or_default();
-        let bytes = self.read(nodes, part)?;
-        left.start += bytes.len();
+        let bytes = self.read(chunks, part)?;
+        remaining.start += bytes.len();
         Ok(bytes)
     }
 
-    /// Passes the bytes at `range` to `visit` in parts, each with its offset, until that returns a result.
+    /// Calls `visit` with the offset and bytes of each extent in `range`, until it returns `Some`.
     pub(crate) fn search<T>(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         range: Range<usize>,
         mut visit: impl FnMut(usize, &[u8]) -> Option<T>,
     ) -> Result<Option<T>, Abort> {
         let mut loaded = range.start;
-        for part in aligned(range.clone(), self.extent_bytes()) {
-            // The stretches double, so that an early result reads little and a long search halts only a few times.
-            if part.end > loaded && self.whole.is_none() {
+        for part in split_aligned(range.clone(), self.extent_bytes()) {
+            // The read-ahead doubles, so that an early match reads little and a long search has only a few cache misses.
+            if part.end > loaded && self.inline.is_none() {
                 loaded = range.end.min(part.end + (part.start - range.start));
-                self.prefetch(nodes, part.start..loaded)?;
+                self.prefetch(chunks, part.start..loaded)?;
             }
-            if let Some(found) = visit(part.start, &self.read(&PageByPage(nodes), part)?) {
+            if let Some(found) = visit(part.start, &self.read(&PagedChunks(chunks), part)?) {
                 return Ok(Some(found));
             }
         }
         Ok(None)
     }
 
-    /// Loads the bytes at these offsets, so that their reads do not halt one by one.
+    /// Prefetches the bytes at `offsets`, to avoid a cache miss per offset.
     pub(crate) fn prefetch_at(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         offsets: impl Iterator<Item = usize>,
     ) -> Result<(), Abort> {
         self.buffer.prefetch(
-            nodes,
+            chunks,
             offsets.flat_map(|at| [self.extent_at(at), self.page_at(at)]),
         )
     }
 
-    /// Pads it with zeros to at least `len` bytes.
-    pub(crate) fn grow(&mut self, nodes: &dyn Nodes, len: usize) -> Result<(), Abort> {
+    /// Pads the string with zeros to at least `len` bytes.
+    pub(crate) fn grow(&mut self, chunks: &dyn Chunks, len: usize) -> Result<(), Abort> {
         match len > self.len {
-            true => self.write(nodes, len, &[]),
+            true => self.write(chunks, len, &[]),
             false => Ok(()),
         }
     }
 
-    /// Overwrites the bytes from `offset` on, and grows it as far as that takes.
+    /// Overwrites the bytes starting at `offset`, growing the string if necessary.
     pub(crate) fn write(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         offset: usize,
         bytes: &[u8],
     ) -> Result<(), Abort> {
         let range = offset..offset + bytes.len();
         let len = self.len.max(range.end);
         if len > self.buffer.limits().max_edited_bytes() && !self.buffer.is_legacy() {
-            self.chunk();
+            self.split_into_extents();
         }
-        if let Some(whole) = self.whole.take() {
-            // Only the first write copies it.
-            nodes.charge((len - if self.is_changed() { self.len } else { 0 }) as u64)?;
-            self.whole = Some(patched(whole, offset, bytes));
+        if let Some(inline) = self.inline.take() {
+            // Only the first write copies the string.
+            chunks.charge((len - if self.is_changed() { self.len } else { 0 }) as u64)?;
+            self.inline = Some(patched(inline, offset, bytes));
         } else {
-            self.prefetch(nodes, offset..range.end.min(self.len))?;
-            for part in aligned(range, self.extent_bytes()) {
+            self.prefetch(chunks, offset..range.end.min(self.len))?;
+            for part in split_aligned(range, self.extent_bytes()) {
                 self.write_extent(
-                    nodes,
+                    chunks,
                     part.start,
                     &bytes[part.start - offset..part.end - offset],
                 )?;
@@ -251,17 +257,17 @@ impl ByteString {
         }
         self.len = len;
         self.buffer.mark_changed();
-        self.buffer.charge(nodes)
+        self.buffer.charge(chunks)
     }
 
     fn write_extent(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         offset: usize,
         bytes: &[u8],
     ) -> Result<(), Abort> {
         let number = self.extent_at(offset);
-        let old = self.buffer.find(nodes, number)?;
+        let old = self.buffer.find(chunks, number)?;
         if !old.as_ref().is_some_and(Bytes::is_empty) {
             let old = old.unwrap_or_default();
             if bytes.len() == self.extent_bytes() {
@@ -270,13 +276,13 @@ impl ByteString {
                 return Ok(());
             }
             self.buffer.replace(number, old.len(), Bytes::new());
-            for (page, part) in (number + 1..).zip(aligned(0..old.len(), self.page_bytes)) {
+            for (page, part) in (number + 1..).zip(split_aligned(0..old.len(), self.page_bytes)) {
                 self.buffer.replace(page, 0, old.slice(part));
             }
         }
-        for part in aligned(offset..offset + bytes.len(), self.page_bytes) {
+        for part in split_aligned(offset..offset + bytes.len(), self.page_bytes) {
             let number = self.page_at(part.start);
-            let old = self.buffer.find(nodes, number)?.unwrap_or_default();
+            let old = self.buffer.find(chunks, number)?.unwrap_or_default();
             let new = &bytes[part.start - offset..part.end - offset];
             self.buffer.replace(
                 number,
@@ -287,22 +293,22 @@ impl ByteString {
         Ok(())
     }
 
-    /// Loads the extents of a range with one halt, and the pages of those that are split with another.
-    fn prefetch(&self, nodes: &dyn Nodes, range: Range<usize>) -> Result<(), Abort> {
+    /// Prefetches a range with at most two cache misses: one for the extents, and one for the pages of split extents.
+    fn prefetch(&self, chunks: &dyn Chunks, range: Range<usize>) -> Result<(), Abort> {
         if range.len() <= self.page_bytes {
             return Ok(());
         }
-        let parts = || aligned(range.clone(), self.extent_bytes());
+        let parts = || split_aligned(range.clone(), self.extent_bytes());
         self.buffer
-            .prefetch(nodes, parts().map(|part| self.extent_at(part.start)))?;
+            .prefetch(chunks, parts().map(|part| self.extent_at(part.start)))?;
         let mut pages = Vec::new();
         for part in parts() {
-            let extent = self.buffer.find(nodes, self.extent_at(part.start))?;
+            let extent = self.buffer.find(chunks, self.extent_at(part.start))?;
             if extent.as_ref().is_some_and(Bytes::is_empty) {
                 pages.extend(self.page_at(part.start)..=self.page_at(part.end - 1));
             }
         }
-        self.buffer.prefetch(nodes, pages)
+        self.buffer.prefetch(chunks, pages)
     }
 
     fn extent_at(&self, offset: usize) -> u64 {
@@ -314,8 +320,8 @@ impl ByteString {
     }
 }
 
-/// Cuts a range at the multiples of `size`.
-fn aligned(mut range: Range<usize>, size: usize) -> impl Iterator<Item = Range<usize>> {
+/// Splits a range at the multiples of `size`.
+fn split_aligned(mut range: Range<usize>, size: usize) -> impl Iterator<Item = Range<usize>> {
     std::iter::from_fn(move || {
         let part = range.start..range.end.min((range.start / size + 1) * size);
         range.start = part.end;
@@ -323,10 +329,10 @@ fn aligned(mut range: Range<usize>, size: usize) -> impl Iterator<Item = Range<u
     })
 }
 
-/// Appends `len` bytes of a node, from `offset` on.
-fn copy_padded(node: Option<Bytes>, offset: usize, len: usize, out: &mut Vec<u8>) {
-    let (node, end) = (node.unwrap_or_default(), out.len() + len);
-    out.extend_from_slice(&node[offset.min(node.len())..(offset + len).min(node.len())]);
+/// Appends `len` bytes of a chunk, starting at `offset` and padded with zeros.
+fn copy_padded(chunk: Option<Bytes>, offset: usize, len: usize, out: &mut Vec<u8>) {
+    let (chunk, end) = (chunk.unwrap_or_default(), out.len() + len);
+    out.extend_from_slice(&chunk[offset.min(chunk.len())..(offset + len).min(chunk.len())]);
     out.resize(end, 0);
 }
 

@@ -1,28 +1,28 @@
-//! The types of values, and their numbers in the store.
+//! Redis's value types, and their type codes in the store.
 
 use trilith_store::record::ValueType;
 use trilith_store::{Error, ErrorKind};
 
-/// What kind of value a key has.
+/// The Redis type of a key's value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Type {
-    /// Bytes.
+    /// A byte string.
     #[default]
     String,
-    /// Elements by position.
+    /// A sequence of elements.
     List,
-    /// Members, each once.
+    /// A set of unique members.
     Set,
-    /// Members in the order of their scores.
+    /// Unique members ordered by score.
     SortedSet,
-    /// Fields with their values.
+    /// A map from fields to values.
     Hash,
-    /// Entries in the order of their IDs.
+    /// Entries ordered by ID.
     Stream,
 }
 
 impl Type {
-    /// All of them, in the order of their numbers in the store.
+    /// All types, in the order of their type codes.
     pub const ALL: [Self; 6] = [
         Self::String,
         Self::List,
@@ -32,13 +32,13 @@ impl Type {
         Self::Stream,
     ];
 
-    /// The bit of a stored type that marks a header.
+    /// The type code bit that marks the header of a large collection.
     const LARGE: u8 = 1 << 3;
 
-    /// The stored type of a hash whose fields have deadlines. A write has to read such a record before it replaces it.
+    /// The type code of a hash whose fields have deadlines. A write must read such a record before replacing it.
     const EXPIRING_HASH: u8 = 6;
 
-    /// Its name, as TYPE answers it.
+    /// The name that TYPE replies with.
     pub fn name(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -50,15 +50,15 @@ impl Type {
         }
     }
 
-    /// The type of a record, and whether the record is the header of a large collection.
+    /// Decodes a type code into the type, and whether the record is the header of a large collection.
     ///
     /// # Errors
-    /// `Newer`: this version does not know the type.
+    /// `Newer` if this version does not support the type code.
     #[inline]
-    pub fn of(stored: ValueType) -> trilith_store::Result<(Self, bool)> {
+    pub fn decode(stored: ValueType) -> trilith_store::Result<(Self, bool)> {
         let number = stored.number();
         match Self::ALL.get(usize::from(number & !Self::LARGE)) {
-            Some(&of) => Ok((of, number & Self::LARGE != 0)),
+            Some(&kind) => Ok((kind, number & Self::LARGE != 0)),
             None if Self::has_field_deadlines(stored) => {
                 Ok((Self::Hash, number & Self::LARGE != 0))
             }
@@ -69,20 +69,20 @@ impl Type {
         }
     }
 
-    /// Whether a record is that of a hash whose fields have deadlines.
+    /// Whether a type code denotes a hash whose fields have deadlines.
     #[inline]
     pub fn has_field_deadlines(stored: ValueType) -> bool {
         stored.number() & !Self::LARGE == Self::EXPIRING_HASH
     }
 
-    /// How the store keeps a hash whose fields have deadlines.
+    /// The type code of a hash whose fields have deadlines.
     pub fn expiring_hash(is_large: bool) -> ValueType {
         Self::value_type(Self::EXPIRING_HASH, is_large)
     }
 
-    /// How the store keeps it.
+    /// Encodes the type as the store's type code.
     #[inline]
-    pub fn stored(self, is_large: bool) -> ValueType {
+    pub fn encode(self, is_large: bool) -> ValueType {
         Self::value_type(self as u8, is_large)
     }
 

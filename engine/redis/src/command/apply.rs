@@ -1,39 +1,39 @@
-//! Running a command against the state, at the moment its log entry is applied.
+//! Runs a command against the state when its log entry is applied.
 
 use super::keyspace::internal_key;
 use super::state::Stop;
 use super::{Command, Reply, State, compare, dump, expiry, keys, moving, strings, transaction};
 use trilith_store::abort::Abort;
 
-/// Runs `command` and returns its reply. An error of the command itself is a reply, the same on every replica. A
+/// Runs `command` and returns its reply. A command error is returned as a reply, which is the same on every replica. A
 /// command or transaction that exceeds its quota has no effect.
 ///
 /// # Errors
-/// Those of the state: the command has to run again, or the store has failed.
+/// A cache miss, after which the command must run again, or a store failure.
 pub fn apply(command: &Command, state: &mut State<'_>) -> Result<Reply, Abort> {
-    state.within_quota(command, |state| step(command, state))
+    state.within_quota(command, |state| apply_nested(command, state))
 }
 
-/// Runs a command as part of a unit, which the caller has to undo if the quota is exceeded.
-pub fn step(command: &Command, state: &mut State<'_>) -> Result<Reply, Abort> {
-    let (database, command) = command.unwrapped();
+/// Runs a command within an enclosing atomic unit, which the caller must roll back if the quota is exceeded.
+pub fn apply_nested(command: &Command, state: &mut State<'_>) -> Result<Reply, Abort> {
+    let (database, command) = command.split_database();
     if let Command::Exec(transaction) = command {
-        return transaction::exec(transaction, state, &mut step);
+        return transaction::exec(transaction, state, &mut apply_nested);
     }
     state.select(database);
     let before = state.begin(command.is_write().then(|| command.spec()).flatten());
     let reply = match run(command, state).inspect_err(|_| state.undo(before)) {
         Ok(reply) | Err(Stop::Reply(reply)) => reply,
-        Err(Stop::Halt(Abort::CacheMiss(mut cold))) => {
-            // One halt for each of a thousand keys would run the command a thousand times.
+        Err(Stop::Abort(Abort::CacheMiss(mut miss))) => {
+            // Load the other keys too. Otherwise a command with a thousand uncached keys would run a thousand times.
             let others = command
                 .keys()
                 .skip(1)
-                .map(|key| internal_key(state.home(key), key));
-            cold.keys.extend(others.map(|key| key.to_vec().into()));
-            return Err(Abort::CacheMiss(cold));
+                .map(|key| internal_key(state.namespace(key), key));
+            miss.keys.extend(others.map(|key| key.to_vec().into()));
+            return Err(Abort::CacheMiss(miss));
         }
-        Err(Stop::Halt(halt)) => return Err(halt),
+        Err(Stop::Abort(abort)) => return Err(abort),
     };
     state.end(&reply)?;
     Ok(reply)
@@ -60,8 +60,8 @@ fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
         } => moving::copy(keys, *replace, *database, state),
         Command::Restore(restore) => dump::restore(restore, state),
         Command::Expire(expire) => expiry::expire(expire, state),
-        Command::Clear => keys::clear(None, state),
-        Command::ClearDatabase => keys::clear(Some(state.database()), state),
+        Command::FlushAll => keys::clear(None, state),
+        Command::FlushDb => keys::clear(Some(state.database()), state),
         Command::Publish {
             published,
             receivers,
@@ -77,7 +77,7 @@ fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
         | Command::RandomKey
         | Command::Keys(_)
         | Command::SwapDatabases(_)
-        | Command::In { .. }
+        | Command::InDatabase { .. }
         | Command::Script(_)
         | Command::Explain { .. } => {
             Ok(Reply::error("ERR this command cannot be nested in another"))

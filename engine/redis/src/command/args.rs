@@ -1,140 +1,140 @@
-//! The arguments of one command, which its parser takes from the left.
+//! A cursor over a command's arguments, for its parser.
 
 use bytes::Bytes;
 
 use super::Reply;
 use super::number::parse_integer;
 
-/// The words after a command's name. The table has checked their number against the arity, so the
-/// arguments that the arity requires are there.
+/// The unparsed arguments of a command, after its name. The command table has checked their number against the arity, so
+/// the required arguments are present.
 ///
-/// A parser either takes words ([`take`](Self::take), [`next`](Self::next), [`rest`](Self::rest)) or borrows them
-/// ([`word`](Self::word), [`next_word`](Self::next_word), [`words`](Self::words)). That of a [`Call`](super::Call)
-/// should borrow: the call keeps its words, so taking one costs a reference count.
+/// A parser either takes arguments ([`take`](Self::take), [`next`](Self::next), [`rest`](Self::rest)) or borrows them
+/// ([`take_ref`](Self::take_ref), [`next_ref`](Self::next_ref), [`rest_ref`](Self::rest_ref)). The parser of a
+/// [`Call`](super::Call) should borrow: the call keeps its arguments, so taking one costs a reference count increment.
 #[derive(Debug)]
 pub struct Args<'a> {
     name: &'static str,
-    left: Words<'a>,
+    remaining: ArgSlice<'a>,
 }
 
 #[derive(Debug)]
-enum Words<'a> {
+enum ArgSlice<'a> {
     Exclusive(&'a mut [Bytes]),
     Shared(&'a [Bytes]),
 }
 
-/// For commands whose only argument is a key.
+/// The parser for commands whose only argument is a key.
 pub(super) fn key(args: &mut Args<'_>) -> Result<Bytes, Reply> {
     Ok(args.take())
 }
 
-/// For commands whose arguments are a key and a value.
+/// The parser for commands whose arguments are a key and a value.
 pub(super) fn key_and_value<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes), Reply> {
-    Ok((args.word(), args.word()))
+    Ok((args.take_ref(), args.take_ref()))
 }
 
-/// Whether a word is this keyword, in any case.
-pub(super) fn is(word: &[u8], keyword: &str) -> bool {
-    word.eq_ignore_ascii_case(keyword.as_bytes())
+/// Whether an argument equals `keyword`, ignoring case.
+pub(super) fn is_keyword(arg: &[u8], keyword: &str) -> bool {
+    arg.eq_ignore_ascii_case(keyword.as_bytes())
 }
 
 impl<'a> Args<'a> {
-    /// Arguments that are moved out of `words` when they are taken.
-    pub(super) fn new(name: &'static str, words: &'a mut [Bytes]) -> Self {
+    /// Creates a cursor that moves arguments out of `args` when they are taken.
+    pub(super) fn new(name: &'static str, args: &'a mut [Bytes]) -> Self {
         Self {
             name,
-            left: Words::Exclusive(words),
+            remaining: ArgSlice::Exclusive(args),
         }
     }
 
-    /// Arguments that stay in `words`.
-    pub(super) fn shared(name: &'static str, words: &'a [Bytes]) -> Self {
+    /// Creates a cursor that clones arguments when they are taken.
+    pub(super) fn shared(name: &'static str, args: &'a [Bytes]) -> Self {
         Self {
             name,
-            left: Words::Shared(words),
+            remaining: ArgSlice::Shared(args),
         }
     }
 
-    /// The command's name, for error texts.
+    /// The command's name, for error messages.
     pub(super) fn command(&self) -> &'static str {
         self.name
     }
 
-    /// The number of words left.
+    /// The number of remaining arguments.
     pub(super) fn len(&self) -> usize {
-        match &self.left {
-            Words::Exclusive(words) => words.len(),
-            Words::Shared(words) => words.len(),
+        match &self.remaining {
+            ArgSlice::Exclusive(args) => args.len(),
+            ArgSlice::Shared(args) => args.len(),
         }
     }
 
-    /// Takes the next word, if one is left.
+    /// Takes the next argument, if any.
     #[inline]
     pub(super) fn next(&mut self) -> Option<Bytes> {
-        match &mut self.left {
-            Words::Exclusive(words) => words.split_off_first_mut().map(std::mem::take),
-            Words::Shared(words) => words.split_off_first().cloned(),
+        match &mut self.remaining {
+            ArgSlice::Exclusive(args) => args.split_off_first_mut().map(std::mem::take),
+            ArgSlice::Shared(args) => args.split_off_first().cloned(),
         }
     }
 
-    /// Takes the next word, which the arity guarantees.
+    /// Takes the next argument, whose presence the arity guarantees.
     #[inline]
     pub(super) fn take(&mut self) -> Bytes {
         self.next().unwrap_or_default()
     }
 
-    /// Takes all words that are left.
+    /// Takes all remaining arguments.
     pub(super) fn rest(&mut self) -> Vec<Bytes> {
         (0..self.len()).map(|_| self.take()).collect()
     }
 
-    /// Borrows the next `count` words, if so many are left.
+    /// Borrows the next `count` arguments, or returns `None` if fewer remain.
     #[inline]
-    pub(super) fn next_words(&mut self, count: usize) -> Option<&'a [Bytes]> {
-        match &mut self.left {
-            Words::Exclusive(words) => words.split_off_mut(..count).map(|words| &*words),
-            Words::Shared(words) => words.split_off(..count),
+    pub(super) fn next_refs(&mut self, count: usize) -> Option<&'a [Bytes]> {
+        match &mut self.remaining {
+            ArgSlice::Exclusive(args) => args.split_off_mut(..count).map(|args| &*args),
+            ArgSlice::Shared(args) => args.split_off(..count),
         }
     }
 
-    /// Borrows the next word, if one is left.
+    /// Borrows the next argument, if any.
     #[inline]
-    pub(super) fn next_word(&mut self) -> Option<&'a Bytes> {
-        self.next_words(1)?.first()
+    pub(super) fn next_ref(&mut self) -> Option<&'a Bytes> {
+        self.next_refs(1)?.first()
     }
 
-    /// Borrows the next word, which the arity guarantees.
+    /// Borrows the next argument, whose presence the arity guarantees.
     #[inline]
-    pub(super) fn word(&mut self) -> &'a Bytes {
+    pub(super) fn take_ref(&mut self) -> &'a Bytes {
         static EMPTY: Bytes = Bytes::new();
-        self.next_word().unwrap_or(&EMPTY)
+        self.next_ref().unwrap_or(&EMPTY)
     }
 
-    /// Borrows all words that are left.
-    pub(super) fn words(&mut self) -> &'a [Bytes] {
-        self.next_words(self.len()).unwrap_or_default()
+    /// Borrows all remaining arguments.
+    pub(super) fn rest_ref(&mut self) -> &'a [Bytes] {
+        self.next_refs(self.len()).unwrap_or_default()
     }
 
-    /// The next word as a number.
+    /// Parses the next argument as an integer.
     pub(super) fn integer(&mut self) -> Result<i64, Reply> {
-        parse_integer(self.word()).ok_or(Reply::NOT_AN_INTEGER)
+        parse_integer(self.take_ref()).ok_or(Reply::NOT_AN_INTEGER)
     }
 
-    /// The next word as a number of at least `min`. `error` is the reply to anything else.
-    pub(super) fn at_least(&mut self, min: u64, error: &'static str) -> Result<u64, Reply> {
-        let number = parse_integer(self.word()).and_then(|number| u64::try_from(number).ok());
+    /// Parses the next argument as an integer of at least `min`. Otherwise fails with the reply `error`.
+    pub(super) fn integer_at_least(&mut self, min: u64, error: &'static str) -> Result<u64, Reply> {
+        let number = parse_integer(self.take_ref()).and_then(|number| u64::try_from(number).ok());
         number
             .filter(|&number| number >= min)
             .ok_or(Reply::error(error))
     }
 
-    /// The number that an option needs after it.
+    /// Parses the integer value of an option. A missing value is a syntax error.
     pub(super) fn option_integer(&mut self) -> Result<i64, Reply> {
-        let word = self.next_word().ok_or(Reply::SYNTAX)?;
-        parse_integer(word).ok_or(Reply::NOT_AN_INTEGER)
+        let arg = self.next_ref().ok_or(Reply::SYNTAX)?;
+        parse_integer(arg).ok_or(Reply::NOT_AN_INTEGER)
     }
 
-    /// Fails if any word is left.
+    /// Fails with a syntax error if any argument remains.
     pub(super) fn end(&self) -> Result<(), Reply> {
         if self.len() == 0 {
             Ok(())

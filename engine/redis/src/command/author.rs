@@ -1,7 +1,7 @@
 //! The author of a write, so that a client with `CLIENT TRACKING ... NOLOOP` is not notified of its own changes.
 //!
-//! The client's node learns of changes by applying the log, so the author has to be in the entry. It has no effect on
-//! the state. Entries of effects can have several authors, which are marked among their [events](super::events).
+//! The client's node detects changes by applying the log, so the author must be in the entry. It has no effect on the
+//! state. An entry of effects can have several authors, which are recorded among its [events](super::events).
 //!
 //! ```text
 //! payload   20 · author u64 · payload      within the receipts, if there are any
@@ -13,14 +13,14 @@ use bytes::Bytes;
 
 use super::receipts;
 
-const AUTHORED: u8 = 20;
+const AUTHOR_TAG: u8 = 20;
 
-/// A random number that identifies a connection across nodes and restarts. Entries may have one from semantics 4 on.
+/// A random number that identifies a connection across nodes and restarts. Allowed in log entries from semantics 4 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Author(NonZeroU64);
 
 impl Author {
-    /// The author with this number; 0 stands for none.
+    /// Creates an author from its number, or returns `None` for 0.
     pub fn new(number: u64) -> Option<Self> {
         NonZeroU64::new(number).map(Self)
     }
@@ -30,12 +30,12 @@ impl Author {
         author.map_or(0, |author| author.0.get())
     }
 
-    /// Adds the author, if there is one, to the payload of a command.
+    /// Prefixes a command's payload with the author, if there is one.
     #[inline]
     pub fn attach(author: Option<Self>, payload: Bytes) -> Bytes {
         match author {
             None => payload,
-            Some(Self(number)) => [&[AUTHORED][..], &number.get().to_le_bytes(), &payload]
+            Some(Self(number)) => [&[AUTHOR_TAG][..], &number.get().to_le_bytes(), &payload]
                 .concat()
                 .into(),
         }
@@ -46,7 +46,7 @@ impl Author {
 #[inline]
 pub(super) fn split(payload: &[u8]) -> (Option<Author>, &[u8]) {
     let payload = receipts::split(payload).1;
-    if let [AUTHORED, rest @ ..] = payload
+    if let [AUTHOR_TAG, rest @ ..] = payload
         && let Some((number, rest)) = rest.split_first_chunk()
     {
         return (Author::new(u64::from_le_bytes(*number)), rest);

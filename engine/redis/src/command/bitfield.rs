@@ -1,4 +1,4 @@
-//! BITFIELD: numbers of any width up to 64 bits, anywhere in a value.
+//! BITFIELD: integers of any width up to 64 bits, at any bit offset in a string.
 
 use std::collections::BTreeMap;
 
@@ -11,31 +11,30 @@ use super::state::Stop;
 use super::{Reply, State};
 use trilith_store::Result;
 
-/// One operation on a number.
+/// One BITFIELD operation, with the integer field that it applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Field {
-    /// The operation.
     action: FieldAction,
-    /// Whether the number is signed.
+    /// Whether the integer is signed.
     is_signed: bool,
-    /// Its width in bits.
+    /// The width in bits.
     width: u8,
-    /// The position of its highest bit.
+    /// The bit offset of the most significant bit.
     offset: u64,
 }
 
-/// An operation on a number.
+/// A BITFIELD subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FieldAction {
-    /// GET: returns it.
+    /// GET: returns the field.
     Get,
-    /// SET: replaces it, and returns the old one.
+    /// SET: replaces the field, and returns the old value.
     Set(i64, Overflow),
-    /// INCRBY: adds to it, and returns the sum.
+    /// INCRBY: increments the field, and returns the new value.
     IncrBy(i64, Overflow),
 }
 
-/// What happens to a result that does not fit the width.
+/// The policy for a result that does not fit in the field's width.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Overflow {
     /// WRAP: the lowest bits are kept.
@@ -47,23 +46,23 @@ enum Overflow {
     Fail,
 }
 
-fn parse_type(word: &[u8]) -> Result<(bool, u8), Reply> {
+fn parse_type(arg: &[u8]) -> Result<(bool, u8), Reply> {
     const BAD_TYPE: Reply = Reply::error(
         "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
     );
-    let (is_signed, width) = match word {
+    let (is_signed, width) = match arg {
         [b'i', width @ ..] => (true, width),
         [b'u', width @ ..] => (false, width),
         _ => return Err(BAD_TYPE),
     };
-    let most = if is_signed { 64 } else { 63 };
+    let max_width = if is_signed { 64 } else { 63 };
     let width = parse_integer(width).and_then(|width| u8::try_from(width).ok());
-    let width = width.filter(|width| (1..=most).contains(width));
+    let width = width.filter(|width| (1..=max_width).contains(width));
     Ok((is_signed, width.ok_or(BAD_TYPE)?))
 }
 
-fn parse_overflow(word: &[u8]) -> Result<Overflow, Reply> {
-    match word.to_ascii_lowercase().as_slice() {
+fn parse_overflow(arg: &[u8]) -> Result<Overflow, Reply> {
+    match arg.to_ascii_lowercase().as_slice() {
         b"wrap" => Ok(Overflow::Wrap),
         b"sat" => Ok(Overflow::Saturate),
         b"fail" => Ok(Overflow::Fail),
@@ -75,18 +74,18 @@ fn parse_overflow(word: &[u8]) -> Result<Overflow, Reply> {
 pub(super) struct Operations<'a> {
     key: &'a Bytes,
     fields: Vec<Field>,
-    /// The words that the fields were read from.
-    words: &'a [Bytes],
+    /// The raw arguments that `fields` were parsed from, for the AOF.
+    raw_args: &'a [Bytes],
 }
 
-/// Reads the key, and the operations on its fields in order.
-pub(super) fn read_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
-    let (key, words) = (args.word(), args.words());
-    let args = &mut Args::shared(args.command(), words);
+/// Parses the key and the field operations, in order.
+pub(super) fn parse_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
+    let (key, raw_args) = (args.take_ref(), args.rest_ref());
+    let args = &mut Args::shared(args.command(), raw_args);
     let mut fields = Vec::new();
     let mut overflow = Overflow::default();
-    while let Some(word) = args.next() {
-        let name = word.to_ascii_lowercase();
+    while let Some(arg) = args.next() {
+        let name = arg.to_ascii_lowercase();
         match (name.as_slice(), args.len()) {
             (b"overflow", 1..) => {
                 overflow = parse_overflow(&args.take())?;
@@ -109,12 +108,16 @@ pub(super) fn read_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, R
             offset,
         });
     }
-    Ok(Operations { key, fields, words })
+    Ok(Operations {
+        key,
+        fields,
+        raw_args,
+    })
 }
 
-/// As [`read_bitfield`], if no operation writes.
-pub(super) fn read_bitfield_ro<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
-    let operations = read_bitfield(args)?;
+/// Like [`parse_bitfield`], but rejects operations that write.
+pub(super) fn parse_bitfield_ro<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
+    let operations = parse_bitfield(args)?;
     if operations.fields.iter().any(Field::writes) {
         return Err(Reply::error(
             "ERR BITFIELD_RO only supports the GET subcommand",
@@ -124,7 +127,11 @@ pub(super) fn read_bitfield_ro<'a>(args: &mut Args<'a>) -> Result<Operations<'a>
 }
 
 pub(super) fn bitfield(
-    Operations { key, fields, words }: Operations<'_>,
+    Operations {
+        key,
+        fields,
+        raw_args,
+    }: Operations<'_>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let mut string = state.open_string(key)?;
@@ -155,7 +162,7 @@ pub(super) fn bitfield(
         string.write(state, at, &[new])?;
     }
     let mut command = vec![b"BITFIELD", &key[..]];
-    command.extend(words.iter().map(|word| &word[..]));
+    command.extend(raw_args.iter().map(|arg| &arg[..]));
     state.save_string(key, string, &command)?;
     Ok(Reply::Array(replies))
 }
@@ -165,16 +172,16 @@ impl Field {
         self.action != FieldAction::Get
     }
 
-    /// The length in bytes of a value that ends with it.
+    /// The minimum length in bytes of a string that contains the field.
     fn end(&self) -> usize {
         let last = self.offset + u64::from(self.width) - 1;
         usize::try_from(last / 8 + 1).unwrap_or(usize::MAX)
     }
 
-    /// Runs it on the bytes of its window.
+    /// Runs the operation on the bytes of the field's window.
     fn run(&self, value: &mut [u8]) -> Reply {
         let old = self.read(value);
-        let (wanted, overflow, answers_new) = match self.action {
+        let (exact, overflow, returns_new) = match self.action {
             FieldAction::Get => return Reply::Int(old),
             // For an unsigned field, a negative argument stands for a very large number.
             FieldAction::Set(new, overflow) if !self.is_signed => {
@@ -183,15 +190,15 @@ impl Field {
             FieldAction::Set(new, overflow) => (i128::from(new), overflow, false),
             FieldAction::IncrBy(by, overflow) => (i128::from(old) + i128::from(by), overflow, true),
         };
-        let (least, most) = self.limits();
+        let (min, max) = self.limits();
         let new = match overflow {
-            _ if (least..=most).contains(&wanted) => wanted,
+            _ if (min..=max).contains(&exact) => exact,
             Overflow::Fail => return Reply::Null,
-            Overflow::Saturate => wanted.clamp(least, most),
-            Overflow::Wrap => i128::from(self.widened(wanted as u64)),
+            Overflow::Saturate => exact.clamp(min, max),
+            Overflow::Wrap => i128::from(self.extend(exact as u64)),
         };
         self.write(value, new as u64);
-        Reply::Int(if answers_new { new as i64 } else { old })
+        Reply::Int(if returns_new { new as i64 } else { old })
     }
 
     fn limits(&self) -> (i128, i128) {
@@ -203,8 +210,8 @@ impl Field {
         }
     }
 
-    /// The number in the lowest bits.
-    fn widened(&self, bits: u64) -> i64 {
+    /// Sign- or zero-extends the lowest `width` bits.
+    fn extend(&self, bits: u64) -> i64 {
         let unused = 64 - u32::from(self.width);
         let high = bits << unused;
         if self.is_signed {
@@ -214,27 +221,28 @@ impl Field {
         }
     }
 
-    /// The bytes that it overlaps, and the number of their bits after it.
+    /// The byte range that the field overlaps, and the number of bits in it that follow the field.
     fn window(&self) -> (std::ops::Range<usize>, u32) {
         let first = usize::try_from(self.offset / 8).unwrap_or(usize::MAX - 16);
         let end = self.end();
-        let behind = 8 * (end - first) as u32 - (self.offset % 8) as u32 - u32::from(self.width);
-        (first..end, behind)
+        let trailing_bits =
+            8 * (end - first) as u32 - (self.offset % 8) as u32 - u32::from(self.width);
+        (first..end, trailing_bits)
     }
 
     fn read(&self, value: &[u8]) -> i64 {
         let bits = value
             .iter()
             .fold(0u128, |bits, &byte| bits << 8 | u128::from(byte));
-        self.widened((bits >> self.window().1) as u64)
+        self.extend((bits >> self.window().1) as u64)
     }
 
     fn write(&self, value: &mut [u8], number: u64) {
         let (_, shift) = self.window();
         let mask = ((1u128 << self.width) - 1) << shift;
         let number = u128::from(number) << shift;
-        for (place, byte) in value.iter_mut().rev().enumerate() {
-            let (mask, number) = ((mask >> (8 * place)) as u8, (number >> (8 * place)) as u8);
+        for (index, byte) in value.iter_mut().rev().enumerate() {
+            let (mask, number) = ((mask >> (8 * index)) as u8, (number >> (8 * index)) as u8);
             *byte = *byte & !mask | number & mask;
         }
     }
@@ -245,7 +253,7 @@ mod tests {
     use super::super::testing::Store;
 
     #[test]
-    fn numbers_are_set_got_and_added_to_anywhere() {
+    fn set_get_and_incrby_work_at_any_offset() {
         let mut store = Store::at(1_000_000);
         assert_eq!(
             store.run("BITFIELD k SET u8 #0 255 GET u8 0 SET i8 #1 -100 GET i8 #1"),
@@ -262,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_does_not_fit_wraps_saturates_or_fails() {
+    fn overflow_wraps_saturates_or_fails() {
         let mut store = Store::at(1_000_000);
         store.run("BITFIELD k SET u2 0 3 SET i8 8 127");
         assert_eq!(store.run("BITFIELD k INCRBY u2 0 1"), "[:0]");
@@ -275,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_redis_texts() {
+    fn invalid_arguments_are_rejected_with_redis_errors() {
         let mut store = Store::at(1_000_000);
         for (command, error) in [
             (

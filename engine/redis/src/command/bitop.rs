@@ -1,40 +1,40 @@
-//! BITOP: values combined bit by bit.
+//! BITOP: bitwise operations on strings.
 
 use bytes::Bytes;
 use trilith_store::abort::Abort;
 use trilith_store::sorted::sort_cold;
 
-use super::args::{Args, is};
+use super::args::{Args, is_keyword};
 use super::elements::HANDLE_BYTES;
 use super::state::{Computed, Stop};
-use super::strings::length;
+use super::strings::length_reply;
 use super::{Reply, State, Value};
-use crate::collection::{ByteString, Collection, Nodes, Page, PageByPage, Type};
+use crate::collection::{ByteString, Chunks, Collection, Page, PagedChunks, Type};
 use trilith_store::Result;
 
-/// How values are combined.
+/// A BITOP operation. Each variant states when a bit of the result is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BitOperation {
-    /// AND: set if all are.
+    /// AND: set in all sources.
     And,
-    /// OR: set if any is.
+    /// OR: set in any source.
     Or,
-    /// XOR: set if an odd number is.
+    /// XOR: set in an odd number of sources.
     Xor,
-    /// NOT: set if the only one is not.
+    /// NOT: clear in the single source.
     Not,
-    /// DIFF: set in the first and in none of the others.
+    /// DIFF: set in the first source and in no other.
     OnlyFirst,
-    /// DIFF1: set in any of the others but not in the first.
+    /// DIFF1: set in some other source but not in the first.
     OnlyOthers,
-    /// ANDOR: set in the first and in any of the others.
+    /// ANDOR: set in the first source and in some other.
     FirstAndOther,
-    /// ONE: set in exactly one.
+    /// ONE: set in exactly one source.
     One,
 }
 
 impl BitOperation {
-    /// Its name, as BITOP takes it.
+    /// The operation's keyword in BITOP.
     fn name(self) -> &'static str {
         match self {
             Self::And => "AND",
@@ -48,14 +48,14 @@ impl BitOperation {
         }
     }
 
-    fn named(word: &[u8]) -> Option<Self> {
+    fn from_name(arg: &[u8]) -> Option<Self> {
         use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
         [And, Or, Xor, Not, OnlyFirst, OnlyOthers, FirstAndOther, One]
             .into_iter()
-            .find(|operation| is(word, operation.name()))
+            .find(|operation| is_keyword(arg, operation.name()))
     }
 
-    /// Whether it combines the first value with the union of the others.
+    /// Whether the operation combines the first source with the union of the others.
     fn distinguishes_first(self) -> bool {
         matches!(
             self,
@@ -63,8 +63,8 @@ impl BitOperation {
         )
     }
 
-    /// `keys` without the repetitions that do not change the result.
-    fn sources(self, keys: &[Bytes]) -> Vec<Bytes> {
+    /// Removes the duplicates from `keys` that do not affect the result.
+    fn dedup_sources(self, keys: &[Bytes]) -> Vec<Bytes> {
         let (first, others) = keys.split_at(self.distinguishes_first().into());
         let mut keys = others.to_vec();
         sort_cold(&mut keys, Ord::cmp);
@@ -80,9 +80,9 @@ impl BitOperation {
     }
 }
 
-/// Reads the operation; then the key for the result, and the keys of the values.
-pub(super) fn read_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Bytes>), Reply> {
-    let operation = BitOperation::named(args.word()).ok_or(Reply::SYNTAX)?;
+/// Parses the operation and the keys: the destination, followed by the sources.
+pub(super) fn parse_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Bytes>), Reply> {
+    let operation = BitOperation::from_name(args.take_ref()).ok_or(Reply::SYNTAX)?;
     let keys = args.rest();
     if operation == BitOperation::Not && keys.len() != 2 {
         return Err(Reply::error(
@@ -97,10 +97,13 @@ pub(super) fn read_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Bytes
     Ok((operation, keys))
 }
 
-/// Whether the operation came with semantics 4.
+/// Whether the operation was added in semantics 4.
 pub(super) fn has_newer_operation(args: &mut Args<'_>) -> bool {
     use BitOperation::{And, Not, Or, Xor};
-    !matches!(BitOperation::named(args.word()), Some(And | Or | Xor | Not))
+    !matches!(
+        BitOperation::from_name(args.take_ref()),
+        Some(And | Or | Xor | Not)
+    )
 }
 
 pub(super) fn bitop(
@@ -111,30 +114,30 @@ pub(super) fn bitop(
         return Ok(Reply::SYNTAX);
     };
     state.reserve(from.len() * HANDLE_BYTES)?;
-    let from = &operation.sources(from);
+    let from = &operation.dedup_sources(from);
     let strings = from
         .iter()
         .map(|key| Ok(state.open_string(key)?.into_inner()));
     let strings = strings.collect::<Result<Vec<_>, Stop>>()?;
     let len = strings.iter().map(ByteString::size).max().unwrap_or(0);
-    // Bytes are combined several times as fast as elements are.
+    // Combining bytes is several times as fast as combining collection elements.
     let work = strings.iter().map(ByteString::len).sum::<u64>() / 4;
     if len == 0 {
         state.delete(to)?;
     } else if let Some(sources) = state.large_sources(work, from)? {
-        let mut done = 0;
-        let pages = move |nodes: &dyn Nodes| {
+        let mut offset = 0;
+        let pages = move |chunks: &dyn Chunks| {
             let part = combine(
                 operation,
                 &strings,
-                nodes,
-                done..len.min(done + strings[0].extent_bytes()),
+                chunks,
+                offset..len.min(offset + strings[0].extent_bytes()),
             )?;
-            done += part.len();
+            offset += part.len();
             Ok((!part.is_empty()).then(|| Page::Bytes(part.into())))
         };
         let computed = Computed {
-            of: Type::String,
+            kind: Type::String,
             parameters: operation as u8,
             pages,
             merge: None,
@@ -146,19 +149,19 @@ pub(super) fn bitop(
             Value::string(combine(operation, &strings, state, 0..len)?, 0),
         )?;
     }
-    Ok(length(len))
+    Ok(length_reply(len))
 }
 
-/// The bytes of the result at `range`.
+/// Computes the bytes of the result in `range`.
 fn combine(
     operation: BitOperation,
     strings: &[ByteString],
-    nodes: &dyn Nodes,
+    chunks: &dyn Chunks,
     range: std::ops::Range<usize>,
 ) -> Result<Vec<u8>, Abort> {
     use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
     let repeated_len = if operation == One { range.len() } else { 0 };
-    nodes.charge((range.len() + repeated_len) as u64)?;
+    chunks.charge((range.len() + repeated_len) as u64)?;
     let mut result = vec![
         if matches!(operation, And | Not) {
             0xff
@@ -169,9 +172,9 @@ fn combine(
     ];
     // For ONE, the bits that are set in several values.
     let mut repeated = vec![0; repeated_len];
-    // In reverse, so that the first value meets the union of the others.
+    // Iterate in reverse, so that the first source is combined with the union of the others.
     for (index, string) in strings.iter().enumerate().rev() {
-        let value = string.read(&PageByPage(nodes), range.clone())?;
+        let value = string.read(&PagedChunks(chunks), range.clone())?;
         let is_union = index > 0 && operation.distinguishes_first();
         let operation = if is_union { Or } else { operation };
         let pairs = result.iter_mut().zip(&value[..]);
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_combined_and_the_shorter_ones_go_on_with_zeros() {
+    fn values_are_combined_and_shorter_ones_are_padded_with_zeros() {
         let mut store = Store::at(1_000_000);
         store.run("MSET a abc b ab c ABC");
         assert_eq!(store.run("BITOP AND to a b"), ":3");

@@ -1,4 +1,4 @@
-//! Commands on the bits of a value, the highest bit of the first byte first.
+//! Bitmap commands. Bit 0 is the most significant bit of the first byte.
 
 use bytes::Bytes;
 use trilith_store::abort::Abort;
@@ -6,15 +6,15 @@ use trilith_store::abort::Abort;
 use super::args::Args;
 use super::number::parse_integer;
 use super::state::Stop;
-use super::substring::{is_reversed, stretch};
+use super::substring::{is_reversed, resolve_range};
 use super::{Reply, State};
-use crate::collection::{ByteString, Collection, Nodes};
+use crate::collection::{ByteString, Chunks, Collection};
 use trilith_store::Result;
 use trilith_store::record::MAX_VALUE_BYTES;
 
-/// A part of a value. Negative positions count from the end.
+/// An inclusive range of bytes or bits in a string. Negative positions count from the end.
 #[derive(Clone, Copy)]
-pub(super) struct Stretch {
+pub(super) struct BitRange {
     /// The first position.
     start: i64,
     /// The last position; `None` for the value's end.
@@ -23,29 +23,29 @@ pub(super) struct Stretch {
     in_bits: bool,
 }
 
-impl Stretch {
+impl BitRange {
     const ALL: Self = Self {
         start: 0,
         end: None,
         in_bits: false,
     };
 
-    /// Its first and last bit in a value of this length.
-    fn of(self, bytes: usize) -> Option<(u64, u64)> {
+    /// Resolves the range to its first and last bit offsets in a string of `bytes` bytes.
+    fn resolve(self, bytes: usize) -> Option<(u64, u64)> {
         let unit = if self.in_bits { 1 } else { 8 };
         let len = 8 * bytes as u64 / unit;
-        let (first, last) = stretch(self.start, self.end.unwrap_or(-1), len)?;
+        let (first, last) = resolve_range(self.start, self.end.unwrap_or(-1), len)?;
         Some((first * unit, last * unit + unit - 1))
     }
 }
 
 const BAD_OFFSET: Reply = Reply::error("ERR bit offset is not an integer or out of range");
 
-/// The position of a bit. If `width` is given, `#3` is the fourth number of that width.
-pub(super) fn parse_offset(word: &[u8], width: Option<u8>) -> Result<u64, Reply> {
-    let (text, unit) = match (word, width) {
+/// Parses a bit offset. If `width` is given, `#3` means the fourth field of that width.
+pub(super) fn parse_offset(arg: &[u8], width: Option<u8>) -> Result<u64, Reply> {
+    let (text, unit) = match (arg, width) {
         ([b'#', rest @ ..], Some(width)) => (rest, width),
-        _ => (word, 1),
+        _ => (arg, 1),
     };
     let offset = parse_integer(text).and_then(|offset| offset.checked_mul(i64::from(unit)));
     let last = |offset: u64| offset + u64::from(width.unwrap_or(1)) - 1;
@@ -55,123 +55,128 @@ pub(super) fn parse_offset(word: &[u8], width: Option<u8>) -> Result<u64, Reply>
         .ok_or(BAD_OFFSET)
 }
 
-/// Reads the key and the bit's position.
-pub(super) fn read_getbit(args: &mut Args<'_>) -> Result<(Bytes, u64), Reply> {
+/// Parses the key and the bit offset.
+pub(super) fn parse_getbit(args: &mut Args<'_>) -> Result<(Bytes, u64), Reply> {
     Ok((args.take(), parse_offset(&args.take(), None)?))
 }
 
-/// Reads the key, the bit's position, and its new value.
-pub(super) fn read_setbit(args: &mut Args<'_>) -> Result<(Bytes, u64, bool), Reply> {
+/// Parses the key, the bit offset and the new bit value.
+pub(super) fn parse_setbit(args: &mut Args<'_>) -> Result<(Bytes, u64, bool), Reply> {
     let key = args.take();
     let offset = parse_offset(&args.take(), None)?;
-    let is_on = match parse_integer(&args.take()) {
+    let is_set = match parse_integer(&args.take()) {
         Some(0) => false,
         Some(1) => true,
         _ => return Err(Reply::error("ERR bit is not an integer or out of range")),
     };
-    Ok((key, offset, is_on))
+    Ok((key, offset, is_set))
 }
 
-/// Reads the unit of a part, if there is one more word.
+/// Parses the optional BYTE or BIT argument. Returns true for BIT.
 fn parse_unit(args: &mut Args<'_>) -> Result<bool, Reply> {
     let in_bits = match args.next() {
         None => false,
-        Some(word) if word.eq_ignore_ascii_case(b"byte") => false,
-        Some(word) if word.eq_ignore_ascii_case(b"bit") => true,
+        Some(arg) if arg.eq_ignore_ascii_case(b"byte") => false,
+        Some(arg) if arg.eq_ignore_ascii_case(b"bit") => true,
         Some(_) => return Err(Reply::SYNTAX),
     };
     args.end()?;
     Ok(in_bits)
 }
 
-/// Reads the key, and the part to count in.
-pub(super) fn read_bitcount(args: &mut Args<'_>) -> Result<(Bytes, Option<Stretch>), Reply> {
+/// Parses the key and the optional range.
+pub(super) fn parse_bitcount(args: &mut Args<'_>) -> Result<(Bytes, Option<BitRange>), Reply> {
     let key = args.take();
-    let within = match args.len() {
+    let range = match args.len() {
         0 => None,
         1 | 4.. => return Err(Reply::SYNTAX),
-        _ => Some(Stretch {
+        _ => Some(BitRange {
             start: args.integer()?,
             end: Some(args.integer()?),
             in_bits: parse_unit(args)?,
         }),
     };
-    Ok((key, within))
+    Ok((key, range))
 }
 
-/// Reads the key, whether to look for a set bit, and the part to search.
-pub(super) fn read_bitpos(args: &mut Args<'_>) -> Result<(Bytes, bool, Option<Stretch>), Reply> {
+/// Parses the key, the bit value to search for, and the optional range.
+pub(super) fn parse_bitpos(args: &mut Args<'_>) -> Result<(Bytes, bool, Option<BitRange>), Reply> {
     let key = args.take();
-    let is_on = match args.integer()? {
+    let is_set = match args.integer()? {
         0 => false,
         1 => true,
         _ => return Err(Reply::error("ERR The bit argument must be 1 or 0.")),
     };
-    let within = match args.len() {
+    let range = match args.len() {
         0 => None,
         4.. => return Err(Reply::SYNTAX),
         _ => {
             // Redis checks the unit before the end.
-            let (start, end, in_bits) = (args.integer()?, args.next_word(), parse_unit(args)?);
+            let (start, end, in_bits) = (args.integer()?, args.next_ref(), parse_unit(args)?);
             let end = end
                 .map(|end| parse_integer(end).ok_or(Reply::NOT_AN_INTEGER))
                 .transpose()?;
-            Some(Stretch {
+            Some(BitRange {
                 start,
                 end,
                 in_bits,
             })
         }
     };
-    Ok((key, is_on, within))
+    Ok((key, is_set, range))
 }
 
 pub(super) fn getbit((key, offset): (Bytes, u64), state: &mut State<'_>) -> Result<Reply, Stop> {
     let string = state.open_string(&key)?;
-    let is_on = byte_of(&string, state, offset)?.unwrap_or(0) & mask(offset) != 0;
-    Ok(Reply::Int(is_on.into()))
+    let is_set = byte_containing(&string, state, offset)?.unwrap_or(0) & mask(offset) != 0;
+    Ok(Reply::Int(is_set.into()))
 }
 
 pub(super) fn bitcount(
-    (key, within): (Bytes, Option<Stretch>),
+    (key, range): (Bytes, Option<BitRange>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let string = state.open_string(&key)?;
-    Ok(place(count(
+    Ok(integer_reply(count(
         &string,
         state,
-        within.unwrap_or(Stretch::ALL),
+        range.unwrap_or(BitRange::ALL),
     )?))
 }
 
 pub(super) fn bitpos(
-    (key, is_on, within): (Bytes, bool, Option<Stretch>),
+    (key, is_set, range): (Bytes, bool, Option<BitRange>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    const NOWHERE: Reply = Reply::Int(-1);
+    const NOT_FOUND: Reply = Reply::Int(-1);
     let string = state.open_string(&key)?;
     Ok(match string.exists() {
-        true => find(&string, state, is_on, within.unwrap_or(Stretch::ALL))?.map_or(NOWHERE, place),
-        // A missing key counts as an endless row of zeros.
-        false if is_on => NOWHERE,
-        false => place(0),
+        true => find(&string, state, is_set, range.unwrap_or(BitRange::ALL))?
+            .map_or(NOT_FOUND, integer_reply),
+        // A missing key counts as an infinite string of zeros.
+        false if is_set => NOT_FOUND,
+        false => integer_reply(0),
     })
 }
 
-fn place(number: u64) -> Reply {
+fn integer_reply(number: u64) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// The byte that has a bit, if the string is that long.
-fn byte_of(string: &ByteString, nodes: &dyn Nodes, offset: u64) -> Result<Option<u8>, Abort> {
+/// The byte that contains the bit at `offset`, or `None` beyond the end of the string.
+fn byte_containing(
+    string: &ByteString,
+    chunks: &dyn Chunks,
+    offset: u64,
+) -> Result<Option<u8>, Abort> {
     Ok(string
-        .read(nodes, bytes_of(offset, offset))?
+        .read(chunks, byte_range(offset, offset))?
         .first()
         .copied())
 }
 
-/// The positions of the bytes that have the bits from `first` to `last`.
-fn bytes_of(first: u64, last: u64) -> std::ops::Range<usize> {
+/// The byte range that contains the bits from `first` to `last`.
+fn byte_range(first: u64, last: u64) -> std::ops::Range<usize> {
     (first / 8) as usize..(last / 8) as usize + 1
 }
 
@@ -180,64 +185,65 @@ fn mask(offset: u64) -> u8 {
 }
 
 pub(super) fn setbit(
-    (key, offset, is_on): (Bytes, u64, bool),
+    (key, offset, is_set): (Bytes, u64, bool),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let mut string = state.open_string(&key)?;
-    let old = byte_of(&string, state, offset)?;
-    let was_on = old.unwrap_or(0) & mask(offset) != 0;
-    let new = old.unwrap_or(0) ^ if was_on == is_on { 0 } else { mask(offset) };
+    let old = byte_containing(&string, state, offset)?;
+    let was_set = old.unwrap_or(0) & mask(offset) != 0;
+    let new = old.unwrap_or(0) ^ if was_set == is_set { 0 } else { mask(offset) };
     if old != Some(new) {
         string.write(state, (offset / 8) as usize, &[new])?;
-        let (mut digits, bit) = (itoa::Buffer::new(), if is_on { b"1" } else { b"0" });
-        let words = [b"SETBIT", &key[..], digits.format(offset).as_bytes(), bit];
-        state.save_string(&key, string, &words)?;
+        let (mut digits, bit) = (itoa::Buffer::new(), if is_set { b"1" } else { b"0" });
+        let args = [b"SETBIT", &key[..], digits.format(offset).as_bytes(), bit];
+        state.save_string(&key, string, &args)?;
     }
-    Ok(Reply::Int(was_on.into()))
+    Ok(Reply::Int(was_set.into()))
 }
 
-fn count(string: &ByteString, nodes: &dyn Nodes, within: Stretch) -> Result<u64, Abort> {
+fn count(string: &ByteString, chunks: &dyn Chunks, range: BitRange) -> Result<u64, Abort> {
     let ones = |bytes: &[u8]| {
         bytes
             .iter()
             .map(|byte| u64::from(byte.count_ones()))
             .sum::<u64>()
     };
-    let is_nothing = is_reversed(within.start, within.end.unwrap_or(-1));
-    let Some((first, last)) = within.of(string.size()).filter(|_| !is_nothing) else {
+    let is_empty = is_reversed(range.start, range.end.unwrap_or(-1));
+    let Some((first, last)) = range.resolve(string.size()).filter(|_| !is_empty) else {
         return Ok(0);
     };
     let mut total = 0;
-    string.search(nodes, bytes_of(first, last), |_, bytes| {
+    string.search(chunks, byte_range(first, last), |_, bytes| {
         total += ones(bytes);
         None::<()>
     })?;
-    // Without the bits before the first and after the last.
-    let before = byte_of(string, nodes, first)?.unwrap_or(0) & !(0xff_u8 >> (first % 8));
-    let after = byte_of(string, nodes, last)?.unwrap_or(0) & !(0xff_u8 << (7 - last % 8));
+    // Subtract the bits before `first` and after `last`.
+    let before = byte_containing(string, chunks, first)?.unwrap_or(0) & !(0xff_u8 >> (first % 8));
+    let after = byte_containing(string, chunks, last)?.unwrap_or(0) & !(0xff_u8 << (7 - last % 8));
     Ok(total - ones(&[before, after]))
 }
 
 fn find(
     string: &ByteString,
-    nodes: &dyn Nodes,
-    is_on: bool,
-    within: Stretch,
+    chunks: &dyn Chunks,
+    is_set: bool,
+    range: BitRange,
 ) -> Result<Option<u64>, Abort> {
-    let Some((first, last)) = within.of(string.size()) else {
+    let Some((first, last)) = range.resolve(string.size()) else {
         return Ok(None);
     };
-    let skipped = if is_on { 0 } else { 0xff };
-    let found = string.search(nodes, bytes_of(first, last), |offset, bytes| {
+    let skipped = if is_set { 0 } else { 0xff };
+    let found = string.search(chunks, byte_range(first, last), |offset, bytes| {
         let mut candidates = (offset as u64..)
             .zip(bytes)
             .filter(|(_, byte)| **byte != skipped);
         candidates.find_map(|(at, byte)| {
-            (first.max(8 * at)..=last.min(8 * at + 7)).find(|&bit| (byte & mask(bit) != 0) == is_on)
+            (first.max(8 * at)..=last.min(8 * at + 7))
+                .find(|&bit| (byte & mask(bit) != 0) == is_set)
         })
     })?;
-    // Without an end, zeros follow the value.
-    Ok(found.or((!is_on && within.end.is_none()).then_some(8 * string.len())))
+    // If the range has no explicit end, the string counts as padded with zeros.
+    Ok(found.or((!is_set && range.end.is_none()).then_some(8 * string.len())))
 }
 
 #[cfg(test)]
@@ -245,7 +251,7 @@ mod tests {
     use super::super::testing::Store;
 
     #[test]
-    fn a_bit_that_is_set_is_got() {
+    fn getbit_returns_what_setbit_wrote() {
         let mut store = Store::at(1_000_000);
         assert_eq!(store.run("SETBIT k 1 1"), ":0");
         assert_eq!(store.run("SETBIT k 1 1"), ":1");
@@ -267,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn bits_are_counted_in_bytes_and_bits() {
+    fn bitcount_supports_byte_and_bit_ranges() {
         let mut store = Store::at(1_000_000);
         store.run("SET k foobar");
         for (range, count) in [
@@ -292,11 +298,11 @@ mod tests {
     }
 
     #[test]
-    fn the_first_bit_of_a_kind_is_found() {
+    fn bitpos_finds_the_first_set_or_clear_bit() {
         let mut store = Store::at(1_000_000);
         store.run("SETBIT k 12 1");
         store.run("SETBIT k 17 1");
-        for (ask, at) in [
+        for (args, at) in [
             ("1", 12),
             ("0", 0),
             ("1 2", 17),
@@ -307,9 +313,9 @@ mod tests {
             ("1 7", -1),
         ] {
             assert_eq!(
-                store.run(&format!("BITPOS k {ask}")),
+                store.run(&format!("BITPOS k {args}")),
                 format!(":{at}"),
-                "{ask}"
+                "{args}"
             );
         }
         assert_eq!(store.run("BITPOS none 0"), ":0");

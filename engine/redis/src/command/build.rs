@@ -1,14 +1,15 @@
-//! Large results, which the host builds in steps while other commands continue.
+//! Large results, which the host builds incrementally while other commands continue.
 //!
-//! A command on an overlay that would write a large value states a [`Plan`] instead, and ends its transaction or script
-//! without an effect. The host builds the value from the pinned state under a fresh id, and runs everything again. If the
-//! command then states the same plan, it *links* the [`Built`] value to its key, which takes one small write.
+//! A command on an overlay that would write a large value produces a [`BuildPlan`] instead, and ends its transaction or
+//! script with no effect. The host builds the value from the pinned state under a fresh id, and runs everything again. If
+//! the command then produces the same plan, it *links* the [`BuiltValue`] to its key, which takes one small write.
 //!
-//! Until then the id counts as garbage, so a crash or a failover leaks nothing. Node 0 has a [`Stamp`], which keeps the
-//! sweep away while the owner lives. A sweep or flush removes it first, and thereby fails all later steps and the link.
+//! Until then the id counts as garbage, so a crash or a failover leaks nothing. Chunk 0 holds a [`BuildStamp`], which
+//! prevents sweeping while its owner is alive. A sweep or flush removes the stamp first, which fails all later increments
+//! and the link.
 //!
-//! Applying one entry in several steps instead would stop the range's log, which in standalone mode is every write.
-//! Removing adjacent elements needs no build, so `LTRIM` and `ZREMRANGEBYSCORE` stay ordinary entries in a pipeline.
+//! Applying one entry incrementally instead would block the range's log, and in standalone mode every write. Removing
+//! adjacent elements needs no build, so `LTRIM` and `ZREMRANGEBYSCORE` stay ordinary entries in a pipeline.
 
 use std::ops::Range;
 
@@ -17,44 +18,45 @@ use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
 
 use super::number::parse_integer;
-use super::spec::Growth;
-use super::state::WrittenNodes;
+use super::spec::LargeValueMode;
+use super::state::WrittenChunks;
 use super::{Call, Command};
 use crate::collection::{
-    Draft, Home, Limits, Merge, NodeKey, NodeWrites, Nodes, ReadPages, Score, Stored, Type,
+    ChunkKey, ChunkWrites, Chunks, Draft, Limits, Merge, Namespace, ReadPages, Score, StoredValue,
+    Type,
 };
 use crate::double;
 
-/// The number of the node that has the stamp.
-pub const STAMP_NODE: u64 = 0;
+/// The number of the chunk that holds the [`BuildStamp`].
+pub const STAMP_CHUNK: u64 = 0;
 
-/// A pop of so few elements fits any quota, which allows for several copies of the largest.
-const MAX_UNTRIED_POP: i64 = 2;
+/// A pop of up to this many elements fits any quota, because a quota allows for several copies of the largest element.
+const MAX_UNCHECKED_POP_COUNT: i64 = 2;
 
-/// A value to be built.
-pub struct Plan {
+/// The specification of a large value for the host to build.
+pub struct BuildPlan {
     /// A hash of everything that the value depends on.
     pub fingerprint: u128,
-    pub of: Type,
-    pub home: Home,
-    /// The keys that it is computed from. A write to one of them makes it void.
-    pub sources: Vec<(Home, Bytes)>,
-    /// What earlier commands of the transaction or script have changed in their nodes.
-    pub written: WrittenNodes,
-    pub content: Content,
+    pub kind: Type,
+    pub namespace: Namespace,
+    /// The keys that the value is computed from. A write to any of them invalidates the plan.
+    pub sources: Vec<(Namespace, Bytes)>,
+    /// The sources' chunks that earlier commands of the transaction or script have modified.
+    pub written: WrittenChunks,
+    pub content: BuildInput,
 }
 
-/// What a value is built from.
-pub enum Content {
-    /// The nodes of the value with this header, as they are.
-    Nodes(Home, Stored),
-    /// Pages. Without a way to merge them, two equal fields or members are an error.
+/// The input from which a value is built.
+pub enum BuildInput {
+    /// A verbatim copy of the chunks of the value with this header.
+    Chunks(Namespace, StoredValue),
+    /// Pages of elements. Without a merge function, a duplicate field or member is an error.
     Pages(Box<dyn ReadPages>, Option<Merge>),
-    /// The elements of pages, as a sorted list.
+    /// Pages of elements to sort into a list.
     Sorted(Box<dyn ReadPages>, ListOrder),
 }
 
-/// How a list is sorted, and which part of it is kept.
+/// The sort order of a list, and the ranks to keep.
 #[derive(Clone, Hash)]
 pub struct ListOrder {
     pub(super) by: SortBy,
@@ -70,7 +72,7 @@ pub(super) enum SortBy {
 }
 
 impl ListOrder {
-    /// A key that sorts as the element at `position` has to. `None` if that should be a number and is not.
+    /// The sort key for the element at `position`. `None` if the sort is numeric and the element is not a number.
     pub fn key(&self, position: u64, element: &[u8]) -> Option<Vec<u8>> {
         let key = match self.by {
             SortBy::Number => Score::new(double::parse(element)?).key(element),
@@ -80,7 +82,7 @@ impl ListOrder {
         if !self.is_descending {
             return Some(key);
         }
-        // The terminator sorts a prefix last, so no other pair of bytes may equal it.
+        // The terminator makes a prefix sort last, so escape any byte that could be mistaken for it.
         let inverted = key
             .iter()
             .flat_map(|&byte| [!byte, 0].into_iter().take(1 + usize::from(byte == 0)));
@@ -88,29 +90,29 @@ impl ListOrder {
     }
 }
 
-/// The result of a plan.
+/// The result of executing a [`BuildPlan`].
 #[derive(Clone, Debug)]
-pub struct Built {
+pub struct BuiltValue {
     pub fingerprint: u128,
     /// `None` if an element occurred twice, or could not be sorted.
     pub draft: Option<Draft>,
-    /// That of the last step.
-    pub stamp: Stamp,
+    /// The stamp after the last increment.
+    pub stamp: BuildStamp,
 }
 
-/// What a host and the commands on its overlay exchange.
+/// The build plans and results exchanged between a host and the commands on its overlay.
 #[derive(Default)]
-pub struct Builds {
-    /// Values that are yet to be linked.
-    pub built: Vec<Built>,
-    /// The plan at which the commands have stopped.
-    pub wanted: Option<Plan>,
+pub struct BuildState {
+    /// Built values that have not been linked yet.
+    pub built: Vec<BuiltValue>,
+    /// The plan that a command requested, which stopped the run.
+    pub requested: Option<BuildPlan>,
     /// The ranges in which values were linked.
     pub(super) linked: Vec<u16>,
 }
 
-impl Builds {
-    pub fn new(built: Vec<Built>) -> Box<Self> {
+impl BuildState {
+    pub fn new(built: Vec<BuiltValue>) -> Box<Self> {
         Box::new(Self {
             built,
             ..Self::default()
@@ -118,98 +120,106 @@ impl Builds {
     }
 }
 
-/// Who builds a value, and how many steps are stored.
+/// The owner of a build in progress, and the number of increments stored so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stamp {
+pub struct BuildStamp {
     pub owner: u64,
-    pub steps: u64,
+    pub increments: u64,
 }
 
-impl Stamp {
+impl BuildStamp {
     pub(super) fn encode(self) -> Bytes {
-        [self.owner.to_le_bytes(), self.steps.to_le_bytes()]
+        [self.owner.to_le_bytes(), self.increments.to_le_bytes()]
             .concat()
             .into()
     }
 
-    /// Whether the value with this id has this stamp.
-    pub fn is_on(self, nodes: &dyn Nodes, home: Home, collection: u64) -> Result<bool, Abort> {
-        let node = nodes.find(NodeKey {
-            home,
+    /// Whether this is the stored stamp of `collection`.
+    pub fn is_current(
+        self,
+        chunks: &dyn Chunks,
+        namespace: Namespace,
+        collection: u64,
+    ) -> Result<bool, Abort> {
+        let chunk = chunks.find(ChunkKey {
+            namespace,
             collection,
-            node: STAMP_NODE,
+            chunk: STAMP_CHUNK,
         })?;
-        Ok(node.as_deref().and_then(Self::decode) == Some(self))
+        Ok(chunk.as_deref().and_then(Self::decode) == Some(self))
     }
 
-    pub fn decode(node: &[u8]) -> Option<Self> {
-        let mut decoder = Decoder::new(node);
+    pub fn decode(chunk: &[u8]) -> Option<Self> {
+        let mut decoder = Decoder::new(chunk);
         Some(Self {
             owner: decoder.u64()?,
-            steps: decoder.u64()?,
+            increments: decoder.u64()?,
         })
     }
 }
 
-/// One step of a build, as it is logged. The first one allocates the id.
+/// One increment of a build, as stored in the log. The first increment allocates the id.
 #[derive(Debug, PartialEq, Eq)]
-pub struct BuildStep {
+pub struct BuildIncrement {
     pub database: u8,
     pub id: u64,
-    /// The stamp that the step expects.
-    pub stamp: Stamp,
-    pub nodes: NodeWrites,
+    /// The stamp that must be current for the increment to apply.
+    pub stamp: BuildStamp,
+    pub chunks: ChunkWrites,
 }
 
 impl Command {
-    /// Whether it writes a value whose size does not follow from the size of its arguments, and can build that in steps.
+    /// Whether the command may write a value whose size is not bounded by its arguments, and can build it incrementally.
     pub fn may_build(&self, limits: Limits) -> bool {
-        match self.unwrapped().1 {
+        match self.split_database().1 {
             Self::Copy { .. } => true,
             Self::Restore(restore) => restore.is_large(limits),
             Self::Exec(transaction) => transaction
                 .commands()
                 .iter()
                 .any(|command| command.may_build(limits)),
-            Self::Call(call) => match call.spec().growth {
-                Growth::Builds => call.is_write() && !call.reads_unnamed_keys(),
-                Growth::Pops => pop_count(call) > limits.node_bytes as i64,
-                Growth::RemovesByName => call.arguments().len() > limits.node_bytes,
-                Growth::Bounded | Growth::Searches | Growth::LongReply => false,
+            Self::Call(call) => match call.spec().large_values {
+                LargeValueMode::Builds => call.is_write() && !call.reads_unnamed_keys(),
+                LargeValueMode::Pops => pop_count(call) > limits.chunk_bytes as i64,
+                LargeValueMode::RemovesByName => call.arguments().len() > limits.chunk_bytes,
+                LargeValueMode::Bounded
+                | LargeValueMode::RemovesBySearch
+                | LargeValueMode::LongReply => false,
             },
             _ => false,
         }
     }
 
-    /// Whether it may read all of a value. Only a trial can tell whether that is too much for an entry.
-    pub fn may_read_much(&self) -> bool {
-        match self.unwrapped().1 {
-            Self::Call(call) => match call.spec().growth {
-                Growth::Searches if call.name() == "xtrim" => {
-                    super::streams::trim::searches(call.arguments())
+    /// Whether the command may read an entire value. Only a trial run can determine whether that exceeds an entry's quota.
+    pub fn may_read_whole_value(&self) -> bool {
+        match self.split_database().1 {
+            Self::Call(call) => match call.spec().large_values {
+                LargeValueMode::RemovesBySearch if call.name() == "xtrim" => {
+                    super::streams::trim::examines_pending(call.arguments())
                 }
-                Growth::Searches | Growth::LongReply => true,
-                Growth::Pops => pop_count(call) > MAX_UNTRIED_POP,
+                LargeValueMode::RemovesBySearch | LargeValueMode::LongReply => true,
+                LargeValueMode::Pops => pop_count(call) > MAX_UNCHECKED_POP_COUNT,
                 _ => false,
             },
             _ => false,
         }
     }
 
-    /// Whether it reads fields that it does not name if its key has a hash, and so may pass over expired ones.
+    /// Whether the command, if its key is a hash, reads fields that it does not name, and so may have to skip expired
+    /// fields.
     pub fn may_walk_hash(&self) -> bool {
-        matches!(self.unwrapped().1, Self::Call(call) if matches!(
+        matches!(self.split_database().1, Self::Call(call) if matches!(
             call.name(),
             "hgetall" | "hkeys" | "hvals" | "hrandfield" | "hscan" | "dump" | "object"
         ))
     }
 
-    /// A quick test that rules out all of the above for most commands, and for a transaction of them.
+    /// A fast pre-check for the `may_*` methods above, which rules out most commands and transactions of such commands.
     #[inline]
     pub fn may_be_large(&self) -> bool {
-        match self.unwrapped().1 {
+        match self.split_database().1 {
             Self::Call(call) => {
-                call.spec().growth != Growth::Bounded
+                call.spec().large_values != LargeValueMode::Bounded
                     && call.is_write()
                     && call.arguments().len() > 1
             }

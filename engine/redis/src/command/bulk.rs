@@ -1,4 +1,4 @@
-//! Turns the values of a snapshot into the records of an empty store, without running commands.
+//! Converts the values of a snapshot into records for an empty store, without running commands.
 
 use super::keyspace::{
     census_key, deadline_key, field_deadline_key, garbage_key, internal_key, split_key,
@@ -7,8 +7,9 @@ use super::{Census, Value, effects};
 use crate::Mode;
 use crate::archive::rdb::Piece;
 use crate::collection::{
-    ByteString, Collection, Context, Draft, Fill, Hash, Home, Limits, List, NoNodes, NodeKey,
-    NodeWrites, Nodes, Page, Saved, Set, SortedSet, Stored, Stream, Type,
+    AppendPage, ByteString, ChunkKey, ChunkWrites, Chunks, Collection, Context, Draft, Hash,
+    Limits, List, Namespace, NoChunks, Page, SavedChanges, Set, SortedSet, StoredValue, Stream,
+    Type,
 };
 use bytes::Bytes;
 use trilith_store::abort::Abort;
@@ -16,55 +17,55 @@ use trilith_store::db::Meta;
 use trilith_store::random::Random;
 use trilith_store::ranges::{Counts, WriteOp};
 
-/// Receives records, in no particular order.
+/// A callback that receives records, in no particular order.
 pub type Emit<'a> = &'a mut dyn FnMut(&[u8], &[u8], Meta);
 
-/// See the module.
+/// Encodes snapshot values as store records, and counts them per range.
 pub struct BulkEncoder {
     mode: Mode,
     random: Random,
-    ranges: Vec<Loaded>,
-    /// The collection that is being read.
-    open: Option<Box<dyn Growing>>,
-    /// The long string that is being read.
+    ranges: Vec<RangeTotals>,
+    /// The collection that is being loaded.
+    collection: Option<Box<dyn CollectionBuilder>>,
+    /// The long string that is being loaded.
     string: Option<Draft>,
 }
 
-/// The nodes beyond the end of a string, none of which exists.
-struct Unwritten;
+/// The [`Chunks`] for appending to a string: every lookup finds nothing.
+struct EmptyChunks;
 
-impl Nodes for Unwritten {
-    fn find(&self, _: NodeKey) -> Result<Option<Bytes>, Abort> {
+impl Chunks for EmptyChunks {
+    fn find(&self, _: ChunkKey) -> Result<Option<Bytes>, Abort> {
         Ok(None)
     }
 
-    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Abort> {
+    fn prefetch(&self, _: &[ChunkKey]) -> Result<(), Abort> {
         Ok(())
     }
 }
 
-/// What a range has to be told about its records.
+/// The key counts and garbage markers to record for a range after loading.
 #[derive(Clone, Default)]
-struct Loaded {
+struct RangeTotals {
     counts: Counts,
     census: Census,
     garbage: Vec<Vec<u8>>,
 }
 
-/// A new collection of any type.
-trait Growing: Send + Sync {
-    /// Returns its size afterwards.
+/// A type-erased builder for a new collection.
+trait CollectionBuilder: Send + Sync {
+    /// Adds a page, and returns the collection's new size in bytes.
     fn add(&mut self, page: &Page) -> Result<u64, Abort>;
 
-    fn finish(self: Box<Self>, last_id: &mut u64) -> Result<(Type, Saved), Abort>;
+    fn finish(self: Box<Self>, last_id: &mut u64) -> Result<(Type, SavedChanges), Abort>;
 }
 
-impl<C: Fill + Send + Sync> Growing for C {
+impl<C: AppendPage + Send + Sync> CollectionBuilder for C {
     fn add(&mut self, page: &Page) -> Result<u64, Abort> {
-        self.fill(&NoNodes, page).map(|_| self.bytes())
+        self.append_page(&NoChunks, page).map(|_| self.bytes())
     }
 
-    fn finish(self: Box<Self>, last_id: &mut u64) -> Result<(Type, Saved), Abort> {
+    fn finish(self: Box<Self>, last_id: &mut u64) -> Result<(Type, SavedChanges), Abort> {
         let saved = self.save(&mut || {
             *last_id += 1;
             Ok(*last_id)
@@ -78,8 +79,8 @@ impl BulkEncoder {
         Self {
             mode,
             random: Random::new(seed),
-            ranges: vec![Loaded::default(); mode.range_count().into()],
-            open: None,
+            ranges: vec![RangeTotals::default(); mode.range_count().into()],
+            collection: None,
             string: None,
         }
     }
@@ -93,18 +94,19 @@ impl BulkEncoder {
         deadline_ms: u64,
         emit: Emit<'_>,
     ) -> Result<(), Abort> {
-        if value.len() > Limits::default().max_whole_bytes() {
-            let mut string = ByteString::of(Context::default(), Bytes::copy_from_slice(value));
-            string.chunk();
-            self.open = Some(Box::new(string));
+        if value.len() > Limits::default().max_unchunked_bytes() {
+            let mut string =
+                ByteString::from_bytes(Context::default(), Bytes::copy_from_slice(value));
+            string.split_into_extents();
+            self.collection = Some(Box::new(string));
             return self.end_value((database, key), deadline_ms, emit);
         }
         emit_key(
-            self.mode.home_of(database, key),
+            self.mode.namespace_of(database, key),
             key,
             value,
             Meta {
-                value_type: Type::String.stored(false),
+                value_type: Type::String.encode(false),
                 deadline_ms,
             },
             emit,
@@ -112,33 +114,34 @@ impl BulkEncoder {
         Ok(())
     }
 
-    /// Encodes the next part of a long string, or begins one. Every part but the last has to be one extent.
+    /// Encodes the next part of a long string, starting a new string if necessary. Every part but the last must be one
+    /// extent.
     pub fn add_string_part(
         &mut self,
         (database, key): (u8, &[u8]),
         part: Bytes,
         emit: Emit<'_>,
     ) -> Result<(), Abort> {
-        let home = self.mode.home_of(database, key);
+        let namespace = self.mode.namespace_of(database, key);
         let string = self.string.get_or_insert_with(|| {
-            let last_id = &mut self.ranges[usize::from(home.range)].census.last_id;
+            let last_id = &mut self.ranges[usize::from(namespace.range)].census.last_id;
             *last_id += 1;
             Draft {
-                of: Type::String,
+                kind: Type::String,
                 context: Context::default(),
                 id: *last_id,
                 record: None,
                 len: 0,
             }
         });
-        let nodes = string.append(&Unwritten, &[Page::Bytes(part)])?;
-        emit_nodes(home, string.id, &nodes, emit);
+        let chunks = string.append(&EmptyChunks, &[Page::Bytes(part)])?;
+        emit_chunks(namespace, string.id, &chunks, emit);
         Ok(())
     }
 
-    /// Adds a piece to the open collection, or opens one. Returns its size.
+    /// Adds a piece to the current collection, starting a new one if necessary. Returns the collection's size in bytes.
     pub fn add_piece(&mut self, piece: Piece) -> Result<u64, Abort> {
-        let open = self.open.get_or_insert_with(|| {
+        let builder = self.collection.get_or_insert_with(|| {
             let context = Context {
                 seed: self.random.next(),
                 ..Context::default()
@@ -151,23 +154,23 @@ impl BulkEncoder {
                 Piece::Stream(_) => Box::new(Stream::new(context)),
             }
         });
-        open.add(&Page::Elements(piece))
+        builder.add(&Page::Elements(piece))
     }
 
-    /// Ends the open collection or long string, if there is one.
+    /// Finishes the current collection or long string, if any, and emits its records.
     pub fn end_value(
         &mut self,
         (database, key): (u8, &[u8]),
         deadline_ms: u64,
         emit: Emit<'_>,
     ) -> Result<(), Abort> {
-        let home = self.mode.home_of(database, key);
-        let (of, record) = match self.open.take() {
-            Some(open) => {
-                let last_id = &mut self.ranges[usize::from(home.range)].census.last_id;
-                let (of, saved) = open.finish(last_id)?;
-                emit_nodes(home, *last_id, &saved.nodes, emit);
-                (of, saved.record)
+        let namespace = self.mode.namespace_of(database, key);
+        let (kind, record) = match self.collection.take() {
+            Some(builder) => {
+                let last_id = &mut self.ranges[usize::from(namespace.range)].census.last_id;
+                let (kind, saved) = builder.finish(last_id)?;
+                emit_chunks(namespace, *last_id, &saved.chunks, emit);
+                (kind, saved.record)
             }
             None => (
                 Type::String,
@@ -175,12 +178,14 @@ impl BulkEncoder {
             ),
         };
         if let Some(record) = record {
-            let value = Value::of_record(of, record, deadline_ms);
-            emit_key(home, key, &value.bytes, value.meta(), emit);
+            let value = Value::from_record(kind, record, deadline_ms);
+            emit_key(namespace, key, &value.bytes, value.meta(), emit);
             if let first_ms @ 1.. = value.field_deadline_ms() {
-                self.ranges[usize::from(home.range)].census.field_deadlines |= 1 << home.database;
+                self.ranges[usize::from(namespace.range)]
+                    .census
+                    .field_deadlines |= 1 << namespace.database;
                 emit(
-                    &field_deadline_key(home, key, first_ms),
+                    &field_deadline_key(namespace, key, first_ms),
                     &[],
                     Meta::default(),
                 );
@@ -189,88 +194,88 @@ impl BulkEncoder {
         Ok(())
     }
 
-    /// Counts a record that is stored.
+    /// Counts a record that has been stored.
     #[inline]
     pub fn count(&mut self, internal_key: &[u8], meta: Meta) {
-        if let Some((home, loaded)) = self.range_of(internal_key) {
-            let one = Counts {
+        if let Some((namespace, totals)) = self.range_of(internal_key) {
+            let delta = Counts {
                 keys: 1,
                 with_deadline: (meta.deadline_ms != 0).into(),
             };
-            loaded.counts = loaded.counts.plus(one);
-            if home.database != 0 {
-                let counts = &mut loaded.census.counts[usize::from(home.database)];
-                *counts = counts.plus(one);
+            totals.counts = totals.counts.plus(delta);
+            if namespace.database != 0 {
+                let counts = &mut totals.census.counts[usize::from(namespace.database)];
+                *counts = counts.plus(delta);
             }
         }
     }
 
-    /// Reports a record that is not stored, because a later one has the same key.
+    /// Handles a record that is dropped because a later record has the same key: any chunks of its value become garbage.
     pub fn discard(&mut self, internal_key: &[u8], value: &[u8], meta: Meta) {
-        let record = Stored {
+        let record = StoredValue {
             bytes: Bytes::copy_from_slice(value),
-            is_large: matches!(Type::of(meta.value_type), Ok((_, true))),
+            is_large: matches!(Type::decode(meta.value_type), Ok((_, true))),
         };
-        if let Some(((home, loaded), id)) = self.range_of(internal_key).zip(record.id()) {
-            loaded.garbage.push(garbage_key(home, id));
-            loaded.census.garbage += 1;
+        if let Some(((namespace, totals), id)) = self.range_of(internal_key).zip(record.id()) {
+            totals.garbage.push(garbage_key(namespace, id));
+            totals.census.garbage += 1;
         }
     }
 
-    fn range_of(&mut self, internal_key: &[u8]) -> Option<(Home, &mut Loaded)> {
+    fn range_of(&mut self, internal_key: &[u8]) -> Option<(Namespace, &mut RangeTotals)> {
         let (database, _) = split_key(internal_key)?;
         let range = u16::from_be_bytes(*internal_key.first_chunk()?);
         Some((
-            Home { range, database },
+            Namespace { range, database },
             self.ranges.get_mut(usize::from(range))?,
         ))
     }
 
-    /// For each range that has keys, the payload that records their counts once they are stored.
+    /// Returns, for each range that has keys, the payload that records the key counts once the keys are stored.
     pub fn into_payloads(self) -> impl Iterator<Item = (u32, Bytes)> {
         let ranges = (0..)
             .zip(self.ranges)
-            .filter(|(_, loaded)| loaded.counts.keys > 0);
-        ranges.map(|(range, loaded)| {
+            .filter(|(_, totals)| totals.counts.keys > 0);
+        ranges.map(|(range, totals)| {
             let put = |value| WriteOp::Put(value, Meta::default());
             // An entry without a write would not change the counts.
-            let census = match loaded.census == Census::default() {
+            let census = match totals.census == Census::default() {
                 true => WriteOp::Delete,
-                false => put(loaded.census.encode()),
+                false => put(totals.census.encode()),
             };
-            let notes = loaded
+            let garbage_markers = totals
                 .garbage
                 .into_iter()
                 .map(|key| (key, put(Bytes::from_static(&[0; 8]))));
             (
                 range.into(),
                 effects::load_payload(
-                    notes.chain([(census_key(range).to_vec(), census)]),
-                    loaded.counts,
+                    garbage_markers.chain([(census_key(range).to_vec(), census)]),
+                    totals.counts,
                 ),
             )
         })
     }
 }
 
-fn emit_nodes(home: Home, collection: u64, nodes: &NodeWrites, emit: Emit<'_>) {
-    for &(node, ref bytes) in nodes {
+fn emit_chunks(namespace: Namespace, collection: u64, chunks: &ChunkWrites, emit: Emit<'_>) {
+    for &(chunk, ref bytes) in chunks {
         if let Some(bytes) = bytes {
-            let key = NodeKey {
-                home,
+            let key = ChunkKey {
+                namespace,
                 collection,
-                node,
+                chunk,
             };
             emit(&key.internal_key(), bytes, Meta::default());
         }
     }
 }
 
-fn emit_key(home: Home, key: &[u8], value: &[u8], meta: Meta, emit: Emit<'_>) {
-    emit(&internal_key(home, key), value, meta);
+fn emit_key(namespace: Namespace, key: &[u8], value: &[u8], meta: Meta, emit: Emit<'_>) {
+    emit(&internal_key(namespace, key), value, meta);
     if meta.deadline_ms != 0 {
         emit(
-            &deadline_key(home, key, meta.deadline_ms),
+            &deadline_key(namespace, key, meta.deadline_ms),
             &[],
             Meta::default(),
         );

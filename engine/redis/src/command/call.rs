@@ -1,33 +1,33 @@
-//! Commands that need no more than a row of the [`table`](super::table) and two functions of their family: one reads
-//! the arguments, the other runs the command.
+//! Commands that need only a row in the command [`table`](super::table) and two functions: one parses the arguments, and
+//! the other runs the command.
 //!
-//! A [`Call`] keeps its arguments as they came, in a log entry too. They are read before it is logged, to refuse wrong
-//! ones, and again when it is applied.
+//! A [`Call`] keeps its raw arguments, also in a log entry. They are parsed before it is logged, to reject invalid ones,
+//! and again when it is applied.
 
 use std::fmt;
 
 use bytes::Bytes;
 
 use super::args::Args;
+use super::key_positions::MovableKeys;
 use super::lookup::find;
-use super::positions::Movable;
 use super::spec::{Flag, Handler, Spec};
 use super::state::Stop;
 use super::{Reply, State};
 use trilith_store::Result;
 
-/// A command as a client gave it.
+/// A table-driven command with its raw arguments.
 #[derive(Clone)]
 pub struct Call {
     spec: &'static Spec,
-    /// The words after the name; their number fits the arity.
+    /// The arguments after the command name. Their number matches the arity.
     arguments: Vec<Bytes>,
-    /// All its keys if some are movable, as those need not be adjacent.
+    /// All the command's keys if some are movable, because those need not be adjacent.
     gathered_keys: Box<[Bytes]>,
     is_write: bool,
 }
 
-/// The functions that read and run a row's command. `call!` makes it.
+/// The functions that validate and run a command in the table. Created by `call!`.
 #[derive(Clone, Copy, Debug)]
 pub struct Functions {
     pub(super) check: fn(&mut Args<'_>) -> Result<(), Reply>,
@@ -49,10 +49,10 @@ macro_rules! call {
 pub(super) use call;
 
 impl Call {
-    /// A command, if its arguments can be read.
+    /// Validates the arguments, and creates a call.
     ///
     /// # Errors
-    /// They cannot: the reply to send.
+    /// The error reply, if the arguments are invalid.
     pub(super) fn new(
         spec: &'static Spec,
         functions: Functions,
@@ -80,49 +80,57 @@ impl Call {
             gathered_keys,
             is_write: false,
         };
-        let may_store = matches!(spec.movable, Some(Movable::Sort | Movable::GeoStore(_)));
-        call.is_write = call.is(Flag::Write) && (!may_store || call.gathered_keys.len() > 1);
+        let may_store = matches!(
+            spec.movable,
+            Some(MovableKeys::Sort | MovableKeys::GeoStore(_))
+        );
+        call.is_write = call.has_flag(Flag::Write) && (!may_store || call.gathered_keys.len() > 1);
         call
     }
 
-    /// A command from a log: wrong arguments are found when it is run. `None` if their number is wrong.
-    pub(super) fn logged(spec: &'static Spec, arguments: Vec<Bytes>) -> Option<Self> {
+    /// Creates a call from a log entry; the arguments are validated only when it runs. `None` if they do not match the
+    /// arity.
+    pub(super) fn from_log(spec: &'static Spec, arguments: Vec<Bytes>) -> Option<Self> {
         let fits = spec.accepts(arguments.len() + 1);
         fits.then(|| Self::unchecked(spec, arguments))
     }
 
-    /// As [`Call::logged`], by name. `None` also if the table has no call of that name.
-    pub(super) fn named(name: &str, arguments: Vec<Bytes>) -> Option<Self> {
+    /// Like [`Call::from_log`], by command name. Also `None` if the table has no call with that name.
+    pub(super) fn from_name(name: &str, arguments: Vec<Bytes>) -> Option<Self> {
         let spec = find(name.as_bytes()).filter(|spec| matches!(spec.handler, Handler::Call(_)));
-        Self::logged(spec?, arguments)
+        Self::from_log(spec?, arguments)
     }
 
-    /// Its name, in lower case.
+    /// The command's name, in lower case.
     pub fn name(&self) -> &'static str {
         self.spec.name
     }
 
-    /// Its row of the table.
+    /// The command's row in the table.
     pub fn spec(&self) -> &'static Spec {
         self.spec
     }
 
-    /// The oldest semantics of programs that know it with these options.
+    /// The oldest semantics that supports the command with these options.
     #[inline]
     pub(super) fn semantics(&self) -> u8 {
         match self.spec.has_newer_option {
-            Some(has) if has(&mut Args::shared(self.spec.name, &self.arguments)) => 4,
+            Some(has_newer_option)
+                if has_newer_option(&mut Args::shared(self.spec.name, &self.arguments)) =>
+            {
+                4
+            }
             _ => self.spec.semantics,
         }
     }
 
-    /// The words after its name.
+    /// The arguments after the command name.
     pub fn arguments(&self) -> &[Bytes] {
         &self.arguments
     }
 
-    /// Whether it has a flag, or its subcommand has.
-    pub fn is(&self, flag: Flag) -> bool {
+    /// Whether the command, or its subcommand, has `flag`.
+    pub fn has_flag(&self, flag: Flag) -> bool {
         match (self.spec.flags, self.arguments.first()) {
             ([], Some(name)) => self
                 .spec
@@ -132,18 +140,18 @@ impl Call {
         }
     }
 
-    /// Whether it may change anything. SORT and GEORADIUS only do with a destination.
+    /// Whether the command may modify data. SORT and GEORADIUS do so only if they have a destination.
     #[inline]
     pub fn is_write(&self) -> bool {
         self.is_write
     }
 
-    /// Whether it reads keys that it does not name, which may be in any slot: SORT with a pattern.
+    /// Whether the command reads keys that it does not name, which may be in any slot: SORT with a pattern.
     pub fn reads_unnamed_keys(&self) -> bool {
         self.spec.pattern_option(&self.arguments).is_some()
     }
 
-    /// Words from the first key to the last, and the distance between keys.
+    /// The arguments from the first key to the last, and the stride between keys.
     pub(super) fn keys(&self) -> (&[Bytes], usize) {
         match self.spec.movable {
             Some(_) => (&self.gathered_keys, 1),
@@ -165,7 +173,7 @@ impl Call {
 /// The arguments from the first key at a fixed position to the last.
 fn fixed_keys<'a>(spec: &Spec, arguments: &'a [Bytes]) -> &'a [Bytes] {
     let positions = spec.keys.range(arguments.len() + 1);
-    // The name is word 0.
+    // Position 0 is the command name.
     let indexes = positions.start.saturating_sub(1)..positions.end.saturating_sub(1);
     arguments.get(indexes).unwrap_or_default()
 }
@@ -188,13 +196,13 @@ impl fmt::Debug for Call {
 
 #[cfg(test)]
 mod tests {
-    use super::super::positions::TWO_KEYS;
+    use super::super::key_positions::TWO_KEYS;
     use super::super::spec::{Group, ROW};
-    use super::super::testing::{Store, show, words};
+    use super::super::testing::{Store, format_reply, split_args};
     use super::super::{Command, Parsed, events};
     use super::*;
 
-    /// A command for these tests only: everything about it is here.
+    /// A test-only command, defined entirely here.
     static EXCHANGE: Spec = Spec {
         name: "exchange",
         arity: 3,
@@ -214,46 +222,47 @@ mod tests {
         }
     }
 
-    fn exchange([one, other]: [Bytes; 2], state: &mut State<'_>) -> Result<Reply, Stop> {
-        let (Some(first), Some(second)) = (state.get(&one)?, state.get(&other)?) else {
+    fn exchange([a, b]: [Bytes; 2], state: &mut State<'_>) -> Result<Reply, Stop> {
+        let (Some(first), Some(second)) = (state.get(&a)?, state.get(&b)?) else {
             return Ok(Reply::Int(0));
         };
-        state.put(&one, second)?;
-        state.put(&other, first)?;
+        state.put(&a, second)?;
+        state.put(&b, first)?;
         Ok(Reply::Int(1))
     }
 
     #[test]
-    fn a_row_and_two_functions_are_a_command() {
-        let Ok(Parsed::Store(command)) = EXCHANGE.parse(&mut words("Exchange a b")) else {
-            panic!("not read");
+    fn a_table_row_and_two_functions_define_a_command() {
+        let Ok(Parsed::Store(command)) = EXCHANGE.parse(&mut split_args("Exchange a b")) else {
+            panic!("parsing failed");
         };
         let mut store = Store::at(1_000_000);
         store.run("MSET a 1 b 2");
         let (reply, changes) = store
             .keyspace
-            .run_within(&command, store.now_ms, store.quota);
-        assert_eq!(show(&reply), ":1");
+            .run_with_quota(&command, store.now_ms, store.quota);
+        assert_eq!(format_reply(&reply), ":1");
         assert_eq!(store.run("MGET a b"), "[$2 $1]");
         assert!(command.is_write());
         assert_eq!(command.keys().collect::<Vec<_>>(), ["a", "b"]);
-        assert_eq!(command.words(), ["EXCHANGE", "a", "b"]);
+        assert_eq!(command.to_args(), ["EXCHANGE", "a", "b"]);
         assert_eq!(EXCHANGE.categories(), ["keyspace", "write", "fast"]);
-        assert!(EXCHANGE.key_uses()[0].writes);
-        let told: Vec<_> = events::changes(&changes.events)
+        assert!(EXCHANGE.key_accesses()[0].writes);
+        let emitted: Vec<_> = events::changes(&changes.events)
             .map(|event| (event.class, event.name))
             .collect();
-        assert_eq!(told, [('g', "exchanged"); 2]);
+        assert_eq!(emitted, [('g', "exchanged"); 2]);
         assert_eq!(
-            EXCHANGE.parse(&mut words("EXCHANGE a a")),
+            EXCHANGE.parse(&mut split_args("EXCHANGE a a")),
             Err(Reply::error("ERR exchanging a key with itself"))
         );
     }
 
     #[test]
-    fn a_log_has_the_words_and_every_node_reads_them() {
-        let Ok(Parsed::Store(command)) = super::super::parse(&mut words("SetRange k 3 v")) else {
-            panic!("not read");
+    fn a_call_is_logged_as_its_arguments_and_round_trips() {
+        let Ok(Parsed::Store(command)) = super::super::parse(&mut split_args("SetRange k 3 v"))
+        else {
+            panic!("parsing failed");
         };
         let mut bytes = Vec::new();
         command.encode(&mut bytes);

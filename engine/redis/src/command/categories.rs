@@ -1,4 +1,4 @@
-//! Access categories: families of commands that a user may be granted or denied as a whole.
+//! ACL categories: groups of commands that can be granted or denied to a user as a whole.
 
 use super::subcommands::Subcommand;
 use super::table::{Flag, Group, Spec};
@@ -29,65 +29,65 @@ pub const CATEGORIES: [&str; 21] = [
 ];
 
 impl Spec {
-    /// Whether it is in a category, given without the `@`.
+    /// Whether the command is in `category`, which is given without the `@`.
     pub fn is_in(&self, category: &str) -> bool {
         let group = (!self.is_container()).then_some(self.group);
         is_in(group, self.flags, category)
     }
 
-    /// The categories that it is in, without the `@`.
+    /// Returns the command's ACL categories, without the `@`.
     pub fn categories(&self) -> Vec<&'static str> {
-        let mut all = CATEGORIES.to_vec();
-        all.retain(|category| self.is_in(category));
-        all
+        let mut categories = CATEGORIES.to_vec();
+        categories.retain(|category| self.is_in(category));
+        categories
     }
 
-    /// Whether it exists only for its subcommands.
+    /// Whether the command is only a container for subcommands.
     pub fn is_container(&self) -> bool {
         self.flags.is_empty() && self.subcommands().next().is_some()
     }
 }
 
 impl Subcommand {
-    /// Whether it is in a category, given without the `@`. `spec` is the command that it belongs to.
+    /// Whether the subcommand is in `category`, which is given without the `@`. `spec` is its parent command.
     pub fn is_in(&self, spec: &Spec, category: &str) -> bool {
         is_in(Some(spec.group), self.flags, category)
     }
 
-    /// The categories that it is in, without the `@`.
+    /// Returns the subcommand's ACL categories, without the `@`.
     pub fn categories(&self, spec: &Spec) -> Vec<&'static str> {
-        let mut all = CATEGORIES.to_vec();
-        all.retain(|category| self.is_in(spec, category));
-        all
+        let mut categories = CATEGORIES.to_vec();
+        categories.retain(|category| self.is_in(spec, category));
+        categories
     }
 }
 
-/// Whether a command with these flags is in a category: by them, or by its group.
+/// Whether a command's group or flags put it in `category`.
 fn is_in(group: Option<Group>, flags: &[Flag], category: &str) -> bool {
     let has = |flag| flags.contains(&flag);
-    let is_of = |wanted| group == Some(wanted);
+    let in_group = |wanted| group == Some(wanted);
     match category {
-        "keyspace" => (is_of(Group::Generic) && !has(Flag::InSortable)) || has(Flag::InKeyspace),
-        "read" => has(Flag::ReadOnly) && !is_of(Group::Scripting),
+        "keyspace" => (in_group(Group::Generic) && !has(Flag::InSortable)) || has(Flag::InKeyspace),
+        "read" => has(Flag::ReadOnly) && !in_group(Group::Scripting),
         "write" => has(Flag::Write),
-        "string" => is_of(Group::String),
-        "bitmap" => is_of(Group::Bitmap),
-        "hash" => is_of(Group::Hash),
-        "list" => is_of(Group::List) || has(Flag::InSortable),
-        "set" => is_of(Group::Set) || has(Flag::InSortable),
-        "sortedset" => is_of(Group::SortedSet) || has(Flag::InSortable),
-        "geo" => is_of(Group::Geo),
-        "hyperloglog" => is_of(Group::HyperLogLog),
-        "stream" => is_of(Group::Stream),
+        "string" => in_group(Group::String),
+        "bitmap" => in_group(Group::Bitmap),
+        "hash" => in_group(Group::Hash),
+        "list" => in_group(Group::List) || has(Flag::InSortable),
+        "set" => in_group(Group::Set) || has(Flag::InSortable),
+        "sortedset" => in_group(Group::SortedSet) || has(Flag::InSortable),
+        "geo" => in_group(Group::Geo),
+        "hyperloglog" => in_group(Group::HyperLogLog),
+        "stream" => in_group(Group::Stream),
         "blocking" => has(Flag::Blocking),
-        "pubsub" => has(Flag::Messages),
+        "pubsub" => has(Flag::PubSub),
         "admin" => has(Flag::Admin) || has(Flag::InAdmin),
         "fast" => has(Flag::Fast),
         "slow" => !has(Flag::Fast),
         "dangerous" => has(Flag::Admin) || has(Flag::Dangerous),
-        "connection" => is_of(Group::Connection) || has(Flag::InConnection),
-        "transaction" => is_of(Group::Transactions),
-        "scripting" => is_of(Group::Scripting),
+        "connection" => in_group(Group::Connection) || has(Flag::InConnection),
+        "transaction" => in_group(Group::Transactions),
+        "scripting" => in_group(Group::Scripting),
         _ => false,
     }
 }
@@ -98,27 +98,27 @@ mod tests {
     use super::super::table::find;
     use super::*;
 
-    fn row(of: &str, name: &str) -> (&'static Subcommand, &'static Spec) {
+    fn find_subcommand(parent: &str, name: &str) -> (&'static Subcommand, &'static Spec) {
         let row = SUBCOMMANDS
             .iter()
-            .find(|row| (row.of, row.name) == (of, name));
-        (row.unwrap(), find(of.as_bytes()).unwrap())
+            .find(|row| (row.parent, row.name) == (parent, name));
+        (row.unwrap(), find(parent.as_bytes()).unwrap())
     }
 
     #[test]
     fn subcommands_have_categories_of_their_own() {
-        let (kill, client) = row("client", "kill");
+        let (kill, client) = find_subcommand("client", "kill");
         assert_eq!(
             kill.categories(client),
             ["admin", "slow", "dangerous", "connection"]
         );
-        let (id, client) = row("client", "id");
+        let (id, client) = find_subcommand("client", "id");
         assert_eq!(id.categories(client), ["slow", "connection"]);
         assert_eq!(client.categories(), ["slow"]);
     }
 
     #[test]
-    fn a_command_with_subcommands_that_works_without_them_has_its_own_too() {
+    fn a_command_with_optional_subcommands_has_its_own_categories() {
         let command = find(b"command").unwrap();
         assert_eq!(command.categories(), ["slow", "connection"]);
     }

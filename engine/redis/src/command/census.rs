@@ -1,12 +1,12 @@
-//! A range's census: the record that counts its large collections, and the keys of its databases above 0.
+//! A range's census: the record that counts its large collections, and its keys in databases other than 0.
 //!
 //! ```text
 //! census   last id varint · garbage varint · (database u8 · keys varint · keys with a deadline varint)*
 //!          · [255 · databases with field deadlines varint]
 //! ```
 //!
-//! The range table counts the keys of all databases together, so database 0 has the rest. A range that has only ever
-//! held small values in database 0 has no census, and its writes do not pay for one.
+//! The range table counts the keys of all databases together, so database 0's count is the remainder. A range that has only
+//! ever held small values in database 0 has no census, so its writes do not have to update one.
 
 use bytes::Bytes;
 
@@ -15,31 +15,31 @@ use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::ranges::Counts;
 use trilith_store::{Error, Result};
 
-/// The counts of each database.
-pub type Databases = [Counts; DATABASES as usize];
+/// Key counts, indexed by database.
+pub type DatabaseCounts = [Counts; DATABASES as usize];
 
-const FIELD_DEADLINES: u8 = u8::MAX;
+const FIELD_DEADLINES_TAG: u8 = u8::MAX;
 
-/// See the module.
+/// A range's counters for large collections, pending garbage and keys per database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Census {
-    /// The id of the newest large collection; 0 before the first.
+    /// The ID of the newest large collection, or 0 if there has been none.
     pub last_id: u64,
-    /// Large collections whose nodes are yet to be swept, and keys that are yet to be pruned.
+    /// The number of large collections whose chunks are still to be swept, plus keys that are still to be pruned.
     pub garbage: u64,
-    /// A bit for each database in which a field of a hash has ever had a deadline.
+    /// A bitmap of the databases in which a hash field has ever had a deadline.
     pub(super) field_deadlines: u16,
-    /// Those of database 0 stay 0.
-    pub(super) counts: Databases,
+    /// The counts of database 0 are always zero here.
+    pub(super) counts: DatabaseCounts,
 }
 
-/// Reads a number that is small enough for sums of a few not to overflow.
-fn read_count(from: &mut Decoder<'_>) -> Option<i64> {
-    Some(from.varint()? as i64).filter(|count| count.unsigned_abs() < 1 << 56)
+/// Reads a count, rejecting values so large that a sum of a few could overflow.
+fn read_count(decoder: &mut Decoder<'_>) -> Option<i64> {
+    Some(decoder.varint()? as i64).filter(|count| count.unsigned_abs() < 1 << 56)
 }
 
 impl Census {
-    /// The census in a record, if there is one.
+    /// Decodes a census record. A missing record gives an empty census.
     pub fn decode(record: Option<&[u8]>) -> Result<Self> {
         let census = record.map_or(Some(Self::default()), |bytes| {
             Self::read(Decoder::new(bytes))
@@ -47,20 +47,20 @@ impl Census {
         census.ok_or_else(|| Error::corrupt("reading a range's key counts", "malformed record"))
     }
 
-    fn read(mut from: Decoder<'_>) -> Option<Self> {
+    fn read(mut decoder: Decoder<'_>) -> Option<Self> {
         let mut census = Self {
-            last_id: read_count(&mut from)?.try_into().ok()?,
-            garbage: read_count(&mut from)?.try_into().ok()?,
+            last_id: read_count(&mut decoder)?.try_into().ok()?,
+            garbage: read_count(&mut decoder)?.try_into().ok()?,
             ..Self::default()
         };
-        while let Some(database) = from.u8() {
-            if database == FIELD_DEADLINES {
-                census.field_deadlines = from.varint()?.try_into().ok()?;
+        while let Some(database) = decoder.u8() {
+            if database == FIELD_DEADLINES_TAG {
+                census.field_deadlines = decoder.varint()?.try_into().ok()?;
                 continue;
             }
             *census.counts.get_mut(usize::from(database))? = Counts {
-                keys: read_count(&mut from)?,
-                with_deadline: read_count(&mut from)?,
+                keys: read_count(&mut decoder)?,
+                with_deadline: read_count(&mut decoder)?,
             };
         }
         Some(census)
@@ -79,33 +79,34 @@ impl Census {
             put_varint(&mut out, counts.with_deadline as u64);
         }
         if self.field_deadlines != 0 {
-            out.push(FIELD_DEADLINES);
+            out.push(FIELD_DEADLINES_TAG);
             put_varint(&mut out, self.field_deadlines.into());
         }
         out.into()
     }
 
-    /// The databases whose index of deadlines may have entries. That of 0 always may: blind writes leave some behind.
-    pub fn expiring(&self) -> Vec<u8> {
-        let may_have =
+    /// Returns the databases whose deadline index may have entries. Always includes 0, where blind writes leave stale
+    /// entries.
+    pub fn databases_with_deadlines(&self) -> Vec<u8> {
+        let may_have_entries =
             |&database: &u8| database == 0 || self.counts[usize::from(database)].with_deadline > 0;
-        (0..DATABASES).filter(may_have).collect()
+        (0..DATABASES).filter(may_have_entries).collect()
     }
 
-    /// Whether the index of field deadlines may have entries for a database.
+    /// Whether the field deadline index may have entries for `database`.
     pub fn has_field_deadlines(&self, database: u8) -> bool {
         self.field_deadlines >> database & 1 == 1
     }
 
-    /// Whether no value has ever had records that only its own record leads to.
-    pub(super) fn is_plain(&self) -> bool {
+    /// Whether the range has never had secondary records: chunks of large values, or field deadline index entries.
+    pub(super) fn has_only_plain_values(&self) -> bool {
         self.last_id == 0 && self.field_deadlines == 0
     }
 
-    /// The counts of each database, if the range has `all` together.
-    pub fn databases(&self, all: Counts) -> Databases {
+    /// Returns the key counts per database, given the range's `total`.
+    pub fn database_counts(&self, total: Counts) -> DatabaseCounts {
         let mut counts = self.counts;
-        counts[0] = self.counts.into_iter().fold(all, Counts::minus);
+        counts[0] = self.counts.into_iter().fold(total, Counts::minus);
         counts
     }
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Command, Expiry, Quota, Set};
 
 impl Command {
-    /// Whether it may change anything, and so must be logged.
+    /// Whether the command may modify data, and so must be logged.
     pub fn is_write(&self) -> bool {
         match self {
             Self::Set(_)
@@ -18,8 +18,8 @@ impl Command {
             | Self::Restore(_)
             | Self::Del(_)
             | Self::Expire(_)
-            | Self::Clear
-            | Self::ClearDatabase
+            | Self::FlushAll
+            | Self::FlushDb
             | Self::SwapDatabases(_)
             | Self::Publish { .. }
             | Self::Script(_) => true,
@@ -34,13 +34,13 @@ impl Command {
             | Self::Scan(_)
             | Self::Keys(_)
             | Self::DbSize => false,
-            Self::In { command, .. } | Self::Explain { command, .. } => command.is_write(),
+            Self::InDatabase { command, .. } | Self::Explain { command, .. } => command.is_write(),
         }
     }
 
-    /// Whether it is a write whose reply can hold stored values, and so can be much longer than its arguments.
+    /// Whether the command is a write whose reply can contain stored values, and so can be much longer than its arguments.
     pub fn writes_and_returns_values(&self) -> bool {
-        match self.unwrapped().1 {
+        match self.split_database().1 {
             Self::Set(set) => set.get,
             Self::SetIf(command) => command.set.get,
             Self::GetEx { .. } => true,
@@ -50,45 +50,45 @@ impl Command {
         }
     }
 
-    /// Whether it is about all keys: then no single range can run it.
-    pub fn is_about_all(&self) -> bool {
-        self.is_for_store() || matches!(self.unwrapped().1, Self::Clear | Self::ClearDatabase)
+    /// Whether the command operates on the whole keyspace, so that no single range can run it.
+    pub fn is_keyspace_wide(&self) -> bool {
+        self.bypasses_apply() || matches!(self.split_database().1, Self::FlushAll | Self::FlushDb)
     }
 
-    /// Whether it scans keys, which waits for the disk.
+    /// Whether the command scans keys, which may wait for the disk.
     pub fn scans(&self) -> bool {
-        self.is_for_store() && !matches!(self.unwrapped().1, Self::DbSize)
+        self.bypasses_apply() && !matches!(self.split_database().1, Self::DbSize)
     }
 
-    /// Whether it scans keys, or is a transaction with a command that does.
+    /// Whether the command, or any command in its transaction, scans keys.
     pub fn has_scans(&self) -> bool {
         self.parts().iter().any(Self::scans)
     }
 
-    /// Whether it has to be logged to run on a range: it writes, or is a transaction that counts keys. Counts are not
-    /// versioned, so they agree with the transaction's other reads only while its entry is applied.
+    /// Whether the command needs a log entry to run on a range: it writes, or is a transaction that counts keys. Key counts
+    /// are not versioned, so they are consistent with the transaction's other reads only while its entry is applied.
     #[inline]
     pub fn needs_entry(&self) -> bool {
-        let counts = |command: &Self| matches!(command.unwrapped().1, Self::DbSize);
+        let counts_keys = |command: &Self| matches!(command.split_database().1, Self::DbSize);
         self.is_write()
-            || matches!(self, Self::Exec(transaction) if transaction.commands().iter().any(counts))
+            || matches!(self, Self::Exec(transaction) if transaction.commands().iter().any(counts_keys))
     }
 
-    /// Whether it may touch keys of any range, besides those that it names.
+    /// Whether the command may access keys in any range, in addition to its declared keys.
     pub fn touches_any_range(&self) -> bool {
-        match self.unwrapped().1 {
+        match self.split_database().1 {
             Self::Call(call) => call.reads_unnamed_keys(),
             Self::Exec(transaction) => {
                 let mut commands = transaction.commands().iter();
-                commands.any(|command| command.is_about_all() || command.touches_any_range())
+                commands.any(|command| command.is_keyspace_wide() || command.touches_any_range())
             }
             _ => false,
         }
     }
 
-    /// Whether its entry has to state [bounds](super::payload::Bounds): it may save a collection, is in another
-    /// database, can take more memory than its arguments and one value, may move a deadline or may use a chunked
-    /// string.
+    /// Whether the command's entry must record [bounds](super::payload::Bounds): it may save a collection, runs in a
+    /// database other than 0, can use more memory than its arguments and one value, may change a deadline or may use a
+    /// chunked string.
     #[inline]
     pub fn needs_bounds(&self, quota: Quota) -> bool {
         match self {
@@ -115,27 +115,28 @@ impl Command {
 
     #[inline]
     fn may_use_chunks(&self) -> bool {
-        const LONG_BYTES: usize = 8 << 10;
-        let is_long = |value: &Bytes| value.len() > LONG_BYTES;
+        const LONG_STRING_BYTES: usize = 8 << 10;
+        let is_long = |value: &Bytes| value.len() > LONG_STRING_BYTES;
         match self {
             Self::Set(set) => set.get || is_long(&set.value),
             Self::GetEx { .. } => true,
             Self::MSet(pairs) => pairs.iter().any(is_long),
-            Self::Restore(restore) => restore.value_len() > LONG_BYTES,
+            Self::Restore(restore) => restore.value_len() > LONG_STRING_BYTES,
             _ => false,
         }
     }
 
-    /// Whether it is a transaction that watches keys.
+    /// Whether the command is a transaction with watched keys.
     #[inline]
     pub fn has_watches(&self) -> bool {
         matches!(self, Self::Exec(transaction) if !transaction.watched().is_empty())
     }
 
-    /// Whether the store answers it without [`super::apply()`]: it is about all keys, or about the path of a request.
-    pub fn is_for_store(&self) -> bool {
+    /// Whether the store serves the command directly, without [`super::apply()`]: keyspace-wide queries, SWAPDB and
+    /// EXPLAIN.
+    pub fn bypasses_apply(&self) -> bool {
         matches!(
-            self.unwrapped().1,
+            self.split_database().1,
             Self::Scan(_)
                 | Self::ScanRange(_)
                 | Self::RandomKey

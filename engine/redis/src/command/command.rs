@@ -1,139 +1,139 @@
-//! A command as data: parsed, owned, independent of when and where it runs.
+//! A parsed command as owned data, independent of when and where it runs.
 //!
-//! Most commands are a [`Call`]. A command has a variant of its own only if it is hot, as GET and SET are, if the
-//! store answers it without applying it (SCAN), or if its log entry depends on its parsed arguments (COPY, RESTORE).
+//! Most commands are a [`Call`]. A command has its own variant only if it is on the hot path (GET, SET), if the store
+//! serves it without applying it (SCAN), or if its log entry depends on its parsed arguments (COPY, RESTORE).
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Call, KeyRange, Published, Restore, SetIf, SharedScript, Transaction};
+use super::{Call, KeyRange, PubSubMessage, Restore, SetIf, SharedScript, Transaction};
 
-/// A request to the store. Commands about the connection are [`super::Session`].
+/// A data command. Connection-level commands are [`super::Session`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Any command that has no variant of its own.
     Call(Call),
     /// A command on a database other than 0: see [`Command::in_database`].
-    In {
-        /// The database.
+    InDatabase {
+        /// The database number.
         database: u8,
-        /// The command, which is neither this variant nor a transaction.
+        /// The wrapped command, which is neither this variant nor a transaction.
         command: Box<Command>,
     },
-    /// GET: the value of a key.
+    /// GET: returns the value of a key.
     Get(Bytes),
-    /// SET and its relatives that answer OK.
+    /// SET and its variants that reply OK.
     Set(Set),
     /// SET with IFEQ, IFNE, IFDEQ or IFDNE. It is separate so that a plain SET stays small.
     SetIf(Box<SetIf>),
-    /// GETEX: answer the value, and change when the key expires.
+    /// GETEX: returns the value and changes the key's expiry.
     GetEx {
         /// The key.
         key: Bytes,
-        /// The change of its deadline.
+        /// The change to the key's deadline.
         expiry: Expiry,
     },
-    /// INCR, DECR, INCRBY, DECRBY: add to a number; answers the sum.
+    /// INCR, DECR, INCRBY, DECRBY: adds to an integer and returns the new value.
     IncrBy {
         /// The key.
         key: Bytes,
-        /// What to add.
+        /// The increment.
         by: i64,
     },
-    /// MGET: the values of several keys.
+    /// MGET: returns the values of several keys.
     MGet(Vec<Bytes>),
-    /// MSET: set several keys at once. Keys and values alternate.
+    /// MSET: sets several keys atomically. Keys and values alternate.
     MSet(Vec<Bytes>),
-    /// DEL, UNLINK, DELETE: remove keys; answers how many existed.
+    /// DEL, UNLINK, DELETE: removes keys and returns how many existed.
     Del(Vec<Bytes>),
-    /// EXISTS, TOUCH: how many of the keys exist.
+    /// EXISTS, TOUCH: returns the number of the given keys that exist.
     Exists(Vec<Bytes>),
-    /// RENAME, RENAMENX: move a value to another key.
+    /// RENAME, RENAMENX: moves a value to another key.
     Rename {
-        /// The old key and the new one.
+        /// The source and destination keys.
         keys: [Bytes; 2],
-        /// Whether the new key must not exist yet.
+        /// Whether the destination must not exist (RENAMENX).
         if_absent: bool,
     },
-    /// COPY: copy a value to another key; answers 1 or 0.
+    /// COPY: copies a value to another key, and returns 1 or 0.
     Copy {
-        /// The key to copy from, and the one to copy to.
+        /// The source and destination keys.
         keys: [Bytes; 2],
-        /// Whether it may replace another value.
+        /// Whether an existing destination may be overwritten.
         replace: bool,
-        /// The database to copy to, if one is named.
+        /// The destination database, if specified.
         database: Option<u8>,
     },
-    /// RESTORE: set a key to a value from DUMP.
+    /// RESTORE: sets a key from a DUMP payload.
     Restore(Box<Restore>),
-    /// EXPIRE and its relatives: set when a key expires.
+    /// EXPIRE and its variants: sets a key's deadline.
     Expire(Expire),
-    /// FLUSHALL: remove every key.
-    Clear,
-    /// FLUSHDB: remove every key of the database.
-    ClearDatabase,
-    /// SWAPDB in standalone mode: move all keys of two databases to the other one. It scans them, so it runs on an
-    /// overlay, and only its effects are logged.
+    /// FLUSHALL: removes all keys.
+    FlushAll,
+    /// FLUSHDB: removes all keys of the selected database.
+    FlushDb,
+    /// SWAPDB in standalone mode: exchanges the keys of two databases. It scans them, so it runs on an overlay, and only
+    /// its effects are logged.
     SwapDatabases([u8; 2]),
-    /// PUBLISH, SPUBLISH in a standalone cluster: every replica passes the message to its watchers.
+    /// PUBLISH, SPUBLISH in a standalone cluster: every replica passes the message to its keyspace listeners.
     Publish {
         /// The message.
-        published: Published,
-        /// The reply. Subscriptions are not in the log, so the client's node counts them.
+        published: PubSubMessage,
+        /// The subscriber count to reply with. Subscriptions are not in the log, so the client's node counts them.
         receivers: u32,
     },
-    /// WATCH: for each key a mark that changes with the key.
+    /// WATCH: returns a fingerprint for each key, which changes when the key does.
     Watch(Vec<Bytes>),
     /// EXEC: commands that take effect atomically. They are shared with the task that runs them on an overlay.
     Exec(Arc<Transaction>),
-    /// EVAL, FCALL: a program of the host. Its effects are logged, never the command.
+    /// EVAL, FCALL: a script that the host runs. Its effects are logged, never the command.
     Script(SharedScript),
-    /// SCAN: some keys, and a cursor to continue. Answered by the store, not by apply.
+    /// SCAN: returns a page of keys and the next cursor. Bypasses apply.
     Scan(ScanArgs),
-    /// KEYS: every key that matches a pattern. Answered by the store.
+    /// KEYS: returns all keys that match a pattern. Bypasses apply.
     Keys(Bytes),
-    /// RANDOMKEY: any key. Answered by the store.
+    /// RANDOMKEY: returns a random key. Bypasses apply.
     RandomKey,
-    /// SCANRANGE: keys in their own order. Answered by the store.
+    /// SCANRANGE: returns keys in lexicographic order. Bypasses apply.
     ScanRange(KeyRange),
-    /// DBSIZE: how many keys there are. Answered by the store.
+    /// DBSIZE: returns the number of keys. Bypasses apply.
     DbSize,
-    /// EXPLAIN: the path that a command's keys take. Answered by the store.
+    /// EXPLAIN: reports the access path for a command's keys. Bypasses apply.
     Explain {
-        /// The command, which is no other `Explain`.
+        /// The command to explain, never a nested `Explain`.
         command: Box<Command>,
-        /// FIELDS: as names and values, for programs.
+        /// FIELDS: reply with machine-readable name-value pairs.
         as_fields: bool,
     },
 }
 
-/// The arguments of SET and its relatives.
+/// The arguments of SET and its variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Set {
     /// The key.
     pub key: Bytes,
-    /// Its new value.
+    /// The new value.
     pub value: Bytes,
-    /// The change of its deadline.
+    /// The change to the key's deadline.
     pub expiry: Expiry,
-    /// The condition for setting it.
+    /// The NX or XX condition.
     pub condition: Condition,
-    /// Whether the old value is the answer.
+    /// Whether to reply with the old value.
     pub get: bool,
 }
 
-/// When a key expires. Relative times count from the time of the log entry, so that all replicas agree on them.
+/// A key's expiry time. Relative times count from the log entry's timestamp, so that all replicas agree on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deadline {
-    /// This many milliseconds after the entry's time.
+    /// Milliseconds after the entry's timestamp.
     In(i64),
-    /// At this many milliseconds since the Unix epoch.
+    /// Milliseconds since the Unix epoch.
     At(i64),
 }
 
 impl Deadline {
-    /// The deadline for an entry of time `now_ms`; `None` when it has passed already.
+    /// Returns the absolute deadline for an entry with timestamp `now_ms`, or `None` if it has already passed.
     pub fn resolve(self, now_ms: u64) -> Option<u64> {
         let at_ms = match self {
             Self::In(ms) => now_ms.saturating_add_signed(ms),
@@ -146,18 +146,18 @@ impl Deadline {
 /// The effect of a write on its key's deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// The key no longer expires.
+    /// Removes the deadline.
     Clear,
-    /// The key keeps its deadline.
+    /// Keeps the existing deadline.
     Keep,
-    /// The key gets this deadline.
+    /// Sets a new deadline.
     Set(Deadline),
 }
 
 /// The condition of a SET.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// Always.
+    /// Unconditional.
     Always,
     /// NX: only if the key does not exist.
     Absent,
@@ -165,45 +165,45 @@ pub enum Condition {
     Present,
 }
 
-/// The arguments of EXPIRE and its relatives.
+/// The arguments of EXPIRE and its variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expire {
     /// The key.
     pub key: Bytes,
-    /// Its new deadline.
+    /// The new deadline.
     pub deadline: Deadline,
-    /// The condition for the new deadline.
+    /// The NX, XX, GT and LT options.
     pub condition: ExpireCondition,
 }
 
-/// The condition of an EXPIRE: every part that is set must hold.
+/// The condition of an EXPIRE. Every flag that is set must hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExpireCondition {
-    /// NX: only if the key has none.
+    /// NX: only if the key has no deadline.
     pub absent: bool,
-    /// XX: only if the key has one.
+    /// XX: only if the key has a deadline.
     pub present: bool,
-    /// GT: only if the new one is later (never is the latest).
+    /// GT: only if the new deadline is later. No deadline counts as infinite.
     pub later: bool,
-    /// LT: only if the new one is earlier.
+    /// LT: only if the new deadline is earlier.
     pub earlier: bool,
 }
 
 /// The arguments of SCAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanArgs {
-    /// Where to continue; 0 begins.
+    /// The cursor to resume from; 0 starts a scan.
     pub cursor: u64,
-    /// Which keys to answer (see [`super::pattern`]); `None` for all.
+    /// MATCH: a glob (see [`super::pattern`]); `None` matches all keys.
     pub pattern: Option<Bytes>,
-    /// About how many keys to look at.
+    /// COUNT: the approximate number of keys to examine.
     pub count: u64,
-    /// Keep only keys of this type, in lower case.
-    pub of_type: Option<Bytes>,
+    /// TYPE: returns only keys of this type, given in lower case.
+    pub type_name: Option<Bytes>,
 }
 
 impl Command {
-    /// SET without a condition.
+    /// Creates an unconditional SET.
     pub fn set(key: Bytes, value: Bytes, expiry: Expiry) -> Self {
         Self::Set(Set {
             key,
@@ -214,42 +214,44 @@ impl Command {
         })
     }
 
-    /// The [`Call`] with this name. Its arguments are only parsed when it runs.
+    /// Creates the [`Call`] with this name. Its arguments are not parsed until it runs.
     ///
     /// # Panics
-    /// If the table has no such call, or it takes another number of arguments.
+    /// If the command table has no such call, or the number of arguments does not match its arity.
     pub fn call(name: &str, arguments: impl Into<Vec<Bytes>>) -> Self {
-        Self::Call(Call::named(name, arguments.into()).expect("a call of the table"))
+        Self::Call(
+            Call::from_name(name, arguments.into()).expect("a known command with valid arity"),
+        )
     }
 
-    /// The command on a database. The commands of a transaction or a script name their own.
+    /// Wraps the command to run in `database`. Transactions and scripts stay unwrapped, as their commands select their own.
     #[must_use]
     #[inline]
     pub fn in_database(self, database: u8) -> Self {
         if database == 0
             || matches!(
                 self,
-                Self::Exec(_) | Self::Script(_) | Self::In { .. } | Self::SwapDatabases(_)
+                Self::Exec(_) | Self::Script(_) | Self::InDatabase { .. } | Self::SwapDatabases(_)
             )
         {
             return self;
         }
-        Self::In {
+        Self::InDatabase {
             database,
             command: Box::new(self),
         }
     }
 
-    /// Its database, and what it does there.
+    /// Returns the database number and the command without its database wrapper.
     #[inline]
-    pub fn unwrapped(&self) -> (u8, &Self) {
+    pub fn split_database(&self) -> (u8, &Self) {
         match self {
-            Self::In { database, command } => (*database, command),
+            Self::InDatabase { database, command } => (*database, command),
             command => (0, command),
         }
     }
 
-    /// The commands of a transaction, or else the command itself.
+    /// Returns the commands of a transaction, or else the command itself.
     #[inline]
     pub fn parts(&self) -> &[Self] {
         match self {
@@ -258,9 +260,9 @@ impl Command {
         }
     }
 
-    /// The keys that it reads or writes, in the order it names them.
+    /// Returns the keys that the command reads or writes, in argument order.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        let command = match self.unwrapped().1 {
+        let command = match self.split_database().1 {
             Self::Explain { command, .. } => command,
             other => other,
         };
@@ -280,11 +282,11 @@ impl Command {
                 (keys, 1)
             }
             Self::MSet(pairs) => (pairs, 2),
-            Self::Clear
-            | Self::ClearDatabase
+            Self::FlushAll
+            | Self::FlushDb
             | Self::SwapDatabases(_)
             | Self::Publish { .. }
-            | Self::In { .. }
+            | Self::InDatabase { .. }
             | Self::Scan(_)
             | Self::ScanRange(_)
             | Self::RandomKey
@@ -295,11 +297,11 @@ impl Command {
         slice.iter().step_by(step)
     }
 
-    /// The length of the keys and values that the client has sent for it.
+    /// Returns the total length of the keys and values in the command's arguments.
     pub fn argument_bytes(&self) -> usize {
-        let sum = |words: &[Bytes]| words.iter().map(Bytes::len).sum();
+        let sum = |args: &[Bytes]| args.iter().map(Bytes::len).sum();
         let values = match self {
-            Self::In { command, .. } => return command.argument_bytes(),
+            Self::InDatabase { command, .. } => return command.argument_bytes(),
             Self::Exec(transaction) => {
                 let commands = transaction.commands().iter();
                 return commands.map(Self::argument_bytes).sum();

@@ -1,19 +1,19 @@
-//! Writes that depend on a string's value or its digest: SET with IFEQ and its relatives, DELEX and DELIFEQ.
+//! Writes that are conditional on a string's value or digest: SET with IFEQ and its variants, DELEX and DELIFEQ.
 
 use bytes::Bytes;
 
-use super::args::{Args, is};
+use super::args::{Args, is_keyword};
 use super::digest::{DIGEST_BYTES, digest_of};
 use super::{Condition, Reply, Set, State, Stop, Type, strings};
-use crate::collection::{ByteString, Nodes};
+use crate::collection::{ByteString, Chunks};
 
 /// The arguments of a SET that compares the old value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetIf {
-    /// The write.
+    /// The SET to run if the comparison holds.
     pub set: Set,
     pub(super) comparison: Comparison,
-    /// A value or a digest.
+    /// The value or digest to compare with.
     pub(super) operand: Bytes,
 }
 
@@ -26,7 +26,7 @@ pub(super) enum Comparison {
 }
 
 impl Comparison {
-    pub(super) fn named(word: &[u8]) -> Option<Self> {
+    pub(super) fn from_name(arg: &[u8]) -> Option<Self> {
         [
             Self::Equal,
             Self::NotEqual,
@@ -34,7 +34,7 @@ impl Comparison {
             Self::DigestNotEqual,
         ]
         .into_iter()
-        .find(|comparison| is(word, comparison.name()))
+        .find(|comparison| is_keyword(arg, comparison.name()))
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -46,7 +46,7 @@ impl Comparison {
         }
     }
 
-    /// A missing key is equal to no operand, not even the empty one.
+    /// Evaluates the comparison. A missing key does not equal any operand, including the empty string.
     fn holds(self, key: &[u8], operand: &[u8], state: &mut State<'_>) -> Result<bool, Stop> {
         let string = state.open_string(key)?;
         let is_equal = match self {
@@ -55,15 +55,15 @@ impl Comparison {
             _ if operand.len() != DIGEST_BYTES => {
                 return Err(Reply::error("ERR must be exactly 16 hexadecimal characters").into());
             }
-            _ => is(operand, &digest_of(&string, state)?),
+            _ => is_keyword(operand, &digest_of(&string, state)?),
         };
         Ok(is_equal == matches!(self, Self::Equal | Self::DigestEqual))
     }
 }
 
-fn has_value(string: &ByteString, nodes: &dyn Nodes, value: &[u8]) -> Result<bool, Stop> {
+fn has_value(string: &ByteString, chunks: &dyn Chunks, value: &[u8]) -> Result<bool, Stop> {
     let mismatch = |offset: usize, part: &[u8]| (!value[offset..].starts_with(part)).then_some(());
-    Ok(string.size() == value.len() && string.search(nodes, 0..value.len(), mismatch)?.is_none())
+    Ok(string.size() == value.len() && string.search(chunks, 0..value.len(), mismatch)?.is_none())
 }
 
 pub(super) fn set_if(command: &SetIf, state: &mut State<'_>) -> Result<Reply, Stop> {
@@ -83,10 +83,10 @@ pub(super) fn set_if(command: &SetIf, state: &mut State<'_>) -> Result<Reply, St
     }
 }
 
-/// Reads the key, and the name and operand of a comparison if there is one. Redis checks the key before that name.
-pub(super) fn read_delex<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a [Bytes]), Reply> {
+/// Parses the key and the optional comparison name and operand. Redis checks the key before it validates that name.
+pub(super) fn parse_delex<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a [Bytes]), Reply> {
     match args.len() {
-        1 | 3 => Ok((args.word(), args.words())),
+        1 | 3 => Ok((args.take_ref(), args.rest_ref())),
         _ => Err(Reply::wrong_arity(args.command())),
     }
 }
@@ -97,15 +97,16 @@ pub(super) fn delex(
 ) -> Result<Reply, Stop> {
     const NOT_A_STRING: Reply =
         Reply::error("ERR Key should be of string type if conditions are specified");
-    const UNKNOWN: Reply = Reply::error("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
-    let deletes = match (state.meta(key)?, condition) {
-        (Some(meta), [_, _]) if meta.of != Type::String => return Ok(NOT_A_STRING),
-        (Some(_), [name, operand]) => Comparison::named(name)
-            .ok_or(UNKNOWN)?
+    const INVALID_CONDITION: Reply =
+        Reply::error("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
+    let should_delete = match (state.meta(key)?, condition) {
+        (Some(meta), [_, _]) if meta.kind != Type::String => return Ok(NOT_A_STRING),
+        (Some(_), [name, operand]) => Comparison::from_name(name)
+            .ok_or(INVALID_CONDITION)?
             .holds(key, operand, state)?,
         (meta, _) => meta.is_some(),
     };
-    delete_if(deletes, key, state)
+    delete_if(should_delete, key, state)
 }
 
 pub(super) fn delifeq(
@@ -115,11 +116,11 @@ pub(super) fn delifeq(
     delete_if(Comparison::Equal.holds(key, value, state)?, key, state)
 }
 
-fn delete_if(deletes: bool, key: &[u8], state: &mut State<'_>) -> Result<Reply, Stop> {
-    if deletes {
+fn delete_if(should_delete: bool, key: &[u8], state: &mut State<'_>) -> Result<Reply, Stop> {
+    if should_delete {
         state.delete(key)?;
     }
-    Ok(Reply::Int(deletes.into()))
+    Ok(Reply::Int(should_delete.into()))
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! SCAN's cursors: where a scan continues.
+//! Encoding of SCAN cursors, and the table of positions that they refer to.
 //!
-//! A range is scanned in key order, and a key does not fit into a cursor. So the cursor carries the key's fingerprint,
-//! and a table of bounded size holds the key. The cursor also names the node with that table, to which other nodes
-//! forward it. If the key has been evicted, or that node has restarted or is unreachable, the scan
-//! restarts its range: SCAN may return a key twice, but must not skip one. If that happens twice in one range, the range
-//! is scanned in the order of key hashes, which is slower and needs no table. So every scan ends.
+//! A range is scanned in key order, but a key does not fit in a cursor. The cursor therefore carries the key's fingerprint,
+//! and a bounded table holds the key. The cursor also identifies the node with that table (the issuer), to which other
+//! nodes forward it. If the key has been evicted, or the issuer has restarted or is unreachable, the scan restarts its
+//! range: SCAN may return a key twice, but must not skip one. If that happens twice in one range, the range is scanned in
+//! key hash order, which is slower but needs no table. Every scan therefore terminates.
 //!
 //! ```text
 //! bits 46..53   the issuer
@@ -22,10 +22,10 @@ const HASH_BITS: u32 = 36;
 const KIND_SHIFT: u32 = 44;
 const ISSUER_SHIFT: u32 = 46;
 
-/// The number of issuers that cursors can tell apart.
+/// The number of distinct issuer IDs that a cursor can encode.
 pub const SCAN_ISSUERS: u64 = 1 << 7;
 
-/// The number of values that [`scan_hash`] has.
+/// The number of possible values of [`scan_hash`].
 pub const SCAN_HASHES: u64 = 1 << HASH_BITS;
 
 const AFTER_KEY: u64 = 0;
@@ -33,35 +33,35 @@ const AFTER_KEY_RESTARTED: u64 = 1;
 const FROM_HASH: u64 = 2;
 const START: u64 = 3;
 
-/// Memory for the keys of cursors that no client has sent back yet.
+/// The memory budget for the keys of cursors that no client has resumed from yet.
 const MAX_PENDING_BYTES: usize = 3 << 20;
-/// Memory for the others, which a client or a script may retry. The budgets are separate so that a fast scan evicts
-/// only its own past.
+/// The memory budget for used cursors, which a client or a script may retry. The budgets are separate so that a fast scan
+/// evicts only used cursors.
 const MAX_USED_BYTES: usize = 1 << 20;
 /// Approximate memory of an entry without its key.
-const ENTRY_BYTES: usize = 128;
+const ENTRY_OVERHEAD_BYTES: usize = 128;
 
 /// The hash that orders a scan at [`Position::FromHash`].
 pub fn scan_hash(key: &[u8]) -> u64 {
     xxh3_64(key) % SCAN_HASHES
 }
 
-/// The number of the node that issued a cursor; `None` at the start of a scan.
+/// Returns the issuer ID in a cursor, or `None` for the initial cursor 0.
 pub fn issuer_of(cursor: u64) -> Option<u64> {
     (cursor != 0).then_some(cursor >> ISSUER_SHIFT)
 }
 
-/// Where a scan continues within a range.
+/// The position at which a scan resumes within a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Position {
-    /// In key order.
+    /// Resumes after a key, in key order.
     After {
         /// `None` at the start of the range.
         key: Option<Bytes>,
         /// Whether the scan has lost its position in this range before.
         is_restarted: bool,
     },
-    /// In the order of [`scan_hash`], with the keys whose hash is at least this.
+    /// Resumes in [`scan_hash`] order, from this hash inclusive.
     FromHash(u64),
 }
 
@@ -73,10 +73,10 @@ impl Position {
     };
 }
 
-/// See the module.
+/// A bounded table of the keys at which SCAN cursors resume.
 #[derive(Debug, Default)]
 pub struct Cursors {
-    /// By range and fingerprint, as in a cursor.
+    /// Keyed by range and fingerprint, encoded as in a cursor.
     entries: BTreeMap<u64, Entry>,
     pending: Lru,
     used: Lru,
@@ -86,12 +86,12 @@ pub struct Cursors {
 #[derive(Debug)]
 struct Entry {
     key: Bytes,
-    /// How many scans have been given this position and have not continued from it.
-    holders: u32,
+    /// The number of scans that were issued this position and have not yet resumed from it.
+    ref_count: u32,
     used_at: u64,
 }
 
-/// The ids of entries by the time of their last use, and their total size.
+/// Entry IDs ordered by last use, and the entries' total size.
 #[derive(Debug, Default)]
 struct Lru {
     ids: BTreeMap<u64, u64>,
@@ -99,13 +99,13 @@ struct Lru {
 }
 
 impl Cursors {
-    /// A cursor for a position in a range. It is never 0. `issuer` is below [`SCAN_ISSUERS`].
+    /// Returns a non-zero cursor for a position in a range. `issuer` must be below [`SCAN_ISSUERS`].
     pub fn issue(&mut self, issuer: u64, range: u8, position: Position) -> u64 {
         issuer << ISSUER_SHIFT | self.encode(range, position)
     }
 
-    /// Whether the table has the key of a cursor.
-    pub fn knows(&self, cursor: u64) -> bool {
+    /// Whether the table holds the key for `cursor`.
+    pub fn contains(&self, cursor: u64) -> bool {
         self.entries.contains_key(&(cursor % (1 << KIND_SHIFT)))
     }
 
@@ -118,13 +118,13 @@ impl Cursors {
                 key: Some(key),
                 is_restarted,
             } => match is_restarted {
-                false => AFTER_KEY << KIND_SHIFT | self.hold(range, key),
-                true => AFTER_KEY_RESTARTED << KIND_SHIFT | self.hold(range, key),
+                false => AFTER_KEY << KIND_SHIFT | self.acquire(range, key),
+                true => AFTER_KEY_RESTARTED << KIND_SHIFT | self.acquire(range, key),
             },
         }
     }
 
-    /// The range and the position at which a cursor continues.
+    /// Returns the range and the position at which `cursor` resumes.
     pub fn resolve(&mut self, cursor: u64) -> (u8, Position) {
         let (kind, id) = (
             (cursor % (1 << ISSUER_SHIFT)) >> KIND_SHIFT,
@@ -145,40 +145,40 @@ impl Cursors {
         ((id >> HASH_BITS) as u8, position)
     }
 
-    /// Stores a key for one more scan, and returns its id. The id derives from the key, so scans at the same position
-    /// share an entry, and an id from another process does not name some other key here.
-    fn hold(&mut self, range: u64, key: Bytes) -> u64 {
+    /// Stores `key` or increments its reference count, and returns its ID. The ID derives from the key, so scans at the
+    /// same position share an entry, and an ID from another process does not resolve to a different key here.
+    fn acquire(&mut self, range: u64, key: Bytes) -> u64 {
         let mut hash = scan_hash(&key);
         let is_taken = |id| id == 0 || self.entries.get(&id).is_some_and(|entry| entry.key != key);
         while is_taken(range | hash) {
             hash = (hash + 1) % SCAN_HASHES;
         }
         let id = range | hash;
-        let holders = self.remove(id).map_or(0, |entry| entry.holders);
-        self.insert(id, key, holders.saturating_add(1));
+        let ref_count = self.remove(id).map_or(0, |entry| entry.ref_count);
+        self.insert(id, key, ref_count.saturating_add(1));
         id
     }
 
-    /// The key from which a scan continues, unless it was evicted.
+    /// Decrements an entry's reference count and returns its key, or `None` if it was evicted.
     fn release(&mut self, id: u64) -> Option<Bytes> {
-        let Entry { key, holders, .. } = self.remove(id)?;
-        self.insert(id, key.clone(), holders.saturating_sub(1));
+        let Entry { key, ref_count, .. } = self.remove(id)?;
+        self.insert(id, key.clone(), ref_count.saturating_sub(1));
         Some(key)
     }
 
-    fn insert(&mut self, id: u64, key: Bytes, holders: u32) {
+    fn insert(&mut self, id: u64, key: Bytes, ref_count: u32) {
         self.clock += 1;
         let used_at = self.clock;
-        let (lru, _) = self.lru(holders);
+        let (lru, _) = self.lru(ref_count);
         lru.ids.insert(used_at, id);
-        lru.bytes += ENTRY_BYTES + key.len();
+        lru.bytes += ENTRY_OVERHEAD_BYTES + key.len();
         let entry = Entry {
             key,
-            holders,
+            ref_count,
             used_at,
         };
         self.entries.insert(id, entry);
-        while let (lru, max_bytes) = self.lru(holders)
+        while let (lru, max_bytes) = self.lru(ref_count)
             && lru.bytes > max_bytes
             && let Some((_, &oldest)) = lru.ids.first_key_value()
         {
@@ -188,15 +188,15 @@ impl Cursors {
 
     fn remove(&mut self, id: u64) -> Option<Entry> {
         let entry = self.entries.remove(&id)?;
-        let (lru, _) = self.lru(entry.holders);
+        let (lru, _) = self.lru(entry.ref_count);
         lru.ids.remove(&entry.used_at);
-        lru.bytes -= ENTRY_BYTES + entry.key.len();
+        lru.bytes -= ENTRY_OVERHEAD_BYTES + entry.key.len();
         Some(entry)
     }
 
-    /// The list for entries with so many holders, and its budget.
-    fn lru(&mut self, holders: u32) -> (&mut Lru, usize) {
-        match holders {
+    /// Returns the LRU list for entries with this reference count, and its budget.
+    fn lru(&mut self, ref_count: u32) -> (&mut Lru, usize) {
+        match ref_count {
             0 => (&mut self.used, MAX_USED_BYTES),
             _ => (&mut self.pending, MAX_PENDING_BYTES),
         }
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     /// More cursors than the table holds.
-    const FLOOD: usize = (MAX_PENDING_BYTES + MAX_USED_BYTES) / ENTRY_BYTES;
+    const OVERFLOW_COUNT: usize = (MAX_PENDING_BYTES + MAX_USED_BYTES) / ENTRY_OVERHEAD_BYTES;
 
     fn after(key: impl ToString) -> Position {
         Position::After {
@@ -242,7 +242,7 @@ mod tests {
     fn scans_that_continue_or_repeat_evict_no_pending_cursor() {
         let mut cursors = Cursors::default();
         let slow = cursors.issue(0, 9, after(0));
-        for number in 0..FLOOD {
+        for number in 0..OVERFLOW_COUNT {
             let fast = cursors.issue(0, 9, after(number));
             cursors.resolve(fast);
             cursors.issue(0, 9, after("abandoned"));
@@ -254,23 +254,23 @@ mod tests {
     fn abandoned_cursors_take_bounded_memory() {
         let mut cursors = Cursors::default();
         let oldest = cursors.issue(0, 9, after("k"));
-        for number in 0..FLOOD {
+        for number in 0..OVERFLOW_COUNT {
             cursors.issue(0, 1, after(number));
         }
-        assert!(cursors.entries.len() <= MAX_PENDING_BYTES / ENTRY_BYTES);
+        assert!(cursors.entries.len() <= MAX_PENDING_BYTES / ENTRY_OVERHEAD_BYTES);
         assert_eq!(cursors.resolve(oldest), (9, RESTART));
     }
 
     #[test]
-    fn a_cursor_of_another_process_restarts_and_then_goes_by_hash() {
-        let (mut there, mut here) = (Cursors::default(), Cursors::default());
-        here.issue(0, 9, after("z"));
-        assert_eq!(here.resolve(there.issue(0, 9, after("a"))), (9, RESTART));
-        let again = Position::After {
+    fn a_foreign_cursor_restarts_the_range_and_then_falls_back_to_hash_order() {
+        let (mut remote, mut local) = (Cursors::default(), Cursors::default());
+        local.issue(0, 9, after("z"));
+        assert_eq!(local.resolve(remote.issue(0, 9, after("a"))), (9, RESTART));
+        let restarted = Position::After {
             key: Some("a".into()),
             is_restarted: true,
         };
-        let cursor = there.issue(0, 9, again);
-        assert_eq!(here.resolve(cursor), (9, Position::FromHash(0)));
+        let cursor = remote.issue(0, 9, restarted);
+        assert_eq!(local.resolve(cursor), (9, Position::FromHash(0)));
     }
 }

@@ -1,7 +1,8 @@
-//! The logical size of the keys that a node holds, for a node that limits it.
+//! Tracks the logical size of a node's keys, for enforcing `max-data`.
 //!
-//! It is kept in memory only, so a node without a limit pays nothing. A scan of a pinned state measures each range once, and
-//! every entry after that state adds its own growth. Until the scan ends the size is too low, never too high.
+//! The size is kept only in memory, so a node without a limit has no overhead. A scan of a pinned state measures each range
+//! once, and every later entry adds its own delta. Until the scan ends, the size is an underestimate, never an
+//! overestimate.
 //!
 //! A stored size would cost every write, even without a limit, and the store's sampled estimate of dead data lags by
 //! many seconds. The size never affects the result of an entry: leaders enforce `max-data` by logging the keys that
@@ -15,26 +16,26 @@ use trilith_store::db::Meta;
 use trilith_store::ranges::{Changes, Records, WriteOp};
 use trilith_store::sorted::SortedMap;
 
-use super::keyspace::{DATABASES, keys_of, split_key};
-use crate::collection::{Home, Stored, Type};
+use super::keyspace::{DATABASES, key_record_bounds, split_key};
+use crate::collection::{Namespace, StoredValue, Type};
 
-/// What a record takes in an SSTable besides its internal key and its value.
-const RECORD_BYTES: u64 = 13;
+/// A record's overhead in an SSTable, in addition to its internal key and value.
+const RECORD_OVERHEAD_BYTES: u64 = 13;
 
-/// The size of a key whose record is `len` bytes long, or that together with its nodes.
+/// Returns the logical size of a key whose value, including any chunks, is `len` bytes long.
 pub fn key_size(internal_key: &[u8], len: u64, deadline_ms: u64) -> u64 {
-    // The index of deadlines has the key once more.
+    // The deadline index holds a second copy of the key.
     let records = 1 + u64::from(deadline_ms != 0);
-    records * (internal_key.len() as u64 + RECORD_BYTES) + len
+    records * (internal_key.len() as u64 + RECORD_OVERHEAD_BYTES) + len
 }
 
-/// The size of a key in `records`; 0 if it has no record.
+/// Returns the logical size of a key in `records`, or 0 if it has no record.
 ///
 /// # Errors
-/// Those of `records`.
+/// If reading from `records` fails or aborts.
 pub fn stored_size(records: &dyn Records, internal_key: &[u8]) -> Result<u64, Abort> {
     match records.value_len(internal_key)? {
-        Some((_, meta)) if Type::of(meta.value_type)?.1 => {
+        Some((_, meta)) if Type::decode(meta.value_type)?.1 => {
             let header = records.get(internal_key)?;
             header.map_or(Ok(0), |(bytes, meta)| {
                 record_size(internal_key, bytes, meta)
@@ -47,25 +48,25 @@ pub fn stored_size(records: &dyn Records, internal_key: &[u8]) -> Result<u64, Ab
 }
 
 fn record_size(internal_key: &[u8], bytes: bytes::Bytes, meta: Meta) -> Result<u64, Abort> {
-    let (_, is_large) = Type::of(meta.value_type)?;
+    let (_, is_large) = Type::decode(meta.value_type)?;
     Ok(key_size(
         internal_key,
-        Stored { bytes, is_large }.total_bytes(),
+        StoredValue { bytes, is_large }.total_bytes(),
         meta.deadline_ms,
     ))
 }
 
-/// The size of one database in a range, or what an entry adds to it.
+/// The size of one database in a range, or an entry's change to that size.
 #[derive(Clone, Copy, Debug, Default)]
 struct DatabaseSize {
     bytes: i64,
-    /// Whether the bytes count from a flush, so that nothing earlier adds to them.
+    /// Whether `bytes` counts from a FLUSHDB or FLUSHALL, so that earlier sizes must not be added.
     is_cleared: bool,
 }
 
 type Sizes = [DatabaseSize; DATABASES as usize];
 
-/// What an entry does to the size of its range.
+/// An entry's change to the size of its range.
 #[derive(Clone, Debug)]
 pub(super) struct SizeChange {
     range: u16,
@@ -73,35 +74,36 @@ pub(super) struct SizeChange {
 }
 
 impl SizeChange {
-    /// `writes` has the last write to each key among `changes`.
-    pub fn of(
+    /// Computes the size change. `writes` yields the last write to each key in `changes`.
+    pub fn compute(
         range: u16,
-        below: &dyn Records,
+        base: &dyn Records,
         changes: &Changes,
         writes: &mut dyn Iterator<Item = (&[u8], &WriteOp)>,
     ) -> Result<Self, Abort> {
         let mut databases = Sizes::default();
         for (start, end) in changes.deleted_ranges() {
             for (database, size) in (0..).zip(&mut databases) {
-                size.is_cleared |= (start..end).contains(&&keys_of(Home { range, database }).0[..]);
+                size.is_cleared |=
+                    (start..end).contains(&&key_record_bounds(Namespace { range, database }).0[..]);
             }
         }
-        while let Some((place, action)) = writes.next() {
-            let Some((database, _)) = split_key(place) else {
+        while let Some((key, action)) = writes.next() {
+            let Some((database, _)) = split_key(key) else {
                 continue;
             };
             let size = &mut databases[usize::from(database)];
             if let WriteOp::Put(bytes, meta) = action {
-                size.bytes += record_size(place, bytes.clone(), *meta)? as i64;
+                size.bytes += record_size(key, bytes.clone(), *meta)? as i64;
             }
             if !size.is_cleared {
-                let before = stored_size(below, place);
+                let before = stored_size(base, key);
                 if let Err(Abort::CacheMiss(_)) = before {
-                    // A halt for each key would take quadratic time.
+                    // Prefetch the remaining keys: aborting once per key would take quadratic time.
                     let rest = writes
-                        .map(|(place, _)| place)
-                        .filter(|place| split_key(place).is_some());
-                    below.prefetch_metas(&mut rest.map(bytes::Bytes::copy_from_slice))?;
+                        .map(|(key, _)| key)
+                        .filter(|key| split_key(key).is_some());
+                    base.prefetch_metas(&mut rest.map(bytes::Bytes::copy_from_slice))?;
                 }
                 size.bytes -= before? as i64;
             }
@@ -110,10 +112,10 @@ impl SizeChange {
     }
 }
 
-/// See the module.
+/// The logical data size of a node, in total and per range and database.
 #[derive(Debug, Default)]
 pub struct DataSize {
-    is_on: AtomicBool,
+    is_enabled: AtomicBool,
     total: AtomicI64,
     /// The ranges whose measurement has begun.
     ranges: Mutex<SortedMap<u16, Sizes>>,
@@ -121,33 +123,33 @@ pub struct DataSize {
 
 impl DataSize {
     #[inline]
-    pub(super) fn is_on(&self) -> bool {
-        self.is_on.load(Relaxed)
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Relaxed)
     }
 
-    /// The size of all ranges.
+    /// Returns the total size of all ranges.
     pub fn total(&self) -> u64 {
         self.total.load(Relaxed).try_into().unwrap_or(0)
     }
 
-    /// The size of a range; `None` if it has to be measured.
-    pub fn of_range(&self, range: u16) -> Option<u64> {
+    /// Returns the size of `range`, or `None` if its measurement has not begun.
+    pub fn range_size(&self, range: u16) -> Option<u64> {
         Some(sum(self.ranges.lock().get(&range)?).try_into().unwrap_or(0))
     }
 
-    /// Begins to measure a range. No entry may be applied between this and pinning the state to scan.
+    /// Starts measuring a range. No entry may be applied between this call and pinning the state to scan.
     pub fn begin(&self, range: u16) {
-        self.is_on.store(true, Relaxed);
-        self.forget(range);
+        self.is_enabled.store(true, Relaxed);
+        self.invalidate(range);
         self.ranges.lock().insert(range, Sizes::default());
     }
 
-    /// Adds what the scan has found. Returns false if the pinned state of this database is of no more use.
-    pub fn add_scanned(&self, home: Home, bytes: u64) -> bool {
+    /// Adds bytes counted by the scan. Returns false if the scan's pinned state of this database is obsolete.
+    pub fn add_scanned(&self, namespace: Namespace, bytes: u64) -> bool {
         let mut ranges = self.ranges.lock();
         let size = ranges
-            .get_mut(&home.range)
-            .map(|sizes| &mut sizes[usize::from(home.database)]);
+            .get_mut(&namespace.range)
+            .map(|sizes| &mut sizes[usize::from(namespace.database)]);
         let Some(size) = size.filter(|size| !size.is_cleared) else {
             return false;
         };
@@ -156,16 +158,16 @@ impl DataSize {
         true
     }
 
-    /// Drops the size of a range, whose state was replaced or could not be read.
-    pub fn forget(&self, range: u16) {
+    /// Discards the size of a range whose state was replaced or could not be read.
+    pub fn invalidate(&self, range: u16) {
         if let Some(sizes) = self.ranges.lock().remove(&range) {
             self.total.fetch_sub(sum(&sizes), Relaxed);
         }
     }
 
-    /// Drops all sizes, and stops keeping them.
+    /// Discards all sizes and stops tracking.
     pub fn stop(&self) {
-        if self.is_on.swap(false, Relaxed) {
+        if self.is_enabled.swap(false, Relaxed) {
             let mut ranges = self.ranges.lock();
             *ranges = SortedMap::new();
             self.total.store(0, Relaxed);

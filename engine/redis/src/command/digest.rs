@@ -4,22 +4,22 @@ use bytes::Bytes;
 use trilith_store::abort::Abort;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::{ReadPage, Reply, Shape, State, Stop, long};
-use crate::collection::{ByteString, Collection, Nodes};
+use super::{ReadPage, Reply, Shape, State, Stop, long_reply};
+use crate::collection::{ByteString, Chunks, Collection};
 
 pub(super) const DIGEST_BYTES: usize = 16;
-/// How much of a long string is hashed for each page of the reply.
-const PAGE_BYTES: usize = 1 << 20;
+/// The number of bytes of a long string that are hashed per reply page.
+const BYTES_PER_PAGE: usize = 1 << 20;
 
 pub(super) fn digest(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let string = state.open_string(&key)?;
     if !string.exists() {
         return Ok(Reply::Null);
     }
-    if string.len() <= long::max_whole_bytes(state) {
+    if string.len() <= long_reply::max_unpaged_bytes(state) {
         return Ok(Reply::text(digest_of(&string, state)?));
     }
-    long::paged(
+    long_reply::paged(
         state,
         Shape::Bulk,
         DIGEST_BYTES as u64,
@@ -27,30 +27,30 @@ pub(super) fn digest(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     )
 }
 
-pub(super) fn digest_of(string: &ByteString, nodes: &dyn Nodes) -> Result<String, Abort> {
+pub(super) fn digest_of(string: &ByteString, chunks: &dyn Chunks) -> Result<String, Abort> {
     let mut hasher = Xxh3Default::new();
-    string.search(nodes, 0..string.size(), |_, part| {
+    string.search(chunks, 0..string.size(), |_, part| {
         hasher.update(part);
         None::<()>
     })?;
-    Ok(hexadecimal(&hasher))
+    Ok(hex_digest(&hasher))
 }
 
-/// A command retains the records that it reads, whereas those of a page are released after it. A long string is
-/// therefore hashed as a paged reply, of which only the last page has any bytes.
+/// Hashes a long string as a paged reply, in which only the last page is non-empty. A command retains all records that it
+/// reads, whereas a page's records are released after that page.
 fn pages(string: ByteString) -> impl ReadPage {
     let (mut hasher, mut offset) = (Xxh3Default::new(), 0);
-    move |nodes: &dyn Nodes| {
+    move |chunks: &dyn Chunks| {
         if offset >= string.size() {
             return Ok(Vec::new());
         }
-        hasher.update(&string.read(nodes, offset..offset + PAGE_BYTES)?);
-        offset += PAGE_BYTES;
-        let text = (offset >= string.size()).then(|| hexadecimal(&hasher));
+        hasher.update(&string.read(chunks, offset..offset + BYTES_PER_PAGE)?);
+        offset += BYTES_PER_PAGE;
+        let text = (offset >= string.size()).then(|| hex_digest(&hasher));
         Ok(vec![Reply::text(text.unwrap_or_default())])
     }
 }
 
-fn hexadecimal(hasher: &Xxh3Default) -> String {
+fn hex_digest(hasher: &Xxh3Default) -> String {
     format!("{:016x}", hasher.digest())
 }

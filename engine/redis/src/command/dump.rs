@@ -1,23 +1,23 @@
-//! DUMP and RESTORE: a value in the format that Redis servers exchange.
+//! DUMP and RESTORE: values in Redis's serialisation format.
 
 mod payload;
 mod restore;
 
 use bytes::Bytes;
 
-use self::payload::Extent;
+use self::payload::PayloadSize;
 pub(super) use self::restore::restore;
 use super::args::Args;
+use super::argv::{integer_arg, static_arg};
 use super::number::parse_integer;
 use super::state::Stop;
-use super::words::{fixed, number};
 use super::{Command, Deadline, Expiry, Reply, State, Type, Value};
 use crate::archive::rdb::{
-    NotRestored, Strings, dump_string, dump_version, may_have_newer_encoding, sealed,
+    DumpError, StringEncoder, dump_string, dump_version, may_have_newer_encoding, with_footer,
     with_oldest_version,
 };
 use crate::collection::{
-    Context, Dump, Limits, LiveFields, PageByPage, Pager, Stored, dump_fields,
+    Context, Dump, Limits, LiveFields, PagedChunks, Pager, StoredValue, dump_fields,
 };
 use trilith_store::Result;
 use trilith_store::record::MAX_VALUE_BYTES;
@@ -31,67 +31,67 @@ const TOO_LARGE: Reply = Reply::error(
 pub struct Restore {
     /// The key.
     pub key: Bytes,
-    /// The value as DUMP has returned it. Its checksum has been verified.
+    /// The serialised value from DUMP, with its checksum already verified.
     pub payload: Bytes,
-    /// What kind of value it is.
-    pub of: Type,
-    /// Its deadline.
+    /// The value's type.
+    pub kind: Type,
+    /// The deadline of the restored key.
     pub expiry: Expiry,
-    /// Whether it may replace an existing value.
+    /// Whether an existing key may be overwritten.
     pub replace: bool,
-    extent: Extent,
+    size: PayloadSize,
 }
 
 impl Restore {
-    /// The oldest semantics of programs that can hold the value.
+    /// Returns the oldest semantics version that can store the value.
     pub(super) fn semantics(&self) -> u8 {
-        match self.of {
+        match self.kind {
             Type::String => 2,
-            // An unchecked payload must not be logged, and only semantics 4 can avoid that.
-            _ if self.extent == Extent::Unchecked || may_have_newer_encoding(&self.payload) => 4,
+            // An unchecked payload must not be logged, which can only be avoided from semantics 4 on.
+            _ if self.size == PayloadSize::Unchecked || may_have_newer_encoding(&self.payload) => 4,
             _ => 3,
         }
     }
 
-    /// Whether the value is too large for one entry, and is to be built in steps.
+    /// Whether the value is too large for one entry, and must be built incrementally.
     pub(super) fn is_large(&self, limits: Limits) -> bool {
-        match self.extent {
-            Extent::String(_) => false,
-            Extent::Collection(bytes) => bytes > limits.step_bytes(),
-            Extent::LongString(_) | Extent::Unchecked => true,
+        match self.size {
+            PayloadSize::String(_) => false,
+            PayloadSize::Collection(bytes) => bytes > limits.increment_bytes(),
+            PayloadSize::LongString(_) | PayloadSize::Unchecked => true,
         }
     }
 
-    /// The length of a string once it is decompressed, or of a collection's payload.
+    /// Returns the decompressed length of a string, or the payload length of a collection.
     pub(super) fn value_len(&self) -> usize {
-        match self.extent {
-            Extent::String(len) | Extent::LongString(len) => len,
-            Extent::Collection(_) | Extent::Unchecked => self.payload.len(),
+        match self.size {
+            PayloadSize::String(len) | PayloadSize::LongString(len) => len,
+            PayloadSize::Collection(_) | PayloadSize::Unchecked => self.payload.len(),
         }
     }
 
     /// Appends the arguments in text form.
-    pub(super) fn add_words(&self, out: &mut Vec<Bytes>) {
+    pub(super) fn append_args(&self, out: &mut Vec<Bytes>) {
         let (ttl_ms, is_absolute) = match self.expiry {
             Expiry::Set(Deadline::In(ms)) => (ms, false),
             Expiry::Set(Deadline::At(ms)) => (ms, true),
             Expiry::Clear | Expiry::Keep => (0, false),
         };
-        out.extend([self.key.clone(), number(ttl_ms), self.payload.clone()]);
-        out.extend(self.replace.then(|| fixed("REPLACE")));
-        out.extend(is_absolute.then(|| fixed("ABSTTL")));
+        out.extend([self.key.clone(), integer_arg(ttl_ms), self.payload.clone()]);
+        out.extend(self.replace.then(|| static_arg("REPLACE")));
+        out.extend(is_absolute.then(|| static_arg("ABSTTL")));
     }
 }
 
-/// The reply of a RESTORE that may not replace an existing value.
+/// The error for a RESTORE without REPLACE on an existing key.
 pub const KEY_EXISTS: Reply = Reply::error("BUSYKEY Target key name already exists.");
 
 pub(super) fn parse_restore(args: &mut Args<'_>) -> Result<Command, Reply> {
-    let (key, ttl, dumped) = (args.take(), args.take(), args.take());
+    let (key, ttl, raw_payload) = (args.take(), args.take(), args.take());
     let (mut replace, mut is_absolute) = (false, false);
     let (mut has_idle, mut has_frequency) = (false, false);
-    while let Some(word) = args.next() {
-        let name = word.to_ascii_lowercase();
+    while let Some(arg) = args.next() {
+        let name = arg.to_ascii_lowercase();
         match (name.as_slice(), args.len()) {
             (b"replace", _) => replace = true,
             (b"absttl", _) => is_absolute = true,
@@ -119,27 +119,27 @@ pub(super) fn parse_restore(args: &mut Args<'_>) -> Result<Command, Reply> {
         ttl_ms if is_absolute => Expiry::Set(Deadline::At(ttl_ms)),
         ttl_ms => Expiry::Set(Deadline::In(ttl_ms)),
     };
-    let (of, extent) = payload::check(&dumped).map_err(not_restored)?;
-    let payload = match of {
-        Type::String => with_oldest_version(dumped),
-        _ => dumped,
+    let (kind, size) = payload::check(&raw_payload).map_err(restore_error)?;
+    let payload = match kind {
+        Type::String => with_oldest_version(raw_payload),
+        _ => raw_payload,
     };
     Ok(Command::Restore(Box::new(Restore {
         key,
         payload,
-        of,
+        kind,
         expiry,
         replace,
-        extent,
+        size,
     })))
 }
 
 impl Command {
     /// [`Self::argument_bytes`] before semantics 5, which counted the string of a RESTORE as decompressed.
     pub(super) fn decompressed_argument_bytes(&self) -> usize {
-        let parts = self.unwrapped().1.parts().iter();
+        let parts = self.split_database().1.parts().iter();
         parts.fold(self.argument_bytes(), |bytes, part| {
-            match part.unwrapped().1 {
+            match part.split_database().1 {
                 Self::Restore(restore) => bytes - restore.payload.len() + restore.value_len(),
                 _ => bytes,
             }
@@ -147,27 +147,27 @@ impl Command {
     }
 }
 
-fn not_restored(why: NotRestored) -> Reply {
-    Reply::Error(format!("ERR {why}").into())
+fn restore_error(error: DumpError) -> Reply {
+    Reply::Error(format!("ERR {error}").into())
 }
 
-/// The key of a RESTORE with a wrong time to live or value and without REPLACE: if the key exists, that error comes
-/// first.
-pub fn restored_key(words: &[Bytes]) -> Option<Bytes> {
-    let mut words = words.to_vec();
-    let [_, key, ttl, value, options @ ..] = &mut words[..] else {
+/// Returns the key of a RESTORE without REPLACE whose options are valid, ignoring its TTL and payload. If the key exists,
+/// BUSYKEY takes precedence over errors in those two.
+pub fn restore_target_key(args: &[Bytes]) -> Option<Bytes> {
+    let mut args = args.to_vec();
+    let [_, key, ttl, value, options @ ..] = &mut args[..] else {
         return None;
     };
     if options
         .iter()
-        .any(|word| word.eq_ignore_ascii_case(b"replace"))
+        .any(|arg| arg.eq_ignore_ascii_case(b"replace"))
     {
         return None;
     }
     let key = key.clone();
     *ttl = Bytes::from_static(b"0");
     *value = dump_string(b"").into();
-    parse_restore(&mut Args::new("restore", &mut words[1..]))
+    parse_restore(&mut Args::new("restore", &mut args[1..]))
         .is_ok()
         .then_some(key)
 }
@@ -181,49 +181,49 @@ pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     }
     let Value {
         bytes,
-        of,
+        kind,
         is_large,
         ..
     } = value;
-    if of == Type::String && !is_large {
+    if kind == Type::String && !is_large {
         return Ok(Reply::Bulk(dump_string(&bytes).into()));
     }
     let context = Context {
-        home: state.home(&key),
+        namespace: state.namespace(&key),
         ..Context::default()
     };
-    let mut dump = Dump::open(of, context, Stored { bytes, is_large })?;
+    let mut dump = Dump::open(kind, context, StoredValue { bytes, is_large })?;
     if dump.bytes() > MAX_VALUE_BYTES as u64 {
         return Ok(TOO_LARGE);
     }
-    if of == Type::String {
+    if kind == Type::String {
         state.allow_value(dump.bytes());
     }
-    let nodes = PageByPage(state);
+    let chunks = PagedChunks(state);
     if is_large {
-        dump.prefetch(&nodes)?;
+        dump.prefetch(&chunks)?;
     }
-    let (mut out, mut strings) = (vec![dump.value_type()], Strings::new(true));
-    dump.put_head(&mut out);
-    while dump.put_page(&nodes, &mut strings, &mut out)? {}
+    let (mut out, mut strings) = (vec![dump.value_type()], StringEncoder::new(true));
+    dump.put_header(&mut out);
+    while dump.put_page(&chunks, &mut strings, &mut out)? {}
     Ok(Reply::Bulk(
-        sealed(out, dump_version(dump.value_type())).into(),
+        with_footer(out, dump_version(dump.value_type())).into(),
     ))
 }
 
 fn dump_live_fields(hash: &LiveFields, state: &State<'_>) -> Result<Reply, Stop> {
     let (mut fields, mut pager) = (Vec::new(), Pager::default());
-    while let page = hash.page_of_fields(state, &mut pager, true)?
+    while let page = hash.page_with_deadlines(state, &mut pager, true)?
         && !page.is_empty()
     {
         fields.extend(page);
     }
-    let out = dump_fields(&fields, &mut Strings::new(true));
+    let out = dump_fields(&fields, &mut StringEncoder::new(true));
     if out.len() > MAX_VALUE_BYTES {
         return Ok(TOO_LARGE);
     }
     let version = dump_version(out[0]);
-    Ok(Reply::Bulk(sealed(out, version).into()))
+    Ok(Reply::Bulk(with_footer(out, version).into()))
 }
 
 #[cfg(test)]

@@ -1,19 +1,19 @@
-//! The effects of commands that have run on an overlay, as one log entry for each range.
+//! Encodes the effects of commands that ran on an overlay as one log entry per range.
 //!
-//! The commands themselves cannot be logged: an entry must depend on the state of its own range only.
-//! Effects within one range are logged as records too: there is one mechanism, nothing is executed twice, and a key
-//! that a batch writes repeatedly is logged once.
+//! The commands themselves cannot be logged, because an entry must depend only on the state of its own range. Effects
+//! within one range are also logged as records: there is a single mechanism, nothing is executed twice, and a key that a
+//! batch writes repeatedly is logged once.
 //!
 //! ```text
 //! effects   item*
 //! item      0 · key bytes                                            a delete
 //!           1 · key bytes · type u8 · deadline varint · value bytes  a put
 //!           2 · key bytes · end bytes                                a range delete
-//!           3 · keys zigzag · with a deadline zigzag · commands bytes   the change of the counts, and the AOF's commands
-//!           4 · due varint · events bytes                            in the batch's last entry, for all of them
+//!           3 · keys zigzag · with deadline zigzag · commands bytes  key count deltas, and the AOF's commands
+//!           4 · due varint · events bytes                            in a batch's last entry, for the whole batch
 //!           5 · count varint                                         the number of messages among those events
-//!           6                                                        the commands include placeholders for built values
-//!           7 · keys varint · fields varint                          the numbers of expired ones, from semantics 5 on
+//!           6                                                        the commands have placeholders for built values
+//!           7 · keys varint · fields varint                          expired keys and fields, from semantics 5 on
 //! ```
 
 use std::ops::Range;
@@ -21,7 +21,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::payload::EFFECTS;
-use super::{Author, Commands, SEMANTICS_0_3, State, Tally, events};
+use super::{Author, CommandMachine, EntryTally, SEMANTICS_0_3, State, events};
 use trilith_store::codec::{Decoder, put_bytes, put_signed, put_varint};
 use trilith_store::db::Meta;
 use trilith_store::ranges::{Changes, Counts, Machine as _, WriteOp};
@@ -30,22 +30,22 @@ use trilith_store::sorted::SortedMap;
 
 const DELETE: u8 = 0;
 const PUT: u8 = 1;
-const DELETE_UPTO: u8 = 2;
-const PART: u8 = 3;
+const DELETE_RANGE: u8 = 2;
+const COUNTS_AND_JOURNAL: u8 = 3;
 const END: u8 = 4;
 const MESSAGES: u8 = 5;
 const PLACEHOLDERS: u8 = 6;
 const EXPIRED: u8 = 7;
 
 impl State<'_> {
-    /// The offset of the next event among those that are recorded.
+    /// Returns the offset at which the next event will be recorded.
     pub fn event_offset(&self) -> usize {
         self.changes().events.len()
     }
 }
 
-/// The payload for each range that a state has written to, or published in. `authors` has spans of
-/// [event offsets](State::event_offset), in order.
+/// Returns the payload for each range that `state` has written to or published in. `authors` maps spans of [event
+/// offsets](State::event_offset), in order, to their authors.
 pub fn effect_payloads(
     state: &State<'_>,
     authors: &[(Author, Range<usize>)],
@@ -53,12 +53,12 @@ pub fn effect_payloads(
     let changes = state.changes();
     let mut payloads: SortedMap<u32, Vec<u8>> = SortedMap::new();
     for (key, action) in changes.last_writes() {
-        let payload = payloads.entry(Commands::range_of(key));
+        let payload = payloads.entry(CommandMachine::range_of(key));
         put_write(payload.or_insert_with(new_payload), key, action);
     }
     for (part, commands) in changes.parts() {
         if let Some(out) = payloads.get_mut(&u32::from(part.range)) {
-            put_part(out, part.counts, commands);
+            put_counts_and_journal(out, part.counts, commands);
         }
     }
     for &range in state.builds.iter().flat_map(|builds| &builds.linked) {
@@ -73,7 +73,7 @@ pub fn effect_payloads(
         put_varint(out, state.tally.messages as u64);
     }
     if payloads.is_empty() && events::has_flush(&changes.events) {
-        // There were no keys, but tracking clients are still notified.
+        // The flush removed no keys, but tracking clients must still be notified.
         payloads.insert(state.scope.ranges.start.into(), new_payload());
     }
     if let Some(out) = payloads.values_mut().next_back() {
@@ -92,32 +92,32 @@ pub fn effect_payloads(
         .collect()
 }
 
-/// An empty payload, with room for the effects of a small command.
+/// Returns an empty payload with capacity for the effects of a small command.
 fn new_payload() -> Vec<u8> {
     let mut payload = Vec::with_capacity(256);
     payload.push(EFFECTS);
     payload
 }
 
-/// The payload of an entry without effects. It moves the log's time forward.
+/// Returns the payload of an entry without effects, which only advances the log's time.
 pub fn no_effects_payload() -> Bytes {
     Bytes::from_static(&[EFFECTS])
 }
 
-/// The payload that completes a [bulk load](super::bulk) of a range. Any of its keys may be due.
+/// Returns the payload that completes a [bulk load](super::bulk) of a range. Any loaded key may already have expired.
 pub(super) fn load_payload(
     writes: impl Iterator<Item = (Vec<u8>, WriteOp)>,
     counts: Counts,
 ) -> Bytes {
     let mut out = vec![EFFECTS];
     writes.for_each(|(key, action)| put_write(&mut out, &key, &action));
-    put_part(&mut out, counts, &[]);
+    put_counts_and_journal(&mut out, counts, &[]);
     out.extend([END, 0, 0]);
     out.into()
 }
 
-fn put_part(out: &mut Vec<u8>, counts: Counts, commands: &[u8]) {
-    out.push(PART);
+fn put_counts_and_journal(out: &mut Vec<u8>, counts: Counts, commands: &[u8]) {
+    out.push(COUNTS_AND_JOURNAL);
     put_signed(out, counts.keys);
     put_signed(out, counts.with_deadline);
     put_bytes(out, commands);
@@ -127,7 +127,7 @@ fn put_write(out: &mut Vec<u8>, key: &[u8], action: &WriteOp) {
     out.push(match action {
         WriteOp::Delete => DELETE,
         WriteOp::Put(..) => PUT,
-        WriteOp::DeleteRange(_) => DELETE_UPTO,
+        WriteOp::DeleteRange(_) => DELETE_RANGE,
     });
     put_bytes(out, key);
     match action {
@@ -141,44 +141,46 @@ fn put_write(out: &mut Vec<u8>, key: &[u8], action: &WriteOp) {
     }
 }
 
-/// Reads a range's `effects`, which lie in `payload`. `None` if they are malformed.
-pub(super) fn read(
+/// Decodes a range's `effects`, a subslice of `payload`, into `changes`. Returns `None` if they are malformed.
+pub(super) fn decode(
     range: u16,
     payload: &Bytes,
     effects: &[u8],
     changes: &mut Changes,
-) -> Option<Tally> {
-    let (mut from, mut tally) = (Decoder::new(effects), Tally::default());
-    while let Some(kind) = from.u8() {
+) -> Option<EntryTally> {
+    let (mut decoder, mut tally) = (Decoder::new(effects), EntryTally::default());
+    while let Some(kind) = decoder.u8() {
         match kind {
-            DELETE => changes.push(from.bytes()?, WriteOp::Delete),
+            DELETE => changes.push(decoder.bytes()?, WriteOp::Delete),
             PUT => {
-                let key = from.bytes()?;
+                let key = decoder.bytes()?;
                 let meta = Meta {
-                    value_type: ValueType::new(from.u8()?)?,
-                    deadline_ms: from.varint()?,
+                    value_type: ValueType::new(decoder.u8()?)?,
+                    deadline_ms: decoder.varint()?,
                 };
-                changes.push(key, WriteOp::Put(payload.slice_ref(from.bytes()?), meta));
+                changes.push(key, WriteOp::Put(payload.slice_ref(decoder.bytes()?), meta));
             }
-            DELETE_UPTO => changes.push(
-                from.bytes()?,
-                WriteOp::DeleteRange(payload.slice_ref(from.bytes()?)),
+            DELETE_RANGE => changes.push(
+                decoder.bytes()?,
+                WriteOp::DeleteRange(payload.slice_ref(decoder.bytes()?)),
             ),
-            PART => {
+            COUNTS_AND_JOURNAL => {
                 let counts = &mut changes.part(range, 0).counts;
                 *counts = Counts {
-                    keys: counts.keys.checked_add(from.signed()?)?,
-                    with_deadline: counts.with_deadline.checked_add(from.signed()?)?,
+                    keys: counts.keys.checked_add(decoder.signed()?)?,
+                    with_deadline: counts.with_deadline.checked_add(decoder.signed()?)?,
                 };
-                changes.journal.extend_from_slice(from.bytes()?);
+                changes.journal.extend_from_slice(decoder.bytes()?);
             }
             END => {
-                tally.note_due(from.varint()?);
-                changes.events.extend_from_slice(from.bytes()?);
+                tally.record_due(decoder.varint()?);
+                changes.events.extend_from_slice(decoder.bytes()?);
             }
-            EXPIRED => (tally.expired, tally.expired_fields) = (from.varint()?, from.varint()?),
+            EXPIRED => {
+                (tally.expired, tally.expired_fields) = (decoder.varint()?, decoder.varint()?)
+            }
             PLACEHOLDERS => changes.has_placeholders = true,
-            MESSAGES => tally.messages = from.varint()?.try_into().ok()?,
+            MESSAGES => tally.messages = decoder.varint()?.try_into().ok()?,
             _ => return None,
         }
     }

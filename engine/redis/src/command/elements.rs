@@ -1,57 +1,60 @@
-//! Arguments and replies that the commands on several types of collections share.
+//! Argument parsers and reply helpers shared by the commands of several collection types.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::args::{Args, is};
+use super::args::{Args, is_keyword};
 use super::{Reply, pattern};
-use crate::collection::{Collection, End, Picks};
+use crate::collection::{Collection, End, Sampling};
 
-/// The error for a count that is negative, or no number.
+/// The error for a count that is negative or not a number.
 pub(super) const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
-/// The error of SORT for an element that is no number.
+/// SORT's error for an element that is not a number.
 pub(super) const NOT_A_SCORE: Reply =
     Reply::error("ERR One or more scores can't be converted into double");
-/// What an open collection takes in memory, for commands that keep one for each of their keys.
+/// The memory used by a collection handle, for commands that keep one open per key.
 pub(super) const HANDLE_BYTES: usize = 256;
 
-pub(super) const ONLY_HSCAN: Reply = Reply::error("ERR NOVALUES option can only be used in HSCAN");
-/// The error for a number of keys that is not positive.
+pub(super) const NOVALUES_ONLY_IN_HSCAN: Reply =
+    Reply::error("ERR NOVALUES option can only be used in HSCAN");
+/// The error for a `numkeys` that is not positive.
 pub(super) const NO_KEYS: &str = "ERR numkeys should be greater than 0";
 
-/// The reply with a count, a length or an index.
+/// Returns an integer reply for a count, length or index.
 pub(super) fn count(number: u64) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// The items of a reply with these elements.
+/// Converts elements to bulk string replies.
 pub(super) fn bulks(elements: Vec<Bytes>) -> Vec<Reply> {
     elements.into_iter().map(Reply::Bulk).collect()
 }
 
-/// Reads the arguments of a command that has a key only.
-pub(super) fn read_key<'a>(args: &mut Args<'a>) -> Result<&'a Bytes, Reply> {
-    Ok(args.word())
+/// Parses the arguments of a command that takes only a key.
+pub(super) fn parse_key<'a>(args: &mut Args<'a>) -> Result<&'a Bytes, Reply> {
+    Ok(args.take_ref())
 }
 
-/// Reads a key and one element.
-pub(super) fn read_one<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes), Reply> {
-    Ok((args.word(), args.word()))
+/// Parses a key and one element.
+pub(super) fn parse_key_element<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes), Reply> {
+    Ok((args.take_ref(), args.take_ref()))
 }
 
-/// Reads three words, of which the first is a key.
-pub(super) fn read_three<'a>(args: &mut Args<'a>) -> Result<[&'a Bytes; 3], Reply> {
-    Ok([args.word(), args.word(), args.word()])
+/// Parses a key and two more arguments.
+pub(super) fn parse_three_args<'a>(args: &mut Args<'a>) -> Result<[&'a Bytes; 3], Reply> {
+    Ok([args.take_ref(), args.take_ref(), args.take_ref()])
 }
 
-/// Reads a key and all words after it.
-pub(super) fn read_many<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a [Bytes]), Reply> {
-    Ok((args.word(), args.words()))
+/// Parses a key and all remaining arguments.
+pub(super) fn parse_key_elements<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a Bytes, &'a [Bytes]), Reply> {
+    Ok((args.take_ref(), args.rest_ref()))
 }
 
-/// Reads a number whose sign chooses between two meanings, so that it must have a negation.
-fn read_signed(args: &mut Args<'_>) -> Result<i64, Reply> {
+/// Parses an integer whose sign selects the behaviour. Rejects `i64::MIN`, which cannot be negated.
+fn parse_signed(args: &mut Args<'_>) -> Result<i64, Reply> {
     match args.integer()? {
         i64::MIN => Err(Reply::error(
             "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
@@ -60,21 +63,21 @@ fn read_signed(args: &mut Args<'_>) -> Result<i64, Reply> {
     }
 }
 
-/// Reads one of two keywords, of which the first names the front.
-pub(super) fn read_end(args: &mut Args<'_>, [front, back]: [&str; 2]) -> Result<End, Reply> {
-    match args.word() {
-        word if is(word, front) => Ok(End::Front),
-        word if is(word, back) => Ok(End::Back),
+/// Parses the keyword for one end of a collection, such as LEFT or RIGHT.
+pub(super) fn parse_end(args: &mut Args<'_>, [front, back]: [&str; 2]) -> Result<End, Reply> {
+    match args.take_ref() {
+        arg if is_keyword(arg, front) => Ok(End::Front),
+        arg if is_keyword(arg, back) => Ok(End::Back),
         _ => Err(Reply::SYNTAX),
     }
 }
 
-/// The position of an index among `len` elements. A negative one counts from the end; `None` if it is before the first.
+/// Resolves an index among `len` elements. Negative indexes count from the end; returns `None` if before the first element.
 pub(super) fn position(index: i64, len: u64) -> Option<u64> {
     u64::try_from(index).ok().or(len.checked_add_signed(index))
 }
 
-/// The positions from index `start` to `stop`, both included, that exist among `len` elements.
+/// Resolves the inclusive indexes `start` and `stop` to a range, clamped to `len` elements.
 pub(super) fn index_range(start: i64, stop: i64, len: u64) -> Range<u64> {
     let end = position(stop, len).map_or(0, |last| len.min(last + 1));
     position(start, len).unwrap_or(0).min(end)..end
@@ -88,15 +91,18 @@ pub(super) struct MultiPop<'a> {
 }
 
 impl<'a> MultiPop<'a> {
-    /// Reads from `numkeys` on. `ends` are as for [`read_end`].
-    pub(super) fn read(args: &mut Args<'a>, ends: [&str; 2]) -> Result<Self, Reply> {
-        let keys = args.at_least(1, NO_KEYS)?.try_into().unwrap_or(usize::MAX);
-        let keys = args.next_words(keys).ok_or(Reply::SYNTAX)?;
-        let end = read_end(args, ends)?;
-        let count = match args.next_word() {
+    /// Parses the arguments from `numkeys` on. `ends` is as for [`parse_end`].
+    pub(super) fn parse(args: &mut Args<'a>, ends: [&str; 2]) -> Result<Self, Reply> {
+        let keys = args
+            .integer_at_least(1, NO_KEYS)?
+            .try_into()
+            .unwrap_or(usize::MAX);
+        let keys = args.next_refs(keys).ok_or(Reply::SYNTAX)?;
+        let end = parse_end(args, ends)?;
+        let count = match args.next_ref() {
             None => 1,
-            Some(word) if is(word, "count") && args.len() > 0 => {
-                args.at_least(1, "ERR count should be greater than 0")?
+            Some(arg) if is_keyword(arg, "count") && args.len() > 0 => {
+                args.integer_at_least(1, "ERR count should be greater than 0")?
             }
             Some(_) => return Err(Reply::SYNTAX),
         };
@@ -105,59 +111,60 @@ impl<'a> MultiPop<'a> {
     }
 }
 
-/// The count of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER, and the option after it.
+/// The count argument of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER, and the option that follows it.
 #[derive(Clone, Copy)]
-pub(super) struct Sample {
+pub(super) struct SampleArgs {
     count: u64,
-    pub(super) picks: Picks,
+    pub(super) sampling: Sampling,
     pub(super) with_values: bool,
 }
 
-impl Sample {
-    /// The collection's size does not bound a reply with repetitions, so these limits do.
-    const REPEATING_MAX: u64 = 1 << 20;
-    const REPEATING_BYTES_MAX: u64 = 512 << 20;
+impl SampleArgs {
+    /// The collection's size does not bound a sample with replacement, so these limits do.
+    const MAX_REPEATING_COUNT: u64 = 1 << 20;
+    const MAX_REPEATING_BYTES: u64 = 512 << 20;
 
-    /// Reads the words after the key; `None` if there are none. `option` is the keyword that asks for values too.
-    pub(super) fn read(args: &mut Args<'_>, option: Option<&str>) -> Result<Option<Self>, Reply> {
+    /// Parses the arguments after the key, or returns `None` if there are none. `option` is the keyword that requests
+    /// values too.
+    pub(super) fn parse(args: &mut Args<'_>, option: Option<&str>) -> Result<Option<Self>, Reply> {
         match (args.len(), option) {
             (0, _) => return Ok(None),
             (2.., None) => return Err(Reply::SYNTAX),
             _ => {}
         }
-        let count = read_signed(args)?;
-        let with_values = match (args.words(), option) {
+        let count = parse_signed(args)?;
+        let with_values = match (args.rest_ref(), option) {
             ([], _) => false,
-            ([word], Some(option)) if is(word, option) => true,
+            ([arg], Some(option)) if is_keyword(arg, option) => true,
             _ => return Err(Reply::SYNTAX),
         };
         if with_values && count.abs() > i64::MAX / 2 {
             return Err(Reply::error("ERR value is out of range"));
         }
-        let picks = if count < 0 {
-            Picks::Repeating
+        let sampling = if count < 0 {
+            Sampling::Repeating
         } else {
-            Picks::Distinct
+            Sampling::Distinct
         };
         Ok(Some(Self {
             count: count.unsigned_abs(),
-            picks,
+            sampling,
             with_values,
         }))
     }
 
-    /// The number of elements to pick from a collection.
-    pub(super) fn count(self, from: &impl Collection) -> Result<usize, Reply> {
-        self.count_among(from.len(), from.bytes())
+    /// Returns the number of elements to sample from `collection`.
+    pub(super) fn count(self, collection: &impl Collection) -> Result<usize, Reply> {
+        self.count_among(collection.len(), collection.bytes())
     }
 
-    /// The same for `len` elements of this size together.
+    /// Returns the number of elements to sample from `len` elements with a total size of `bytes`.
     pub(super) fn count_among(self, len: u64, bytes: u64) -> Result<usize, Reply> {
-        if matches!(self.picks, Picks::Distinct) || len == 0 {
+        if matches!(self.sampling, Sampling::Distinct) || len == 0 {
             return Ok(self.count.min(len).try_into().unwrap_or(usize::MAX));
         }
         let bytes = self.count.saturating_mul(bytes / len);
-        if self.count > Self::REPEATING_MAX || bytes > Self::REPEATING_BYTES_MAX {
+        if self.count > Self::MAX_REPEATING_COUNT || bytes > Self::MAX_REPEATING_BYTES {
             return Err(Reply::error(
                 "ERR value is out of range, a negative count is limited to 1048576 elements and 512 MiB",
             ));
@@ -170,7 +177,7 @@ impl Sample {
 pub(super) struct Scan<'a> {
     pub(super) key: &'a Bytes,
     pub(super) cursor: u64,
-    /// Redis reports wrong options only if the key exists and has the right type.
+    /// Redis reports invalid options only if the key exists and has the right type.
     options: Result<ScanOptions<'a>, Reply>,
 }
 
@@ -181,41 +188,41 @@ struct ScanOptions<'a> {
     with_values: bool,
 }
 
-/// Reads `key cursor [MATCH pattern] [COUNT count] [NOVALUES]`.
-pub(super) fn read_scan<'a>(args: &mut Args<'a>) -> Result<Scan<'a>, Reply> {
+/// Parses `key cursor [MATCH pattern] [COUNT count] [NOVALUES]`.
+pub(super) fn parse_collection_scan<'a>(args: &mut Args<'a>) -> Result<Scan<'a>, Reply> {
     Ok(Scan {
-        key: args.word(),
-        cursor: parse_cursor(args.word()).ok_or(Reply::error("ERR invalid cursor"))?,
-        options: read_scan_options(args),
+        key: args.take_ref(),
+        cursor: parse_cursor(args.take_ref()).ok_or(Reply::error("ERR invalid cursor"))?,
+        options: parse_scan_options(args),
     })
 }
 
-/// As C's `strtoul`, which Redis uses: nothing is 0, and a negative number wraps around.
-fn parse_cursor(word: &[u8]) -> Option<u64> {
-    if word.is_empty() {
+/// Parses a cursor like C's `strtoul`, which Redis uses: an empty string is 0, and a negative number wraps around.
+fn parse_cursor(arg: &[u8]) -> Option<u64> {
+    if arg.is_empty() {
         return Some(0);
     }
-    let number: i128 = str::from_utf8(word).ok()?.parse().ok()?;
+    let number: i128 = str::from_utf8(arg).ok()?.parse().ok()?;
     (number.unsigned_abs() <= u64::MAX.into()).then_some(number as u64)
 }
 
-fn read_scan_options<'a>(args: &mut Args<'a>) -> Result<ScanOptions<'a>, Reply> {
+fn parse_scan_options<'a>(args: &mut Args<'a>) -> Result<ScanOptions<'a>, Reply> {
     let mut options = ScanOptions {
         pattern: None,
         count: 10,
         with_values: true,
     };
-    while let Some(word) = args.next_word() {
-        match word {
-            word if is(word, "novalues") && args.command() == "hscan" => {
+    while let Some(arg) = args.next_ref() {
+        match arg {
+            arg if is_keyword(arg, "novalues") && args.command() == "hscan" => {
                 options.with_values = false
             }
-            word if is(word, "novalues") => return Err(ONLY_HSCAN),
+            arg if is_keyword(arg, "novalues") => return Err(NOVALUES_ONLY_IN_HSCAN),
             _ if args.len() == 0 => return Err(Reply::SYNTAX),
-            word if is(word, "match") => {
-                options.pattern = args.next_word().filter(|pattern| *pattern != "*")
+            arg if is_keyword(arg, "match") => {
+                options.pattern = args.next_ref().filter(|pattern| *pattern != "*")
             }
-            word if is(word, "count") => match args.integer()? {
+            arg if is_keyword(arg, "count") => match args.integer()? {
                 ..=0 => return Err(Reply::SYNTAX),
                 count => options.count = count.try_into().unwrap_or(usize::MAX),
             },
@@ -226,16 +233,16 @@ fn read_scan_options<'a>(args: &mut Args<'a>) -> Result<ScanOptions<'a>, Reply> 
 }
 
 impl Scan<'_> {
-    /// About how many elements of a collection to look at. Fails if the options are wrong.
-    pub(super) fn count(&self, of: &impl Collection) -> Result<usize, Reply> {
+    /// Returns the approximate number of elements to examine. Fails if the options are invalid and the collection exists.
+    pub(super) fn count(&self, collection: &impl Collection) -> Result<usize, Reply> {
         match &self.options {
             Ok(options) => Ok(options.count),
-            Err(_) if of.is_empty() => Ok(1),
+            Err(_) if collection.is_empty() => Ok(1),
             Err(reply) => Err(reply.clone()),
         }
     }
 
-    /// The reply with the next cursor and those elements that match, each with its value if the type has one.
+    /// Builds the reply from the next cursor and the matching elements, each with its value if the type has values.
     pub(super) fn reply(
         self,
         cursor: u64,
@@ -245,9 +252,9 @@ impl Scan<'_> {
             .options
             .as_ref()
             .is_ok_and(|options| options.with_values);
-        let wanted = self.options.ok().and_then(|options| options.pattern);
+        let glob = self.options.ok().and_then(|options| options.pattern);
         let items = found
-            .filter(|(name, _)| wanted.is_none_or(|wanted| pattern::matches(wanted, name)))
+            .filter(|(name, _)| glob.is_none_or(|glob| pattern::matches(glob, name)))
             .flat_map(|(name, value)| std::iter::once(name).chain(value.filter(|_| with_values)))
             .map(Reply::Bulk);
         Reply::Array(vec![
@@ -257,9 +264,7 @@ impl Scan<'_> {
     }
 }
 
-/// Runs lines on packed collections and again on large ones. Each has its expected reply, then ` | ` and its events
-/// if it has any.
-/// How sets or sorted sets are combined.
+/// The set operation that combines sets or sorted sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operator {
     Union,
@@ -267,32 +272,33 @@ pub(super) enum Operator {
     Difference,
 }
 
-/// About how many bytes it takes to read the first `scanned` of some sets, and to look their members up in the others.
-/// `sizes` has the number of members and the bytes of each set.
+/// Estimates the bytes read to scan the first `scanned` sets and to look up their members in the remaining sets. `sizes`
+/// yields each set's member count and size in bytes.
 pub(super) fn bytes_to_combine(mut sizes: impl Iterator<Item = (u64, u64)>, scanned: usize) -> u64 {
     const BYTES_PER_LOOKUP: u64 = 64;
     let (members, bytes) = sizes
         .by_ref()
         .take(scanned)
         .fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1));
-    let searched: u64 = sizes
+    let lookup_bytes: u64 = sizes
         .map(|(_, bytes)| bytes.min(members * BYTES_PER_LOOKUP))
         .sum();
-    bytes.max(members * 32) + searched
+    bytes.max(members * 32) + lookup_bytes
 }
 
+/// Runs each line on packed and on large collections. Expects its reply, then ` | ` and its keyspace events, if any.
 #[cfg(test)]
 pub(super) fn assert_replies(lines: &[(&str, &str)]) {
     use crate::collection::Limits;
 
     let large = Limits {
         packed_bytes: 0,
-        node_bytes: 64,
+        chunk_bytes: 64,
     };
     for limits in [Limits::default(), large] {
         let mut store = super::testing::Store::at(1_000_000).with_limits(limits);
         for (line, expected) in lines {
-            let wrong_type = super::testing::show(&Reply::WRONG_TYPE);
+            let wrong_type = super::testing::format_reply(&Reply::WRONG_TYPE);
             let reply = store.run(line).replace(&wrong_type, "-WRONGTYPE");
             let events = if reply.starts_with('-') {
                 String::new()

@@ -1,38 +1,38 @@
-//! A command as the payload of a log entry.
+//! Encodes a command as the payload of a log entry.
 //!
 //! ```text
-//! semantics u8 | operation u8 | fields
+//! semantics u8 | opcode u8 | fields
 //! ```
 //!
-//! Lengths and counts are varints, byte strings have their length in front, signed numbers are zigzag varints. A
-//! [`Call`] is stored as the words of a client, and so are some others, which the table parses again. The number of an
-//! operation is never reused. Decoding accepts any bytes and never panics: they may come from a damaged file.
+//! Lengths and counts are varints, byte strings are length-prefixed, and signed numbers are zigzag varints. A [`Call`] is
+//! stored as the client's raw arguments, as are some other commands, which the command table parses again. Opcodes are
+//! never reused. Decoding accepts arbitrary bytes without panicking, because they may come from a corrupt file.
 
 mod decode;
 
 use bytes::Bytes;
 
-use self::decode::{Words, decode_operation};
-use super::{Call, Command, Condition, Deadline, Expiry, Transaction, Watched};
+use self::decode::{ArgDecoder, decode_body};
+use super::{Call, Command, Condition, Deadline, Expiry, Transaction, WatchedKey};
 use trilith_store::codec::{Decoder, put_bytes, put_signed, put_varint};
 use trilith_store::{Error, ErrorKind, Result};
 
-/// The version of the commands' meaning. Raised when the same bytes get another meaning, and only once every member of
-/// a cluster knows the new one.
+/// The current semantics version of commands. Incremented when the same bytes get a different meaning; a cluster uses the
+/// new version only once every member supports it.
 pub const SEMANTICS: u8 = SEMANTICS_0_3;
 
-/// The semantics from which entries have a memory quota, lists have long ends, and a later deadline leaves the index of
-/// deadlines as it is.
+/// The first semantics version in which entries have a memory quota, lists have long ends, and extending a deadline leaves
+/// the deadline index unchanged.
 pub const METERED_SINCE: u8 = 4;
 
-/// The semantics of release 0.3.0, shared by all of its changes to what an entry does.
+/// The semantics version of release 0.3.0, shared by all of its changes to how entries are applied.
 pub const SEMANTICS_0_3: u8 = 5;
 
-/// Operations from here on came with semantics 2. The others are written as 1, for programs that know no more.
-const SINCE_2: u8 = operation::WORDS;
+/// The first opcode added in semantics 2. Lower opcodes are written with semantics 1, so that older releases can read them.
+const FIRST_V2_OPCODE: u8 = opcode::ARGV;
 
-/// The numbers of the operations, as they are in logs.
-mod operation {
+/// The opcodes as stored in logs.
+mod opcode {
     pub(super) const GET: u8 = 1;
     pub(super) const SET: u8 = 2;
     pub(super) const SET_NX: u8 = 3;
@@ -50,41 +50,41 @@ mod operation {
     pub(super) const EXPIRE: u8 = 15;
     pub(super) const PERSIST: u8 = 16;
     pub(super) const TTL: u8 = 17;
-    pub(super) const CLEAR: u8 = 18;
+    pub(super) const FLUSH_ALL: u8 = 18;
     pub(super) const SCAN: u8 = 19;
     pub(super) const KEYS: u8 = 20;
     pub(super) const DB_SIZE: u8 = 21;
     pub(super) const EXPLAIN: u8 = 22;
-    pub(super) const WORDS: u8 = 23;
+    pub(super) const ARGV: u8 = 23;
     pub(super) const WATCH: u8 = 24;
     pub(super) const EXEC: u8 = 25;
     pub(super) const EXPLAIN_FIELDS: u8 = 26;
-    pub(super) const IN: u8 = 27;
-    pub(super) const CLEAR_DATABASE: u8 = 28;
+    pub(super) const IN_DATABASE: u8 = 27;
+    pub(super) const FLUSH_DB: u8 = 28;
     pub(super) const PUBLISH: u8 = 29;
     pub(super) const SWAP_DATABASES: u8 = 30;
 }
 
 impl Command {
-    /// Appends the command as it is in a log entry.
+    /// Appends the command's log encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         out.push(1);
-        self.encode_operation(out);
-        let explains = usize::from(matches!(self, Self::Explain { .. }));
-        if out[start + 1 + explains] >= SINCE_2 {
+        self.encode_body(out);
+        let explain_offset = usize::from(matches!(self, Self::Explain { .. }));
+        if out[start + 1 + explain_offset] >= FIRST_V2_OPCODE {
             out[start] = self.semantics();
         }
     }
 
-    /// The oldest semantics, from 2 on, of programs that know the command.
+    /// Returns the oldest semantics version that supports the command, at least 2.
     #[inline]
     pub fn semantics(&self) -> u8 {
         match self {
             Self::Publish { .. } | Self::SwapDatabases(_) | Self::SetIf(_) => 4,
             // Without `black_box`, Rust 1.95 miscompiles this recursion: it returns at least 3 for every command.
-            Self::In { command, .. } => std::hint::black_box(command.semantics()).max(3),
-            Self::ClearDatabase
+            Self::InDatabase { command, .. } => std::hint::black_box(command.semantics()).max(3),
+            Self::FlushDb
             | Self::Copy {
                 database: Some(1..),
                 ..
@@ -95,18 +95,18 @@ impl Command {
             Self::Exec(transaction) => {
                 let commands = transaction.commands().iter();
                 let mut watched = transaction.watched().iter();
-                let least = 2 + u8::from(watched.any(|watched| watched.database != 0));
-                commands.map(Self::semantics).fold(least, u8::max)
+                let min_semantics = 2 + u8::from(watched.any(|watched| watched.database != 0));
+                commands.map(Self::semantics).fold(min_semantics, u8::max)
             }
             _ => 2,
         }
     }
 
-    fn encode_operation(&self, out: &mut Vec<u8>) {
+    fn encode_body(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Get(key) => put_words(out, operation::GET, &[key]),
+            Self::Get(key) => put_args(out, opcode::GET, &[key]),
             Self::Set(set) => {
-                put_words(out, operation::SET, &[&set.key, &set.value]);
+                put_args(out, opcode::SET, &[&set.key, &set.value]);
                 // One byte for a plain SET: every default is 0.
                 let condition = match set.condition {
                     Condition::Always => 0,
@@ -117,19 +117,19 @@ impl Command {
                 put_expiry(out, set.expiry);
             }
             Self::GetEx { key, expiry } => {
-                put_words(out, operation::GET_EX, &[key]);
+                put_args(out, opcode::GET_EX, &[key]);
                 put_expiry(out, *expiry);
             }
             Self::IncrBy { key, by } => {
-                put_words(out, operation::INCR_BY, &[key]);
+                put_args(out, opcode::INCR_BY, &[key]);
                 put_signed(out, *by);
             }
-            Self::MGet(keys) => put_list(out, operation::M_GET, keys),
-            Self::MSet(pairs) => put_list(out, operation::M_SET, pairs),
-            Self::Del(keys) => put_list(out, operation::DEL, keys),
-            Self::Exists(keys) => put_list(out, operation::EXISTS, keys),
+            Self::MGet(keys) => put_list(out, opcode::M_GET, keys),
+            Self::MSet(pairs) => put_list(out, opcode::M_SET, pairs),
+            Self::Del(keys) => put_list(out, opcode::DEL, keys),
+            Self::Exists(keys) => put_list(out, opcode::EXISTS, keys),
             Self::Expire(expire) => {
-                put_words(out, operation::EXPIRE, &[&expire.key]);
+                put_args(out, opcode::EXPIRE, &[&expire.key]);
                 let condition = expire.condition;
                 out.push(
                     u8::from(condition.absent)
@@ -139,42 +139,40 @@ impl Command {
                 );
                 put_deadline(out, expire.deadline);
             }
-            Self::Clear => out.push(operation::CLEAR),
-            Self::ClearDatabase => out.push(operation::CLEAR_DATABASE),
-            Self::SwapDatabases([one, other]) => {
-                out.extend([operation::SWAP_DATABASES, *one, *other])
-            }
+            Self::FlushAll => out.push(opcode::FLUSH_ALL),
+            Self::FlushDb => out.push(opcode::FLUSH_DB),
+            Self::SwapDatabases([a, b]) => out.extend([opcode::SWAP_DATABASES, *a, *b]),
             Self::Publish {
                 published,
                 receivers,
             } => {
-                let words = [&published.channel, &published.message];
-                put_words(out, operation::PUBLISH, &words);
+                let args = [&published.channel, &published.message];
+                put_args(out, opcode::PUBLISH, &args);
                 out.push(published.is_shard.into());
                 put_varint(out, (*receivers).into());
             }
-            Self::In { database, command } => {
-                out.extend([operation::IN, *database]);
-                command.encode_operation(out);
+            Self::InDatabase { database, command } => {
+                out.extend([opcode::IN_DATABASE, *database]);
+                command.encode_body(out);
             }
             Self::Scan(scan) => {
-                out.push(operation::SCAN);
+                out.push(opcode::SCAN);
                 put_varint(out, scan.cursor);
                 put_varint(out, scan.count);
                 put_optional(out, scan.pattern.as_ref());
-                put_optional(out, scan.of_type.as_ref());
+                put_optional(out, scan.type_name.as_ref());
             }
-            Self::Keys(pattern) => put_words(out, operation::KEYS, &[pattern]),
-            Self::DbSize => out.push(operation::DB_SIZE),
+            Self::Keys(pattern) => put_args(out, opcode::KEYS, &[pattern]),
+            Self::DbSize => out.push(opcode::DB_SIZE),
             Self::Explain { command, as_fields } => {
                 out.push(match as_fields {
-                    true => operation::EXPLAIN_FIELDS,
-                    false => operation::EXPLAIN,
+                    true => opcode::EXPLAIN_FIELDS,
+                    false => opcode::EXPLAIN,
                 });
-                command.encode_operation(out);
+                command.encode_body(out);
             }
             Self::Call(call) => put_call(out, call),
-            Self::Watch(keys) => put_list(out, operation::WATCH, keys),
+            Self::Watch(keys) => put_list(out, opcode::WATCH, keys),
             Self::Exec(transaction) => put_transaction(out, transaction),
             Self::Rename { .. }
             | Self::Copy { .. }
@@ -182,123 +180,120 @@ impl Command {
             | Self::SetIf(_)
             | Self::RandomKey
             | Self::Script(_)
-            | Self::ScanRange(_) => put_list(out, operation::WORDS, &self.words()),
+            | Self::ScanRange(_) => put_list(out, opcode::ARGV, &self.to_args()),
         }
     }
 
-    /// The command in `bytes`, which must have nothing else.
+    /// Decodes a command from `bytes`, which must have no trailing data.
     ///
     /// # Errors
-    /// `Corrupt`, or `Newer` if a later version wrote them.
+    /// `Corrupt`, or `Newer` if a later version wrote the bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let all = Bytes::copy_from_slice(bytes);
-        Self::decode_shared(&all, &all)
+        let buffer = Bytes::copy_from_slice(bytes);
+        Self::decode_shared(&buffer, &buffer)
     }
 
-    /// The same, with keys and values that share the memory of `all`, in which `bytes` lie.
-    pub(super) fn decode_shared(all: &Bytes, bytes: &[u8]) -> Result<Self> {
-        const DOING: &str = "reading a command";
+    /// Like [`Self::decode`], but keys and values share the memory of `buffer`, of which `bytes` is a subslice.
+    pub(super) fn decode_shared(buffer: &Bytes, bytes: &[u8]) -> Result<Self> {
+        const CONTEXT: &str = "reading a command";
         let Some((&semantics, rest)) = bytes.split_first() else {
-            return Err(Error::corrupt(DOING, "empty payload"));
+            return Err(Error::corrupt(CONTEXT, "empty payload"));
         };
         if semantics > SEMANTICS {
             return Err(Error::new(
                 ErrorKind::Newer,
-                DOING,
+                CONTEXT,
                 format!(
                     "needs command semantics {semantics}, but this version supports up to {SEMANTICS}"
                 ),
             ));
         }
-        let mut decoder = Words {
-            left: Decoder::new(rest),
-            all,
+        let mut decoder = ArgDecoder {
+            decoder: Decoder::new(rest),
+            buffer,
         };
-        match decode_operation(&mut decoder, 0) {
+        match decode_body(&mut decoder, 0) {
             Some(command) if semantics != 0 && decoder.is_empty() => Ok(command),
-            _ => Err(Error::corrupt(DOING, "malformed payload")),
+            _ => Err(Error::corrupt(CONTEXT, "malformed payload")),
         }
     }
 }
 
-/// The database and, for most commands, the first key of an encoded command. A cheap guess, for a prefetch.
+/// Returns the database and, for most commands, the first key of an encoded command. A cheap heuristic for prefetching.
 #[inline]
 pub(super) fn likely_key(encoded: &[u8]) -> Option<(u8, &[u8])> {
-    let (database, operation, fields) = match *encoded {
-        [_, operation::IN, database, operation, ref fields @ ..] => (database, operation, fields),
-        [_, operation, ref fields @ ..] => (0, operation, fields),
+    let (database, opcode, fields) = match *encoded {
+        [_, opcode::IN_DATABASE, database, opcode, ref fields @ ..] => (database, opcode, fields),
+        [_, opcode, ref fields @ ..] => (0, opcode, fields),
         _ => return None,
     };
     let mut fields = Decoder::new(fields);
-    if matches!(
-        operation,
-        operation::WORDS | operation::DEL | operation::M_SET
-    ) {
+    if matches!(opcode, opcode::ARGV | opcode::DEL | opcode::M_SET) {
         fields.varint()?;
     }
-    if operation == operation::WORDS {
+    if opcode == opcode::ARGV {
         fields.bytes()?;
     }
     Some((database, fields.bytes()?))
 }
 
-fn put_words(out: &mut Vec<u8>, operation: u8, words: &[&Bytes]) {
-    let len: usize = words.iter().map(|word| word.len() + 10).sum();
+fn put_args(out: &mut Vec<u8>, opcode: u8, args: &[&Bytes]) {
+    let len: usize = args.iter().map(|arg| arg.len() + 10).sum();
     out.reserve(len + 24);
-    out.push(operation);
-    for word in words {
-        put_bytes(out, word);
+    out.push(opcode);
+    for arg in args {
+        put_bytes(out, arg);
     }
 }
 
-fn put_list(out: &mut Vec<u8>, operation: u8, words: &[Bytes]) {
-    out.push(operation);
-    put_varint(out, words.len() as u64);
-    for word in words {
-        put_bytes(out, word);
+fn put_list(out: &mut Vec<u8>, opcode: u8, args: &[Bytes]) {
+    out.push(opcode);
+    put_varint(out, args.len() as u64);
+    for arg in args {
+        put_bytes(out, arg);
     }
 }
 
-/// As [`put_list`] of the command's words.
+/// Encodes a call as [`put_list`] would encode its name and arguments.
 fn put_call(out: &mut Vec<u8>, call: &Call) {
     let arguments = call.arguments();
-    let len: usize = arguments.iter().map(|word| word.len() + 10).sum();
+    let len: usize = arguments.iter().map(|arg| arg.len() + 10).sum();
     out.reserve(len + 32);
-    out.push(operation::WORDS);
+    out.push(opcode::ARGV);
     put_varint(out, arguments.len() as u64 + 1);
     put_bytes(out, call.name().as_bytes());
-    for word in arguments {
-        put_bytes(out, word);
+    for arg in arguments {
+        put_bytes(out, arg);
     }
 }
 
 fn put_transaction(out: &mut Vec<u8>, transaction: &Transaction) {
-    out.push(operation::EXEC);
+    out.push(opcode::EXEC);
     put_varint(out, transaction.watched().len() as u64);
-    for Watched {
+    for WatchedKey {
         database,
         key,
-        seen,
+        fingerprint,
     } in transaction.watched()
     {
         put_bytes(out, key);
-        out.push(database << 1 | u8::from(seen.is_some()));
-        if let Some(seen) = seen {
+        out.push(database << 1 | u8::from(fingerprint.is_some()));
+        if let Some(seen) = fingerprint {
             put_bytes(out, seen);
         }
     }
     put_varint(out, transaction.commands().len() as u64);
     for command in transaction.commands() {
-        command.encode_operation(out);
+        command.encode_body(out);
     }
 }
 
-fn put_optional(out: &mut Vec<u8>, word: Option<&Bytes>) {
-    match word {
+fn put_optional(out: &mut Vec<u8>, arg: Option<&Bytes>) {
+    match arg {
         None => out.push(0),
-        Some(word) => {
+        Some(arg) => {
             out.push(1);
-            put_bytes(out, word);
+            put_bytes(out, arg);
         }
     }
 }
@@ -324,12 +319,12 @@ fn put_deadline(out: &mut Vec<u8>, deadline: Deadline) {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::testing::{LINES, parse};
+    use super::super::testing::{SAMPLE_COMMANDS, parse};
     use super::*;
 
     #[test]
-    fn every_command_decodes_to_itself() {
-        for line in LINES {
+    fn every_command_round_trips() {
+        for line in SAMPLE_COMMANDS {
             let command = parse(line).unwrap();
             let mut bytes = Vec::new();
             command.encode(&mut bytes);
@@ -338,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_older_programs_know_says_so() {
+    fn a_command_is_encoded_with_the_oldest_semantics_that_supports_it() {
         for (line, semantics) in [
             ("SET k v", 1),
             ("EXPLAIN GET k", 1),
@@ -359,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_that_are_no_longer_written_are_still_read() {
+    fn legacy_opcodes_are_still_decoded() {
         for (bytes, line) in [
             (&b"\x01\x03\x01k\x01v"[..], "SETNX k v"),
             (b"\x01\x04\x01k\x01v", "GETSET k v"),
@@ -379,15 +374,15 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_set_costs_six_bytes_beyond_its_words() {
+    fn a_plain_set_has_six_bytes_of_overhead() {
         let mut bytes = Vec::new();
         parse("SET key value").unwrap().encode(&mut bytes);
         assert_eq!(bytes.len(), "key".len() + "value".len() + 6);
     }
 
     #[test]
-    fn bytes_cut_anywhere_or_followed_by_more_are_no_command() {
-        for line in LINES {
+    fn truncated_input_and_trailing_bytes_are_rejected() {
+        for line in SAMPLE_COMMANDS {
             let mut bytes = Vec::new();
             parse(line).unwrap().encode(&mut bytes);
             for len in 0..bytes.len() {
@@ -397,39 +392,42 @@ mod tests {
                 );
             }
             bytes.push(0);
-            assert!(Command::decode(&bytes).is_err(), "{line} with a byte more");
+            assert!(
+                Command::decode(&bytes).is_err(),
+                "{line} with a trailing byte"
+            );
         }
     }
 
     #[test]
-    fn newer_semantics_are_told_from_damage() {
-        let error = Command::decode(&[SEMANTICS + 1, operation::DB_SIZE]).unwrap_err();
+    fn newer_semantics_are_distinguished_from_corruption() {
+        let error = Command::decode(&[SEMANTICS + 1, opcode::DB_SIZE]).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Newer);
         let error = Command::decode(&[SEMANTICS, 255]).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Corrupt);
     }
 
     #[test]
-    fn nested_explains_are_refused_before_they_nest() {
-        let mut bytes = vec![operation::EXPLAIN; 1_000_000];
+    fn deeply_nested_explains_are_rejected() {
+        let mut bytes = vec![opcode::EXPLAIN; 1_000_000];
         bytes[0] = SEMANTICS;
         assert!(Command::decode(&bytes).is_err());
     }
 
     proptest! {
         #[test]
-        fn any_bytes_decode_or_fail_and_what_decodes_encodes_again(
+        fn arbitrary_bytes_fail_to_decode_or_round_trip(
             mut bytes in proptest::collection::vec(any::<u8>(), 0..64),
-            operation in 0u8..31,
+            opcode in 0u8..31,
         ) {
             if bytes.len() > 1 {
                 bytes[0] = SEMANTICS;
-                bytes[1] = operation;
+                bytes[1] = opcode;
             }
             if let Ok(command) = Command::decode(&bytes) {
-                let mut again = Vec::new();
-                command.encode(&mut again);
-                prop_assert_eq!(Command::decode(&again).unwrap(), command);
+                let mut encoded = Vec::new();
+                command.encode(&mut encoded);
+                prop_assert_eq!(Command::decode(&encoded).unwrap(), command);
             }
         }
     }

@@ -1,7 +1,7 @@
-//! Keyspace events: the changes of keys by commands, under Redis's names.
+//! Keyspace events: changes to keys, under Redis's event names.
 //!
-//! A command records its events while it runs, whether or not a watcher is on: one may come on before the writes are
-//! visible, and must not miss them. Watchers are told once they are.
+//! A command records its events while it runs, even if no listener is enabled: a listener may be enabled before the writes
+//! become visible, and must not miss them. Listeners are notified once the writes are visible.
 //!
 //! ```text
 //! event   range u16 · class u8 · database u8 · type u8 (255: none) · name bytes · key bytes
@@ -15,54 +15,55 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
 
-use super::{Author, Published};
-use crate::collection::{Home, Type};
+use super::{Author, PubSubMessage};
+use crate::collection::{Namespace, Type};
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::storage::{MaybeSend, MaybeSync};
 
-/// A receiver of key changes, on every replica.
-pub trait Watcher: fmt::Debug + MaybeSend + MaybeSync {
-    /// Whether events are wanted at present. Called for each entry, so it must cost next to nothing.
-    fn is_on(&self) -> bool;
+/// Receives keyspace events, on every replica.
+pub trait KeyspaceListener: fmt::Debug + MaybeSend + MaybeSync {
+    /// Whether the listener currently needs events. Called for every entry, so it must be very cheap.
+    fn is_enabled(&self) -> bool;
 
-    /// Takes a change of a key of a range. Called in the order of the range's log; must return soon.
-    fn saw(&self, range: u32, event: Event<'_>);
+    /// Handles a change to a key in `range`. Called in the range's log order, and must return quickly.
+    fn on_change(&self, range: u32, event: Event<'_>);
 
-    /// Any key of a range may have changed: all were removed, or this replica was replaced or removed.
-    fn saw_all(&self, range: u32);
+    /// Reports that any key in `range` may have changed: all were removed, or this replica was replaced or removed.
+    fn on_range_reset(&self, range: u32);
 
-    /// FLUSHDB or FLUSHALL has run, beginning with this range. Returns whether the watcher now treats all keys of all
-    /// ranges as changed. [`saw_all`](Self::saw_all) is then skipped for the writes that are already visible.
-    fn saw_flush(&self, _range: u32) -> bool {
+    /// Reports a FLUSHDB or FLUSHALL that starts at this range. Returns whether the listener now treats all keys of all
+    /// ranges as changed, in which case [`on_range_reset`](Self::on_range_reset) is skipped for writes that are already
+    /// visible.
+    fn on_flush(&self, _range: u32) -> bool {
         false
     }
 
-    /// Whether logged Pub/Sub messages are wanted. This does not depend on [`is_on`](Self::is_on).
+    /// Whether the listener needs logged Pub/Sub messages. Independent of [`is_enabled`](Self::is_enabled).
     fn wants_messages(&self) -> bool {
         false
     }
 
-    /// Takes a message, in order with the changes of keys.
-    fn saw_message(&self, _range: u32, _message: Message<'_>) {}
+    /// Handles a Pub/Sub message, in order with key changes.
+    fn on_message(&self, _range: u32, _message: Message<'_>) {}
 
-    /// Entries were skipped with their messages: this replica was replaced or removed.
-    fn missed_messages(&self) {}
+    /// Reports that entries and their messages were skipped, because this replica was replaced or removed.
+    fn on_messages_lost(&self) {}
 }
 
-/// A Pub/Sub message of an entry.
+/// A Pub/Sub message published by a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message<'a> {
     /// The channel's name.
     pub channel: &'a [u8],
-    /// The message.
+    /// The message body.
     pub message: &'a [u8],
     /// Whether the channel is a shard channel.
     pub is_shard: bool,
 }
 
-/// One of an entry's events.
+/// A decoded event of a log entry.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Recorded<'a> {
+pub(super) enum RecordedEvent<'a> {
     Change(Event<'a>),
     /// Any key of the range may have changed.
     Clear,
@@ -71,26 +72,26 @@ pub(super) enum Recorded<'a> {
     Message(Message<'a>),
 }
 
-/// The values of the class byte that are no letter.
+/// Reserved values of the class byte, which is otherwise a letter.
 const CLEAR: u8 = 0;
 const MESSAGE: u8 = 1;
 const AUTHOR: u8 = 2;
 const FLUSH: u8 = 3;
 
-/// A change of a key.
+/// A keyspace event: a change to one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Event<'a> {
-    /// The letter of its class in `notify-keyspace-events`: `g` for any type, `$` for strings, `x` for expired keys.
+    /// The event's class in `notify-keyspace-events`, such as `g` for generic, `$` for strings or `x` for expired keys.
     pub class: char,
-    /// Its name, such as `set` or `expired`; empty for a change that is no keyspace event.
+    /// The event name, such as `set` or `expired`. Empty for a change that Redis has no keyspace event for.
     pub name: &'a str,
     /// The key.
     pub key: &'a [u8],
     /// The key's database.
     pub database: u8,
-    /// The type that the key has now; `None` if it was removed.
-    pub of: Option<Type>,
-    /// The connection whose command caused it, if that has asked to be identified.
+    /// The key's type after the change, or `None` if it was removed.
+    pub kind: Option<Type>,
+    /// The connection whose command caused the event, if it requested attribution.
     pub author: Option<Author>,
 }
 
@@ -106,14 +107,14 @@ pub(super) const UNNAMED: EventKind = ('g', "");
 #[inline]
 pub(super) fn put_change(
     out: &mut Vec<u8>,
-    home: Home,
+    namespace: Namespace,
     key: &[u8],
     (class, name): EventKind,
-    of: Option<Type>,
+    kind: Option<Type>,
 ) {
-    let [low, high] = home.range.to_le_bytes();
-    let of = of.map_or(u8::MAX, |of| of as u8);
-    out.extend_from_slice(&[low, high, class as u8, home.database, of]);
+    let [low, high] = namespace.range.to_le_bytes();
+    let kind = kind.map_or(u8::MAX, |kind| kind as u8);
+    out.extend_from_slice(&[low, high, class as u8, namespace.database, kind]);
     put_bytes(out, name.as_bytes());
     put_bytes(out, key);
 }
@@ -128,7 +129,7 @@ pub(super) fn put_flush(out: &mut Vec<u8>, range: u16) {
     out.push(FLUSH);
 }
 
-pub(super) fn put_message(out: &mut Vec<u8>, range: u16, published: &Published) {
+pub(super) fn put_message(out: &mut Vec<u8>, range: u16, published: &PubSubMessage) {
     out.extend_from_slice(&range.to_le_bytes());
     out.extend_from_slice(&[MESSAGE, published.is_shard.into()]);
     put_bytes(out, &published.channel);
@@ -147,8 +148,8 @@ fn put_authored(out: &mut Vec<u8>, author: Author, events: &[u8]) {
 #[cold]
 pub(super) fn attribute(events: &mut Vec<u8>, start: usize, author: Author) {
     if start < events.len() {
-        let own = events.split_off(start);
-        put_authored(events, author, &own);
+        let tail = events.split_off(start);
+        put_authored(events, author, &tail);
     }
 }
 
@@ -170,49 +171,49 @@ pub(super) fn with_authors<'a>(
     out.into()
 }
 
-/// The recorded events with their ranges.
-pub(super) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, Recorded<'_>)> {
-    let mut from = Decoder::new(events);
+/// Decodes recorded events, each with its range.
+pub(super) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, RecordedEvent<'_>)> {
+    let mut decoder = Decoder::new(events);
     let mut author = None;
     std::iter::from_fn(move || {
         loop {
-            let range = u16::from_le_bytes([from.u8()?, from.u8()?]).into();
-            let recorded = match from.u8()? {
+            let range = u16::from_le_bytes([decoder.u8()?, decoder.u8()?]).into();
+            let event_record = match decoder.u8()? {
                 AUTHOR => {
-                    author = Author::new(from.u64()?);
+                    author = Author::new(decoder.u64()?);
                     continue;
                 }
-                CLEAR => Recorded::Clear,
-                FLUSH => Recorded::Flush,
-                MESSAGE => Recorded::Message(Message {
-                    is_shard: from.u8()? != 0,
-                    channel: from.bytes()?,
-                    message: from.bytes()?,
+                CLEAR => RecordedEvent::Clear,
+                FLUSH => RecordedEvent::Flush,
+                MESSAGE => RecordedEvent::Message(Message {
+                    is_shard: decoder.u8()? != 0,
+                    channel: decoder.bytes()?,
+                    message: decoder.bytes()?,
                 }),
-                class => Recorded::Change(Event {
+                class => RecordedEvent::Change(Event {
                     class: class.into(),
-                    database: from.u8()?,
-                    of: Type::ALL.get(usize::from(from.u8()?)).copied(),
-                    name: str::from_utf8(from.bytes()?).ok()?,
-                    key: from.bytes()?,
+                    database: decoder.u8()?,
+                    kind: Type::ALL.get(usize::from(decoder.u8()?)).copied(),
+                    name: str::from_utf8(decoder.bytes()?).ok()?,
+                    key: decoder.bytes()?,
                     author,
                 }),
             };
-            return Some((range, recorded));
+            return Some((range, event_record));
         }
     })
 }
 
 /// Whether a flush is among the recorded events.
 pub(super) fn has_flush(events: &[u8]) -> bool {
-    decode(events).any(|(_, recorded)| matches!(recorded, Recorded::Flush))
+    decode(events).any(|(_, event_record)| matches!(event_record, RecordedEvent::Flush))
 }
 
-/// The changes of single keys among the recorded events.
+/// Returns the single-key changes among the recorded events.
 pub(super) fn changes(events: &[u8]) -> impl Iterator<Item = Event<'_>> {
-    decode(events).filter_map(|(_, recorded)| match recorded {
-        Recorded::Change(event) => Some(event),
-        Recorded::Clear | Recorded::Flush | Recorded::Message(_) => None,
+    decode(events).filter_map(|(_, event_record)| match event_record {
+        RecordedEvent::Change(event) => Some(event),
+        RecordedEvent::Clear | RecordedEvent::Flush | RecordedEvent::Message(_) => None,
     })
 }
 
@@ -223,27 +224,27 @@ mod tests {
 
     #[test]
     fn an_author_applies_only_to_its_own_events() {
-        let (mut one, home) = (
+        let (mut change, namespace) = (
             Vec::new(),
-            Home {
+            Namespace {
                 range: 0,
                 database: 0,
             },
         );
-        put_change(&mut one, home, b"k", SET, None);
-        let (len, author) = (one.len(), |number| Author::new(number).unwrap());
+        put_change(&mut change, namespace, b"k", SET, None);
+        let (len, author) = (change.len(), |number| Author::new(number).unwrap());
         let spans = [(author(7), len..2 * len), (author(8), 2 * len..3 * len)];
-        let mut events = with_authors(&one.repeat(4), &spans).into_owned();
+        let mut events = with_authors(&change.repeat(4), &spans).into_owned();
         let start = events.len();
-        events.extend(&one);
+        events.extend(&change);
         attribute(&mut events, start, author(9));
-        events.extend(&one);
+        events.extend(&change);
         let authors = changes(&events).map(|event| Author::number(event.author));
         assert_eq!(Vec::from_iter(authors), [0, 7, 8, 0, 9, 0]);
     }
 
     #[test]
-    fn events_have_the_names_of_redis() {
+    fn event_names_match_redis() {
         let mut store = Store::at(1_000);
         for (line, expected) in [
             ("SET k 1", "$ set k"),

@@ -1,7 +1,7 @@
 //! The number of hashes that have a field with a deadline, which INFO reports as `subexpiry`.
 //!
-//! It is kept in memory only, so it needs nothing of the store's format. When it is first asked for, a scan of a pinned state
-//! counts the range's index of field deadlines, and every entry after that state adds its own change.
+//! The count is kept only in memory, so it does not affect the storage format. On the first request, a scan of a pinned
+//! state counts the range's field deadline index, and every later entry adds its own delta.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,18 +13,18 @@ use trilith_store::db::Meta;
 use trilith_store::ranges::{Changes, Records, WriteOp};
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-use super::keyspace::{DATABASES, keys_of, split_field_deadline, split_key};
-use crate::collection::{Home, Type};
+use super::keyspace::{DATABASES, key_record_bounds, split_field_deadline, split_key};
+use crate::collection::{Namespace, Type};
 
-/// A number of hashes for each database.
+/// Hash counts, indexed by database.
 pub type HashCounts = [i64; DATABASES as usize];
 
-/// What entries have added to the counts of a range.
+/// The change that entries have made to a range's counts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CountChange {
     range: u16,
     added: HashCounts,
-    /// Whether a database was flushed, so that nothing earlier adds to its count.
+    /// Per database: whether it was flushed, so that earlier counts must not be added.
     is_cleared: [bool; DATABASES as usize],
 }
 
@@ -33,14 +33,15 @@ fn has_field_deadlines(meta: &Meta) -> bool {
 }
 
 impl CountChange {
-    /// The change that an entry makes; `None` if it leaves the index alone.
-    pub fn of(
+    /// Computes an entry's change, or returns `None` if the entry does not touch the field deadline index.
+    pub fn compute(
         range: u16,
-        below: &dyn Records,
+        base: &dyn Records,
         changes: &Changes,
     ) -> Result<Option<Box<Self>>, Abort> {
-        let moved = (changes.writes()).filter_map(|(place, _)| split_field_deadline(place));
-        let hashes = SortedSet::from_vec(moved.collect());
+        let reindexed =
+            (changes.writes()).filter_map(|(record_key, _)| split_field_deadline(record_key));
+        let hashes = SortedSet::from_vec(reindexed.collect());
         if hashes.is_empty() && !changes.has_range_deletes() {
             return Ok(None);
         }
@@ -50,55 +51,62 @@ impl CountChange {
         };
         for (start, end) in changes.deleted_ranges() {
             for (database, is_cleared) in (0..).zip(&mut change.is_cleared) {
-                *is_cleared |= (start..end).contains(&&keys_of(Home { range, database }).0[..]);
+                *is_cleared |=
+                    (start..end).contains(&&key_record_bounds(Namespace { range, database }).0[..]);
             }
         }
         // A later write to a key replaces an earlier one.
         let mut expires_after = BTreeMap::<&[u8], _>::new();
-        for (place, action) in changes.writes() {
+        for (record_key, action) in changes.writes() {
             if let WriteOp::DeleteRange(end) = action {
                 for (key, after) in &mut expires_after {
-                    Option::take_if(after, |_| (place..&end[..]).contains(key));
+                    Option::take_if(after, |_| (record_key..&end[..]).contains(key));
                 }
-            } else if let Some(hash) = split_key(place).filter(|hash| hashes.contains(hash)) {
+            } else if let Some(hash) = split_key(record_key).filter(|hash| hashes.contains(hash)) {
                 let expires = matches!(action, WriteOp::Put(_, meta) if has_field_deadlines(meta));
-                expires_after.insert(place, Some((usize::from(hash.0), expires)));
+                expires_after.insert(record_key, Some((usize::from(hash.0), expires)));
             }
         }
-        let written =
-            || (expires_after.iter()).filter_map(|(&place, &after)| Some((place, after?)));
-        below.prefetch_metas(&mut written().map(|(place, _)| Bytes::copy_from_slice(place)))?;
-        for (place, (database, after)) in written() {
+        let written = || {
+            (expires_after.iter()).filter_map(|(&record_key, &after)| Some((record_key, after?)))
+        };
+        base.prefetch_metas(
+            &mut written().map(|(record_key, _)| Bytes::copy_from_slice(record_key)),
+        )?;
+        for (record_key, (database, after)) in written() {
             let before = !change.is_cleared[database]
-                && below.meta(place)?.as_ref().is_some_and(has_field_deadlines);
+                && base
+                    .meta(record_key)?
+                    .as_ref()
+                    .is_some_and(has_field_deadlines);
             change.added[database] += i64::from(after) - i64::from(before);
         }
         Ok(Some(Box::new(change)))
     }
 }
 
-/// The counts of the ranges whose scan has begun.
+/// Per-range counts of hashes with field deadlines, for the ranges whose scan has started.
 #[derive(Debug, Default)]
 pub struct ExpiringHashes {
-    is_on: AtomicBool,
+    is_enabled: AtomicBool,
     ranges: Mutex<SortedMap<u16, RangeCounts>>,
 }
 
 #[derive(Debug, Default)]
 struct RangeCounts {
-    /// What the scan has found; `None` until it ends.
+    /// The scan's result, or `None` until the scan ends.
     scanned: Option<HashCounts>,
     since_scan: CountChange,
 }
 
 impl ExpiringHashes {
     #[inline]
-    pub(super) fn is_on(&self) -> bool {
-        self.is_on.load(Relaxed)
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Relaxed)
     }
 
-    /// The counts of a range; `None` if it has to be scanned.
-    pub fn of_range(&self, range: u16) -> Option<HashCounts> {
+    /// Returns the counts of `range`, or `None` if it has not been scanned.
+    pub fn range_counts(&self, range: u16) -> Option<HashCounts> {
         let ranges = self.ranges.lock();
         let counts = ranges.get(&range)?;
         let (scanned, since) = (counts.scanned?, &counts.since_scan);
@@ -110,21 +118,21 @@ impl ExpiringHashes {
         }))
     }
 
-    /// Begins to count a range. No entry may be applied between this and pinning the state to scan.
+    /// Starts counting a range. No entry may be applied between this call and pinning the state to scan.
     pub fn begin(&self, range: u16) {
-        self.is_on.store(true, Relaxed);
+        self.is_enabled.store(true, Relaxed);
         self.ranges.lock().insert(range, RangeCounts::default());
     }
 
-    /// Records what the scan has found, unless the range was replaced meanwhile.
+    /// Records the scan's result, unless the range was replaced in the meantime.
     pub fn finish(&self, range: u16, scanned: HashCounts) {
         if let Some(counts) = self.ranges.lock().get_mut(&range) {
             counts.scanned = Some(scanned);
         }
     }
 
-    /// Drops the counts of a range whose state was replaced.
-    pub(super) fn forget(&self, range: u16) {
+    /// Discards the counts of a range whose state was replaced.
+    pub(super) fn invalidate(&self, range: u16) {
         self.ranges.lock().remove(&range);
     }
 

@@ -1,4 +1,4 @@
-//! Commands about when keys expire, and the expiry options of SET and GETEX.
+//! The key expiry commands, and the expiry options of SET and GETEX.
 
 use bytes::Bytes;
 
@@ -8,35 +8,34 @@ use super::{Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State};
 use trilith_store::Result;
 use trilith_store::abort::Abort;
 
-/// Room for the entry's time on top of the longest relative time, some 35,000 years: the sum is certain to fit when the
-/// command is parsed, so it cannot fail when it is applied.
-const NOW_MS_MAX: i64 = 1 << 50;
+/// Headroom of about 35,000 years for the entry's timestamp, which is added to a relative time. The parser checks that the
+/// sum will fit, so it cannot overflow at apply.
+const MAX_NOW_MS: i64 = 1 << 50;
 
-/// The unit of a time.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Unit {
+pub(super) enum TimeUnit {
     Seconds,
     Millis,
 }
 
-/// `number` of `unit` in milliseconds, if such a deadline can be represented.
-fn to_ms(number: i64, unit: Unit, relative: bool) -> Option<i64> {
+/// Converts `number` to milliseconds, or returns `None` if the deadline would overflow.
+fn to_ms(number: i64, unit: TimeUnit, relative: bool) -> Option<i64> {
     let ms = match unit {
-        Unit::Seconds => number.checked_mul(1000)?,
-        Unit::Millis => number,
+        TimeUnit::Seconds => number.checked_mul(1000)?,
+        TimeUnit::Millis => number,
     };
     let max = if relative {
-        i64::MAX - NOW_MS_MAX
+        i64::MAX - MAX_NOW_MS
     } else {
         i64::MAX
     };
     (ms <= max).then_some(ms)
 }
 
-/// The deadline from a positive number of `unit`, as SET and its relatives take it.
-pub(super) fn positive(
+/// Converts `number` to a deadline. It must be positive, as SET and its variants require.
+pub(super) fn positive_deadline(
     number: i64,
-    unit: Unit,
+    unit: TimeUnit,
     relative: bool,
     command: &str,
 ) -> Result<Deadline, Reply> {
@@ -53,31 +52,32 @@ pub(super) fn positive(
 /// The expiry options of SET and GETEX. Only one kind may be given, though it may be repeated.
 #[derive(Default)]
 pub(super) enum ExpiryOption {
-    /// No option.
     #[default]
     None,
     /// KEEPTTL or PERSIST.
-    Plain(Expiry),
-    /// EX, PX, EXAT or PXAT, and the word after it.
-    Deadline(Unit, bool, Bytes),
+    Flag(Expiry),
+    /// EX, PX, EXAT or PXAT: the unit, whether the time is relative, and the unparsed argument.
+    Deadline(TimeUnit, bool, Bytes),
 }
 
 impl ExpiryOption {
-    /// Takes an option. False if it is none, or conflicts with the one before.
-    pub(super) fn take(&mut self, word: &[u8], args: &mut Args<'_>) -> bool {
-        let (unit, relative) = match word.to_ascii_lowercase().as_slice() {
-            b"ex" => (Unit::Seconds, true),
-            b"px" => (Unit::Millis, true),
-            b"exat" => (Unit::Seconds, false),
-            b"pxat" => (Unit::Millis, false),
+    /// Consumes an expiry option and its value. Returns false if `arg` is not one, or conflicts with an earlier option.
+    pub(super) fn take(&mut self, arg: &[u8], args: &mut Args<'_>) -> bool {
+        let (unit, relative) = match arg.to_ascii_lowercase().as_slice() {
+            b"ex" => (TimeUnit::Seconds, true),
+            b"px" => (TimeUnit::Millis, true),
+            b"exat" => (TimeUnit::Seconds, false),
+            b"pxat" => (TimeUnit::Millis, false),
             _ => return false,
         };
-        let fits = match self {
+        let is_compatible = match self {
             Self::None => true,
-            Self::Plain(_) => false,
-            Self::Deadline(before, was_relative, _) => (*before, *was_relative) == (unit, relative),
+            Self::Flag(_) => false,
+            Self::Deadline(previous_unit, was_relative, _) => {
+                (*previous_unit, *was_relative) == (unit, relative)
+            }
         };
-        match args.next().filter(|_| fits) {
+        match args.next().filter(|_| is_compatible) {
             Some(number) => {
                 *self = Self::Deadline(unit, relative, number);
                 true
@@ -86,28 +86,28 @@ impl ExpiryOption {
         }
     }
 
-    /// Takes KEEPTTL or PERSIST. False if it conflicts with the one before.
-    pub(super) fn take_plain(&mut self, expiry: Expiry) -> bool {
-        let fits = !matches!(self, Self::Deadline(..));
-        *self = Self::Plain(expiry);
-        fits
+    /// Records KEEPTTL or PERSIST. Returns false if it conflicts with an earlier option.
+    pub(super) fn take_flag(&mut self, expiry: Expiry) -> bool {
+        let is_compatible = !matches!(self, Self::Deadline(..));
+        *self = Self::Flag(expiry);
+        is_compatible
     }
 
-    /// The change of the deadline; `otherwise` if there was no option. The number is parsed only now, as a conflict of
-    /// options is reported first.
-    pub(super) fn read(self, command: &str, otherwise: Expiry) -> Result<Expiry, Reply> {
+    /// Returns the change to the deadline, or `default` if no option was given. The number is parsed only now, because
+    /// conflicting options are reported first.
+    pub(super) fn resolve(self, command: &str, default: Expiry) -> Result<Expiry, Reply> {
         match self {
-            Self::None => Ok(otherwise),
-            Self::Plain(expiry) => Ok(expiry),
+            Self::None => Ok(default),
+            Self::Flag(expiry) => Ok(expiry),
             Self::Deadline(unit, relative, number) => {
                 let number = super::parse_integer(&number).ok_or(Reply::NOT_AN_INTEGER)?;
-                positive(number, unit, relative, command).map(Expiry::Set)
+                positive_deadline(number, unit, relative, command).map(Expiry::Set)
             }
         }
     }
 }
 
-fn parse_expire_in(args: &mut Args<'_>, unit: Unit, relative: bool) -> Result<Command, Reply> {
+fn parse_expire_in(args: &mut Args<'_>, unit: TimeUnit, relative: bool) -> Result<Command, Reply> {
     let key = args.take();
     let number = args.take();
     let condition = parse_condition(args)?;
@@ -127,14 +127,14 @@ fn parse_expire_in(args: &mut Args<'_>, unit: Unit, relative: bool) -> Result<Co
 
 fn parse_condition(args: &mut Args<'_>) -> Result<ExpireCondition, Reply> {
     let mut condition = ExpireCondition::default();
-    while let Some(word) = args.next() {
-        match word.to_ascii_lowercase().as_slice() {
+    while let Some(arg) = args.next() {
+        match arg.to_ascii_lowercase().as_slice() {
             b"nx" => condition.absent = true,
             b"xx" => condition.present = true,
             b"gt" => condition.later = true,
             b"lt" => condition.earlier = true,
             _ => {
-                let text = format!("ERR Unsupported option {}", String::from_utf8_lossy(&word));
+                let text = format!("ERR Unsupported option {}", String::from_utf8_lossy(&arg));
                 return Err(Reply::Error(text.into()));
             }
         }
@@ -153,19 +153,19 @@ fn parse_condition(args: &mut Args<'_>) -> Result<ExpireCondition, Reply> {
 }
 
 pub(super) fn parse_expire(args: &mut Args<'_>) -> Result<Command, Reply> {
-    parse_expire_in(args, Unit::Seconds, true)
+    parse_expire_in(args, TimeUnit::Seconds, true)
 }
 
 pub(super) fn parse_pexpire(args: &mut Args<'_>) -> Result<Command, Reply> {
-    parse_expire_in(args, Unit::Millis, true)
+    parse_expire_in(args, TimeUnit::Millis, true)
 }
 
 pub(super) fn parse_expireat(args: &mut Args<'_>) -> Result<Command, Reply> {
-    parse_expire_in(args, Unit::Seconds, false)
+    parse_expire_in(args, TimeUnit::Seconds, false)
 }
 
 pub(super) fn parse_pexpireat(args: &mut Args<'_>) -> Result<Command, Reply> {
-    parse_expire_in(args, Unit::Millis, false)
+    parse_expire_in(args, TimeUnit::Millis, false)
 }
 
 pub(super) fn expire(expire: &Expire, state: &mut State<'_>) -> Result<Reply, Stop> {
@@ -186,15 +186,15 @@ pub(super) fn expire(expire: &Expire, state: &mut State<'_>) -> Result<Reply, St
 impl ExpireCondition {
     /// Whether a deadline may change from `old_ms` (0: never) to `new_ms`.
     pub fn allows(self, old_ms: u64, new_ms: u64) -> bool {
-        let has_one = old_ms != 0;
-        !(self.absent && has_one
-            || self.present && !has_one
-            || self.later && (!has_one || new_ms <= old_ms)
-            || self.earlier && has_one && new_ms >= old_ms)
+        let has_deadline = old_ms != 0;
+        !(self.absent && has_deadline
+            || self.present && !has_deadline
+            || self.later && (!has_deadline || new_ms <= old_ms)
+            || self.earlier && has_deadline && new_ms >= old_ms)
     }
 }
 
-/// Gives an existing key another deadline; one that has passed removes the key.
+/// Changes the deadline of an existing key. A deadline in the past deletes the key.
 pub(super) fn set_deadline(
     key: &Bytes,
     expiry: Expiry,
@@ -221,25 +221,25 @@ pub(super) fn persist(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> 
 }
 
 pub(super) fn ttl(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    deadline_since(state.now_ms(), Unit::Seconds, &key, state)
+    time_to_deadline(state.now_ms(), TimeUnit::Seconds, &key, state)
 }
 
 pub(super) fn pttl(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    deadline_since(state.now_ms(), Unit::Millis, &key, state)
+    time_to_deadline(state.now_ms(), TimeUnit::Millis, &key, state)
 }
 
 pub(super) fn expiretime(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    deadline_since(0, Unit::Seconds, &key, state)
+    time_to_deadline(0, TimeUnit::Seconds, &key, state)
 }
 
 pub(super) fn pexpiretime(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    deadline_since(0, Unit::Millis, &key, state)
+    time_to_deadline(0, TimeUnit::Millis, &key, state)
 }
 
-/// The time from `origin_ms` to a key's deadline. Never 0, which a client would take for expired.
-fn deadline_since(
+/// Replies with the time from `origin_ms` to a key's deadline. Never 0, which a client would interpret as expired.
+fn time_to_deadline(
     origin_ms: u64,
-    unit: Unit,
+    unit: TimeUnit,
     key: &Bytes,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -249,8 +249,8 @@ fn deadline_since(
         Some(meta) => meta.deadline_ms.saturating_sub(origin_ms),
     };
     let number = match unit {
-        Unit::Seconds => ms.saturating_add(500) / 1000,
-        Unit::Millis => ms,
+        TimeUnit::Seconds => ms.saturating_add(500) / 1000,
+        TimeUnit::Millis => ms,
     };
     Ok(Reply::Int(i64::try_from(number.max(1)).unwrap_or(i64::MAX)))
 }
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn expire_answers_whether_it_set_a_deadline() {
+    fn expire_returns_whether_it_set_a_deadline() {
         let mut store = Store::at(1_000_000);
         assert_eq!(store.run("EXPIRE k 10"), ":0");
         store.run("SET k v");
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_compare_with_the_deadline_there_is() {
+    fn conditions_compare_with_the_current_deadline() {
         let mut store = Store::at(1_000_000);
         store.run("SET k v");
         assert_eq!(store.run("EXPIRE k 10 XX"), ":0");
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn times_that_cannot_be_are_refused_with_redis_texts() {
+    fn invalid_times_are_rejected_with_redis_errors() {
         let mut store = Store::at(1_000_000);
         store.run("SET k v");
         assert_eq!(

@@ -3,30 +3,30 @@
 use bytes::Bytes;
 
 use super::args::Args;
-use super::extended::Extended;
+use super::long_double::LongDouble;
 use super::state::{Stop, string};
 use super::{Reply, State, Value};
 use trilith_store::Result;
 
 pub(super) const NOT_A_FLOAT: Reply = Reply::error("ERR value is not a valid float");
 
-/// Reads the key, and the number to add. Redis reports a wrong type before a wrong number.
-pub(super) fn read_incrbyfloat(args: &mut Args<'_>) -> Result<(Bytes, Option<Extended>), Reply> {
-    let (key, by) = (args.take(), args.take());
-    Ok((key, Extended::parse(&by)))
+/// Parses the key and the increment. Redis reports a wrong type before an invalid increment.
+pub(super) fn parse_incrbyfloat(args: &mut Args<'_>) -> Result<(Bytes, Option<LongDouble>), Reply> {
+    let (key, increment) = (args.take(), args.take());
+    Ok((key, LongDouble::parse(&increment)))
 }
 
 pub(super) fn incrbyfloat(
-    (key, by): (Bytes, Option<Extended>),
+    (key, increment): (Bytes, Option<LongDouble>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let old = string(&key, state)?;
     let deadline_ms = old.as_ref().map_or(0, |old| old.deadline_ms);
-    let number = old.map_or(Some(Extended::ZERO), |old| Extended::parse(&old.bytes));
-    let Some((number, by)) = number.zip(by) else {
+    let number = old.map_or(Some(LongDouble::ZERO), |old| LongDouble::parse(&old.bytes));
+    let Some((number, increment)) = number.zip(increment) else {
         return Ok(NOT_A_FLOAT);
     };
-    let Some(sum) = number.plus(by) else {
+    let Some(sum) = number.checked_add(increment) else {
         return Ok(Reply::error("ERR increment would produce NaN or Infinity"));
     };
     let text = Bytes::from(sum.format());
@@ -39,12 +39,12 @@ mod tests {
     use super::super::testing::Store;
 
     #[test]
-    fn fractions_are_added_and_keep_their_deadline() {
+    fn incrbyfloat_adds_fractions_and_keeps_the_deadline() {
         let mut store = Store::at(1_000_000);
         assert_eq!(store.run("INCRBYFLOAT n 10.50"), "$10.5");
         store.run("PEXPIRE n 700");
         assert_eq!(store.run("INCRBYFLOAT n 0.1"), "$10.6");
-        // As in Redis: the nearest number of that type.
+        // As in Redis, the result is the nearest long double.
         assert_eq!(
             store.run("INCRBYFLOAT n -5.0e3"),
             "$-4989.39999999999999991"

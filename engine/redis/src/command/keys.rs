@@ -1,4 +1,4 @@
-//! Commands on keys of any type, and on all keys at once.
+//! Commands on keys of any type, and on the whole keyspace.
 
 use bytes::Bytes;
 
@@ -7,8 +7,7 @@ use super::state::Stop;
 use super::{Command, Reply, ScanArgs, State, table};
 use trilith_store::Result;
 
-/// How many keys SCAN looks at by default.
-const SCAN_COUNT: u64 = 10;
+const DEFAULT_SCAN_COUNT: u64 = 10;
 
 pub(super) fn parse_del(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::Del(args.rest()))
@@ -33,17 +32,16 @@ pub(super) fn parse_dbsize(_args: &mut Args<'_>) -> Result<Command, Reply> {
 pub(super) fn parse_flush(args: &mut Args<'_>) -> Result<Command, Reply> {
     match args.next() {
         None => {}
-        // In both cases the keys are gone at once, and their space is freed in the background.
-        Some(word) if word.eq_ignore_ascii_case(b"async") || word.eq_ignore_ascii_case(b"sync") => {
-        }
+        // In both modes the keys are removed immediately, and their space is reclaimed in the background.
+        Some(arg) if arg.eq_ignore_ascii_case(b"async") || arg.eq_ignore_ascii_case(b"sync") => {}
         Some(_) => return Err(Reply::SYNTAX),
     }
     args.end()?;
-    Ok(Command::Clear)
+    Ok(Command::FlushAll)
 }
 
 pub(super) fn parse_flushdb(args: &mut Args<'_>) -> Result<Command, Reply> {
-    parse_flush(args).and(Ok(Command::ClearDatabase))
+    parse_flush(args).and(Ok(Command::FlushDb))
 }
 
 pub(super) fn parse_scan(args: &mut Args<'_>) -> Result<Command, Reply> {
@@ -54,11 +52,11 @@ pub(super) fn parse_scan(args: &mut Args<'_>) -> Result<Command, Reply> {
     let mut scan = ScanArgs {
         cursor,
         pattern: None,
-        count: SCAN_COUNT,
-        of_type: None,
+        count: DEFAULT_SCAN_COUNT,
+        type_name: None,
     };
-    while let Some(word) = args.next() {
-        match word.to_ascii_lowercase().as_slice() {
+    while let Some(arg) = args.next() {
+        match arg.to_ascii_lowercase().as_slice() {
             b"match" => scan.pattern = Some(args.next().ok_or(Reply::SYNTAX)?),
             b"count" => {
                 let count = u64::try_from(args.option_integer()?).unwrap_or(0);
@@ -67,10 +65,10 @@ pub(super) fn parse_scan(args: &mut Args<'_>) -> Result<Command, Reply> {
                 }
                 scan.count = count;
             }
-            b"novalues" => return Err(super::elements::ONLY_HSCAN),
+            b"novalues" => return Err(super::elements::NOVALUES_ONLY_IN_HSCAN),
             b"type" => {
-                let of_type = args.next().ok_or(Reply::SYNTAX)?;
-                scan.of_type = Some(Bytes::from(of_type.to_ascii_lowercase()));
+                let type_name = args.next().ok_or(Reply::SYNTAX)?;
+                scan.type_name = Some(Bytes::from(type_name.to_ascii_lowercase()));
             }
             _ => return Err(Reply::SYNTAX),
         }
@@ -80,36 +78,35 @@ pub(super) fn parse_scan(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::Scan(scan))
 }
 
-/// The word between EXPLAIN and a command that asks for fields. No command has this name.
+/// The EXPLAIN option that requests name-value output. No command has this name.
 const FIELDS: &str = "fields";
 
-/// The position of an explained command's name among the words of EXPLAIN; `None` for any other
-/// command.
-pub fn explained(words: &[Bytes]) -> Option<usize> {
-    let is = |at: usize, name: &str| {
-        let word: Option<&Bytes> = words.get(at);
-        word.is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
+/// Returns the index of the nested command's name in the arguments of EXPLAIN, or `None` for any other command.
+pub fn explained_command_index(args: &[Bytes]) -> Option<usize> {
+    let is_keyword_at = |at: usize, name: &str| {
+        let arg: Option<&Bytes> = args.get(at);
+        arg.is_some_and(|arg| arg.eq_ignore_ascii_case(name.as_bytes()))
     };
-    is(0, "explain").then(|| 1 + usize::from(is(1, FIELDS)))
+    is_keyword_at(0, "explain").then(|| 1 + usize::from(is_keyword_at(1, FIELDS)))
 }
 
 pub(super) fn parse_explain(args: &mut Args<'_>) -> Result<Command, Reply> {
-    const NOT_THIS: Reply = Reply::error(
+    const NOT_EXPLAINABLE: Reply = Reply::error(
         "ERR EXPLAIN requires a command that reads or writes keys, such as EXPLAIN GET key",
     );
-    let words = &mut args.rest();
-    let is_fields = |word: &Bytes| word.eq_ignore_ascii_case(FIELDS.as_bytes());
-    let as_fields = words.first().is_some_and(is_fields);
-    let words = &mut words[usize::from(as_fields)..];
+    let argv = &mut args.rest();
+    let is_fields = |arg: &Bytes| arg.eq_ignore_ascii_case(FIELDS.as_bytes());
+    let as_fields = argv.first().is_some_and(is_fields);
+    let argv = &mut argv[usize::from(as_fields)..];
     // Checked before parsing, as nested EXPLAINs could exhaust the stack.
-    if words
+    if argv
         .first()
         .is_none_or(|name| name.eq_ignore_ascii_case(b"explain"))
     {
-        return Err(NOT_THIS);
+        return Err(NOT_EXPLAINABLE);
     }
-    match table::parse(words)? {
-        table::Parsed::Session(_) => Err(NOT_THIS),
+    match table::parse(argv)? {
+        table::Parsed::Session(_) => Err(NOT_EXPLAINABLE),
         table::Parsed::Store(command) => Ok(Command::Explain {
             command: Box::new(command),
             as_fields,
@@ -137,7 +134,7 @@ pub(super) fn exists(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Sto
 }
 
 pub(super) fn type_of(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let name = state.meta(&key)?.map_or("none", |meta| meta.of.name());
+    let name = state.meta(&key)?.map_or("none", |meta| meta.kind.name());
     Ok(Reply::Simple(name.into()))
 }
 
@@ -154,7 +151,7 @@ mod tests {
     use super::super::{Command, ScanArgs};
 
     #[test]
-    fn del_and_exists_count_what_is_there() {
+    fn del_and_exists_count_existing_keys() {
         let mut store = Store::at(1_000_000);
         store.run("MSET a 1 b 2");
         assert_eq!(store.run("EXISTS a b c a"), ":3");
@@ -186,14 +183,15 @@ mod tests {
 
     #[test]
     fn scan_takes_its_options_in_any_order() {
-        let scan = |cursor, pattern: Option<&'static str>, count, of_type: Option<&'static str>| {
-            Ok(Command::Scan(ScanArgs {
-                cursor,
-                pattern: pattern.map(|text| Bytes::from_static(text.as_bytes())),
-                count,
-                of_type: of_type.map(|text| Bytes::from_static(text.as_bytes())),
-            }))
-        };
+        let scan =
+            |cursor, pattern: Option<&'static str>, count, type_name: Option<&'static str>| {
+                Ok(Command::Scan(ScanArgs {
+                    cursor,
+                    pattern: pattern.map(|text| Bytes::from_static(text.as_bytes())),
+                    count,
+                    type_name: type_name.map(|text| Bytes::from_static(text.as_bytes())),
+                }))
+            };
         assert_eq!(parse("SCAN 0"), scan(0, None, 10, None));
         assert_eq!(parse("SCAN 0 MATCH *"), scan(0, None, 10, None));
         assert_eq!(
@@ -203,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn scan_refuses_what_redis_refuses() {
+    fn scan_rejects_invalid_arguments_with_redis_errors() {
         let mut store = Store::at(1_000_000);
         assert_eq!(store.run("SCAN x"), "-ERR invalid cursor");
         assert_eq!(store.run("SCAN -1"), "-ERR invalid cursor");
@@ -217,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn explain_holds_a_command_but_not_another_explain() {
+    fn explain_wraps_a_command_but_not_another_explain() {
         for (line, fields) in [("EXPLAIN GET k", false), ("EXPLAIN Fields GET k", true)] {
             let Ok(Command::Explain { command, as_fields }) = parse(line) else {
                 panic!("not an explain");

@@ -1,24 +1,24 @@
-//! How a node's store orders its keys. All numbers are big-endian.
+//! The layout of internal keys in a server's store. All numbers are big-endian.
 //!
 //! ```text
-//! range u16 · 2·db     · key                 the key's record: a string, a packed collection, or a large one's header
-//! range u16 · 2·db + 1 · deadline u64 · key  an empty value: the key expires then
+//! range u16 · 2·db     · key                 the key's record: a string, a packed collection, or a large value's header
+//! range u16 · 2·db + 1 · deadline u64 · key  the deadline index; the value is empty
 //! range u16 · 32                             the range's census
-//! range u16 · 33       · db u8 · id u64      a large collection that is garbage; the value is its next node to sweep
-//! range u16 · 34       · db u8 · key         an empty value: the key may have detached subtrees to prune
-//! range u16 · 48 + db  · deadline u64 · key  an empty value: the first field of the key's hash expires then
-//! range u16 · 64 + db  · id u64 · node u64   a node of a large collection
+//! range u16 · 33       · db u8 · id u64      marks a large collection as garbage; the value is the next chunk to sweep
+//! range u16 · 34       · db u8 · key         marks a key that may have detached subtrees to prune; the value is empty
+//! range u16 · 48 + db  · deadline u64 · key  the field deadline index (a hash's earliest one); the value is empty
+//! range u16 · 64 + db  · id u64 · chunk u64  a chunk of a large collection
 //! ```
 //!
-//! A range is contiguous, so that its snapshot is one scan and dropping it is one range delete. The second kind lists
-//! expired keys in order of time, however many there are.
+//! A range is contiguous, so that its snapshot is one scan and dropping it is one range delete. The deadline index lists
+//! expired keys in time order, however many there are.
 
 use std::ops::Deref;
 
 use bytes::Bytes;
 
 use crate::Mode;
-use crate::collection::{Home, NodeKey};
+use crate::collection::{ChunkKey, Namespace};
 use crate::slot::{RANGE_COUNT, range_of_slot};
 use trilith_store::ranges::Span;
 use trilith_store::record::hash_key;
@@ -30,29 +30,29 @@ const CENSUS: u8 = 2 * DATABASES;
 const GARBAGE: u8 = CENSUS + 1;
 const PRUNING: u8 = CENSUS + 2;
 const FIELD_DEADLINES: u8 = 48;
-const NODES: u8 = 64;
+const CHUNKS: u8 = 64;
 
-/// Bytes in front of a key.
+/// The length of the prefix before a user key: the range and the kind byte.
 pub const PREFIX_BYTES: usize = 3;
-/// Bytes in front of a key in the index of deadlines.
+/// The length of the prefix before a user key in the deadline index.
 pub const DEADLINE_PREFIX_BYTES: usize = PREFIX_BYTES + 8;
 
 /// Internal keys up to this length need no allocation.
-const INLINE_BYTES: usize = 94;
-/// Hashing a longer key twice takes more time than its prefetch saves.
+const MAX_INLINE_BYTES: usize = 94;
+/// Longer keys are not prefetched, because hashing them twice costs more than the prefetch saves.
 pub const MAX_PREFETCHED_KEY_BYTES: usize = 256;
 
-/// The first internal key of some kind, and the first that is not.
-pub type Bounds = ([u8; PREFIX_BYTES], [u8; PREFIX_BYTES]);
+/// The inclusive start and exclusive end of the internal keys of one kind.
+pub type KeyBounds = ([u8; PREFIX_BYTES], [u8; PREFIX_BYTES]);
 
-/// An internal key that ends in a client's key.
+/// An internal key that ends in a user key.
 pub enum InternalKey {
-    Inline(u8, [u8; INLINE_BYTES]),
-    Long(Vec<u8>),
+    Inline(u8, [u8; MAX_INLINE_BYTES]),
+    Heap(Vec<u8>),
 }
 
 impl InternalKey {
-    pub(super) const EMPTY: Self = Self::Inline(0, [0; INLINE_BYTES]);
+    pub(super) const EMPTY: Self = Self::Inline(0, [0; MAX_INLINE_BYTES]);
 
     fn new<const PREFIX: usize>(prefix: [u8; PREFIX], key: &[u8]) -> Self {
         let mut this = Self::EMPTY;
@@ -64,19 +64,19 @@ impl InternalKey {
     fn fill<const PREFIX: usize>(&mut self, prefix: [u8; PREFIX], key: &[u8]) {
         let end = PREFIX + key.len();
         match self {
-            Self::Inline(len, bytes) if end <= INLINE_BYTES => {
+            Self::Inline(len, bytes) if end <= MAX_INLINE_BYTES => {
                 *len = end as u8;
                 bytes[..PREFIX].copy_from_slice(&prefix);
                 bytes[PREFIX..end].copy_from_slice(key);
             }
-            _ => *self = Self::Long([&prefix, key].concat()),
+            _ => *self = Self::Heap([&prefix, key].concat()),
         }
     }
 
-    /// [`internal_key`] in place, for hot paths: moving bytes that were just written stalls the processor.
+    /// An in-place [`internal_key`] for hot paths: moving bytes that were just written stalls the CPU.
     #[inline]
-    pub(super) fn set(&mut self, home: Home, key: &[u8]) -> &[u8] {
-        self.fill(prefix(home.range, 2 * home.database), key);
+    pub(super) fn set(&mut self, namespace: Namespace, key: &[u8]) -> &[u8] {
+        self.fill(prefix(namespace.range, 2 * namespace.database), key);
         self
     }
 }
@@ -88,7 +88,7 @@ impl Deref for InternalKey {
     fn deref(&self) -> &[u8] {
         match self {
             Self::Inline(len, bytes) => &bytes[..usize::from(*len)],
-            Self::Long(bytes) => bytes,
+            Self::Heap(bytes) => bytes,
         }
     }
 }
@@ -98,53 +98,57 @@ fn prefix(range: u16, kind: u8) -> [u8; PREFIX_BYTES] {
     [high, low, kind]
 }
 
-fn bounds(range: u16, kind: u8) -> Bounds {
+fn bounds(range: u16, kind: u8) -> KeyBounds {
     (prefix(range, kind), prefix(range, kind + 1))
 }
 
 impl Mode {
-    /// Where a key of a database is stored.
+    /// Returns the namespace (range and database) that stores `key`.
     #[inline]
-    pub fn home_of(self, database: u8, key: &[u8]) -> Home {
+    pub fn namespace_of(self, database: u8, key: &[u8]) -> Namespace {
         let range = range_of_slot(self.slot_of(key));
-        Home { range, database }
+        Namespace { range, database }
     }
 }
 
 /// The internal key of a key's record.
 #[inline]
-pub fn internal_key(home: Home, key: &[u8]) -> InternalKey {
-    InternalKey::new(prefix(home.range, 2 * home.database), key)
+pub fn internal_key(namespace: Namespace, key: &[u8]) -> InternalKey {
+    InternalKey::new(prefix(namespace.range, 2 * namespace.database), key)
 }
 
-/// The hash by which a key's record is prefetched. `None` for a long key.
-pub fn prefetch_hash(home: Home, key: &[u8]) -> Option<u64> {
-    let mut place = InternalKey::EMPTY;
-    (key.len() <= MAX_PREFETCHED_KEY_BYTES).then(|| hash_key(place.set(home, key)))
+/// Returns the hash for prefetching a key's record, or `None` for a long key.
+pub fn prefetch_hash(namespace: Namespace, key: &[u8]) -> Option<u64> {
+    let mut record_key = InternalKey::EMPTY;
+    (key.len() <= MAX_PREFETCHED_KEY_BYTES).then(|| hash_key(record_key.set(namespace, key)))
 }
 
-/// The internal key of the entry that `key` expires at `deadline_ms`.
-pub(super) fn deadline_key(home: Home, key: &[u8], deadline_ms: u64) -> InternalKey {
-    index_key(deadlines_of(home), key, deadline_ms)
+/// Returns the deadline index key for `key` and `deadline_ms`.
+pub(super) fn deadline_key(namespace: Namespace, key: &[u8], deadline_ms: u64) -> InternalKey {
+    index_key(deadline_index_bounds(namespace), key, deadline_ms)
 }
 
-/// The internal key of the entry that the first field of `key` expires at `deadline_ms`.
-pub(super) fn field_deadline_key(home: Home, key: &[u8], deadline_ms: u64) -> InternalKey {
-    index_key(field_deadlines_of(home), key, deadline_ms)
+/// Returns the field deadline index key for the hash `key`, whose earliest field deadline is `deadline_ms`.
+pub(super) fn field_deadline_key(
+    namespace: Namespace,
+    key: &[u8],
+    deadline_ms: u64,
+) -> InternalKey {
+    index_key(field_deadline_index_bounds(namespace), key, deadline_ms)
 }
 
-/// The database and the key of an entry in the index of field deadlines. `None` for any other internal key.
+/// Splits a field deadline index key into its database and user key. Returns `None` for any other internal key.
 #[inline]
-pub(super) fn split_field_deadline(place: &[u8]) -> Option<(u8, &[u8])> {
-    let database = place.get(2)?.checked_sub(FIELD_DEADLINES)?;
-    (database < DATABASES).then_some((database, place.get(DEADLINE_PREFIX_BYTES..)?))
+pub(super) fn split_field_deadline(record_key: &[u8]) -> Option<(u8, &[u8])> {
+    let database = record_key.get(2)?.checked_sub(FIELD_DEADLINES)?;
+    (database < DATABASES).then_some((database, record_key.get(DEADLINE_PREFIX_BYTES..)?))
 }
 
-fn index_key((prefix, _): Bounds, key: &[u8], deadline_ms: u64) -> InternalKey {
-    let mut first = [0; DEADLINE_PREFIX_BYTES];
-    first[..PREFIX_BYTES].copy_from_slice(&prefix);
-    first[PREFIX_BYTES..].copy_from_slice(&deadline_ms.to_be_bytes());
-    InternalKey::new(first, key)
+fn index_key((prefix, _): KeyBounds, key: &[u8], deadline_ms: u64) -> InternalKey {
+    let mut full_prefix = [0; DEADLINE_PREFIX_BYTES];
+    full_prefix[..PREFIX_BYTES].copy_from_slice(&prefix);
+    full_prefix[PREFIX_BYTES..].copy_from_slice(&deadline_ms.to_be_bytes());
+    InternalKey::new(full_prefix, key)
 }
 
 /// The internal key of a range's [`Census`](super::Census).
@@ -152,65 +156,74 @@ pub fn census_key(range: u16) -> [u8; PREFIX_BYTES] {
     prefix(range, CENSUS)
 }
 
-/// The internal key of the note that a collection is garbage.
-pub(super) fn garbage_key(home: Home, collection: u64) -> Vec<u8> {
-    let first = prefix(home.range, GARBAGE);
-    [&first[..], &[home.database], &collection.to_be_bytes()].concat()
+/// Returns the internal key of a collection's garbage marker.
+pub(super) fn garbage_key(namespace: Namespace, collection: u64) -> Vec<u8> {
+    let kind_prefix = prefix(namespace.range, GARBAGE);
+    [
+        &kind_prefix[..],
+        &[namespace.database],
+        &collection.to_be_bytes(),
+    ]
+    .concat()
 }
 
-/// The next node to sweep, from such a note.
-pub fn split_garbage(key: &[u8], value: &[u8]) -> Option<NodeKey> {
+/// Decodes a garbage marker into the next chunk to sweep.
+pub fn split_garbage(key: &[u8], value: &[u8]) -> Option<ChunkKey> {
     let (&[high, low, _, database], collection) = key.split_first_chunk()?;
     let range = u16::from_be_bytes([high, low]);
-    Some(NodeKey {
-        home: Home { range, database },
+    Some(ChunkKey {
+        namespace: Namespace { range, database },
         collection: u64::from_be_bytes(collection.try_into().ok()?),
-        node: u64::from_be_bytes(value.try_into().ok()?),
+        chunk: u64::from_be_bytes(value.try_into().ok()?),
     })
 }
 
-/// Bounds of the keys of a database in a range.
-pub fn keys_of(home: Home) -> Bounds {
-    bounds(home.range, 2 * home.database)
+/// Returns the bounds of a namespace's key records.
+pub fn key_record_bounds(namespace: Namespace) -> KeyBounds {
+    bounds(namespace.range, 2 * namespace.database)
 }
 
-/// Bounds of their deadlines.
-pub fn deadlines_of(home: Home) -> Bounds {
-    bounds(home.range, 2 * home.database + 1)
+/// Returns the bounds of a namespace's deadline index.
+pub fn deadline_index_bounds(namespace: Namespace) -> KeyBounds {
+    bounds(namespace.range, 2 * namespace.database + 1)
 }
 
-/// Bounds of the first deadlines of their fields.
-pub fn field_deadlines_of(home: Home) -> Bounds {
-    bounds(home.range, FIELD_DEADLINES + home.database)
+/// Returns the bounds of a namespace's field deadline index.
+pub fn field_deadline_index_bounds(namespace: Namespace) -> KeyBounds {
+    bounds(namespace.range, FIELD_DEADLINES + namespace.database)
 }
 
-/// Bounds of their nodes.
-pub(super) fn nodes_of(home: Home) -> Bounds {
-    bounds(home.range, NODES + home.database)
+/// Returns the bounds of a namespace's chunks.
+pub(super) fn chunk_bounds(namespace: Namespace) -> KeyBounds {
+    bounds(namespace.range, CHUNKS + namespace.database)
 }
 
-/// Whether an internal key is that of a node.
-pub(super) fn is_node(place: &[u8]) -> bool {
-    place.get(2).is_some_and(|&kind| kind >= NODES)
+pub(super) fn is_chunk_key(record_key: &[u8]) -> bool {
+    record_key.get(2).is_some_and(|&kind| kind >= CHUNKS)
 }
 
-/// The internal key of the note that a key has to be pruned.
-pub(super) fn pruning_key(home: Home, key: &[u8]) -> Vec<u8> {
-    [&prefix(home.range, PRUNING)[..], &[home.database], key].concat()
+/// Returns the internal key of the marker for a key that must be pruned.
+pub(super) fn pruning_key(namespace: Namespace, key: &[u8]) -> Vec<u8> {
+    [
+        &prefix(namespace.range, PRUNING)[..],
+        &[namespace.database],
+        key,
+    ]
+    .concat()
 }
 
-/// Bounds of a range's notes of keys to prune. The database and the key follow the prefix.
-pub fn pruning_of(range: u16) -> Bounds {
+/// Returns the bounds of a range's pruning markers. The database and the user key follow the prefix.
+pub fn pruning_marker_bounds(range: u16) -> KeyBounds {
     bounds(range, PRUNING)
 }
 
-/// Bounds of a range's notes of garbage.
-pub fn garbage_of(range: u16) -> Bounds {
+/// Returns the bounds of a range's garbage markers.
+pub fn garbage_marker_bounds(range: u16) -> KeyBounds {
     bounds(range, GARBAGE)
 }
 
-/// The first bytes of each range's keys, and the end of the last one's.
-static STARTS: [[u8; 2]; RANGE_COUNT as usize + 1] = {
+/// The two-byte prefix of each range, followed by the end of the last range.
+static RANGE_PREFIXES: [[u8; 2]; RANGE_COUNT as usize + 1] = {
     let mut starts = [[0; 2]; RANGE_COUNT as usize + 1];
     let mut range = 0;
     while range <= RANGE_COUNT {
@@ -220,9 +233,9 @@ static STARTS: [[u8; 2]; RANGE_COUNT as usize + 1] = {
     starts
 };
 
-/// The span of a range's keys and deadlines. Everything that belongs to no range comes after them.
+/// Returns the span of a range's internal keys. Records that belong to no range sort after all ranges.
 pub fn span_of(range: u32) -> Span {
-    match STARTS.get(range as usize..).unwrap_or_default() {
+    match RANGE_PREFIXES.get(range as usize..).unwrap_or_default() {
         [start, end, ..] => Span {
             start: Bytes::from_static(start),
             end: Some(Bytes::from_static(end)),
@@ -234,9 +247,9 @@ pub fn span_of(range: u32) -> Span {
     }
 }
 
-/// The deadline and the key in the internal key of a deadline.
-pub fn split_deadline(place: &[u8]) -> Option<(u64, &[u8])> {
-    let (prefix, key) = place.split_at_checked(DEADLINE_PREFIX_BYTES)?;
+/// Splits a deadline index key into its deadline and user key.
+pub fn split_deadline(record_key: &[u8]) -> Option<(u64, &[u8])> {
+    let (prefix, key) = record_key.split_at_checked(DEADLINE_PREFIX_BYTES)?;
     let deadline = prefix[PREFIX_BYTES..].try_into().ok()?;
     Some((u64::from_be_bytes(deadline), key))
 }
@@ -244,24 +257,24 @@ pub fn split_deadline(place: &[u8]) -> Option<(u64, &[u8])> {
 /// The kind of an internal key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InternalKeyKind {
-    /// A key and its value.
+    /// A user key's record.
     Key,
-    /// A key's deadline.
+    /// An entry in the deadline index.
     Deadline,
 }
 
-/// The kind of an internal key; `None` if it names no client's key.
-pub fn internal_key_kind(place: &[u8]) -> Option<InternalKeyKind> {
-    let &[high, low, kind] = place.first_chunk()?;
-    let is_named = u16::from_be_bytes([high, low]) < RANGE_COUNT && kind < CENSUS;
-    is_named.then_some(match kind % 2 {
+/// Returns the kind of an internal key, or `None` if it is neither a key's record nor a deadline index entry.
+pub fn internal_key_kind(record_key: &[u8]) -> Option<InternalKeyKind> {
+    let &[high, low, kind] = record_key.first_chunk()?;
+    let has_user_key = u16::from_be_bytes([high, low]) < RANGE_COUNT && kind < CENSUS;
+    has_user_key.then_some(match kind % 2 {
         0 => InternalKeyKind::Key,
         _ => InternalKeyKind::Deadline,
     })
 }
 
-/// The database and the client's key, if the internal key is that of a key's record.
-pub(crate) fn split_key(place: &[u8]) -> Option<(u8, &[u8])> {
-    let (&[.., kind], key) = place.split_first_chunk::<PREFIX_BYTES>()?;
-    (internal_key_kind(place)? == InternalKeyKind::Key).then_some((kind / 2, key))
+/// Splits the internal key of a key's record into its database and user key. Returns `None` for any other internal key.
+pub(crate) fn split_key(record_key: &[u8]) -> Option<(u8, &[u8])> {
+    let (&[.., kind], key) = record_key.split_first_chunk::<PREFIX_BYTES>()?;
+    (internal_key_kind(record_key)? == InternalKeyKind::Key).then_some((kind / 2, key))
 }

@@ -9,63 +9,66 @@ use crate::collection::Type;
 use trilith_store::Result;
 use trilith_store::record::MAX_VALUE_BYTES;
 
-/// The form of LCS's answer.
+/// The output format of LCS.
 #[derive(Clone, Copy)]
-pub(super) enum LcsAnswer {
+pub(super) enum LcsOutput {
     /// The common subsequence.
     Sequence,
-    /// LEN: its length.
+    /// LEN: the length of the subsequence.
     Length,
-    /// IDX: the positions of its parts in both values.
-    Places {
-        /// MINMATCHLEN: the least length of a part that is listed.
-        least: u64,
-        /// WITHMATCHLEN: lengths are listed, too.
+    /// IDX: the positions of the matches in both values.
+    Indexes {
+        /// MINMATCHLEN: the minimum length of a listed match.
+        min_len: u64,
+        /// WITHMATCHLEN: also list each match's length.
         with_length: bool,
     },
 }
 
-/// Reads the keys of the two values, and the form of the answer.
-pub(super) fn read_lcs(args: &mut Args<'_>) -> Result<([Bytes; 2], LcsAnswer), Reply> {
+/// Parses the two keys and the output format.
+pub(super) fn parse_lcs(args: &mut Args<'_>) -> Result<([Bytes; 2], LcsOutput), Reply> {
     let keys = [args.take(), args.take()];
-    let (mut has_length, mut has_places, mut with_length, mut least) = (false, false, false, 0);
-    while let Some(word) = args.next() {
-        match word.to_ascii_lowercase().as_slice() {
-            b"len" => has_length = true,
-            b"idx" => has_places = true,
+    let (mut has_len, mut has_idx, mut with_length, mut min_len) = (false, false, false, 0);
+    while let Some(arg) = args.next() {
+        match arg.to_ascii_lowercase().as_slice() {
+            b"len" => has_len = true,
+            b"idx" => has_idx = true,
             b"withmatchlen" => with_length = true,
-            b"minmatchlen" => least = u64::try_from(args.option_integer()?).unwrap_or(0),
+            b"minmatchlen" => min_len = u64::try_from(args.option_integer()?).unwrap_or(0),
             _ => return Err(Reply::SYNTAX),
         }
     }
-    let wants = match (has_places, has_length) {
+    let output = match (has_idx, has_len) {
         (true, true) => {
             return Err(Reply::error(
                 "ERR If you want both the length and indexes, please just use IDX.",
             ));
         }
-        (true, false) => LcsAnswer::Places { least, with_length },
-        (false, true) => LcsAnswer::Length,
-        (false, false) => LcsAnswer::Sequence,
+        (true, false) => LcsOutput::Indexes {
+            min_len,
+            with_length,
+        },
+        (false, true) => LcsOutput::Length,
+        (false, false) => LcsOutput::Sequence,
     };
-    Ok((keys, wants))
+    Ok((keys, output))
 }
 
-/// A part that both values have: where it begins in each, and its length.
-struct Shared {
+/// A contiguous match: its start in each value, and its length.
+struct Match {
     starts: [usize; 2],
     len: usize,
 }
 
 pub(super) fn lcs(
-    (keys, wants): ([Bytes; 2], LcsAnswer),
+    (keys, output): ([Bytes; 2], LcsOutput),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let [mut one, mut other] = [Bytes::new(), Bytes::new()];
-    for (value, key) in [&mut one, &mut other].into_iter().zip(&keys) {
+    let [mut a, mut b] = [Bytes::new(), Bytes::new()];
+    for (value, key) in [&mut a, &mut b].into_iter().zip(&keys) {
         match state.get(key)? {
-            Some(found) if found.of == Type::String => {
-                *value = state.assemble(state.home(key), found)?.bytes
+            Some(found) if found.kind == Type::String => {
+                *value = state.assemble(state.namespace(key), found)?.bytes
             }
             Some(_) => {
                 return Ok(Reply::error(
@@ -75,47 +78,50 @@ pub(super) fn lcs(
             None => {}
         }
     }
-    let Some(table) = Table::of(&one, &other, state)? else {
+    let Some(table) = Table::build(&a, &b, state)? else {
         return Ok(Reply::error(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     };
-    let len = Reply::Int(table.at(one.len(), other.len()).into());
-    let (least, with_length) = match wants {
-        LcsAnswer::Length => return Ok(len),
-        LcsAnswer::Sequence => {
-            let parts = table.shared(&one, &other);
-            let bytes = parts.iter().rev().flat_map(|part| {
+    let len = Reply::Int(table.at(a.len(), b.len()).into());
+    let (min_len, with_length) = match output {
+        LcsOutput::Length => return Ok(len),
+        LcsOutput::Sequence => {
+            let matches = table.backtrack(&a, &b);
+            let bytes = matches.iter().rev().flat_map(|part| {
                 let start = part.starts[0];
-                &one[start..start + part.len]
+                &a[start..start + part.len]
             });
             return Ok(Reply::Bulk(bytes.copied().collect::<Vec<_>>().into()));
         }
-        LcsAnswer::Places { least, with_length } => (least, with_length),
+        LcsOutput::Indexes {
+            min_len,
+            with_length,
+        } => (min_len, with_length),
     };
-    let parts = table.shared(&one, &other);
-    let parts = parts.iter().filter(|part| part.len as u64 >= least);
-    let parts = parts.map(|part| part.reply(with_length)).collect();
+    let matches = table.backtrack(&a, &b);
+    let matches = matches.iter().filter(|part| part.len as u64 >= min_len);
+    let matches = matches.map(|part| part.reply(with_length)).collect();
     Ok(Reply::Map(vec![
-        (Reply::fixed("matches"), Reply::Array(parts)),
+        (Reply::fixed("matches"), Reply::Array(matches)),
         (Reply::fixed("len"), len),
     ]))
 }
 
-impl Shared {
+impl Match {
     fn reply(&self, with_length: bool) -> Reply {
         let number = |number: usize| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
-        let places = |start: usize| {
+        let index_range = |start: usize| {
             let last = start + self.len - 1;
             Reply::Array(vec![number(start), number(last)])
         };
-        let mut part: Vec<_> = self.starts.map(places).into();
-        part.extend(with_length.then(|| number(self.len)));
-        Reply::Array(part)
+        let mut items: Vec<_> = self.starts.map(index_range).into();
+        items.extend(with_length.then(|| number(self.len)));
+        Reply::Array(items)
     }
 }
 
-/// The length of the common subsequence for each pair of prefixes of the two values.
+/// The dynamic programming table: the LCS length for each pair of prefixes of the two values.
 struct Table {
     lengths: Vec<u32>,
     /// The length of a row. There is a row for each prefix of the first value.
@@ -123,61 +129,61 @@ struct Table {
 }
 
 impl Table {
-    /// `None` if it would take more memory than the longest value.
-    fn of(one: &[u8], other: &[u8], state: &State<'_>) -> Result<Option<Self>, Stop> {
-        let width = other.len() + 1;
-        let size = width.saturating_mul(one.len() + 1);
+    /// Builds the table. Returns `None` if it would be larger than the maximum value size.
+    fn build(a: &[u8], b: &[u8], state: &State<'_>) -> Result<Option<Self>, Stop> {
+        let width = b.len() + 1;
+        let size = width.saturating_mul(a.len() + 1);
         if size > MAX_VALUE_BYTES / size_of::<u32>() {
             return Ok(None);
         }
         state.reserve(size * size_of::<u32>())?;
         let mut lengths = vec![0; size];
-        for (row, byte) in one.iter().enumerate() {
-            let (above, below) = lengths[row * width..].split_at_mut(width);
-            for (column, its) in other.iter().enumerate() {
-                below[column + 1] = if byte == its {
+        for (row, byte) in a.iter().enumerate() {
+            let (above, base) = lengths[row * width..].split_at_mut(width);
+            for (column, other_byte) in b.iter().enumerate() {
+                base[column + 1] = if byte == other_byte {
                     above[column] + 1
                 } else {
-                    above[column + 1].max(below[column])
+                    above[column + 1].max(base[column])
                 };
             }
         }
         Ok(Some(Self { lengths, width }))
     }
 
-    fn at(&self, one: usize, other: usize) -> u32 {
-        self.lengths[one * self.width + other]
+    fn at(&self, row: usize, column: usize) -> u32 {
+        self.lengths[row * self.width + column]
     }
 
-    /// The parts that make up the subsequence, the last one first.
-    fn shared(&self, one: &[u8], other: &[u8]) -> Vec<Shared> {
-        let mut parts: Vec<Shared> = Vec::new();
-        let (mut at, mut its) = (one.len(), other.len());
-        let mut goes_on = false;
-        while at > 0 && its > 0 {
-            if one[at - 1] == other[its - 1] {
-                (at, its) = (at - 1, its - 1);
-                match parts.last_mut().filter(|_| goes_on) {
+    /// Backtracks through the table, and returns the matches that make up the subsequence, last first.
+    fn backtrack(&self, a: &[u8], b: &[u8]) -> Vec<Match> {
+        let mut matches: Vec<Match> = Vec::new();
+        let (mut i, mut j) = (a.len(), b.len());
+        let mut in_match = false;
+        while i > 0 && j > 0 {
+            if a[i - 1] == b[j - 1] {
+                (i, j) = (i - 1, j - 1);
+                match matches.last_mut().filter(|_| in_match) {
                     Some(part) => {
-                        (part.starts, part.len) = ([at, its], part.len + 1);
+                        (part.starts, part.len) = ([i, j], part.len + 1);
                     }
-                    None => parts.push(Shared {
-                        starts: [at, its],
+                    None => matches.push(Match {
+                        starts: [i, j],
                         len: 1,
                     }),
                 }
-                goes_on = true;
+                in_match = true;
             } else {
-                // In a tie the second value is shortened, so that the parts are the same as Redis's.
-                if self.at(at - 1, its) > self.at(at, its - 1) {
-                    at -= 1;
+                // On a tie, shorten the second value, so that the matches are the same as in Redis.
+                if self.at(i - 1, j) > self.at(i, j - 1) {
+                    i -= 1;
                 } else {
-                    its -= 1;
+                    j -= 1;
                 }
-                goes_on = false;
+                in_match = false;
             }
         }
-        parts
+        matches
     }
 }
 
@@ -186,7 +192,7 @@ mod tests {
     use super::super::testing::Store;
 
     #[test]
-    fn the_longest_common_sequence_is_told_in_every_form() {
+    fn lcs_supports_every_output_format() {
         let mut store = Store::at(1_000_000);
         store.run("MSET one ohmytext other mynewtext");
         assert_eq!(store.run("LCS one other"), "$mytext");

@@ -1,4 +1,4 @@
-//! Parses a client's words into a command.
+//! Looks up a command by name, and parses its arguments.
 
 use bytes::Bytes;
 
@@ -11,7 +11,7 @@ const SLOT_BITS: u32 = 11;
 const SLOTS: usize = 1 << SLOT_BITS;
 const EMPTY: u16 = u16::MAX;
 
-/// The first slot to probe for a name, in any case. Its length and five of its letters tell names apart well enough.
+/// Returns the first slot to probe for a case-insensitive name. Its length and five of its letters are distinctive enough.
 const fn slot_of(name: &[u8]) -> usize {
     let ([a, b, ..], [.., y, z]) = (name, name) else {
         return 0;
@@ -36,7 +36,7 @@ static INDEX: [u16; SLOTS] = {
     index
 };
 
-/// The row of the command with this name, in any case.
+/// Looks up a command's table row by case-insensitive name.
 pub fn find(name: &[u8]) -> Option<&'static Spec> {
     let mut slot = slot_of(name);
     loop {
@@ -50,8 +50,8 @@ pub fn find(name: &[u8]) -> Option<&'static Spec> {
     }
 }
 
-/// The names of the [`TABLE`] in upper case, padded or cut to one length.
-static UPPER_CASE: [[u8; 16]; TABLE.len()] = {
+/// The names in [`TABLE`] in upper case, padded or truncated to a fixed length.
+static UPPER_CASE_NAMES: [[u8; 16]; TABLE.len()] = {
     let (mut names, mut row) = ([[0; 16]; TABLE.len()], 0);
     while row < TABLE.len() {
         let (name, mut at) = (TABLE[row].name.as_bytes(), 0);
@@ -64,74 +64,75 @@ static UPPER_CASE: [[u8; 16]; TABLE.len()] = {
     names
 };
 
-/// A static copy of a command's name, for most names in lower or upper case. It needs no reference count.
+/// Returns a static copy of a command name, which needs no reference count. Finds most all-lower-case or all-upper-case
+/// names.
 #[inline]
 pub(crate) fn interned(name: &[u8]) -> Option<&'static [u8]> {
     let row = usize::from(INDEX[slot_of(name)]);
-    let known = match name.first()?.is_ascii_uppercase() {
-        true => UPPER_CASE.get(row)?.get(..name.len())?,
+    let candidate = match name.first()?.is_ascii_uppercase() {
+        true => UPPER_CASE_NAMES.get(row)?.get(..name.len())?,
         false => TABLE.get(row)?.name.as_bytes(),
     };
-    known.iter().eq(name).then_some(known)
+    candidate.iter().eq(name).then_some(candidate)
 }
 
 /// A parsed command, and the part of the server that runs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Parsed {
-    /// The store runs it.
+    /// A data command, which the store runs.
     Store(Command),
-    /// The connection answers it; its words are untouched.
+    /// A command that the connection handles. Its arguments are left untouched.
     Session(Session),
 }
 
-/// Parses a command from its words, the first of which is its name. Words are moved out of `words` into the command.
-/// The error is the reply to send.
-pub fn parse(words: &mut [Bytes]) -> Result<Parsed, Reply> {
-    match words.first().and_then(|name| find(name)) {
-        Some(spec) => spec.parse(words),
-        None => Err(unknown_command(words)),
+/// Parses a command from `args`, which starts with its name. Arguments are moved out of `args` into the command. The error
+/// is the reply to send.
+pub fn parse(args: &mut [Bytes]) -> Result<Parsed, Reply> {
+    match args.first().and_then(|name| find(name)) {
+        Some(spec) => spec.parse(args),
+        None => Err(unknown_command(args)),
     }
 }
 
-/// Parses a command as [`parse`] does, but accepts keys of any length: another server's may be longer.
-pub fn parse_any(words: &mut [Bytes]) -> Result<Parsed, Reply> {
-    match words.first().and_then(|name| find(name)) {
-        Some(spec) => spec.read(words),
-        None => Err(unknown_command(words)),
+/// Like [`parse`], but accepts keys of any length, because another server's keys may be longer.
+pub fn parse_without_key_limit(args: &mut [Bytes]) -> Result<Parsed, Reply> {
+    match args.first().and_then(|name| find(name)) {
+        Some(spec) => spec.parse_without_key_limit(args),
+        None => Err(unknown_command(args)),
     }
 }
 
 /// The error for an unknown command: its name and first arguments, 128 bytes of each, as in Redis.
 #[cold]
-pub fn unknown_command(words: &[Bytes]) -> Reply {
-    const SHOWN: usize = 128;
-    // Redis cuts words at a zero byte.
-    let cut = |word: &[u8], len: usize| {
-        let word = word.split(|&byte| byte == 0).next().unwrap_or_default();
-        String::from_utf8_lossy(&word[..word.len().min(len)]).into_owned()
+pub fn unknown_command(args: &[Bytes]) -> Reply {
+    const MAX_SHOWN_BYTES: usize = 128;
+    // Redis truncates arguments at a NUL byte.
+    let truncate = |arg: &[u8], len: usize| {
+        let arg = arg.split(|&byte| byte == 0).next().unwrap_or_default();
+        String::from_utf8_lossy(&arg[..arg.len().min(len)]).into_owned()
     };
-    let Some((name, arguments)) = words.split_first() else {
+    let Some((name, rest)) = args.split_first() else {
         return Reply::error("ERR empty command");
     };
-    let mut shown = String::new();
-    for argument in arguments {
-        if shown.len() >= SHOWN {
+    let mut preview = String::new();
+    for argument in rest {
+        if preview.len() >= MAX_SHOWN_BYTES {
             break;
         }
-        shown += &format!("'{}' ", cut(argument, SHOWN - shown.len()));
+        preview += &format!("'{}' ", truncate(argument, MAX_SHOWN_BYTES - preview.len()));
     }
-    if !arguments.is_empty() {
-        shown.insert_str(0, ", with args beginning with: ");
+    if !rest.is_empty() {
+        preview.insert_str(0, ", with args beginning with: ");
     }
-    let name = cut(name, SHOWN);
-    Reply::Error(format!("ERR unknown command '{name}'{shown}").into())
+    let name = truncate(name, MAX_SHOWN_BYTES);
+    Reply::Error(format!("ERR unknown command '{name}'{preview}").into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::spec::Flag;
-    use super::super::testing::words;
-    use super::super::{KEY_BYTES_MAX, KeyUse, SEMANTICS};
+    use super::super::testing::split_args;
+    use super::super::{KeyAccess, MAX_KEY_BYTES, SEMANTICS};
     use super::*;
 
     #[test]
@@ -139,7 +140,7 @@ mod tests {
         for spec in TABLE {
             let found = find(spec.name.as_bytes()).unwrap();
             assert_eq!(found.name, spec.name);
-            assert_eq!(TABLE[found.place()].name, spec.name);
+            assert_eq!(TABLE[found.index()].name, spec.name);
             assert_eq!(
                 find(spec.name.to_uppercase().as_bytes()).unwrap().name,
                 spec.name
@@ -155,27 +156,25 @@ mod tests {
     fn names_are_unique_and_nearly_all_in_their_first_slot() {
         assert!(TABLE.is_sorted_by(|a, b| a.name < b.name));
         let is_displaced = |spec: &&'static Spec| {
-            usize::from(INDEX[slot_of(spec.name.as_bytes())]) != spec.place()
+            usize::from(INDEX[slot_of(spec.name.as_bytes())]) != spec.index()
         };
         assert!(TABLE.iter().filter(is_displaced).count() < TABLE.len() / 8);
     }
 
-    /// A command with as few words as the arity allows. Words in capitals come from its usage; a number works as key,
-    /// value, cursor and pattern.
-    fn least(spec: &Spec) -> Vec<Bytes> {
+    /// Builds a command with the fewest arguments that its arity allows. Keywords come from its usage string; a number
+    /// works as a key, value, cursor or pattern.
+    fn minimal_command(spec: &Spec) -> Vec<Bytes> {
         let usage: Vec<&str> = spec.arguments.split([' ', '|', '[']).collect();
-        let word = |place: usize| match usage.get(place - 1) {
-            Some(word) if word.chars().any(|letter| letter.is_ascii_uppercase()) => {
-                (*word).to_owned()
-            }
-            _ if spec.keys.positions(99).any(|key| key == place) => place.to_string(),
+        let arg_at = |position: usize| match usage.get(position - 1) {
+            Some(arg) if arg.chars().any(|letter| letter.is_ascii_uppercase()) => (*arg).to_owned(),
+            _ if spec.keys.positions(99).any(|key| key == position) => position.to_string(),
             _ => "1".to_owned(),
         };
-        let words = (1..spec.arity.unsigned_abs() as usize).map(|place| word(place).into());
-        std::iter::once(spec.name.into()).chain(words).collect()
+        let args = (1..spec.arity.unsigned_abs() as usize).map(|position| arg_at(position).into());
+        std::iter::once(spec.name.into()).chain(args).collect()
     }
 
-    /// The commands for which [`least`] does not find valid words.
+    /// Examples of the commands for which [`minimal_command`] does not produce valid arguments.
     const EXAMPLES: &[&str] = &[
         "bitop and to k",
         "blmove a b left left 0",
@@ -212,34 +211,34 @@ mod tests {
     ];
 
     #[test]
-    fn rows_agree_with_the_commands_they_read() {
-        for spec in TABLE.iter().filter(|spec| spec.is_about_keys()) {
-            // Its argument is binary.
+    fn table_rows_agree_with_the_parsed_commands() {
+        for spec in TABLE.iter().filter(|spec| spec.is_store_command()) {
+            // RESTORE needs a binary payload.
             if spec.name == "restore" {
                 continue;
             }
             let example = EXAMPLES
                 .iter()
-                .map(|line| words(line))
+                .map(|line| split_args(line))
                 .find(|line| line[0] == spec.name);
-            let mut line = example.unwrap_or_else(|| least(spec));
+            let mut line = example.unwrap_or_else(|| minimal_command(spec));
             let count = spec.key_positions(&line).count();
             let Ok(Parsed::Store(command)) = parse(&mut line) else {
-                panic!("{} does not take its least arity", spec.name);
+                panic!("{} rejects its minimum arity", spec.name);
             };
             assert_eq!(command.keys().count(), count, "keys of {}", spec.name);
             if spec.name != "explain" && !spec.is_container() {
-                let writes = spec.is(Flag::Write);
+                let writes = spec.has_flag(Flag::Write);
                 assert_eq!(command.is_write(), writes, "{}", spec.name);
                 assert_eq!(
                     !command.is_write(),
-                    spec.is(Flag::ReadOnly),
+                    spec.has_flag(Flag::ReadOnly),
                     "{}",
                     spec.name
                 );
-                let removes = |used: &KeyUse| used.names.contains(&"delete");
-                // These choose their events as they run.
-                let chooses = [
+                let removes = |key_use: &KeyAccess| key_use.flags.contains(&"delete");
+                // These commands choose their events at run time.
+                let has_dynamic_event = [
                     "blmove",
                     "brpoplpush",
                     "hexpire",
@@ -257,19 +256,20 @@ mod tests {
                     "zincrby",
                 ]
                 .contains(&spec.name);
-                let is_told =
-                    spec.event.is_some() || chooses || spec.key_uses().iter().all(removes);
-                assert!(is_told || !writes || count == 0, "event of {}", spec.name);
+                let has_event = spec.event.is_some()
+                    || has_dynamic_event
+                    || spec.key_accesses().iter().all(removes);
+                assert!(has_event || !writes || count == 0, "event of {}", spec.name);
             }
         }
     }
 
-    /// Older programs read these from a log of semantics 2. The rows of later commands say so.
+    /// Older releases can read the commands with semantics 2 from a log. Rows added later must declare a newer version.
     #[test]
-    fn rows_say_since_when_programs_know_them() {
-        let logged = TABLE.iter().filter(|spec| spec.is_about_keys());
-        let known = logged.clone().filter(|spec| spec.semantics == 2).count();
-        assert_eq!(known, 59, "a row that is new has to name its semantics");
+    fn table_rows_declare_their_semantics_version() {
+        let logged = TABLE.iter().filter(|spec| spec.is_store_command());
+        let legacy_count = logged.clone().filter(|spec| spec.semantics == 2).count();
+        assert_eq!(legacy_count, 59, "a new row must declare its semantics");
         assert!(
             logged
                 .clone()
@@ -285,7 +285,7 @@ mod tests {
             ("DEL", "del"),
             ("PING a b c", ""),
         ] {
-            match parse(&mut words(line)) {
+            match parse(&mut split_args(line)) {
                 Err(reply) => assert_eq!(reply, Reply::wrong_arity(name)),
                 Ok(parsed) => assert_eq!(parsed, Parsed::Session(Session::Ping)),
             }
@@ -295,29 +295,30 @@ mod tests {
     #[test]
     fn an_unknown_command_is_named_with_its_first_arguments() {
         assert_eq!(
-            parse(&mut words("FOO a b")),
+            parse(&mut split_args("FOO a b")),
             Err(Reply::error(
                 "ERR unknown command 'FOO', with args beginning with: 'a' 'b' "
             ))
         );
         let long = "x".repeat(1000);
-        let Err(Reply::Error(text)) = parse(&mut words(&format!("{long} {long} {long}"))) else {
-            panic!("known");
+        let Err(Reply::Error(text)) = parse(&mut split_args(&format!("{long} {long} {long}")))
+        else {
+            panic!("expected an unknown command error");
         };
         assert!(text.len() < 400, "{}", text.len());
         assert_eq!(parse(&mut []), Err(Reply::error("ERR empty command")));
     }
 
     #[test]
-    fn a_key_that_no_record_can_hold_is_refused() {
+    fn an_oversized_key_is_rejected() {
         let mut fits = vec![
             Bytes::from_static(b"GET"),
-            Bytes::from(vec![b'k'; KEY_BYTES_MAX]),
+            Bytes::from(vec![b'k'; MAX_KEY_BYTES]),
         ];
         assert!(parse(&mut fits).is_ok());
         let mut long = vec![
             Bytes::from_static(b"GET"),
-            Bytes::from(vec![b'k'; KEY_BYTES_MAX + 1]),
+            Bytes::from(vec![b'k'; MAX_KEY_BYTES + 1]),
         ];
         assert!(parse(&mut long).is_err());
     }

@@ -1,4 +1,4 @@
-//! The machine of a node's store: applies the [payloads](super::payload) of its ranges' entries.
+//! The state machine of a node's store, which applies the [payloads](super::payload) of log entries.
 
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::author;
 use super::data_size::{DataSize, SizeChange};
 use super::encoding::likely_key;
-use super::events::{self, Recorded, Watcher};
+use super::events::{self, KeyspaceListener, RecordedEvent};
 use super::expiring_hashes::{CountChange, ExpiringHashes};
 use super::keyspace::{DATABASES, census_key, prefetch_hash, split_key};
 use super::payload::{Bounds, Payload, Quota, encoded_command, malformed};
@@ -18,16 +18,16 @@ use super::{
     Census, Command, METERED_SINCE, Pipeline, Reply, Scope, State, Stop, apply, effects,
     read_set_holds,
 };
-use crate::collection::Home;
+use crate::collection::Namespace;
 use crate::slot::RANGE_COUNT;
 use trilith_store::abort::Abort;
 use trilith_store::db::Entry;
 use trilith_store::ranges::{ApplyInput, Changes, Counts, Machine, Records};
 use trilith_store::sorted::SortedSet;
 
-/// Runs commands, and counts the keys: exactly, as every write knows what it replaces.
+/// Applies commands, and maintains key counts. The counts are exact, because every write checks the value it replaces.
 #[derive(Debug, Default)]
-pub struct Commands {
+pub struct CommandMachine {
     keys: AtomicI64,
     with_deadline: AtomicI64,
     expired: AtomicU64,
@@ -35,39 +35,40 @@ pub struct Commands {
     evicted: AtomicU64,
     data_size: DataSize,
     expiring_hashes: ExpiringHashes,
-    /// No key expires before this time, and there is no garbage unless it has passed.
+    /// A lower bound on the next key expiry. There is no garbage to collect until this time has passed.
     due_ms: AtomicU64,
-    /// The receivers of key changes: the driver's for blocked clients, watches and scans, and the host's.
-    watchers: [OnceLock<Arc<dyn Watcher>>; 4],
-    /// Whether the events that the watchers get next include messages. Written under the right to apply.
+    /// The keyspace listeners: the driver's (for blocked clients, watches and scans) and the host's.
+    listeners: [OnceLock<Arc<dyn KeyspaceListener>>; 4],
+    /// Whether the next events for the listeners include Pub/Sub messages. Written only by the task with the right to
+    /// apply.
     has_messages: AtomicBool,
-    /// While the log is replayed: ranges that are known to be [plain](Census::is_plain).
-    plain: Mutex<SortedSet<u16>>,
-    /// Tells whether this node, in this incarnation, is the only voter in a configuration.
-    votes_alone: Option<VotesAlone>,
+    /// The ranges known during log replay to have [only plain values](Census::has_only_plain_values).
+    plain_ranges: Mutex<SortedSet<u16>>,
+    /// Checks whether this incarnation of this node is the only voter in a configuration.
+    is_sole_voter: Option<SoleVoterCheck>,
 }
 
-/// See [`Machine::is_sole_voter`].
-pub(crate) type VotesAlone = fn(node: u64, incarnation: u128, configuration: &[u8]) -> bool;
+/// Checks whether an incarnation of a node is the only voter in an encoded range configuration.
+pub(crate) type SoleVoterCheck = fn(node: u64, incarnation: u128, configuration: &[u8]) -> bool;
 
-/// What an entry changes in the machine itself.
+/// An entry's changes to the machine's counters and in-memory state.
 #[derive(Clone, Debug)]
-pub struct Tally {
-    /// Expired keys that it has removed.
+pub struct EntryTally {
+    /// The number of expired keys that the entry removed.
     pub(super) expired: u64,
     pub(super) expired_fields: u64,
     pub(super) evicted: u32,
-    /// When the first thing that it has left is due to be removed.
+    /// The earliest time at which something that the entry wrote is due for removal.
     pub(super) due_ms: u64,
-    /// The Pub/Sub messages among its events.
+    /// The number of Pub/Sub messages among the entry's events.
     pub(super) messages: usize,
-    /// Present while the size of the data is kept.
+    /// Present while the data size is tracked.
     size_change: Option<Box<SizeChange>>,
     /// Present if expiring hashes are counted, and their number may have changed.
     count_change: Option<Box<CountChange>>,
 }
 
-impl Default for Tally {
+impl Default for EntryTally {
     fn default() -> Self {
         Self {
             expired: 0,
@@ -81,40 +82,40 @@ impl Default for Tally {
     }
 }
 
-impl Tally {
-    pub(super) fn note_due(&mut self, due_ms: u64) {
+impl EntryTally {
+    pub(super) fn record_due(&mut self, due_ms: u64) {
         self.due_ms = self.due_ms.min(due_ms);
     }
 }
 
-impl Commands {
-    /// Commands for ranges, with the function that reads their configurations.
-    pub fn of_ranges(votes_alone: VotesAlone) -> Self {
+impl CommandMachine {
+    /// Creates the machine for a store of ranges. `is_sole_voter` interprets their configurations.
+    pub fn for_ranges(is_sole_voter: SoleVoterCheck) -> Self {
         Self {
-            votes_alone: Some(votes_alone),
+            is_sole_voter: Some(is_sole_voter),
             ..Self::default()
         }
     }
 
-    /// Adds a receiver of key changes. There is room for four; a fifth is ignored.
-    pub fn watch(&self, watcher: Arc<dyn Watcher>) {
-        for slot in &self.watchers {
-            if slot.set(Arc::clone(&watcher)).is_ok() {
+    /// Registers a keyspace listener. The capacity is four; further listeners are ignored.
+    pub fn add_listener(&self, listener: Arc<dyn KeyspaceListener>) {
+        for slot in &self.listeners {
+            if slot.set(Arc::clone(&listener)).is_ok() {
                 return;
             }
         }
     }
 
-    fn watchers(&self) -> impl Iterator<Item = &Arc<dyn Watcher>> {
-        self.watchers.iter().filter_map(OnceLock::get)
+    fn listeners(&self) -> impl Iterator<Item = &Arc<dyn KeyspaceListener>> {
+        self.listeners.iter().filter_map(OnceLock::get)
     }
 
-    /// The number of keys, including expired ones that are not removed yet.
+    /// The number of keys, including expired keys that have not been removed yet.
     pub fn keys(&self) -> u64 {
         self.keys.load(Relaxed).try_into().unwrap_or(0)
     }
 
-    /// The number of keys that expire.
+    /// The number of keys with a deadline.
     pub fn keys_with_deadline(&self) -> u64 {
         self.with_deadline.load(Relaxed).try_into().unwrap_or(0)
     }
@@ -149,50 +150,51 @@ impl Commands {
         self.due_ms.load(Relaxed) <= now_ms
     }
 
-    /// Called before the deadlines are scanned: later writes lower the bound again. Returns the bound, before which
-    /// there is no deadline to look for.
+    /// Resets the lower bound on deadlines before they are scanned; later writes lower it again. Returns the previous
+    /// bound, at which the scan can start.
     pub fn begin_sweep(&self) -> u64 {
         self.due_ms.swap(u64::MAX, Relaxed)
     }
 
-    /// Records a future deadline.
-    pub fn note_deadline(&self, deadline_ms: u64) {
+    /// Lowers the bound on the next expiry to `deadline_ms`.
+    pub fn record_deadline(&self, deadline_ms: u64) {
         self.due_ms.fetch_min(deadline_ms, Relaxed);
     }
 
-    /// Whether a range is [plain](Census::is_plain). Only then may a write be blind: it would leave behind the nodes or the
-    /// field deadline of what it replaces.
-    fn is_plain(&self, range: u16, below: &impl Records) -> Result<bool, Abort> {
-        if self.plain.lock().contains(&range) {
+    /// Whether a range has [only plain values](Census::has_only_plain_values). Only then may a write be blind: otherwise it
+    /// could leak the chunks or the field deadline index entry of the value that it replaces.
+    fn has_only_plain_values(&self, range: u16, base: &impl Records) -> Result<bool, Abort> {
+        if self.plain_ranges.lock().contains(&range) {
             return Ok(true);
         }
-        let record = below.get(&census_key(range))?;
-        let is_plain = Census::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?.is_plain();
+        let record = base.get(&census_key(range))?;
+        let is_plain =
+            Census::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?.has_only_plain_values();
         if is_plain {
-            self.plain.lock().insert(range);
+            self.plain_ranges.lock().insert(range);
         }
         Ok(is_plain)
     }
 }
 
-impl Machine for Commands {
+impl Machine for CommandMachine {
     type Reply = Reply;
     type Requests = Pipeline;
-    type Summary = Tally;
+    type Summary = EntryTally;
 
     fn apply(
         &self,
         next: ApplyInput<'_>,
         pipeline: Option<&Pipeline>,
-        below: &impl Records,
+        base: &impl Records,
         changes: &mut Changes,
-    ) -> Result<(Reply, Tally), Abort> {
+    ) -> Result<(Reply, EntryTally), Abort> {
         let entry = next.entry;
         let range = u16::try_from(next.range).map_err(|_| malformed())?;
         let parsed = pipeline.and_then(|pipeline| pipeline.parsed(entry.payload().len()));
-        let payload = Payload::decode_known(entry.payload(), parsed)?;
+        let payload = Payload::decode_with_parsed(entry.payload(), parsed)?;
         let mut scope = Scope {
-            journals: next.is_archived,
+            has_journal: next.is_archived,
             bounds: Bounds::default(),
             ..Scope::of_ranges(range..range + 1, entry.time_ms, entry.seed)
         };
@@ -202,53 +204,55 @@ impl Machine for Commands {
                 bounds,
                 has_quota,
             } => {
-                // Others may be refused for their memory, which must not depend on what they know of the old value.
+                // Other commands may exceed their quota, and that outcome must not depend on whether they read the old
+                // value.
                 scope.writes_blindly = (!has_quota || matches!(**command, Command::Set(_)))
-                    && below.allows_blind_writes()
-                    && self.is_plain(range, below)?;
+                    && base.allows_blind_writes()
+                    && self.has_only_plain_values(range, base)?;
                 scope.bounds = *bounds;
             }
-            Payload::Prune { node_bytes, .. } => scope.bounds.limits.node_bytes = *node_bytes,
-            Payload::ExpireFields { node_bytes, .. } => {
-                // The size of a step bounds its memory.
+            Payload::Prune { chunk_bytes, .. } => scope.bounds.limits.chunk_bytes = *chunk_bytes,
+            Payload::ExpireFields { chunk_bytes, .. } => {
+                // The increment size already bounds the memory used.
                 scope.bounds.quota = Quota::Memory(u64::MAX);
                 scope.bounds.semantics = METERED_SINCE;
-                scope.bounds.limits.node_bytes = *node_bytes;
+                scope.bounds.limits.chunk_bytes = *chunk_bytes;
             }
             Payload::Evict { .. }
-            | Payload::BuildStep(_)
+            | Payload::BuildIncrement(_)
             | Payload::Expire(..)
             | Payload::Sweep(_) => {}
             Payload::Effects(read_set, effects) => {
-                if !read_set_holds(read_set, below, entry.time_ms)? {
-                    return Ok((Reply::Null, Tally::default()));
+                if !read_set_holds(read_set, base, entry.time_ms)? {
+                    return Ok((Reply::Null, EntryTally::default()));
                 }
-                self.plain.lock().remove(&range);
-                let tally = effects::read(range, entry.payload(), effects, changes);
+                self.plain_ranges.lock().remove(&range);
+                let tally = effects::decode(range, entry.payload(), effects, changes);
                 let mut tally = tally.ok_or_else(malformed)?;
-                if self.data_size.is_on() {
-                    tally.size_change =
-                        Some(SizeChange::of(range, below, changes, &mut changes.writes())?.into());
+                if self.data_size.is_enabled() {
+                    tally.size_change = Some(
+                        SizeChange::compute(range, base, changes, &mut changes.writes())?.into(),
+                    );
                 }
-                if self.expiring_hashes.is_on() {
-                    tally.count_change = CountChange::of(range, below, changes)?;
+                if self.expiring_hashes.is_enabled() {
+                    tally.count_change = CountChange::compute(range, base, changes)?;
                 }
                 return Ok((Reply::OK, tally));
             }
         }
         let first_event = changes.events.len();
-        let mut state = State::new(below, changes, scope);
+        let mut state = State::new(base, changes, scope);
         let reply = run(&payload, range, &mut state)?;
         if state.ends_blind_writes {
-            self.plain.lock().remove(&range);
+            self.plain_ranges.lock().remove(&range);
         }
         let mut tally = state.tally;
-        if self.data_size.is_on() {
+        if self.data_size.is_enabled() {
             tally.size_change =
-                Some(SizeChange::of(range, below, changes, &mut changes.last_writes())?.into());
+                Some(SizeChange::compute(range, base, changes, &mut changes.last_writes())?.into());
         }
-        if self.expiring_hashes.is_on() {
-            tally.count_change = CountChange::of(range, below, changes)?;
+        if self.expiring_hashes.is_enabled() {
+            tally.count_change = CountChange::compute(range, base, changes)?;
         }
         if let (Some(author), _) = author::split(entry.payload()) {
             events::attribute(&mut changes.events, first_event, author);
@@ -259,11 +263,11 @@ impl Machine for Commands {
     #[inline]
     fn likely_hash(range: u32, entry: &Entry) -> Option<u64> {
         let (database, key) = likely_key(encoded_command(entry.payload())?)?;
-        let home = Home {
+        let namespace = Namespace {
             range: u16::try_from(range).ok()?,
             database: database % DATABASES,
         };
-        prefetch_hash(home, key)
+        prefetch_hash(namespace, key)
     }
 
     #[inline]
@@ -272,11 +276,11 @@ impl Machine for Commands {
         reply: Option<Reply>,
         state: Option<&impl Records>,
     ) -> bool {
-        pipeline.answer(reply, state.map(|state| state as &dyn Records))
+        pipeline.record_reply(reply, state.map(|state| state as &dyn Records))
     }
 
     #[inline]
-    fn on_applied(&self, tally: Tally, change: Counts) {
+    fn on_applied(&self, tally: EntryTally, change: Counts) {
         // Most writes change none of these, and an atomic update costs more than the test.
         if change != Counts::default() {
             self.keys.fetch_add(change.keys, Relaxed);
@@ -296,7 +300,7 @@ impl Machine for Commands {
             self.expiring_hashes.apply(change);
         }
         if tally.due_ms != u64::MAX {
-            self.note_deadline(tally.due_ms);
+            self.record_deadline(tally.due_ms);
         }
         if tally.messages != 0 {
             self.has_messages.store(true, Relaxed);
@@ -304,27 +308,34 @@ impl Machine for Commands {
     }
 
     fn has_listeners(&self) -> bool {
-        self.watchers()
-            .any(|watcher| watcher.is_on() || watcher.wants_messages())
+        self.listeners()
+            .any(|listener| listener.is_enabled() || listener.wants_messages())
     }
 
     fn notify_listeners(&self, events: &[u8]) {
         let has_messages = self.has_messages.load(Relaxed);
         self.has_messages.store(false, Relaxed);
-        for watcher in self.watchers() {
-            let (is_on, listens) = (watcher.is_on(), has_messages && watcher.wants_messages());
-            if !is_on && !listens {
+        for listener in self.listeners() {
+            let (is_enabled, wants_messages) = (
+                listener.is_enabled(),
+                has_messages && listener.wants_messages(),
+            );
+            if !is_enabled && !wants_messages {
                 continue;
             }
             let mut is_flushed = false;
-            for (range, recorded) in events::decode(events) {
-                match recorded {
-                    Recorded::Change(event) if is_on => watcher.saw(range, event),
-                    Recorded::Flush if is_on && !is_flushed => {
-                        is_flushed = watcher.saw_flush(range)
+            for (range, event_record) in events::decode(events) {
+                match event_record {
+                    RecordedEvent::Change(event) if is_enabled => listener.on_change(range, event),
+                    RecordedEvent::Flush if is_enabled && !is_flushed => {
+                        is_flushed = listener.on_flush(range)
                     }
-                    Recorded::Clear if is_on && !is_flushed => watcher.saw_all(range),
-                    Recorded::Message(message) if listens => watcher.saw_message(range, message),
+                    RecordedEvent::Clear if is_enabled && !is_flushed => {
+                        listener.on_range_reset(range)
+                    }
+                    RecordedEvent::Message(message) if wants_messages => {
+                        listener.on_message(range, message)
+                    }
                     _ => {}
                 }
             }
@@ -333,15 +344,15 @@ impl Machine for Commands {
 
     fn on_replaced(&self, range: u32) {
         if let Ok(range) = range.try_into() {
-            self.data_size.forget(range);
-            self.expiring_hashes.forget(range);
+            self.data_size.invalidate(range);
+            self.expiring_hashes.invalidate(range);
         }
-        for watcher in self.watchers() {
-            if watcher.is_on() {
-                watcher.saw_all(range);
+        for listener in self.listeners() {
+            if listener.is_enabled() {
+                listener.on_range_reset(range);
             }
-            if range < u32::from(RANGE_COUNT) && watcher.wants_messages() {
-                watcher.missed_messages();
+            if range < u32::from(RANGE_COUNT) && listener.wants_messages() {
+                listener.on_messages_lost();
             }
         }
     }
@@ -354,38 +365,41 @@ impl Machine for Commands {
         configuration: &[u8],
     ) -> bool {
         // Entries outside the ranges are not applied by this machine.
-        let votes_alone = self.votes_alone.filter(|_| range < u32::from(RANGE_COUNT));
-        votes_alone.is_some_and(|votes_alone| votes_alone(node, incarnation, configuration))
+        let is_sole_voter = self
+            .is_sole_voter
+            .filter(|_| range < u32::from(RANGE_COUNT));
+        is_sole_voter.is_some_and(|is_sole_voter| is_sole_voter(node, incarnation, configuration))
     }
 
-    fn range_of(place: &[u8]) -> u32 {
-        let range = place.first_chunk::<2>();
+    fn range_of(record_key: &[u8]) -> u32 {
+        let range = record_key.first_chunk::<2>();
         range.map_or(u32::MAX, |range| u16::from_be_bytes(*range).into())
     }
 
     #[inline]
-    fn is_key(place: &[u8]) -> bool {
-        split_key(place).is_some()
+    fn is_key(record_key: &[u8]) -> bool {
+        split_key(record_key).is_some()
     }
 
     fn adjust_counts(&self, change: Counts) {
         self.keys.fetch_add(change.keys, Relaxed);
         self.with_deadline.fetch_add(change.with_deadline, Relaxed);
         // The new keys may expire at any time.
-        self.note_deadline(0);
+        self.record_deadline(0);
     }
 }
 
-/// Runs a payload that the leader logs on its own account, only to load what applying it will read.
+/// Dry-runs a maintenance payload that the leader logs on its own initiative, to load the records that applying it will
+/// read.
 ///
 /// # Errors
-/// Those of the state.
-pub fn read_ahead_of_upkeep(payload: &Bytes, state: &mut State<'_>) -> Result<(), Abort> {
+/// If reading the state fails or aborts.
+pub fn prefetch_for_maintenance(payload: &Bytes, state: &mut State<'_>) -> Result<(), Abort> {
     let range = state.scope.ranges.start;
-    run(&Payload::decode_known(payload, None)?, range, state).map(drop)
+    run(&Payload::decode_with_parsed(payload, None)?, range, state).map(drop)
 }
 
-/// Runs a payload that depends on the state. Upkeep answers how much it has removed.
+/// Runs a payload that depends on the state. Expiry and sweep payloads reply with the number of items that they removed.
 #[inline]
 fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply, Abort> {
     let mut removed = 0;
@@ -397,8 +411,8 @@ fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply
         }
         Payload::ExpireFields { database, keys, .. } => {
             state.select(*database);
-            if let Err(Stop::Halt(halt)) = state.expire_fields(keys) {
-                return Err(halt);
+            if let Err(Stop::Abort(abort)) = state.expire_fields(keys) {
+                return Err(abort);
             }
         }
         Payload::Evict { database, keys } => {
@@ -415,8 +429,10 @@ fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply
             state.select(*database);
             state.prune(key)?;
         }
-        Payload::BuildStep(step) => {
-            return Ok(Reply::Int(state.apply_build_step(range, step)? as i64));
+        Payload::BuildIncrement(increment) => {
+            return Ok(Reply::Int(
+                state.apply_build_increment(range, increment)? as i64
+            ));
         }
         Payload::Effects(..) => {}
     }

@@ -28,11 +28,11 @@ pub(super) fn parse_renamenx(args: &mut Args<'_>) -> Result<Command, Reply> {
 pub(super) fn parse_copy(args: &mut Args<'_>) -> Result<Command, Reply> {
     let keys = [args.take(), args.take()];
     let (mut replace, mut database) = (false, None);
-    while let Some(word) = args.next() {
-        if word.eq_ignore_ascii_case(b"replace") {
+    while let Some(arg) = args.next() {
+        if arg.eq_ignore_ascii_case(b"replace") {
             replace = true;
-        } else if word.eq_ignore_ascii_case(b"db") && args.len() > 0 {
-            database = Some(check_database(&args.take())?);
+        } else if arg.eq_ignore_ascii_case(b"db") && args.len() > 0 {
+            database = Some(parse_database(&args.take())?);
         } else {
             return Err(Reply::SYNTAX);
         }
@@ -47,13 +47,13 @@ pub(super) fn parse_copy(args: &mut Args<'_>) -> Result<Command, Reply> {
     })
 }
 
-/// The database with this number.
+/// Parses a database number.
 ///
 /// # Errors
 ///
-/// The reply to send.
-pub fn check_database(word: &[u8]) -> Result<u8, Reply> {
-    match parse_integer(word) {
+/// The error reply, if the argument is not an integer or is out of range.
+pub fn parse_database(arg: &[u8]) -> Result<u8, Reply> {
+    match parse_integer(arg) {
         Some(number) if (0..DATABASES.into()).contains(&number) => Ok(number as u8),
         Some(number) if i32::try_from(number).is_err() => Err(Reply::error(
             "ERR value is out of range, value must between -2147483648 and 2147483647",
@@ -71,12 +71,12 @@ pub(super) fn rename(
     let Some(value) = state.get(from)? else {
         return Ok(Reply::error("ERR no such key"));
     };
-    let is_free = from != to && (!if_absent || state.meta(to)?.is_none());
-    if is_free {
+    let can_rename = from != to && (!if_absent || state.meta(to)?.is_none());
+    if can_rename {
         state.rename(from, value, to)?;
     }
     Ok(if if_absent {
-        Reply::Int(is_free.into())
+        Reply::Int(can_rename.into())
     } else {
         Reply::OK
     })
@@ -88,9 +88,9 @@ pub(super) fn copy(
     database: Option<u8>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let home = state.home(from);
-    let database = database.unwrap_or(home.database);
-    if from == to && database == home.database {
+    let namespace = state.namespace(from);
+    let database = database.unwrap_or(namespace.database);
+    if from == to && database == namespace.database {
         return Ok(SAME_OBJECT);
     }
     let Some(value) = state.get(from)? else {
@@ -102,29 +102,29 @@ pub(super) fn copy(
         return Ok(Reply::Int(0));
     }
     match live_part {
-        Some(fields) => state.put_live_copy((home, from), value, fields, to)?,
-        None => state.put_copy((home, from), value, to)?,
+        Some(fields) => state.put_live_copy((namespace, from), value, fields, to)?,
+        None => state.put_copy((namespace, from), value, to)?,
     }
     Ok(Reply::Int(1))
 }
 
-pub(super) fn read_move(args: &mut Args<'_>) -> Result<(Bytes, u8), Reply> {
-    Ok((args.take(), check_database(&args.take())?))
+pub(super) fn parse_move(args: &mut Args<'_>) -> Result<(Bytes, u8), Reply> {
+    Ok((args.take(), parse_database(&args.take())?))
 }
 
 pub(super) fn move_key((key, database): (Bytes, u8), state: &mut State<'_>) -> Result<Reply, Stop> {
-    let home = state.home(&key);
-    if database == home.database {
+    let namespace = state.namespace(&key);
+    if database == namespace.database {
         return Ok(SAME_OBJECT);
     }
     let value = state.get(&key)?.ok_or(Reply::Int(0))?;
     state.delete(&key)?;
     state.select(database);
     if state.meta(&key)?.is_some() {
-        // Ending early undoes the removal.
+        // Returning an error rolls back the delete.
         return Err(Reply::Int(0).into());
     }
-    state.put_copy((home, &key), value, &key)?;
+    state.put_copy((namespace, &key), value, &key)?;
     Ok(Reply::Int(1))
 }
 
@@ -133,7 +133,7 @@ mod tests {
     use super::super::testing::Store;
 
     #[test]
-    fn a_value_takes_its_deadline_along() {
+    fn rename_and_copy_preserve_the_deadline() {
         let mut store = Store::at(1_000_000);
         store.run("SET a 1 PX 700");
         assert_eq!(store.run("RENAME a b"), "+OK");
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_is_spared_where_that_is_asked_for() {
+    fn renamenx_and_copy_without_replace_keep_the_destination() {
         let mut store = Store::at(1_000_000);
         store.run("MSET a 1 b 2");
         assert_eq!(store.run("RENAMENX a b"), ":0");

@@ -1,46 +1,45 @@
-//! MSETEX: several strings with one condition and one expiry time.
+//! MSETEX: sets several strings with one condition and one expiry time.
 
 use bytes::Bytes;
 
-use super::args::{Args, is};
+use super::args::{Args, is_keyword};
 use super::events::EXPIRE;
 use super::expiry::ExpiryOption;
 use super::{Condition, Expiry, Reply, State, Stop, Type, Value, parse_integer};
 
-/// The arguments of MSETEX.
-pub(super) struct SetMany<'a> {
+pub(super) struct MsetexArgs<'a> {
     /// Keys and values alternate.
     pub pairs: &'a [Bytes],
     pub expiry: Expiry,
-    /// It must hold for every key.
+    /// NX or XX, which must hold for every key.
     condition: Condition,
 }
 
-pub(super) fn read_msetex<'a>(args: &mut Args<'a>) -> Result<SetMany<'a>, Reply> {
-    let count = parse_integer(args.word())
+pub(super) fn parse_msetex<'a>(args: &mut Args<'a>) -> Result<MsetexArgs<'a>, Reply> {
+    let count = parse_integer(args.take_ref())
         .filter(|count| (1..=i32::MAX.into()).contains(count))
         .ok_or(Reply::error("ERR invalid numkeys value"))?;
     let pairs = args
-        .next_words(2 * count as usize)
+        .next_refs(2 * count as usize)
         .ok_or(Reply::error("ERR wrong number of key-value pairs"))?;
     let (mut condition, mut expiry) = (Condition::Always, ExpiryOption::default());
-    while let Some(word) = args.next_word() {
-        let is_valid = condition.take(word)
-            || is(word, "keepttl") && expiry.take_plain(Expiry::Keep)
-            || expiry.take(word, args);
+    while let Some(arg) = args.next_ref() {
+        let is_valid = condition.parse_option(arg)
+            || is_keyword(arg, "keepttl") && expiry.take_flag(Expiry::Keep)
+            || expiry.take(arg, args);
         if !is_valid {
             return Err(Reply::SYNTAX);
         }
     }
-    let expiry = expiry.read(args.command(), Expiry::Clear)?;
-    Ok(SetMany {
+    let expiry = expiry.resolve(args.command(), Expiry::Clear)?;
+    Ok(MsetexArgs {
         pairs,
         expiry,
         condition,
     })
 }
 
-pub(super) fn msetex(set: SetMany<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn msetex(set: MsetexArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     if set.condition != Condition::Always {
         for key in set.pairs.iter().step_by(2) {
             if state.meta(key)?.is_some() != (set.condition == Condition::Present) {
@@ -57,7 +56,7 @@ pub(super) fn msetex(set: SetMany<'_>, state: &mut State<'_>) -> Result<Reply, S
                     state.put_expired(key)?;
                     continue;
                 };
-                // Unlike for SET, Redis emits this event before that of the value.
+                // Unlike with SET, Redis emits `expire` before `set` here.
                 state.notify(key, EXPIRE, Some(Type::String));
                 deadline_ms
             }

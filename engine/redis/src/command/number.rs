@@ -1,6 +1,6 @@
-//! Integers as Redis parses and formats them: strictly, so that each number has exactly one text.
+//! Strict integer parsing and formatting as in Redis, so that each number has exactly one representation.
 
-/// The number in `text`, if that is its exact form: no blanks, no plus sign, no leading zeros, no `-0`.
+/// Parses an integer in canonical form: no whitespace, plus sign, leading zeros or `-0`.
 pub fn parse_integer(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_reads_back_from_its_text() {
+    fn integers_round_trip() {
         for number in [
             0,
             1,
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_exactly_a_number_is_refused() {
+    fn non_canonical_integers_are_rejected() {
         for text in [
             "",
             "-",

@@ -1,4 +1,4 @@
-//! OBJECT: how a value is stored.
+//! OBJECT: reports how a value is stored.
 
 use bytes::Bytes;
 
@@ -9,82 +9,82 @@ use super::{Command, Reply, State, Value, subcommand};
 use crate::collection::{Collection, Hash, List, Set, SortedSet, Stream, Type};
 use trilith_store::Result;
 
-/// What OBJECT returns about a value.
+/// An OBJECT subcommand.
 #[derive(Clone, Copy)]
-pub(super) enum ObjectAspect {
-    /// BYTES: its size, which MEMORY USAGE builds on.
+pub(super) enum ObjectSubcommand {
+    /// BYTES: the value's size, on which MEMORY USAGE is based.
     Bytes,
     /// ENCODING: the name of the encoding that Redis would use.
     Encoding,
-    /// FREQ: how often it is used, which is not recorded.
+    /// FREQ: the access frequency, which is not tracked.
     Frequency,
-    /// IDLETIME: how long it has not been used, which is not recorded.
+    /// IDLETIME: the time since the last access, which is not tracked.
     IdleTime,
-    /// REFCOUNT: the number of references to it.
-    References,
+    /// REFCOUNT: always 1.
+    RefCount,
 }
 
-impl ObjectAspect {
+impl ObjectSubcommand {
     const ALL: [(Self, &'static str); 5] = [
         (Self::Bytes, "BYTES"),
         (Self::Encoding, "ENCODING"),
         (Self::Frequency, "FREQ"),
         (Self::IdleTime, "IDLETIME"),
-        (Self::References, "REFCOUNT"),
+        (Self::RefCount, "REFCOUNT"),
     ];
 }
 
-/// Redis allocates a string separately if it and its key are longer than this together.
-const EMBEDDED_BYTES_MAX: usize = 41;
-/// The elements of a list that fit into one listpack of 8 KiB.
-const LISTPACK_LIST_BYTES_MAX: usize = 8185;
-/// Redis's default limits of a listpack: fields of a hash, members of a set or sorted set, and bytes of an element.
-const LISTPACK_FIELDS_MAX: u64 = 512;
-const LISTPACK_MEMBERS_MAX: u64 = 128;
-const LISTPACK_ELEMENT_BYTES_MAX: usize = 64;
+/// The maximum combined length of a key and its string for which Redis uses `embstr`.
+const MAX_EMBSTR_BYTES: usize = 41;
+/// The total size of the list elements that fit in one 8 KiB listpack.
+const MAX_LISTPACK_LIST_BYTES: usize = 8185;
+/// Redis's default listpack limits: fields of a hash, members of a set or sorted set, and bytes of an element.
+const MAX_LISTPACK_FIELDS: u64 = 512;
+const MAX_LISTPACK_MEMBERS: u64 = 128;
+const MAX_LISTPACK_ELEMENT_BYTES: usize = 64;
 
-/// `OBJECT BYTES key`, which answers the size of the key's value, or null.
+/// Builds `OBJECT BYTES key`, which returns the size of the key's value, or null.
 pub fn memory_usage(key: Bytes) -> Command {
     Command::call("object", [Bytes::from_static(b"bytes"), key])
 }
 
-pub(super) fn read_object(args: &mut Args<'_>) -> Result<(Bytes, ObjectAspect), Reply> {
-    let mut words = vec![Bytes::from_static(b"object")];
-    words.extend(args.rest());
-    let row = subcommand(&words)?;
-    let aspect = ObjectAspect::ALL
+pub(super) fn parse_object(args: &mut Args<'_>) -> Result<(Bytes, ObjectSubcommand), Reply> {
+    let mut argv = vec![Bytes::from_static(b"object")];
+    argv.extend(args.rest());
+    let row = subcommand(&argv)?;
+    let query = ObjectSubcommand::ALL
         .into_iter()
         .find(|(_, name)| name.eq_ignore_ascii_case(row.name));
-    match (aspect, words.pop()) {
-        (Some((aspect, _)), Some(key)) => Ok((key, aspect)),
+    match (query, argv.pop()) {
+        (Some((query, _)), Some(key)) => Ok((key, query)),
         _ => Err(row.help()),
     }
 }
 
 pub(super) fn object(
-    (key, aspect): (Bytes, ObjectAspect),
+    (key, query): (Bytes, ObjectSubcommand),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let Some(value) = state.get(&key)? else {
         return Ok(Reply::Null);
     };
-    Ok(match aspect {
-        ObjectAspect::Bytes => Reply::Int(bytes(&key, &value, state)? as i64),
-        ObjectAspect::Encoding => Reply::fixed(encoding(&key, &value, state)?),
-        ObjectAspect::Frequency => Reply::error(
+    Ok(match query {
+        ObjectSubcommand::Bytes => Reply::Int(value_size(&key, &value, state)? as i64),
+        ObjectSubcommand::Encoding => Reply::fixed(encoding(&key, &value, state)?),
+        ObjectSubcommand::Frequency => Reply::error(
             "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.",
         ),
-        ObjectAspect::IdleTime => {
-            // Redis refuses this, in these words, under a policy that does not record it.
+        ObjectSubcommand::IdleTime => {
+            // Redis also rejects this, with the phrase "idle time not tracked", under a policy that does not record it.
             Reply::error("ERR idle time not tracked: no maxmemory policy records access times")
         }
-        ObjectAspect::References => Reply::Int(1),
+        ObjectSubcommand::RefCount => Reply::Int(1),
     })
 }
 
-fn bytes(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<u64, Stop> {
-    Ok(match value.of {
-        Type::String => state.string_of(state.home(key), value.clone())?.len(),
+fn value_size(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<u64, Stop> {
+    Ok(match value.kind {
+        Type::String => state.string_of(state.namespace(key), value.clone())?.len(),
         Type::List => state.open::<List>(key)?.bytes(),
         Type::Set => state.open::<Set>(key)?.bytes(),
         Type::SortedSet => state.open::<SortedSet>(key)?.bytes(),
@@ -93,35 +93,35 @@ fn bytes(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<u64, Stop>
     })
 }
 
-/// The encoding that Redis would choose for a new key with the value. What the value was earlier is not recorded.
+/// Returns the encoding that Redis would choose for a new key with this value. The value's history is not recorded.
 fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'static str, Stop> {
-    let is_short = |element: &Bytes| element.len() <= LISTPACK_ELEMENT_BYTES_MAX;
-    Ok(match value.of {
+    let is_short = |element: &Bytes| element.len() <= MAX_LISTPACK_ELEMENT_BYTES;
+    Ok(match value.kind {
         Type::String if value.is_large => "raw",
         Type::String if parse_integer(&value.bytes).is_some() => "int",
-        Type::String if key.len() + value.bytes.len() <= EMBEDDED_BYTES_MAX => "embstr",
+        Type::String if key.len() + value.bytes.len() <= MAX_EMBSTR_BYTES => "embstr",
         Type::String => "raw",
         Type::List => {
             let list = state.open::<List>(key)?;
-            let is_compact = may_be_compact(&*list, LISTPACK_LIST_BYTES_MAX as u64)
+            let is_compact = may_be_compact(&*list, MAX_LISTPACK_LIST_BYTES as u64)
                 && list
                     .range(state, 0..list.len())?
                     .iter()
                     .map(Bytes::len)
                     .sum::<usize>()
-                    <= LISTPACK_LIST_BYTES_MAX;
+                    <= MAX_LISTPACK_LIST_BYTES;
             if is_compact { "listpack" } else { "quicklist" }
         }
         Type::Stream => "stream",
         Type::Set => {
             let set = state.open::<Set>(key)?;
-            if !may_be_compact(&*set, Set::ORDERED_LEN_MAX) {
+            if !may_be_compact(&*set, Set::MAX_ORDERED_LEN) {
                 return Ok("hashtable");
             }
             let members = set.all(state)?;
             if members.iter().all(|member| parse_integer(member).is_some()) {
                 "intset"
-            } else if set.len() <= LISTPACK_MEMBERS_MAX && members.iter().all(is_short) {
+            } else if set.len() <= MAX_LISTPACK_MEMBERS && members.iter().all(is_short) {
                 "listpack"
             } else {
                 "hashtable"
@@ -130,7 +130,7 @@ fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'stati
         Type::Hash => {
             let fields = state.open_live_part(key)?;
             let hash = fields.hash();
-            let is_compact = may_be_compact(hash, LISTPACK_FIELDS_MAX)
+            let is_compact = may_be_compact(hash, MAX_LISTPACK_FIELDS)
                 && fields
                     .all(state)?
                     .iter()
@@ -143,7 +143,7 @@ fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'stati
         }
         Type::SortedSet => {
             let set = state.open::<SortedSet>(key)?;
-            let is_compact = may_be_compact(&*set, LISTPACK_MEMBERS_MAX)
+            let is_compact = may_be_compact(&*set, MAX_LISTPACK_MEMBERS)
                 && set
                     .range(state, 0..set.len())?
                     .iter()
@@ -153,9 +153,10 @@ fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'stati
     })
 }
 
-/// Whether the elements have to be read to tell. A few hundred short ones are far below a megabyte.
-fn may_be_compact(collection: &impl Collection, len_max: u64) -> bool {
-    collection.len() <= len_max && collection.bytes() < 1 << 20
+/// Whether the collection is small enough that its elements must be read to decide. A few hundred short ones are far below
+/// 1 MiB.
+fn may_be_compact(collection: &impl Collection, max_len: u64) -> bool {
+    collection.len() <= max_len && collection.bytes() < 1 << 20
 }
 
 #[cfg(test)]
@@ -163,7 +164,7 @@ mod tests {
     use super::super::testing::Store;
 
     #[test]
-    fn what_is_not_tracked_is_refused_with_the_policy_that_is_why() {
+    fn idletime_and_freq_are_rejected_citing_the_maxmemory_policy() {
         let mut store = Store::at(1_000_000);
         store.run("SET k v");
         let idle = store.run("OBJECT IDLETIME k");
@@ -180,21 +181,24 @@ mod tests {
 
     #[test]
     fn collections_change_their_encoding_at_the_thresholds_of_redis() {
-        for (add, most, compact, general) in [
+        for (add, max_len, compact, general) in [
             ("HSET k # v", 512, "$listpack", "$hashtable"),
             ("SADD k #", 512, "$intset", "$hashtable"),
             ("ZADD k 1 #", 128, "$listpack", "$skiplist"),
             ("SADD k m#", 128, "$listpack", "$hashtable"),
         ] {
             let mut store = Store::at(1_000_000);
-            for number in 0..most {
+            for number in 0..max_len {
                 store.run(&add.replace('#', &(1_000_000_000 + number).to_string()));
             }
             assert_eq!(store.run("OBJECT ENCODING k"), compact);
             store.run(&add.replace('#', "1"));
             assert_eq!(store.run("OBJECT ENCODING k"), general);
             let bytes: i32 = store.run("OBJECT BYTES k")[1..].parse().unwrap();
-            assert!((10 * most..50 * most).contains(&bytes), "{add}: {bytes}");
+            assert!(
+                (10 * max_len..50 * max_len).contains(&bytes),
+                "{add}: {bytes}"
+            );
             store.run("DEL k");
             store.run(&add.replace('#', &"x".repeat(65)));
             assert_eq!(store.run("OBJECT ENCODING k"), general);

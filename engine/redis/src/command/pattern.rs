@@ -1,21 +1,20 @@
-//! Glob patterns as in KEYS and SCAN: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a character without its special
-//! meaning.
+//! Glob patterns as in KEYS and SCAN: `*`, `?`, `[a-z]`, `[^a]`, and `\` to escape a special character.
 //!
-//! The same texts match as in Redis, malformed patterns included, but the time is bounded by the product of the two
-//! lengths: only the last star is ever retried.
+//! The same strings match as in Redis, even for malformed patterns, but the time is bounded by the product of the two
+//! lengths: matching backtracks only to the last star.
 
 /// Whether the whole of `text` matches `pattern`.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut p, mut t) = (0, 0);
-    // Where to continue if the rest after the last star fails: after the star, one character further.
-    let mut retry: Option<(usize, usize)> = None;
+    // The backtrack point: the pattern position after the last star, and the text position last tried for it.
+    let mut backtrack: Option<(usize, usize)> = None;
     loop {
         if pattern.get(p) == Some(&b'*') {
             p += 1;
             if p == pattern.len() {
                 return true;
             }
-            retry = Some((p, t));
+            backtrack = Some((p, t));
             continue;
         }
         match text.get(t) {
@@ -24,10 +23,10 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
                 if let Some(len) = matches_one(&pattern[p..], byte) {
                     p += len;
                     t += 1;
-                } else if let Some((star_p, star_t)) = retry {
+                } else if let Some((star_p, star_t)) = backtrack {
                     p = star_p;
                     t = star_t + 1;
-                    retry = Some((p, t));
+                    backtrack = Some((p, t));
                 } else {
                     return false;
                 }
@@ -50,7 +49,7 @@ fn matches_one(pattern: &[u8], byte: u8) -> Option<usize> {
     }
 }
 
-/// Whether `byte` is in the class, and the length of the class. An unclosed one ends with the pattern.
+/// Returns whether `byte` is in the character class, and the class's length. An unclosed class ends with the pattern.
 fn matches_class(class: &[u8], byte: u8) -> (bool, usize) {
     let negated = class.first() == Some(&b'^');
     let mut at = usize::from(negated);
@@ -79,7 +78,7 @@ fn matches_class(class: &[u8], byte: u8) -> (bool, usize) {
     (found != negated, at)
 }
 
-/// The bytes that every match begins with; a scan in key order can skip everything else.
+/// Returns the literal prefix of every match, so that an ordered scan can skip all other keys.
 pub fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
     let mut prefix = Vec::new();
     let mut rest = pattern;
@@ -98,7 +97,7 @@ pub fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    fn all(pattern: &str, texts: &[&str]) -> Vec<bool> {
+    fn match_each(pattern: &str, texts: &[&str]) -> Vec<bool> {
         texts
             .iter()
             .map(|text| matches(pattern.as_bytes(), text.as_bytes()))
@@ -106,15 +105,18 @@ mod tests {
     }
 
     #[test]
-    fn stars_match_any_run() {
-        assert_eq!(all("*", &["", "a", "abc"]), [true; 3]);
+    fn a_star_matches_any_sequence() {
+        assert_eq!(match_each("*", &["", "a", "abc"]), [true; 3]);
         assert_eq!(
-            all("a*c", &["ac", "abc", "abcabc", "abcd", "bac"]),
+            match_each("a*c", &["ac", "abc", "abcabc", "abcd", "bac"]),
             [true, true, true, false, false]
         );
-        assert_eq!(all("**a**b", &["ab", "xaxb", "ba"]), [true, true, false]);
         assert_eq!(
-            all("user:*:name", &["user:1:name", "user::name", "user:name"]),
+            match_each("**a**b", &["ab", "xaxb", "ba"]),
+            [true, true, false]
+        );
+        assert_eq!(
+            match_each("user:*:name", &["user:1:name", "user::name", "user:name"]),
             [true, true, false]
         );
     }
@@ -122,45 +124,45 @@ mod tests {
     #[test]
     fn a_question_mark_matches_one_byte() {
         assert_eq!(
-            all("h?llo", &["hello", "hllo", "heello"]),
+            match_each("h?llo", &["hello", "hllo", "heello"]),
             [true, false, false]
         );
-        assert_eq!(all("?*", &["", "a"]), [false, true]);
+        assert_eq!(match_each("?*", &["", "a"]), [false, true]);
     }
 
     #[test]
-    fn classes_hold_ranges_negations_and_escapes() {
+    fn classes_support_ranges_negations_and_escapes() {
         assert_eq!(
-            all("h[ae]llo", &["hello", "hallo", "hillo"]),
+            match_each("h[ae]llo", &["hello", "hallo", "hillo"]),
             [true, true, false]
         );
-        assert_eq!(all("h[^e]llo", &["hello", "hallo"]), [false, true]);
+        assert_eq!(match_each("h[^e]llo", &["hello", "hallo"]), [false, true]);
         assert_eq!(
-            all("[a-c]", &["a", "c", "d", "-"]),
+            match_each("[a-c]", &["a", "c", "d", "-"]),
             [true, true, false, false]
         );
-        assert_eq!(all("[c-a]", &["b", "d"]), [true, false]);
-        assert_eq!(all("[\\]]", &["]", "\\"]), [true, false]);
-        assert_eq!(all("[a\\-z]", &["-", "b"]), [true, false]);
-        assert_eq!(all("[]", &["a", ""]), [false, false]);
-        assert_eq!(all("[^]", &["a", ""]), [true, false]);
+        assert_eq!(match_each("[c-a]", &["b", "d"]), [true, false]);
+        assert_eq!(match_each("[\\]]", &["]", "\\"]), [true, false]);
+        assert_eq!(match_each("[a\\-z]", &["-", "b"]), [true, false]);
+        assert_eq!(match_each("[]", &["a", ""]), [false, false]);
+        assert_eq!(match_each("[^]", &["a", ""]), [true, false]);
     }
 
     #[test]
     fn a_class_that_is_not_closed_ends_with_the_pattern() {
         assert_eq!(
-            all("[ab", &["a", "b", "c", "ab"]),
+            match_each("[ab", &["a", "b", "c", "ab"]),
             [true, true, false, false]
         );
-        assert_eq!(all("[a-", &["a", "-", "b"]), [true, true, false]);
-        assert_eq!(all("[", &["a", "["]), [false, false]);
+        assert_eq!(match_each("[a-", &["a", "-", "b"]), [true, true, false]);
+        assert_eq!(match_each("[", &["a", "["]), [false, false]);
     }
 
     #[test]
-    fn an_escaped_character_means_itself() {
-        assert_eq!(all("a\\*b", &["a*b", "axb"]), [true, false]);
-        assert_eq!(all("\\", &["\\", ""]), [true, false]);
-        assert_eq!(all("", &["", "a"]), [true, false]);
+    fn an_escaped_character_matches_literally() {
+        assert_eq!(match_each("a\\*b", &["a*b", "axb"]), [true, false]);
+        assert_eq!(match_each("\\", &["\\", ""]), [true, false]);
+        assert_eq!(match_each("", &["", "a"]), [true, false]);
     }
 
     #[test]
@@ -171,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_prefix_is_what_all_matches_begin_with() {
+    fn the_literal_prefix_ends_at_the_first_wildcard() {
         assert_eq!(literal_prefix(b"user:*"), b"user:");
         assert_eq!(literal_prefix(b"a\\*b?"), b"a*b");
         assert_eq!(literal_prefix(b"[a]b"), b"");

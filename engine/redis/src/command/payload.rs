@@ -1,43 +1,43 @@
 //! The payloads of a range's log entries.
 //!
 //! ```text
-//! payload   2 · command                               a command that saves no collection
-//!           3 · expired*                              keys of database 0 to be removed
-//!           4 · bounds · command                      any command
-//!           5 · database u8 · expired*                keys of another database to be removed
-//!           6 · sweep*                                nodes to be removed
-//!           7 · effects                               a range's part of what ran on an overlay
-//!           8 · read set bytes · effects              those of scripts, if what they have read is unchanged
-//!           9 · quota · command                       any command, under semantics 4
-//!           11                                         a step back of the range's clock; it removes nothing
-//!           12 · receipts bytes · payload             any other, with the forwarded requests that it carries out
-//!           13 · node bytes varint · database u8 · key   a step of pruning a key
-//!           14 · step                                 a step of building a value
-//!           15 · node bytes varint · database u8 · expired*   hashes with expired fields
-//!           16 · database u8 · expired*               keys to evict; deadline 0: any
-//!           17 · quota · command                      as 9, under semantics 5
-//!           18 · command                              as 2, under semantics 5
-//!           20 · author u64 · payload                 a command, with the connection that sent it
-//! step      database u8 · id varint · owner varint · steps so far varint · (node varint · (0 | 1 · value bytes))*
-//! expired   deadline varint · key bytes
-//! bounds    KiB per entry varint · packed bytes varint · node bytes varint
-//! quota     KiB of memory varint · packed bytes varint · node bytes varint
-//! sweep     database u8 · id varint · next node varint (0: none) · count varint · node varint*
+//! payload    2 · command                                       a command that saves no collection
+//!            3 · expired*                                      expired keys of database 0
+//!            4 · bounds · command                              any command
+//!            5 · database u8 · expired*                        expired keys of another database
+//!            6 · sweep*                                        garbage chunks to delete
+//!            7 · effects                                       one range's effects from an overlay
+//!            8 · read set bytes · effects                      effects of scripts, if their read set is unchanged
+//!            9 · quota · command                               any command, under semantics 4
+//!            11                                                a backward step of the range's clock; removes nothing
+//!            12 · receipts bytes · payload                     any other payload, with its forwarded requests
+//!            13 · chunk bytes varint · database u8 · key       one increment of pruning a key
+//!            14 · increment                                    one increment of building a value
+//!            15 · chunk bytes varint · database u8 · expired*  hashes with expired fields
+//!            16 · database u8 · expired*                       keys to evict; deadline 0 matches any
+//!            17 · quota · command                              as 9, under semantics 5
+//!            18 · command                                      as 2, under semantics 5
+//!            20 · author u64 · payload                         a command, with the connection that sent it
+//! increment  database u8 · id varint · owner varint · increments so far varint · (chunk varint · (0 | 1 · value bytes))*
+//! expired    deadline varint · key bytes
+//! bounds     KiB per entry varint · packed bytes varint · chunk bytes varint
+//! quota      KiB of memory varint · packed bytes varint · chunk bytes varint
+//! sweep      database u8 · id varint · next chunk varint (0: none) · count varint · chunk varint*
 //! ```
 
-mod upkeep;
+mod maintenance;
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
 
-pub use self::upkeep::{
-    build_step_payload, evict_payload, expire_fields_payload, expire_payload, prune_payload,
+pub use self::maintenance::{
+    build_increment_payload, evict_payload, expire_fields_payload, expire_payload, prune_payload,
     sweep_payload,
 };
+use super::clock_step::CLOCK_STEP_BACK;
 use super::keyspace::DATABASES;
-use super::step_back::STEP_BACK;
-use super::{BuildStep, Stamp, author};
+use super::{BuildIncrement, BuildStamp, author};
 use super::{Command, METERED_SINCE, Reply, SEMANTICS, SEMANTICS_0_3};
 use crate::collection::Limits;
 use trilith_store::codec::{Decoder, put_bytes, put_varint};
@@ -46,47 +46,47 @@ use trilith_store::{Error, Result};
 const COMMAND: u8 = 2;
 pub(super) const EXPIRE: u8 = 3;
 const BOUNDED_COMMAND: u8 = 4;
-pub(super) const EXPIRE_IN: u8 = 5;
+pub(super) const EXPIRE_IN_DATABASE: u8 = 5;
 const SWEEP: u8 = 6;
 pub(super) const EFFECTS: u8 = 7;
 const CONDITIONAL: u8 = 8;
 const METERED_COMMAND: u8 = 9;
 const PRUNE: u8 = 13;
-const BUILD_STEP: u8 = 14;
+const BUILD_INCREMENT: u8 = 14;
 pub(super) const EXPIRE_FIELDS: u8 = 15;
 const EVICT: u8 = 16;
 const METERED_COMMAND_0_3: u8 = 17;
 const COMMAND_0_3: u8 = 18;
 
-/// How much a command may take, and in what shape it writes. An entry states them, so that all replicas decide alike.
+/// A command's quota, layout limits and semantics. They are recorded in its entry, so that all replicas decide identically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     pub quota: Quota,
     pub limits: Limits,
-    /// The version of the commands' effects that every replica knows.
+    /// The semantics version to apply, which every replica supports.
     pub semantics: u8,
 }
 
-/// The limit of a command, a transaction or a script.
+/// The resource limit of a command, transaction or script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quota {
-    /// Bytes of memory for all that it reads, computes and writes. Beyond them it has no effect at all.
+    /// Bytes of memory for everything that is read, computed and written. A request that exceeds this has no effect.
     Memory(u64),
-    /// Bytes of the collections that it saves; nothing else is limited. For entries from before semantics 4.
-    Saved(usize),
+    /// Bytes of saved collections; nothing else is limited. Used by entries from before semantics 4.
+    SavedBytes(usize),
 }
 
 impl Quota {
-    /// The reply to what exceeds it.
+    /// Returns the error reply for a request that exceeds this quota.
     #[cold]
-    pub(crate) fn refusal(self) -> Reply {
+    pub(crate) fn rejection(self) -> Reply {
         let text = match self {
             Self::Memory(bytes) => format!(
-                "{OVER_QUOTA} {} KiB of memory; nothing was written; split it into smaller requests \
+                "{OVER_QUOTA_PREFIX} {} KiB of memory; nothing was written; split it into smaller requests \
                  or raise maxmemory on every node",
                 bytes >> 10
             ),
-            Self::Saved(bytes) => format!(
+            Self::SavedBytes(bytes) => format!(
                 "ERR command would write more than {} KiB at once; nothing was written; split it into smaller \
                  commands or raise maxmemory",
                 bytes >> 10
@@ -96,60 +96,60 @@ impl Quota {
     }
 }
 
-const OVER_QUOTA: &str = "ERR request needs more than";
+const OVER_QUOTA_PREFIX: &str = "ERR request needs more than";
 
 impl Reply {
-    /// Whether a request has had no effect because it exceeded its [`Quota::Memory`].
+    /// Whether this reply rejects a request for exceeding its [`Quota::Memory`]. Such a request had no effect.
     #[inline]
     pub fn is_over_quota(&self) -> bool {
-        matches!(self, Self::Error(text) if text.starts_with(OVER_QUOTA))
+        matches!(self, Self::Error(text) if text.starts_with(OVER_QUOTA_PREFIX))
     }
 }
 
 impl Bounds {
-    /// A quota with the default sizes of collections, under the newest semantics that has such a quota.
-    pub fn of(quota: Quota) -> Self {
+    /// Creates bounds with `quota`, the default layout limits, and the newest semantics that supports that kind of quota.
+    pub fn with_quota(quota: Quota) -> Self {
         Self {
             quota,
             limits: Limits::default(),
             semantics: match quota {
                 Quota::Memory(_) => SEMANTICS,
-                Quota::Saved(_) => METERED_SINCE - 1,
+                Quota::SavedBytes(_) => METERED_SINCE - 1,
             },
         }
     }
 }
 
 impl Default for Bounds {
-    /// Those of entries that state none.
+    /// The bounds of entries that do not record any.
     fn default() -> Self {
-        Self::of(Quota::Saved(256 << 10))
+        Self::with_quota(Quota::SavedBytes(256 << 10))
     }
 }
 
-/// Some nodes of a collection that is garbage.
+/// Chunks to delete from a large collection that is marked as garbage.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Sweep {
     pub database: u8,
     pub collection: u64,
-    pub nodes: Vec<u64>,
-    /// The first node after these, if there is one.
-    pub next_node: Option<u64>,
+    pub chunks: Vec<u64>,
+    /// The next chunk to sweep after these, if any.
+    pub next_chunk: Option<u64>,
 }
 
-/// See the module.
+/// The decoded payload of a log entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Payload<'a> {
     Command {
         command: Cow<'a, Command>,
         bounds: Bounds,
-        /// Whether the entry states a quota. Otherwise `bounds` has the default one.
+        /// Whether the entry records a quota. Otherwise `bounds` has the default.
         has_quota: bool,
     },
-    /// A database, and deadlines with their keys.
+    /// A database, and its expired keys as (deadline, key) pairs.
     Expire(u8, Vec<(u64, &'a [u8])>),
     ExpireFields {
-        node_bytes: usize,
+        chunk_bytes: usize,
         database: u8,
         keys: Vec<(u64, &'a [u8])>,
     },
@@ -159,30 +159,33 @@ pub(super) enum Payload<'a> {
     },
     Sweep(Vec<Sweep>),
     Prune {
-        node_bytes: usize,
+        chunk_bytes: usize,
         database: u8,
         key: &'a [u8],
     },
-    BuildStep(BuildStep),
-    /// A read set, and effects.
+    BuildIncrement(BuildIncrement),
+    /// An encoded read set (empty if unconditional), and the encoded effects.
     Effects(&'a [u8], &'a [u8]),
 }
 
 impl<'a> Payload<'a> {
-    /// Words share the memory of `payload`.
+    /// Decodes a payload. Command arguments share its memory.
     pub(super) fn decode(payload: &'a Bytes) -> Result<Self> {
-        Self::decode_known(payload, None)
+        Self::decode_with_parsed(payload, None)
     }
 
-    /// The same for a payload whose command may be known.
+    /// Like [`Self::decode`], but borrows `parsed`, if given, instead of decoding the command.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub(super) fn decode_known(payload: &'a Bytes, parsed: Option<&'a Command>) -> Result<Self> {
-        let mut from = Decoder::new(author::split(payload).1);
-        let kind = from.u8().ok_or_else(malformed)?;
-        let Some(bounds) = read_bounds(kind, &mut from) else {
-            return Self::read_other(kind, payload, from).ok_or_else(malformed);
+    pub(super) fn decode_with_parsed(
+        payload: &'a Bytes,
+        parsed: Option<&'a Command>,
+    ) -> Result<Self> {
+        let mut decoder = Decoder::new(author::split(payload).1);
+        let kind = decoder.u8().ok_or_else(malformed)?;
+        let Some(bounds) = read_bounds(kind, &mut decoder) else {
+            return Self::decode_non_command(kind, payload, decoder).ok_or_else(malformed);
         };
-        let decode = || Command::decode_shared(payload, from.rest());
+        let decode = || Command::decode_shared(payload, decoder.rest());
         debug_assert!(parsed.is_none_or(|parsed| decode().is_ok_and(|logged| logged == *parsed)));
         let command = match parsed {
             Some(parsed) => Cow::Borrowed(parsed),
@@ -195,30 +198,33 @@ impl<'a> Payload<'a> {
         })
     }
 
-    fn read_other(kind: u8, payload: &Bytes, mut from: Decoder<'a>) -> Option<Self> {
-        let expired = |from: &mut Decoder<'a>| Some((from.varint()?, from.bytes()?));
+    fn decode_non_command(kind: u8, payload: &Bytes, mut decoder: Decoder<'a>) -> Option<Self> {
+        let read_expired = |decoder: &mut Decoder<'a>| Some((decoder.varint()?, decoder.bytes()?));
         Some(match kind {
-            EXPIRE => Self::Expire(0, read_all(from, expired)?),
-            EXPIRE_IN => Self::Expire(read_database(&mut from)?, read_all(from, expired)?),
+            EXPIRE => Self::Expire(0, read_all(decoder, read_expired)?),
+            EXPIRE_IN_DATABASE => Self::Expire(
+                read_database(&mut decoder)?,
+                read_all(decoder, read_expired)?,
+            ),
             EXPIRE_FIELDS => Self::ExpireFields {
-                node_bytes: from.varint()?.min(1 << 20) as usize,
-                database: read_database(&mut from)?,
-                keys: read_all(from, expired)?,
+                chunk_bytes: decoder.varint()?.min(1 << 20) as usize,
+                database: read_database(&mut decoder)?,
+                keys: read_all(decoder, read_expired)?,
             },
             EVICT => Self::Evict {
-                database: read_database(&mut from)?,
-                keys: read_all(from, expired)?,
+                database: read_database(&mut decoder)?,
+                keys: read_all(decoder, read_expired)?,
             },
-            SWEEP => Self::Sweep(read_all(from, read_sweep)?),
+            SWEEP => Self::Sweep(read_all(decoder, read_sweep)?),
             PRUNE => Self::Prune {
-                node_bytes: from.varint()?.min(1 << 20) as usize,
-                database: read_database(&mut from)?,
-                key: from.rest(),
+                chunk_bytes: decoder.varint()?.min(1 << 20) as usize,
+                database: read_database(&mut decoder)?,
+                key: decoder.rest(),
             },
-            BUILD_STEP => Self::BuildStep(read_build_step(payload, from)?),
-            STEP_BACK if from.is_empty() => Self::Sweep(Vec::new()),
-            EFFECTS => Self::Effects(&[], from.rest()),
-            CONDITIONAL => Self::Effects(from.bytes()?, from.rest()),
+            BUILD_INCREMENT => Self::BuildIncrement(read_build_increment(payload, decoder)?),
+            CLOCK_STEP_BACK if decoder.is_empty() => Self::Sweep(Vec::new()),
+            EFFECTS => Self::Effects(&[], decoder.rest()),
+            CONDITIONAL => Self::Effects(decoder.bytes()?, decoder.rest()),
             _ => return None,
         })
     }
@@ -230,19 +236,19 @@ pub(super) fn malformed() -> Error {
 }
 
 fn read_all<'a, T>(
-    mut from: Decoder<'a>,
-    one: impl Fn(&mut Decoder<'a>) -> Option<T>,
+    mut decoder: Decoder<'a>,
+    read_item: impl Fn(&mut Decoder<'a>) -> Option<T>,
 ) -> Option<Vec<T>> {
-    std::iter::from_fn(|| (!from.is_empty()).then(|| one(&mut from))).collect()
+    std::iter::from_fn(|| (!decoder.is_empty()).then(|| read_item(&mut decoder))).collect()
 }
 
-pub(super) fn read_database(from: &mut Decoder<'_>) -> Option<u8> {
-    from.u8().filter(|&database| database < DATABASES)
+pub(super) fn read_database(decoder: &mut Decoder<'_>) -> Option<u8> {
+    decoder.u8().filter(|&database| database < DATABASES)
 }
 
-/// The bounds of a payload that holds a command. `None` for any other kind, and for malformed bounds.
+/// Reads the bounds of a command payload. Returns `None` for any other kind, or if the bounds are malformed.
 #[inline]
-fn read_bounds(kind: u8, from: &mut Decoder<'_>) -> Option<Bounds> {
+fn read_bounds(kind: u8, decoder: &mut Decoder<'_>) -> Option<Bounds> {
     let semantics = match kind {
         COMMAND | BOUNDED_COMMAND => METERED_SINCE - 1,
         METERED_COMMAND => METERED_SINCE,
@@ -255,59 +261,59 @@ fn read_bounds(kind: u8, from: &mut Decoder<'_>) -> Option<Bounds> {
             ..Bounds::default()
         });
     }
-    let bytes = from.varint()?.checked_mul(1 << 10)?;
+    let bytes = decoder.varint()?.checked_mul(1 << 10)?;
     let quota = match kind {
-        BOUNDED_COMMAND => Quota::Saved(bytes.try_into().ok()?),
+        BOUNDED_COMMAND => Quota::SavedBytes(bytes.try_into().ok()?),
         _ => Quota::Memory(bytes),
     };
-    let mut size = || usize::try_from(from.varint()?).ok();
+    let mut size = || usize::try_from(decoder.varint()?).ok();
     Some(Bounds {
         quota,
         limits: Limits {
             packed_bytes: size()?,
-            node_bytes: size()?,
+            chunk_bytes: size()?,
         },
         semantics,
     })
 }
 
-fn read_sweep(from: &mut Decoder<'_>) -> Option<Sweep> {
+fn read_sweep(decoder: &mut Decoder<'_>) -> Option<Sweep> {
     Some(Sweep {
-        database: read_database(from)?,
-        collection: from.varint()?,
-        next_node: Some(from.varint()?).filter(|&node| node != 0),
-        nodes: (0..from.varint()?)
-            .map(|_| from.varint())
+        database: read_database(decoder)?,
+        collection: decoder.varint()?,
+        next_chunk: Some(decoder.varint()?).filter(|&chunk| chunk != 0),
+        chunks: (0..decoder.varint()?)
+            .map(|_| decoder.varint())
             .collect::<Option<_>>()?,
     })
 }
 
-fn read_build_step<'a>(payload: &Bytes, mut from: Decoder<'a>) -> Option<BuildStep> {
-    let node = |from: &mut Decoder<'a>| match (from.varint()?, from.u8()?) {
+fn read_build_increment<'a>(payload: &Bytes, mut decoder: Decoder<'a>) -> Option<BuildIncrement> {
+    let read_chunk = |decoder: &mut Decoder<'a>| match (decoder.varint()?, decoder.u8()?) {
         (number, 0) => Some((number, None)),
-        (number, 1) => Some((number, Some(payload.slice_ref(from.bytes()?)))),
+        (number, 1) => Some((number, Some(payload.slice_ref(decoder.bytes()?)))),
         _ => None,
     };
-    Some(BuildStep {
-        database: read_database(&mut from)?,
-        id: from.varint()?,
-        stamp: Stamp {
-            owner: from.varint()?,
-            steps: from.varint()?,
+    Some(BuildIncrement {
+        database: read_database(&mut decoder)?,
+        id: decoder.varint()?,
+        stamp: BuildStamp {
+            owner: decoder.varint()?,
+            increments: decoder.varint()?,
         },
-        nodes: read_all(from, node)?,
+        chunks: read_all(decoder, read_chunk)?,
     })
 }
 
-/// The command in a payload as it is encoded, if it has one.
+/// Returns the still-encoded command in a payload, if it has one.
 #[inline]
 pub(super) fn encoded_command(payload: &[u8]) -> Option<&[u8]> {
-    let mut from = Decoder::new(author::split(payload).1);
-    read_bounds(from.u8()?, &mut from)?;
-    Some(from.rest())
+    let mut decoder = Decoder::new(author::split(payload).1);
+    read_bounds(decoder.u8()?, &mut decoder)?;
+    Some(decoder.rest())
 }
 
-/// The command in a payload, if it has one.
+/// Decodes the command in a payload, if it has one.
 pub fn command_in(payload: &Bytes) -> Option<Command> {
     match Payload::decode(payload) {
         Ok(Payload::Command { command, .. }) => Some(command.into_owned()),
@@ -315,13 +321,13 @@ pub fn command_in(payload: &Bytes) -> Option<Command> {
     }
 }
 
-/// The payload of the log entry that runs a command, within small bounds.
+/// Encodes a command as an entry payload, with the small default bounds.
 pub fn command_payload(command: &Command) -> Bytes {
     bounded_payload(command, (command.semantics() > 2).then(Bounds::default))
 }
 
-/// The same with bounds, which are left out where the command has no use for them. `None` in a cluster with members
-/// that know no collections.
+/// Encodes a command as an entry payload with `bounds`, which are omitted if the command does not need them. `bounds` is
+/// `None` if some cluster members do not support collections.
 #[inline]
 pub fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Bytes {
     let mut payload = Vec::with_capacity(192);
@@ -329,29 +335,29 @@ pub fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Bytes {
     payload.into()
 }
 
-/// Appends such a payload to a buffer.
+/// Like [`bounded_payload`], but appends to a buffer.
 #[inline]
 pub fn put_payload(payload: &mut Vec<u8>, command: &Command, bounds: Option<Bounds>) {
-    let is_0_3 = bounds.is_some_and(|bounds| bounds.semantics >= SEMANTICS_0_3);
+    let has_semantics_0_3 = bounds.is_some_and(|bounds| bounds.semantics >= SEMANTICS_0_3);
     match bounds.filter(|bounds| command.needs_bounds(bounds.quota)) {
-        None if is_0_3 => payload.push(COMMAND_0_3),
+        None if has_semantics_0_3 => payload.push(COMMAND_0_3),
         None => payload.push(COMMAND),
         Some(Bounds { quota, limits, .. }) => {
             let (kind, bytes) = match quota {
-                Quota::Memory(bytes) if is_0_3 => (METERED_COMMAND_0_3, bytes),
+                Quota::Memory(bytes) if has_semantics_0_3 => (METERED_COMMAND_0_3, bytes),
                 Quota::Memory(bytes) => (METERED_COMMAND, bytes),
-                Quota::Saved(bytes) => (BOUNDED_COMMAND, bytes as u64),
+                Quota::SavedBytes(bytes) => (BOUNDED_COMMAND, bytes as u64),
             };
             payload.push(kind);
             put_varint(payload, bytes >> 10);
             put_varint(payload, limits.packed_bytes as u64);
-            put_varint(payload, limits.node_bytes as u64);
+            put_varint(payload, limits.chunk_bytes as u64);
         }
     }
     command.encode(payload);
 }
 
-/// Makes a payload of effects depend on a read set.
+/// Makes an effects payload conditional on a read set.
 pub fn conditional_payload(read_set: &[u8], effects: Option<&[u8]>) -> Bytes {
     let mut payload = vec![CONDITIONAL];
     put_bytes(&mut payload, read_set);
@@ -373,12 +379,12 @@ mod tests {
     use trilith_store::ranges::Changes;
 
     #[test]
-    fn a_sweep_survives_its_encoding() {
-        let sweep = |next_node| Sweep {
+    fn a_sweep_round_trips() {
+        let sweep = |next_chunk| Sweep {
             database: 15,
             collection: 300,
-            nodes: vec![0, u64::MAX - 1],
-            next_node,
+            chunks: vec![0, u64::MAX - 1],
+            next_chunk,
         };
         let sweeps = vec![sweep(None), sweep(Some(u64::MAX))];
         assert_eq!(
@@ -389,9 +395,9 @@ mod tests {
 
     #[test]
     fn an_entry_keeps_the_semantics_that_it_was_logged_under() {
-        let under = |semantics| Bounds {
+        let with_semantics = |semantics| Bounds {
             semantics,
-            ..Bounds::of(Quota::Memory(1 << 20))
+            ..Bounds::with_quota(Quota::Memory(1 << 20))
         };
         for (line, logged, kind, applied) in [
             ("DEL k", METERED_SINCE, COMMAND, METERED_SINCE - 1),
@@ -404,7 +410,7 @@ mod tests {
                 SEMANTICS_0_3,
             ),
         ] {
-            let payload = bounded_payload(&parse(line).unwrap(), Some(under(logged)));
+            let payload = bounded_payload(&parse(line).unwrap(), Some(with_semantics(logged)));
             assert_eq!(payload[0], kind, "{line}");
             let Ok(Payload::Command { bounds, .. }) = Payload::decode(&payload) else {
                 panic!("{line} is not decoded as a command");
@@ -415,10 +421,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused(kind in 0_u8..21, rest in prop::collection::vec(0_u8..20, 0..40)) {
+        fn arbitrary_bytes_do_not_panic_the_decoder(kind in 0_u8..21, rest in prop::collection::vec(0_u8..20, 0..40)) {
             let payload = Bytes::from([&[kind], &rest[..]].concat());
             if let Ok(Payload::Effects(_, bytes)) = Payload::decode(&payload) {
-                let _read = effects::read(0, &payload, bytes, &mut Changes::default());
+                let _read = effects::decode(0, &payload, bytes, &mut Changes::default());
             }
         }
     }

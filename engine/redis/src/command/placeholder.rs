@@ -1,7 +1,7 @@
-//! The placeholder for a [built](super::build) value among the commands for the AOF.
+//! A placeholder for a [built](super::build) value among the AOF's commands.
 //!
-//! The commands that create the value would be as large as the value. So the archive pins the state in which it was
-//! linked, and replaces the placeholder while it writes.
+//! The commands that create the value would be as large as the value itself. The archive therefore pins the state in which
+//! the value was linked, and expands the placeholder while it writes.
 //!
 //! ```text
 //! VALUE key descriptor      descriptor = range u16 · database u8 · type u8 · record
@@ -13,48 +13,57 @@ use bytes::Bytes;
 use trilith_store::record::ValueType;
 
 use crate::archive::aof::encode;
-use crate::collection::{Home, Stored, Type};
+use crate::collection::{Namespace, StoredValue, Type};
 
-const NAME: &[u8] = b"VALUE";
+const COMMAND_NAME: &[u8] = b"VALUE";
 
-/// See the module.
+/// A reference to a built value's record, which the archive expands into commands.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Placeholder {
     pub key: Bytes,
-    pub home: Home,
-    pub of: Type,
-    pub record: Stored,
+    pub namespace: Namespace,
+    pub kind: Type,
+    pub record: StoredValue,
 }
 
 impl Placeholder {
     pub fn encode(&self) -> Vec<u8> {
-        let [low, high] = self.home.range.to_le_bytes();
-        let head = [
+        let [low, high] = self.namespace.range.to_le_bytes();
+        let header = [
             low,
             high,
-            self.home.database,
-            self.of.stored(self.record.is_large).number(),
+            self.namespace.database,
+            self.kind.encode(self.record.is_large).number(),
         ];
         let mut out = Vec::new();
         encode::command(
             &mut out,
-            &[NAME, &self.key, &[&head, &self.record.bytes[..]].concat()],
+            &[
+                COMMAND_NAME,
+                &self.key,
+                &[&header, &self.record.bytes[..]].concat(),
+            ],
         );
         out
     }
 
-    /// The placeholders among commands, with their positions.
-    pub fn all_in(commands: &[u8]) -> impl Iterator<Item = (Range<usize>, Self)> {
-        encode::commands_in(commands).filter_map(|(position, words)| {
-            let [NAME, key, &[low, high, database, of, ref bytes @ ..]] = words[..] else {
+    /// Finds the placeholders in encoded commands, and returns them with their byte ranges.
+    pub fn find_all(commands: &[u8]) -> impl Iterator<Item = (Range<usize>, Self)> {
+        encode::commands_in(commands).filter_map(|(position, args)| {
+            let [
+                COMMAND_NAME,
+                key,
+                &[low, high, database, kind, ref bytes @ ..],
+            ] = args[..]
+            else {
                 return None;
             };
-            let (of, is_large) = Type::of(ValueType::new(of)?).ok()?;
-            let home = Home {
+            let (kind, is_large) = Type::decode(ValueType::new(kind)?).ok()?;
+            let namespace = Namespace {
                 range: u16::from_le_bytes([low, high]),
                 database,
             };
-            let record = Stored {
+            let record = StoredValue {
                 bytes: Bytes::copy_from_slice(bytes),
                 is_large,
             };
@@ -62,8 +71,8 @@ impl Placeholder {
                 position,
                 Self {
                     key: Bytes::copy_from_slice(key),
-                    home,
-                    of,
+                    namespace,
+                    kind,
                     record,
                 },
             ))

@@ -1,6 +1,6 @@
 //! Pub/Sub messages. In a standalone cluster they are logged, so that every node delivers them in the same order.
 //!
-//! A message changes no record. It is one of its entry's [events](super::events), and is undone with them.
+//! A message modifies no record. It is one of its entry's [events](super::events), and is rolled back with them.
 
 use bytes::Bytes;
 
@@ -9,30 +9,30 @@ use super::{Reply, Session};
 const TOO_LONG: Reply =
     Reply::error("ERR message is too long; channel name and message together must be under 16 MiB");
 
-/// What a client has published.
+/// A message that a client has published.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Published {
+pub struct PubSubMessage {
     /// The channel's name.
     pub channel: Bytes,
-    /// The message.
+    /// The message body.
     pub message: Bytes,
-    /// Whether it was sent by SPUBLISH, whose channels are others than those of PUBLISH.
+    /// Whether the command was SPUBLISH. Shard channels are separate from those of PUBLISH.
     pub is_shard: bool,
 }
 
-impl Published {
-    /// The most bytes that channel and message may have together: it has to fit a frame between nodes.
+impl PubSubMessage {
+    /// The maximum combined size of the channel and the message, which must fit in one cluster bus frame.
     pub const MAX_BYTES: usize = (16 << 20) - size_of::<u32>();
 
-    /// The message in the words of PUBLISH or SPUBLISH, unless it is too long.
-    pub fn parse(session: Session, words: &[Bytes]) -> Result<Self, Reply> {
-        if words[1].len() + words[2].len() > Self::MAX_BYTES {
+    /// Parses the arguments of PUBLISH or SPUBLISH, and rejects a message that is too long.
+    pub fn parse(session: Session, args: &[Bytes]) -> Result<Self, Reply> {
+        if args[1].len() + args[2].len() > Self::MAX_BYTES {
             return Err(TOO_LONG);
         }
-        // What waits for slow clients must not hold on to the whole of what this one has sent.
+        // Copy, so that a message queued for slow subscribers does not retain the publisher's whole input buffer.
         Ok(Self {
-            channel: Bytes::copy_from_slice(&words[1]),
-            message: Bytes::copy_from_slice(&words[2]),
+            channel: Bytes::copy_from_slice(&args[1]),
+            message: Bytes::copy_from_slice(&args[2]),
             is_shard: session == Session::SPublish,
         })
     }
@@ -40,13 +40,13 @@ impl Published {
 
 #[cfg(test)]
 mod tests {
-    use super::super::events::{self, Message, Recorded};
-    use super::super::testing::{Store, parse, show};
+    use super::super::events::{self, Message, RecordedEvent};
+    use super::super::testing::{Store, format_reply, parse};
     use super::super::{Command, Transaction};
     use super::*;
 
     fn publish(is_shard: bool) -> Command {
-        let published = Published {
+        let published = PubSubMessage {
             channel: "news".into(),
             message: "hello".into(),
             is_shard,
@@ -77,8 +77,10 @@ mod tests {
         ];
         let exec = Command::Exec(Transaction::new(Vec::new(), commands).into());
         let mut store = Store::at(1_000);
-        let (reply, changes) = store.keyspace.run_within(&exec, store.now_ms, store.quota);
-        assert_eq!(show(&reply), "[+OK :300 :1]");
+        let (reply, changes) = store
+            .keyspace
+            .run_with_quota(&exec, store.now_ms, store.quota);
+        assert_eq!(format_reply(&reply), "[+OK :300 :1]");
         let recorded: Vec<_> = events::decode(&changes.events).collect();
         let message = Message {
             channel: b"news",
@@ -87,7 +89,7 @@ mod tests {
         };
         assert!(matches!(
             recorded[..],
-            [(_, Recorded::Change(_)), (_, Recorded::Message(found)), (_, Recorded::Change(_))] if found == message
+            [(_, RecordedEvent::Change(_)), (_, RecordedEvent::Message(found)), (_, RecordedEvent::Change(_))] if found == message
         ));
     }
 }

@@ -1,35 +1,35 @@
-//! RANDOMKEY: by rank among few keys, and by seeking among many.
+//! RANDOMKEY: selects by rank if there are few keys, and by seeking if there are many.
 
 use bytes::Bytes;
 
-use super::keyspace::keys_of;
+use super::keyspace::key_record_bounds;
 use super::{KeyScan, KeySnapshot};
-use crate::collection::Home;
+use crate::collection::Namespace;
 use trilith_store::db::Range;
 use trilith_store::random::Random;
 use trilith_store::{Result, Runtime, Storage};
 
-/// Among this many keys, one is chosen by reading all of them.
+/// If fewer keys than this share a prefix, they are all read and one is chosen.
 const MAX_LISTED_KEYS: usize = 32;
-/// Bounds the descent through keys that differ late, one after the other.
+/// Limits the depth of the descent, for keys that branch one at a time along a long prefix.
 const MAX_LEVELS: usize = 64;
-/// How often to draw a byte that no key continues with, before the next higher one that a key has is accepted.
+/// The attempts to draw a next byte that some key has, before accepting the next higher byte that occurs.
 const MAX_DRAWS: usize = 16;
 
-/// The live key of this rank, counted in order through the ranges; the last one if there are fewer.
+/// Returns the live key at `rank`, counting through the namespaces in order, or the last key if there are too few.
 ///
 /// # Errors
-/// Those of storage.
-pub async fn key_of_rank<S: Storage, R: Runtime>(
-    homes: impl IntoIterator<Item = (Home, u64)>,
+/// On a storage error.
+pub async fn key_at_rank<S: Storage, R: Runtime>(
+    namespaces: impl IntoIterator<Item = (Namespace, u64)>,
     mut rank: u64,
     snapshot: &KeySnapshot<'_, S, R>,
 ) -> Result<Option<Bytes>> {
     let mut last = None;
-    for (home, now_ms) in homes {
-        let (start, end) = keys_of(home);
-        let mut walk = snapshot.scan((home, now_ms), Range::between(&start, &end))?;
-        while let Some(key) = walk.next_alive().await? {
+    for (namespace, now_ms) in namespaces {
+        let (start, end) = key_record_bounds(namespace);
+        let mut scan = snapshot.scan((namespace, now_ms), Range::between(&start, &end))?;
+        while let Some(key) = scan.next_live().await? {
             if rank == 0 {
                 return Ok(Some(key));
             }
@@ -40,59 +40,63 @@ pub async fn key_of_rank<S: Storage, R: Runtime>(
     Ok(last)
 }
 
-/// A random live key, found with a bounded number of seeks.
+/// Returns a random live key, using a bounded number of seeks.
 ///
-/// It descends through the keys' prefixes, and draws one of the bytes that follow at each level. So keys that share a
-/// prefix with many others are less likely than those that do not.
+/// Descends through the keys' prefixes, and picks a random next byte at each level. Keys that share a prefix with many
+/// others are therefore less likely to be chosen.
 ///
 /// # Errors
-/// Those of storage.
-pub async fn key_by_seeking<S: Storage, R: Runtime>(
-    (home, now_ms): (Home, u64),
-    mut random: Random,
+/// On a storage error.
+pub async fn random_key_by_seeking<S: Storage, R: Runtime>(
+    (namespace, now_ms): (Namespace, u64),
+    mut rng: Random,
     snapshot: &KeySnapshot<'_, S, R>,
 ) -> Result<Option<Bytes>> {
-    let (database, _) = keys_of(home);
-    let open = |range| snapshot.scan((home, now_ms), range);
-    let under = |prefix: &[u8]| Range::prefix(&[&database, prefix].concat());
+    let (database_prefix, _) = key_record_bounds(namespace);
+    let open = |range| snapshot.scan((namespace, now_ms), range);
+    let with_prefix = |prefix: &[u8]| Range::prefix(&[&database_prefix, prefix].concat());
     let (mut prefix, mut listed) = (Bytes::new(), Vec::new());
     for _ in 0..MAX_LEVELS {
-        listed = first_keys(open(under(&prefix))?, MAX_LISTED_KEYS).await?;
+        listed = first_keys(open(with_prefix(&prefix))?, MAX_LISTED_KEYS).await?;
         if listed.len() < MAX_LISTED_KEYS {
             break;
         }
         let backwards = Range {
             reverse: true,
-            ..under(&prefix)
+            ..with_prefix(&prefix)
         };
-        let last = open(backwards)?.next_alive().await?;
+        let last = open(backwards)?.next_live().await?;
         let (first, last) = (&listed[0], last.unwrap_or_default());
-        let shared = first.iter().zip(&last).take_while(|(a, b)| a == b).count();
-        // The first key may be a prefix of all others, and is then not found by any next byte.
-        if first.len() == shared && random.index(MAX_LISTED_KEYS) == 0 {
+        let common_len = first.iter().zip(&last).take_while(|(a, b)| a == b).count();
+        // The first key may be a prefix of all others, in which case no next byte leads to it.
+        if first.len() == common_len && rng.index(MAX_LISTED_KEYS) == 0 {
             return Ok(Some(first.clone()));
         }
-        let low = listed.iter().find_map(|key| key.get(shared));
-        let (Some(&low), Some(&high)) = (low, last.get(shared)) else {
+        let low = listed.iter().find_map(|key| key.get(common_len));
+        let (Some(&low), Some(&high)) = (low, last.get(common_len)) else {
             break;
         };
-        let bounds = under(&first[..shared]);
+        let bounds = with_prefix(&first[..common_len]);
         for _ in 0..MAX_DRAWS {
-            let byte = low + random.index(usize::from(high.saturating_sub(low)) + 1) as u8;
+            let byte = low + rng.index(usize::from(high.saturating_sub(low)) + 1) as u8;
             let from = Range {
-                start: Some([&database, &first[..shared], &[byte]].concat().into()),
+                start: Some(
+                    [&database_prefix, &first[..common_len], &[byte]]
+                        .concat()
+                        .into(),
+                ),
                 ..bounds.clone()
             };
-            let found = open(from)?.next_alive().await?;
+            let found = open(from)?.next_live().await?;
             if let Some(key) = found {
-                prefix = key.slice(..=shared);
+                prefix = key.slice(..=common_len);
             }
-            if prefix.get(shared) == Some(&byte) {
+            if prefix.get(common_len) == Some(&byte) {
                 break;
             }
         }
     }
-    Ok((!listed.is_empty()).then(|| listed.swap_remove(random.index(listed.len()))))
+    Ok((!listed.is_empty()).then(|| listed.swap_remove(rng.index(listed.len()))))
 }
 
 async fn first_keys<S: Storage, R: Runtime>(
@@ -101,7 +105,7 @@ async fn first_keys<S: Storage, R: Runtime>(
 ) -> Result<Vec<Bytes>> {
     let mut keys = Vec::new();
     while keys.len() < count
-        && let Some(key) = scan.next_alive().await?
+        && let Some(key) = scan.next_live().await?
     {
         keys.push(key);
     }

@@ -1,5 +1,5 @@
-//! Receipts: the forwarded requests that a log entry carries out. They have no effect on the state. A node that gets
-//! no answer from a leader finds the outcome of its request in its own replica's log.
+//! Receipts identify the forwarded requests that a log entry executes. They have no effect on the state. A node that gets
+//! no response from the leader finds the outcome of its request in its own replica's log.
 //!
 //! ```text
 //! payload   12 · receipts bytes · payload
@@ -12,19 +12,19 @@ use trilith_store::codec::{Decoder, put_bytes};
 
 const RECEIPTS: u8 = 12;
 
-/// One forwarded request of an entry.
+/// Identifies one forwarded request in an entry, with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt<'a> {
-    /// The node that has forwarded it.
+    /// The node that forwarded the request.
     pub origin: u64,
-    /// That node's number for it.
+    /// The request's ID on that node.
     pub request: u64,
-    /// What it has returned, such as the replies of scripts. Empty if that is the reply of the entry's command.
+    /// The request's result, such as the replies of scripts. Empty if the result is the reply to the entry's command.
     pub result: &'a [u8],
 }
 
 impl Receipt<'_> {
-    /// Appends it to the encoded receipts of an entry.
+    /// Appends this receipt to the encoded receipts of an entry.
     pub fn encode(&self, receipts: &mut Vec<u8>) {
         receipts.extend_from_slice(&self.origin.to_le_bytes());
         receipts.extend_from_slice(&self.request.to_le_bytes());
@@ -32,7 +32,7 @@ impl Receipt<'_> {
     }
 }
 
-/// A payload with [encoded](Receipt::encode) receipts. Needs semantics 4.
+/// Prefixes a payload with [encoded](Receipt::encode) receipts. Requires semantics 4.
 pub fn with_receipts(receipts: &[u8], payload: &[u8]) -> Bytes {
     let mut out = Vec::with_capacity(receipts.len() + payload.len() + 6);
     out.push(RECEIPTS);
@@ -43,12 +43,12 @@ pub fn with_receipts(receipts: &[u8], payload: &[u8]) -> Bytes {
 
 /// The receipts of a payload, if it has any.
 pub fn receipts_in(payload: &[u8]) -> impl Iterator<Item = Receipt<'_>> {
-    let mut from = Decoder::new(split(payload).0);
+    let mut decoder = Decoder::new(split(payload).0);
     std::iter::from_fn(move || {
         Some(Receipt {
-            origin: from.u64()?,
-            request: from.u64()?,
-            result: from.bytes()?,
+            origin: decoder.u64()?,
+            request: decoder.u64()?,
+            result: decoder.bytes()?,
         })
     })
 }
@@ -59,9 +59,9 @@ pub(super) fn split(payload: &[u8]) -> (&[u8], &[u8]) {
     let [RECEIPTS, rest @ ..] = payload else {
         return (&[], payload);
     };
-    let mut from = Decoder::new(rest);
-    match from.bytes() {
-        Some(receipts) => (receipts, from.rest()),
+    let mut decoder = Decoder::new(rest);
+    match decoder.bytes() {
+        Some(receipts) => (receipts, decoder.rest()),
         None => (&[], &[]),
     }
 }
@@ -82,7 +82,9 @@ mod tests {
             result,
         });
         let mut encoded = Vec::new();
-        receipts.iter().for_each(|one| one.encode(&mut encoded));
+        receipts
+            .iter()
+            .for_each(|receipt| receipt.encode(&mut encoded));
         let payload = with_receipts(&encoded, &plain);
         assert_eq!(receipts_in(&payload).collect::<Vec<_>>(), receipts);
         assert_eq!(command_in(&payload), Some(command));

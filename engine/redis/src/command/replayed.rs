@@ -1,11 +1,12 @@
 //! Conditional writes in another server's AOF or replication stream.
 
 use super::args::Args;
-use super::msetex::read_msetex;
+use super::msetex::parse_msetex;
 use super::{Command, SetIf};
 
 impl Command {
-    /// The plain SETs or the DEL with the effect of a SET that compares, an MSETEX or a DELEX. `None` for other commands.
+    /// Converts a conditional SET, an MSETEX or a DELEX into equivalent plain SETs or a DEL. Returns `None` for other
+    /// commands.
     ///
     /// A server logs these only if their conditions were met. The plain writes do not depend on the old values, and each
     /// has one key, so a cluster accepts them for any slots.
@@ -23,7 +24,7 @@ impl Command {
                 Some(vec![Self::Del(self.keys().cloned().collect())])
             }
             Self::Call(call) if call.name() == "msetex" => {
-                let set = read_msetex(&mut Args::shared(call.name(), call.arguments())).ok()?;
+                let set = parse_msetex(&mut Args::shared(call.name(), call.arguments())).ok()?;
                 let pairs = set.pairs.as_chunks().0.iter().cloned();
                 Some(
                     pairs

@@ -1,58 +1,59 @@
-//! Replies, and their bytes on the wire (RESP2 and RESP3).
+//! Replies, and their wire encoding in RESP2 and RESP3.
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::long::{Long, Shape};
+use super::long_reply::{LongReply, Shape};
 use super::number::format_integer;
 use crate::frame;
 use trilith_store::{Error, ErrorKind};
 
-/// The answer to one command.
+/// The reply to one command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-// After a tag of one byte, a reply is copied in unaligned pieces, and reading those back stalls the processor.
+// With a one-byte tag, a reply is copied in unaligned pieces, and reading those back stalls the CPU.
 #[repr(usize)]
 pub enum Reply {
-    /// A short status, such as `OK`.
+    /// A simple string, such as `OK`.
     Simple(Cow<'static, str>),
-    /// An error: a code in capitals, a space, and a sentence.
+    /// An error: an upper-case code, a space, and a message.
     Error(Cow<'static, str>),
-    /// A number.
+    /// An integer.
     Int(i64),
-    /// Bytes.
+    /// A bulk string.
     Bulk(Bytes),
-    /// No value.
+    /// A null bulk string.
     Null,
-    /// No list.
+    /// A null array.
     NullArray,
-    /// A list.
+    /// An array.
     Array(Vec<Reply>),
-    /// Pairs; a flat list in RESP2.
+    /// A map; a flat array in RESP2.
     Map(Vec<(Reply, Reply)>),
-    /// A list without an order; an ordinary one in RESP2.
+    /// An unordered set; an array in RESP2.
     Set(Vec<Reply>),
-    /// Text for people; ordinary bytes in RESP2.
+    /// Human-readable text; a bulk string in RESP2.
     Verbatim(String),
-    /// A floating-point number as text; ordinary bytes in RESP2.
+    /// A formatted floating-point number; a bulk string in RESP2.
     Double(Bytes),
-    /// A list of pairs; a flat list in RESP2.
+    /// An array of pairs; a flat array in RESP2.
     Pairs(Vec<(Reply, Reply)>),
-    /// A map; a list of pairs in RESP2.
+    /// A map; an array of pairs in RESP2.
     Keyed(Vec<(Reply, Reply)>),
-    /// True or false; 1 or 0 in RESP2.
+    /// A boolean; 1 or 0 in RESP2.
     Bool(bool),
-    /// The digits of an integer of any size; ordinary bytes in RESP2.
+    /// The digits of an arbitrary-precision integer; a bulk string in RESP2.
     BigNumber(Bytes),
-    /// Verbatim text that begins with its format, three bytes and a colon; only the text in RESP2.
+    /// A verbatim string prefixed with its three-byte format and a colon; only the text in RESP2.
     Formatted(Bytes),
-    /// The shape and length of a long reply, and the number under which a state or another node has its pages.
+    /// A placeholder for a paged reply: its shape, its length, and the index of its pager in a `State` or on another node.
     Paged((Shape, u64, u64)),
-    /// A reply that is yet to be read, page by page. Only a caller that has asked for them gets one.
+    /// A reply that is still to be read page by page. Returned only to callers that accept paging.
     #[serde(skip)]
-    Long(Long),
-    /// So many elements or pairs, which are bulks and encoded already. Only for the same callers.
+    Long(LongReply),
+    /// A shape, the number of elements or pairs, and their pre-encoded bulk strings. Returned only to callers that accept
+    /// paging.
     #[serde(skip)]
     Encoded(Shape, u32, Vec<u8>),
 }
@@ -61,53 +62,53 @@ impl Reply {
     /// The status `OK`.
     pub const OK: Self = Self::Simple(Cow::Borrowed("OK"));
 
-    /// An error of a fixed text, code included.
+    /// Creates an error from static text that includes the error code.
     pub const fn error(text: &'static str) -> Self {
         Self::Error(Cow::Borrowed(text))
     }
 
-    /// The arguments do not fit the command.
+    /// The error for arguments that do not match the command's syntax.
     pub const SYNTAX: Self = Self::error("ERR syntax error");
 
-    /// The key has a value of another type than the command is for.
+    /// The error for a key whose value has the wrong type for the command.
     pub const WRONG_TYPE: Self =
         Self::error("WRONGTYPE Operation against a key holding the wrong kind of value");
 
-    /// An argument that must be a number is not one.
+    /// The error for an argument that is not a valid integer.
     pub const NOT_AN_INTEGER: Self = Self::error("ERR value is not an integer or out of range");
 
-    /// The wrong number of words for `command` (a subcommand as `client|setname`).
+    /// The error for a wrong number of arguments to `command`. Subcommands are written as `client|setname`.
     pub fn wrong_arity(command: &str) -> Self {
         Self::Error(format!("ERR wrong number of arguments for '{command}' command").into())
     }
 
-    /// An invalid time to live.
+    /// The error for an invalid TTL or expiry time.
     pub fn invalid_expire(command: &str) -> Self {
         Self::Error(format!("ERR invalid expire time in '{command}' command").into())
     }
 
-    /// A bulk of text.
+    /// Creates a bulk string from owned text.
     pub fn text(text: impl Into<String>) -> Self {
         Self::Bulk(Bytes::from(text.into().into_bytes()))
     }
 
-    /// A bulk of fixed bytes.
+    /// Creates a bulk string from static text.
     pub const fn fixed(text: &'static str) -> Self {
         Self::Bulk(Bytes::from_static(text.as_bytes()))
     }
 
-    /// Whether it is an error.
+    /// Whether this is an error reply.
     pub fn is_error(&self) -> bool {
         matches!(self, Self::Error(_))
     }
 
-    /// What it takes in memory, or encoded, at most. The same on every platform.
+    /// Returns an upper bound on the reply's size, in memory or encoded. The same on every platform.
     #[inline]
     pub fn logical_bytes(&self) -> u64 {
-        const ITEM_BYTES: u64 = 48;
+        const ITEM_OVERHEAD_BYTES: u64 = 48;
         match self {
-            Self::Bulk(bytes) => ITEM_BYTES + bytes.len() as u64,
-            _ => ITEM_BYTES + self.content_bytes(),
+            Self::Bulk(bytes) => ITEM_OVERHEAD_BYTES + bytes.len() as u64,
+            _ => ITEM_OVERHEAD_BYTES + self.content_bytes(),
         }
     }
 
@@ -124,21 +125,21 @@ impl Reply {
             Self::Map(pairs) | Self::Pairs(pairs) | Self::Keyed(pairs) => {
                 pairs.iter().map(pair).sum()
             }
-            // Rewording a message must not change which transactions fit.
+            // Rewording a message must not change which transactions fit in the quota.
             Self::Simple(_) | Self::Error(_) => 0,
             Self::Int(_) | Self::Bool(_) | Self::Null | Self::NullArray | Self::Paged(_) => 0,
-            // Its first pages may have been read already.
+            // The first pages may already have been read.
             Self::Long(_) => 1 << 20,
         }
     }
 
-    /// Appends its bytes in RESP2.
+    /// Appends the RESP2 encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         Encoder::new(out, Protocol::Resp2).reply(self);
     }
 }
 
-/// The reply for an error of the engine: the outcome of the request, then what to do.
+/// Converts an engine error to a reply that states the request's outcome, and then what to do.
 impl From<&Error> for Reply {
     fn from(error: &Error) -> Self {
         let text = match error.kind() {
@@ -178,13 +179,13 @@ impl From<Error> for Reply {
     }
 }
 
-/// The protocol of a connection.
+/// The RESP version of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
     /// The protocol that every client supports.
     #[default]
     Resp2,
-    /// The protocol that HELLO 3 asks for: it has maps, and one kind of null.
+    /// The protocol selected by HELLO 3, which has maps and a single null type.
     Resp3,
 }
 
@@ -196,28 +197,28 @@ pub struct Encoder<'a> {
 }
 
 impl<'a> Encoder<'a> {
-    /// Appends to `out` in `protocol`.
+    /// Creates an encoder that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
         Self { out, protocol }
     }
 
-    /// An out-of-band message: a list that RESP3 distinguishes from replies.
+    /// Writes an out-of-band message: a push in RESP3, and an array in RESP2.
     pub fn push(&mut self, items: &[Reply]) {
-        let mark = match self.protocol {
+        let type_byte = match self.protocol {
             Protocol::Resp2 => b'*',
             Protocol::Resp3 => b'>',
         };
-        self.list(mark, items);
+        self.aggregate(type_byte, items);
     }
 
-    fn list(&mut self, mark: u8, items: &[Reply]) {
-        self.header(mark, items.len());
+    fn aggregate(&mut self, type_byte: u8, items: &[Reply]) {
+        self.header(type_byte, items.len());
         for item in items {
             self.reply(item);
         }
     }
 
-    /// A whole reply.
+    /// Writes a complete reply.
     pub fn reply(&mut self, reply: &Reply) {
         match reply {
             Reply::Simple(text) => self.line(b'+', text),
@@ -229,7 +230,7 @@ impl<'a> Encoder<'a> {
                 Protocol::Resp2 => self.out.extend_from_slice(b"*-1\r\n"),
                 Protocol::Resp3 => self.null(),
             },
-            Reply::Array(items) => self.list(b'*', items),
+            Reply::Array(items) => self.aggregate(b'*', items),
             Reply::Set(items) => {
                 self.begin(Shape::Set, items.len());
                 items.iter().for_each(|item| self.reply(item));
@@ -289,7 +290,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// The header of so many elements or pairs.
+    /// Writes the header for `len` elements or pairs.
     pub(super) fn begin(&mut self, shape: Shape, len: usize) {
         match (self.protocol, shape) {
             (Protocol::Resp2, Shape::Map | Shape::Pairs) => self.header(b'*', 2 * len),
@@ -300,7 +301,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// The header of [`Reply::Keyed`].
+    /// Writes the header of a [`Reply::Keyed`].
     pub(super) fn keyed_header(&mut self, len: usize) {
         match self.protocol {
             Protocol::Resp2 => self.array_header(len),
@@ -308,7 +309,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// A key of [`Reply::Keyed`]; its value must follow.
+    /// Writes a key of a [`Reply::Keyed`]. Its value must follow.
     pub(super) fn key(&mut self, key: &Reply) {
         if self.protocol == Protocol::Resp2 {
             self.array_header(2);
@@ -320,7 +321,7 @@ impl<'a> Encoder<'a> {
         self.out.extend_from_slice(bytes);
     }
 
-    /// An element of [`Reply::Pairs`].
+    /// Writes one element of a [`Reply::Pairs`].
     pub(super) fn pair(&mut self, first: &Reply, second: &Reply) {
         if self.protocol == Protocol::Resp3 {
             self.array_header(2);
@@ -329,19 +330,19 @@ impl<'a> Encoder<'a> {
         self.reply(second);
     }
 
-    /// Bytes.
+    /// Writes a bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         frame::bulk(self.out, bytes);
     }
 
-    /// The header of a bulk: its `len` bytes and a line end must follow.
+    /// Writes a bulk string's header. `len` bytes and CRLF must follow.
     #[inline]
     pub fn bulk_header(&mut self, len: usize) {
         self.header(b'$', len);
     }
 
-    /// A number.
+    /// Writes an integer.
     #[inline]
     pub fn int(&mut self, number: i64) {
         self.out.push(b':');
@@ -349,7 +350,7 @@ impl<'a> Encoder<'a> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// No value.
+    /// Writes a null.
     #[inline]
     pub fn null(&mut self) {
         self.out.extend_from_slice(match self.protocol {
@@ -358,19 +359,19 @@ impl<'a> Encoder<'a> {
         });
     }
 
-    /// The header of a list: `len` replies must follow.
+    /// Writes an array header. `len` replies must follow.
     #[inline]
     pub fn array_header(&mut self, len: usize) {
         self.header(b'*', len);
     }
 
-    fn header(&mut self, mark: u8, len: usize) {
-        frame::header(self.out, mark, len);
+    fn header(&mut self, type_byte: u8, len: usize) {
+        frame::header(self.out, type_byte, len);
     }
 
-    fn line(&mut self, mark: u8, text: &str) {
-        self.out.push(mark);
-        // With a line end, a text that quotes a client could forge a reply.
+    fn line(&mut self, type_byte: u8, text: &str) {
+        self.out.push(type_byte);
+        // Replace CR and LF, with which quoted client input could forge a reply.
         self.out.extend(text.bytes().map(|byte| match byte {
             b'\r' | b'\n' => b' ',
             other => other,
@@ -396,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_reply_has_its_bytes() {
+    fn basic_replies_are_encoded_in_resp2() {
         assert_eq!(resp2(&Reply::OK), "+OK\r\n");
         assert_eq!(resp2(&Reply::SYNTAX), "-ERR syntax error\r\n");
         assert_eq!(resp2(&Reply::Int(i64::MIN)), ":-9223372036854775808\r\n");
@@ -419,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_and_verbatim_text_are_ordinary_in_resp2() {
+    fn sets_and_verbatim_text_fall_back_to_arrays_and_bulk_strings_in_resp2() {
         let set = Reply::Set(vec![Reply::Int(1)]);
         assert_eq!(resp2(&set), "*1\r\n:1\r\n");
         assert_eq!(resp3(&set), "~1\r\n:1\r\n");
@@ -429,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_that_quotes_a_line_end_stays_one_line() {
+    fn crlf_in_an_error_is_replaced_with_spaces() {
         let reply = Reply::Error("ERR no 'x\r\n+OK'".to_owned().into());
         assert_eq!(resp2(&reply), "-ERR no 'x  +OK'\r\n");
     }

@@ -1,8 +1,9 @@
-//! Limits the replies that are gathered outside a [`State`](super::State): lists of keys, and the parts of a command.
+//! A quota for replies that are assembled outside a [`State`](super::State): key listings, and the parts of a split
+//! command.
 
 use super::{Quota, Reply};
 
-/// The memory that replies may take, and how much of it they have taken.
+/// A memory limit for replies, and the amount used so far.
 pub struct ReplyQuota {
     max_bytes: u64,
     used_bytes: u64,
@@ -16,14 +17,14 @@ impl ReplyQuota {
         }
     }
 
-    /// Charges for a reply that is kept.
+    /// Charges a retained reply to the quota.
     ///
     /// # Errors
-    /// The quota is exceeded: the reply to send instead.
+    /// The error reply to send instead, if the quota is exceeded.
     pub fn charge(&mut self, reply: &Reply) -> Result<(), Reply> {
         self.used_bytes += reply.logical_bytes();
         match self.used_bytes > self.max_bytes {
-            true => Err(Quota::Memory(self.max_bytes).refusal()),
+            true => Err(Quota::Memory(self.max_bytes).rejection()),
             false => Ok(()),
         }
     }

@@ -2,49 +2,49 @@
 
 use trilith_store::{Error, ErrorKind, Result};
 
-use super::{Encoder, Long, Reply, Shape};
+use super::{Encoder, LongReply, Reply, Shape};
 
 /// A reply that is being encoded.
 pub struct ReplyStream {
-    /// What is left of it, last part first.
-    left: Vec<Part>,
+    /// The parts that remain to be encoded, last part first.
+    remaining: Vec<Part>,
     /// The rest of the current page of deferred reads.
     deferred: std::vec::IntoIter<Reply>,
-    /// The memory of both.
-    held_bytes: usize,
+    /// The memory used by `remaining` and `deferred`.
+    buffered_bytes: usize,
 }
 
 enum Part {
     Reply(Reply),
     Key(Reply),
     /// A long reply whose header has been written.
-    Pages(Long),
+    Pages(LongReply),
 }
 
 impl ReplyStream {
     pub fn new(reply: Reply) -> Self {
         Self {
-            held_bytes: reply.held_bytes(),
-            left: vec![Part::Reply(reply)],
+            buffered_bytes: reply.held_bytes(),
+            remaining: vec![Part::Reply(reply)],
             deferred: Vec::new().into_iter(),
         }
     }
 
     pub fn is_done(&self) -> bool {
-        self.left.is_empty()
+        self.remaining.is_empty()
     }
 
-    /// The memory of the parts that have been read and are yet to be encoded.
-    pub fn held_bytes(&self) -> usize {
-        self.held_bytes
+    /// The memory used by parts that have been read but not yet encoded.
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
     }
 
-    /// Encodes the next parts, and reads at most one page for that.
+    /// Encodes the next parts, reading at most one page.
     ///
     /// # Errors
-    /// A page cannot be read. A header has promised it, so the caller has to close the connection.
+    /// If a page cannot be read. Its header has already been written, so the caller must close the connection.
     pub async fn write_some(&mut self, out: &mut Encoder<'_>) -> Result<()> {
-        while let Some(part) = self.left.pop() {
+        while let Some(part) = self.remaining.pop() {
             match part {
                 Part::Reply(Reply::Long(long)) if long.shape == Shape::Deferred => {
                     match self.deferred.next() {
@@ -54,7 +54,7 @@ impl ReplyStream {
                 }
                 Part::Reply(reply) => self.begin(reply, out),
                 Part::Key(key) => {
-                    self.held_bytes -= key.held_bytes();
+                    self.buffered_bytes -= key.held_bytes();
                     out.key(&key);
                 }
                 Part::Pages(long) => return self.write_page(long, out).await,
@@ -68,28 +68,29 @@ impl ReplyStream {
         match reply {
             Reply::Array(items) if reply.has_long() => {
                 out.array_header(items.len());
-                self.left.extend(items.into_iter().rev().map(Part::Reply));
+                self.remaining
+                    .extend(items.into_iter().rev().map(Part::Reply));
             }
             Reply::Keyed(pairs) => {
                 out.keyed_header(pairs.len());
                 for (key, value) in pairs.into_iter().rev() {
-                    self.left.extend([Part::Reply(value), Part::Key(key)]);
+                    self.remaining.extend([Part::Reply(value), Part::Key(key)]);
                 }
             }
             Reply::Long(long) => {
                 // Its first page is encoded next.
-                self.held_bytes -= long.pages.first_page_bytes() as usize;
+                self.buffered_bytes -= long.pages.first_page_bytes() as usize;
                 out.begin(long.shape, long.len);
-                self.left.push(Part::Pages(long));
+                self.remaining.push(Part::Pages(long));
             }
             reply => {
-                self.held_bytes -= reply.held_bytes();
+                self.buffered_bytes -= reply.held_bytes();
                 out.reply(&reply);
             }
         }
     }
 
-    async fn read_deferred(&mut self, long: Long) -> Result<()> {
+    async fn read_deferred(&mut self, long: LongReply) -> Result<()> {
         let missing = || {
             Error::new(
                 ErrorKind::Failed,
@@ -98,13 +99,13 @@ impl ReplyStream {
             )
         };
         let page = long.next().await?.ok_or_else(missing)?;
-        self.held_bytes += page.iter().map(Reply::held_bytes).sum::<usize>();
+        self.buffered_bytes += page.iter().map(Reply::held_bytes).sum::<usize>();
         self.deferred = page.into_iter();
-        self.left.push(Part::Reply(Reply::Long(long)));
+        self.remaining.push(Part::Reply(Reply::Long(long)));
         Ok(())
     }
 
-    async fn write_page(&mut self, long: Long, out: &mut Encoder<'_>) -> Result<()> {
+    async fn write_page(&mut self, long: LongReply, out: &mut Encoder<'_>) -> Result<()> {
         let Some(page) = long.next().await? else {
             if long.shape == Shape::Bulk {
                 out.raw(b"\r\n");
@@ -124,7 +125,7 @@ impl ReplyStream {
             }
             _ => page.iter().for_each(|item| out.reply(item)),
         }
-        self.left.push(Part::Pages(long));
+        self.remaining.push(Part::Pages(long));
         Ok(())
     }
 }

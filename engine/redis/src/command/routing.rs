@@ -1,118 +1,123 @@
-//! Details of commands for clients and for access control: what a command does to each key that it names, and how a
-//! client of a cluster routes it and combines the replies.
+//! Command metadata for clients and ACLs: how a command accesses each of its keys, and how a cluster client routes the
+//! command and combines the replies.
 
 use bytes::Bytes;
 
-use super::args::is;
+use super::args::is_keyword;
 use super::compare::Comparison;
 use super::subcommands::Subcommand;
 use super::table::{Flag, Spec};
 
-/// What a command does to a key.
+/// How a command accesses a key.
 #[derive(Debug, PartialEq, Eq)]
-pub struct KeyUse {
-    /// Redis's names for it.
-    pub names: &'static [&'static str],
+pub struct KeyAccess {
+    /// Redis's key specification flags, such as `RW` and `update`.
+    pub flags: &'static [&'static str],
     /// The value is returned, copied or used in some way.
     pub reads: bool,
     /// The value or its deadline is changed, or the key is created or removed.
     pub writes: bool,
 }
 
-const fn used(names: &'static [&'static str], reads: bool, writes: bool) -> KeyUse {
-    KeyUse {
-        names,
+const fn key_access(flags: &'static [&'static str], reads: bool, writes: bool) -> KeyAccess {
+    KeyAccess {
+        flags,
         reads,
         writes,
     }
 }
 
-pub(super) const READ: KeyUse = used(&["RO", "access"], true, false);
-pub(super) const ASKED_ABOUT: KeyUse = used(&["RO"], false, false);
-pub(super) const CHANGED: KeyUse = used(&["RW", "access", "update"], true, true);
-pub(super) const CHANGED_UNSEEN: KeyUse = used(&["RW", "update"], false, true);
-pub(super) const EXTENDED: KeyUse = used(&["RW", "insert"], false, true);
-pub(super) const OVERWRITTEN: KeyUse = used(&["OW", "update"], false, true);
-pub(super) const MADE: KeyUse = used(&["OW", "insert"], false, true);
-pub(super) const REMOVED: KeyUse = used(&["RM", "delete"], false, true);
-pub(super) const TAKEN: KeyUse = used(&["RW", "access", "delete"], true, true);
-pub(super) const SHRUNK: KeyUse = used(&["RW", "delete"], false, true);
-pub(super) const CHANGED_AND_SHRUNK: KeyUse = used(&["RW", "update", "delete"], false, true);
-pub(super) const MERGED_INTO: KeyUse = used(&["RW", "access", "insert"], true, true);
-/// Redis stores what it has computed in the value, which needs no permission to write.
-pub(super) const READ_AND_CACHED: KeyUse = used(&["RW", "access"], true, false);
-/// Not a key, but clients route by it as if it were one.
-pub(super) const SHARD_CHANNEL: KeyUse = used(&["not_key"], false, false);
-/// It depends on the arguments: see [`Spec::key_use`].
-pub(super) const VARIABLE: KeyUse = used(&["RW", "access", "update", "variable_flags"], true, true);
-pub(super) const VARIABLY_REMOVED: KeyUse = used(&["RW", "delete", "variable_flags"], false, true);
+pub(super) const READ: KeyAccess = key_access(&["RO", "access"], true, false);
+pub(super) const READ_METADATA: KeyAccess = key_access(&["RO"], false, false);
+pub(super) const READ_UPDATE: KeyAccess = key_access(&["RW", "access", "update"], true, true);
+pub(super) const UPDATE: KeyAccess = key_access(&["RW", "update"], false, true);
+pub(super) const INSERT: KeyAccess = key_access(&["RW", "insert"], false, true);
+pub(super) const OVERWRITE: KeyAccess = key_access(&["OW", "update"], false, true);
+pub(super) const CREATE: KeyAccess = key_access(&["OW", "insert"], false, true);
+pub(super) const DELETE_KEY: KeyAccess = key_access(&["RM", "delete"], false, true);
+pub(super) const READ_DELETE: KeyAccess = key_access(&["RW", "access", "delete"], true, true);
+pub(super) const DELETE: KeyAccess = key_access(&["RW", "delete"], false, true);
+pub(super) const UPDATE_DELETE: KeyAccess = key_access(&["RW", "update", "delete"], false, true);
+pub(super) const READ_INSERT: KeyAccess = key_access(&["RW", "access", "insert"], true, true);
+/// Redis caches the computed result in the value, which needs no write permission.
+pub(super) const READ_AND_CACHE: KeyAccess = key_access(&["RW", "access"], true, false);
+/// A shard channel is not a key, but clients route by it as they do by a key.
+pub(super) const SHARD_CHANNEL: KeyAccess = key_access(&["not_key"], false, false);
+/// The access depends on the arguments: see [`Spec::key_access`].
+pub(super) const VARIABLE: KeyAccess =
+    key_access(&["RW", "access", "update", "variable_flags"], true, true);
+pub(super) const VARIABLE_DELETE: KeyAccess =
+    key_access(&["RW", "delete", "variable_flags"], false, true);
 
 impl Spec {
-    /// What it does to its first key, and to the others if that differs.
-    pub fn key_uses(&self) -> &'static [KeyUse] {
-        match self.uses {
-            [] if self.is(Flag::Write) => &[CHANGED],
+    /// The command's access to its first key, followed by the access to its other keys if that differs.
+    pub fn key_accesses(&self) -> &'static [KeyAccess] {
+        match self.access {
+            [] if self.has_flag(Flag::Write) => &[READ_UPDATE],
             [] => &[READ],
-            uses => uses,
+            accesses => accesses,
         }
     }
 
-    /// The same for one of its subcommands, if one is given.
-    pub(super) fn key_uses_of(&self, subcommand: Option<&Subcommand>) -> &'static [KeyUse] {
+    /// Like [`Self::key_accesses`], but for `subcommand` if one is given.
+    pub(super) fn key_accesses_of(&self, subcommand: Option<&Subcommand>) -> &'static [KeyAccess] {
         match subcommand {
-            Some(row) if !row.uses.is_empty() => row.uses,
-            _ => self.key_uses(),
+            Some(row) if !row.access.is_empty() => row.access,
+            _ => self.key_accesses(),
         }
     }
 
-    /// Whether the words at [`Spec::keys`] are shard channels.
+    /// Whether the arguments at [`Spec::keys`] are shard channels.
     pub fn names_shard_channels(&self) -> bool {
-        self.uses == [SHARD_CHANNEL]
+        self.access == [SHARD_CHANNEL]
     }
 
-    /// Whether the reply can hold stored values. Redis does not count claiming entries of a stream as reading them.
+    /// Whether the reply can contain stored values. Redis does not count claiming stream entries as reading them.
     pub(super) fn returns_values(&self) -> bool {
-        self.key_uses().iter().any(|key| key.reads) || matches!(self.name, "xclaim" | "xautoclaim")
+        self.key_accesses().iter().any(|key| key.reads)
+            || matches!(self.name, "xclaim" | "xautoclaim")
     }
 
-    /// What it does to the key at this position among a command's words.
-    pub fn key_use(&self, words: &[Bytes], position: usize) -> &'static KeyUse {
-        let options = words.get(2..).unwrap_or_default();
-        let subcommand = words
+    /// The command's access to the key at `position` in `args`.
+    pub fn key_access(&self, args: &[Bytes], position: usize) -> &'static KeyAccess {
+        let options = args.get(2..).unwrap_or_default();
+        let subcommand = args
             .get(1)
             .filter(|_| self.is_container())
             .and_then(|name| self.subcommand(name));
-        let uses = self.key_uses_of(subcommand);
-        let compares = |word: &Bytes| Comparison::named(word).is_some();
+        let accesses = self.key_accesses_of(subcommand);
+        let is_comparison = |arg: &Bytes| Comparison::from_name(arg).is_some();
         match self.name {
-            "delex" if options.iter().any(compares) => &SHRUNK,
-            "delex" => &REMOVED,
-            "bitfield" if only_gets(options) => &READ,
-            "bitfield" => &CHANGED,
-            "put" | "set" if options.iter().skip(1).any(|word| is(word, "get")) => &CHANGED,
-            "put" | "set" if options.iter().skip(1).any(compares) => &CHANGED_UNSEEN,
-            "put" | "set" => &OVERWRITTEN,
-            _ if position == self.keys.first => &uses[0],
-            _ => &uses[uses.len() - 1],
+            "delex" if options.iter().any(is_comparison) => &DELETE,
+            "delex" => &DELETE_KEY,
+            "bitfield" if is_read_only_bitfield(options) => &READ,
+            "bitfield" => &READ_UPDATE,
+            "put" | "set" if options.iter().skip(1).any(|arg| is_keyword(arg, "get")) => {
+                &READ_UPDATE
+            }
+            "put" | "set" if options.iter().skip(1).any(is_comparison) => &UPDATE,
+            "put" | "set" => &OVERWRITE,
+            _ if position == self.keys.first => &accesses[0],
+            _ => &accesses[accesses.len() - 1],
         }
     }
 }
 
-/// Whether the operations of a BITFIELD only read.
-fn only_gets(mut operations: &[Bytes]) -> bool {
+/// Whether a BITFIELD has only GET and OVERFLOW operations.
+fn is_read_only_bitfield(mut operations: &[Bytes]) -> bool {
     loop {
         operations = match operations {
             [] => return true,
-            [name, _, _, rest @ ..] if is(name, "get") => rest,
-            [name, _, rest @ ..] if is(name, "overflow") => rest,
+            [name, _, _, rest @ ..] if is_keyword(name, "get") => rest,
+            [name, _, rest @ ..] if is_keyword(name, "overflow") => rest,
             _ => return false,
         };
     }
 }
 
-pub(super) const RANDOM: &[&str] = &["nondeterministic_output"];
+pub(super) const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
 pub(super) const UNORDERED: &[&str] = &["nondeterministic_output_order"];
-const FROM_ALL_NODES: &[&str] = &[
+const FROM_ALL_CHUNKS: &[&str] = &[
     "nondeterministic_output",
     "request_policy:all_nodes",
     "response_policy:special",
@@ -122,10 +127,11 @@ pub(super) const FROM_ALL_SHARDS: &[&str] = &[
     "request_policy:all_shards",
     "response_policy:special",
 ];
-const ON_ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
+const ON_ALL_CHUNKS: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 pub(super) const ON_ALL_SHARDS: &[&str] =
     &["request_policy:all_shards", "response_policy:all_succeeded"];
-pub(super) const SUM_BY_KEY: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];
+pub(super) const MULTI_SHARD_SUM: &[&str] =
+    &["request_policy:multi_shard", "response_policy:agg_sum"];
 
 /// The tips for a subcommand, given as `client|list`: see [`Spec::tips`].
 pub(super) fn tips(name: &str) -> &'static [&'static str] {
@@ -145,14 +151,14 @@ pub(super) fn tips(name: &str) -> &'static [&'static str] {
         | "object|freq"
         | "object|idletime"
         | "object|refcount"
-        | "xinfo|consumers" => RANDOM,
+        | "xinfo|consumers" => NONDETERMINISTIC,
         "command|docs" | "command|info" | "command|list" | "function|list" | "module|list" => {
             UNORDERED
         }
         "latency|reset" => &["request_policy:all_nodes", "response_policy:agg_sum"],
         "acl|deluser" | "acl|save" | "acl|setuser" | "client|setinfo" | "client|setname"
         | "config|resetstat" | "config|rewrite" | "config|set" | "script|flush" | "script|load"
-        | "slowlog|reset" => ON_ALL_NODES,
+        | "slowlog|reset" => ON_ALL_CHUNKS,
         "function|kill" | "script|kill" => {
             &["request_policy:all_shards", "response_policy:one_succeeded"]
         }
@@ -166,7 +172,7 @@ pub(super) fn tips(name: &str) -> &'static [&'static str] {
             FROM_ALL_SHARDS
         }
         "latency|doctor" | "latency|histogram" | "latency|history" | "latency|latest" => {
-            FROM_ALL_NODES
+            FROM_ALL_CHUNKS
         }
         "slowlog|get" => &["request_policy:all_nodes", "nondeterministic_output"],
         "slowlog|len" => &[
@@ -181,11 +187,11 @@ pub(super) fn tips(name: &str) -> &'static [&'static str] {
 #[cfg(test)]
 mod tests {
     use super::super::table::find;
-    use super::super::testing::words;
+    use super::super::testing::split_args;
 
     #[test]
-    fn what_becomes_of_a_key_depends_on_the_whole_command() {
-        for (line, position, names) in [
+    fn key_access_depends_on_the_arguments() {
+        for (line, position, flags) in [
             ("SET k v", 1, &["OW", "update"][..]),
             ("SET k get", 1, &["OW", "update"]),
             ("SET k v GET", 1, &["RW", "access", "update"]),
@@ -203,9 +209,9 @@ mod tests {
             ("TTL k", 1, &["RO", "access"]),
             ("MEMORY USAGE k", 2, &["RO"]),
         ] {
-            let words = words(line);
-            let spec = find(&words[0]).unwrap();
-            assert_eq!(spec.key_use(&words, position).names, names, "{line}");
+            let args = split_args(line);
+            let spec = find(&args[0]).unwrap();
+            assert_eq!(spec.key_access(&args, position).flags, flags, "{line}");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Scripts: programs of the host that run commands atomically.
+//! Scripts: programs that the host interprets, and that run commands atomically.
 //!
-//! The engine has no interpreter. A script runs once on an overlay, and the log gets its [effects](super::effects), so
-//! replicas and replay never run it, and a script that is stopped has written nothing.
-//! If scripts ran at apply, a time limit could stop a script on one replica only.
+//! The engine has no interpreter. A script runs once on an overlay, and only its [effects](super::effects) are logged, so
+//! replicas and replay never run it, and a terminated script has written nothing. If scripts ran at apply, a time limit
+//! could stop a script on one replica only.
 
 use std::fmt;
 use std::pin::Pin;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::transaction::is_unchanged;
-use super::{Command, Paging, Quota, Reply, STORAGE_FULL, State, Watched, step};
+use super::{Command, Paging, Quota, Reply, STORAGE_FULL, State, WatchedKey, apply_nested};
 use crate::Mode;
 use trilith_store::abort::Abort;
 use trilith_store::task::Task;
@@ -22,69 +22,69 @@ const OTHER_SLOT: Reply = Reply::error(
      script's declared keys",
 );
 
-/// Scripts that share an entry take at most one part in this many of its quota, so that none fails for the sake of
-/// another. One that needs more runs alone.
-const SHARED_QUOTA_PARTS: u64 = 16;
+/// Scripts that share an entry may use at most 1/16 of its quota, so that one script cannot make another fail. A script
+/// that needs more runs by itself.
+const SHARED_QUOTA_DIVISOR: u64 = 16;
 
 /// A script with its arguments.
 pub trait Script: fmt::Debug + MaybeSend + MaybeSync {
-    /// The keys that it declares. In a cluster they choose its slot.
+    /// The script's declared keys. In cluster mode they determine its slot.
     fn keys(&self) -> &[Bytes];
 
-    /// The words that the client has sent.
-    fn words(&self) -> Vec<Bytes>;
+    /// The arguments that the client sent.
+    fn args(&self) -> Vec<Bytes>;
 
-    /// Their length.
+    /// The total length of the arguments.
     fn argument_bytes(&self) -> usize {
-        self.words().iter().map(Bytes::len).sum()
+        self.args().iter().map(Bytes::len).sum()
     }
 
-    /// Runs it from the start. That may happen several times, and the last run counts. A reply that is an error keeps
-    /// the writes before it.
+    /// Runs the script from the start. It may be run several times, and only the last run takes effect. An error reply does
+    /// not undo earlier writes.
     ///
     /// # Errors
-    /// Those of [`Calls::call`], and its own reasons to stop.
-    fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt>;
+    /// An interrupt from [`ScriptContext::call`], or one that the script raises itself.
+    fn run(&self, context: &mut ScriptContext<'_, '_>) -> Result<Reply, Interrupt>;
 
     /// Runs the task of a [slow](Interrupt::Slow) script, on a thread that may block.
     fn spawn(&self, task: Pin<Box<dyn Task>>);
 
-    /// Blocks that thread until a scan of keys is done. A host that cannot block returns `None` if the scan has to wait,
-    /// and the script runs again once the reply is known.
+    /// Blocks the script's thread until a key scan completes. A host that cannot block returns `None` if the scan has to
+    /// wait, and the script runs again once the reply is available.
     fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Option<Reply>;
 
-    /// Encodes it for the host of its range's leader, which runs it there. Without `with_code` it may leave out code that
-    /// the leader is likely to have.
+    /// Encodes the script for execution by the host of its range's leader. Without `with_code` it may omit code that the
+    /// leader is likely to have.
     fn export(&self, with_code: bool) -> Bytes;
 
-    /// What its last run has left to do outside the store, encoded for the node that exported it.
+    /// The last run's pending side effects outside the store, encoded for the node that exported the script.
     fn output(&self) -> Bytes {
         Bytes::new()
     }
 
-    /// Receives the [`output`](Self::output) of its run at the leader.
+    /// Receives the [`output`](Self::output) of the script's run on the leader.
     fn set_output(&self, _output: &[u8]) {}
 
-    /// Reports that it is running as a slow script at the leader, until the result is dropped.
-    fn runs_remotely(&self) -> Box<dyn MaybeSend> {
+    /// Marks the script as a slow script running on the leader, until the returned guard is dropped.
+    fn mark_running_remotely(&self) -> Box<dyn MaybeSend> {
         Box::new(())
     }
 }
 
-/// Why a run of a script has no effect.
+/// The reason why a run of a script ended without effect.
 #[derive(Debug)]
 pub enum Interrupt {
-    /// A command has halted.
-    Halt(Abort),
-    /// It takes too long for a thread that serves clients, and is to run again on one of its own.
+    /// A command aborted.
+    Abort(Abort),
+    /// The script is too slow for a thread that serves clients, and must run again on its own thread.
     Slow,
-    /// It was killed, or has passed a limit. This is the reply, also of a transaction around it.
-    Abort(Reply),
+    /// The script was killed or exceeded a limit. Holds its reply, which is also that of any enclosing transaction.
+    Terminated(Reply),
 }
 
 impl From<Abort> for Interrupt {
-    fn from(halt: Abort) -> Self {
-        Self::Halt(halt)
+    fn from(abort: Abort) -> Self {
+        Self::Abort(abort)
     }
 }
 
@@ -106,12 +106,12 @@ impl Command {
         Self::Script(SharedScript(script))
     }
 
-    /// The script that it is, or those in a transaction.
+    /// Iterates over the command's scripts: the command itself, or the scripts in a transaction.
     pub fn scripts(&self) -> impl Iterator<Item = &Arc<dyn Script>> {
         self.parts().iter().filter_map(Self::first_script)
     }
 
-    /// The script that it is, or the first one in a transaction.
+    /// Returns the command's script, or the first script in a transaction.
     #[inline]
     pub fn first_script(&self) -> Option<&Arc<dyn Script>> {
         match self {
@@ -122,39 +122,39 @@ impl Command {
     }
 }
 
-/// Answers a command that scans keys. `None` ends the run as [slow](Interrupt::Slow).
+/// Runs a command that scans keys. `None` interrupts the script as [slow](Interrupt::Slow).
 pub type Scanner<'a> = &'a dyn Fn(&Command) -> Option<Reply>;
 
 type IsHeld<'a> = &'a dyn Fn(&[u8]) -> bool;
 
-/// The store as a script sees it.
-pub struct Calls<'a, 'b> {
+/// A script's interface to the store.
+pub struct ScriptContext<'a, 'b> {
     state: &'a mut State<'b>,
     mode: Mode,
-    /// Whether this node is the whole cluster, so that any key may be touched.
-    is_all: bool,
-    /// Otherwise: the slot whose keys may be.
+    /// Whether this node is the whole cluster, so that any key may be accessed.
+    is_single_node: bool,
+    /// The only slot that may be accessed, unless this is a single node.
     slot: Option<u16>,
-    /// Only a script on a thread of its own has one.
+    /// Set only for a script that runs on its own thread.
     scanner: Option<Scanner<'a>>,
     /// Whether other writes continue, so that only what a [read set](super::ReadSet) covers may be read.
     is_speculative: bool,
     has_used_all_keys: bool,
-    /// Whether writes to a key have to wait for a [build](super::Plan).
+    /// Returns whether writes to a key must wait for a [build](super::Plan).
     is_held: Option<IsHeld<'a>>,
 }
 
-impl<'a, 'b> Calls<'a, 'b> {
+impl<'a, 'b> ScriptContext<'a, 'b> {
     pub fn new(
         state: &'a mut State<'b>,
         mode: Mode,
-        is_all: bool,
+        is_single_node: bool,
         scanner: Option<Scanner<'a>>,
     ) -> Self {
         Self {
             state,
             mode,
-            is_all,
+            is_single_node,
             slot: None,
             scanner,
             is_speculative: false,
@@ -163,8 +163,8 @@ impl<'a, 'b> Calls<'a, 'b> {
         }
     }
 
-    /// Makes flushes and counts of keys end the run as [slow](Interrupt::Slow), because no read set covers them. Nor does it
-    /// cover scans: the host has to discard a speculative run that [has made one](Self::has_used_all_keys).
+    /// Makes flushes and key counts interrupt the run as [slow](Interrupt::Slow), because no read set covers them. Scans
+    /// are not covered either: the host must discard a speculative run that [has scanned](Self::has_used_all_keys).
     pub fn set_speculative(&mut self, is_speculative: bool) {
         self.is_speculative = is_speculative;
     }
@@ -174,12 +174,12 @@ impl<'a, 'b> Calls<'a, 'b> {
         self.has_used_all_keys
     }
 
-    /// Makes a write that names a held key end the run as [slow](Interrupt::Slow).
+    /// Makes a write to a held key interrupt the run as [slow](Interrupt::Slow).
     pub fn set_held(&mut self, is_held: IsHeld<'a>) {
         self.is_held = Some(is_held);
     }
 
-    /// A number that grows with each script or transaction that writes or publishes.
+    /// A counter that grows with each script or transaction that writes or publishes.
     pub fn write_count(&self) -> usize {
         self.state.changes().writes().len() + self.state.tally.messages
     }
@@ -194,129 +194,132 @@ impl<'a, 'b> Calls<'a, 'b> {
         self.mode
     }
 
-    /// Whether messages have to be run as [`Command::Publish`], which is so in a standalone cluster.
+    /// Whether Pub/Sub messages must be logged as [`Command::Publish`], as they are in a standalone cluster.
     pub fn logs_messages(&self) -> bool {
-        self.mode == Mode::Standalone && !self.is_all
+        self.mode == Mode::Standalone && !self.is_single_node
     }
 
-    /// Whether the script has a thread of its own.
-    pub fn may_take_long(&self) -> bool {
+    /// Whether the script runs on its own thread, and so may be slow.
+    pub fn has_own_thread(&self) -> bool {
         self.scanner.is_some()
     }
 
     /// Runs a command.
     ///
     /// # Errors
-    /// The script has to end at once, and return this.
+    /// An interrupt, which the script must return immediately.
     pub fn call(&mut self, command: &Command) -> Result<Reply, Interrupt> {
         // The interpreter accounts for the replies that a script keeps.
         let before = self.state.begin(None);
-        let reply = self.command(command)?;
-        self.state.forget_replies(before);
+        let reply = self.run_command(command)?;
+        self.state.release_replies(before);
         Ok(reply)
     }
 
-    /// Runs a command of a script, or of a transaction around one.
-    fn command(&mut self, command: &Command) -> Result<Reply, Interrupt> {
-        if self.is_out_of_reach(command) {
+    /// Runs a command of a script, or of the enclosing transaction.
+    fn run_command(&mut self, run_command: &Command) -> Result<Reply, Interrupt> {
+        if self.is_cross_slot(run_command) {
             return Ok(OTHER_SLOT);
         }
-        if self.state.scope.is_delete_only && command.adds_data() {
-            return Err(Interrupt::Abort(STORAGE_FULL));
+        if self.state.scope.is_delete_only && run_command.adds_data() {
+            return Err(Interrupt::Terminated(STORAGE_FULL));
         }
         if let Some(is_held) = self.is_held
-            && command.is_write()
-            && command.keys().any(|key| is_held(key))
+            && run_command.is_write()
+            && run_command.keys().any(|key| is_held(key))
         {
             return Err(Interrupt::Slow);
         }
-        if command.is_about_all() {
-            // Scans wait for the disk, and the removal of all keys cannot be undone by itself.
-            let scan = (self.scanner).filter(|_| !self.is_speculative || command.scans());
+        if run_command.is_keyspace_wide() {
+            // Scans wait for the disk, and a flush cannot be rolled back separately.
+            let scan = (self.scanner).filter(|_| !self.is_speculative || run_command.scans());
             let scan = scan.ok_or(Interrupt::Slow)?;
             self.has_used_all_keys = true;
-            if command.scans() {
+            if run_command.scans() {
                 let reply = self
                     .state
-                    .scanned(command, scan(command).ok_or(Interrupt::Slow)?);
-                return self.checked(reply);
+                    .finish_scan(run_command, scan(run_command).ok_or(Interrupt::Slow)?);
+                return self.check_quota(reply);
             }
         }
-        let reply = step(command, self.state);
-        self.checked(reply)
+        let reply = apply_nested(run_command, self.state);
+        self.check_quota(reply)
     }
 
     /// Whether the script cannot use a command's keys atomically.
-    fn is_out_of_reach(&self, command: &Command) -> bool {
-        let is_elsewhere = |key: &Bytes| Some(self.mode.slot_of(key)) != self.slot;
-        !self.is_all
+    fn is_cross_slot(&self, command: &Command) -> bool {
+        let is_other_slot = |key: &Bytes| Some(self.mode.slot_of(key)) != self.slot;
+        !self.is_single_node
             && self.mode == Mode::Cluster
-            && (command.is_about_all()
+            && (command.is_keyspace_wide()
                 || command.touches_any_range()
-                || command.keys().any(is_elsewhere))
+                || command.keys().any(is_other_slot))
     }
 
-    /// Stops a script that has exceeded its quota, or its share of it.
-    fn checked<T>(&self, ended: Result<T, Abort>) -> Result<T, Interrupt> {
-        match ended {
-            Err(Abort::OverQuota) if self.may_take_long() => {
-                Err(Interrupt::Abort(self.state.scope.bounds.quota.refusal()))
-            }
+    /// Interrupts a script that has exceeded its quota, or its share of the quota.
+    fn check_quota<T>(&self, result: Result<T, Abort>) -> Result<T, Interrupt> {
+        match result {
+            Err(Abort::OverQuota) if self.has_own_thread() => Err(Interrupt::Terminated(
+                self.state.scope.bounds.quota.rejection(),
+            )),
             Err(Abort::OverQuota) => Err(Interrupt::Slow),
             Ok(_) if !self.state.pagers.is_empty() => Err(Interrupt::Slow),
-            Ok(_) if !self.may_take_long() && self.holds_over(SHARED_QUOTA_PARTS) => {
+            Ok(_) if !self.has_own_thread() && self.exceeds_share(SHARED_QUOTA_DIVISOR) => {
                 Err(Interrupt::Slow)
             }
-            ended => Ok(ended?),
+            result => Ok(result?),
         }
     }
 
-    /// Whether more than one part in `parts` of the quota is in use.
-    fn holds_over(&self, parts: u64) -> bool {
+    /// Whether more than `1 / divisor` of the quota is in use.
+    fn exceeds_share(&self, divisor: u64) -> bool {
         match self.state.scope.bounds.quota {
-            Quota::Memory(bytes) => self.state.retained_bytes() > bytes / parts,
-            Quota::Saved(_) => false,
+            Quota::Memory(bytes) => self.state.retained_bytes() > bytes / divisor,
+            Quota::SavedBytes(_) => false,
         }
     }
 
     /// Whether no further script should share the entry.
     pub fn is_full(&self) -> bool {
-        self.holds_over(2 * SHARED_QUOTA_PARTS)
+        self.exceeds_share(2 * SHARED_QUOTA_DIVISOR)
     }
 
-    /// Runs a script, or a transaction with scripts. If that is interrupted, what it has done is undone.
+    /// Runs a script, or a transaction with scripts. An interrupted run is rolled back.
     pub fn run(&mut self, command: &Command) -> Result<Reply, Interrupt> {
-        if !self.is_all {
+        if !self.is_single_node {
             self.slot = command.keys().next().map(|key| self.mode.slot_of(key));
         }
-        // A long reply is not sent from here, but shows early that its transaction has to run by itself.
+        // Long replies are not sent from here. Paging only detects early that the transaction must run by itself.
         self.state.scope.paging = Paging::indirect(command.first_script().is_none());
         self.state.pagers.clear();
         let before = self.state.begin_unit(command);
-        self.step(command).inspect_err(|_| self.state.undo(before))
+        self.dispatch(command)
+            .inspect_err(|_| self.state.undo(before))
     }
 
-    fn step(&mut self, command: &Command) -> Result<Reply, Interrupt> {
+    fn dispatch(&mut self, command: &Command) -> Result<Reply, Interrupt> {
         match command {
             Command::Script(script) => {
                 let reply = script.0.run(self)?;
-                let ended = self.state.end(&reply);
-                self.checked(ended.map(|()| reply))
+                let result = self.state.end(&reply);
+                self.check_quota(result.map(|()| reply))
             }
             Command::Exec(transaction) => {
                 let is_unchanged = is_unchanged(transaction, self.state);
-                // The registrations of its watches have not seen the writes on this overlay.
-                let is_written = |one: &Watched| self.state.has_written(one.database, &one.key);
-                if !self.checked(is_unchanged)? || transaction.watched().iter().any(is_written) {
+                // WATCH registrations do not cover the writes on this overlay.
+                let is_written =
+                    |watched: &WatchedKey| self.state.has_written(watched.database, &watched.key);
+                if !self.check_quota(is_unchanged)? || transaction.watched().iter().any(is_written)
+                {
                     return Ok(Reply::NullArray);
                 }
                 let replies = transaction
                     .commands()
                     .iter()
-                    .map(|command| self.step(command));
+                    .map(|command| self.dispatch(command));
                 replies.collect::<Result<_, _>>().map(Reply::Array)
             }
-            command => self.command(command),
+            command => self.run_command(command),
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Commands about the connection or the server, answered where the connection is.
+//! Commands about the connection or the server, which the front end serves.
 
-/// See the module.
+/// A command that is served on the client's connection instead of by the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Session {
     /// ACL and its subcommands.
@@ -17,7 +17,7 @@ pub enum Session {
     Client,
     /// CLUSTER and its subcommands.
     Cluster,
-    /// COMMAND and its subcommands; see [`super::answer_command`].
+    /// COMMAND and its subcommands; see [`super::command_reply`].
     Command,
     /// COMPACT.
     Compact,

@@ -4,55 +4,55 @@ use bytes::Bytes;
 
 use super::args::Args;
 use super::call::{Call, Functions};
+use super::key_positions::{KeyPositions, MovableKeys, NO_KEY};
 use super::lookup::Parsed;
-use super::positions::{KeyWords, Movable, NO_KEY};
 use super::session::Session;
 use super::table::TABLE;
-use super::{Command, KEY_BYTES_MAX, KeyUse, Reply};
+use super::{Command, KeyAccess, MAX_KEY_BYTES, Reply};
 
-/// Everything that is known of a command before it runs.
+/// A command's static metadata and handler: one row of the command table.
 #[derive(Clone, Copy, Debug)]
 pub struct Spec {
-    /// Its name, in lower case.
+    /// The command's name, in lower case.
     pub name: &'static str,
-    /// The number of its words, its name included; negative for a minimum.
+    /// The number of arguments, including the name; negative for a minimum.
     pub arity: i32,
-    /// Its family.
+    /// The command's group.
     pub group: Group,
-    /// The flags that apply to every use of it; none if it exists only for its subcommands, which have their own.
+    /// The flags that apply to every invocation; empty for a container command, whose subcommands have their own.
     pub flags: &'static [Flag],
-    /// The fixed positions of keys: with subcommands, those of the ones that take a key.
-    pub keys: KeyWords,
-    /// Its other keys. [`Spec::key_positions`] finds both kinds.
-    pub movable: Option<Movable>,
-    /// The version of Redis that introduced it; for those that Redis does not have, of Trilith.
+    /// The fixed key positions. For a container command, these apply to the subcommands that take a key.
+    pub keys: KeyPositions,
+    /// Keys whose positions depend on the arguments. [`Spec::key_positions`] finds both kinds.
+    pub movable: Option<MovableKeys>,
+    /// The Redis version that introduced the command, or the Trilith version if Redis lacks it.
     pub since: &'static str,
-    /// Its time complexity.
+    /// The command's time complexity.
     pub complexity: &'static str,
-    /// The words after its name.
+    /// The syntax of the arguments after the name.
     pub arguments: &'static str,
-    /// What it does, in one sentence.
+    /// A one-sentence description.
     pub summary: &'static str,
-    /// The part of the server that runs it.
+    /// The part of the server that runs the command.
     pub handler: Handler,
-    /// What it does to its first key, and to the others if that differs; empty if the flags say it.
-    pub uses: &'static [KeyUse],
-    /// The keyspace event for a key that it has written: the class, as in `notify-keyspace-events`, and a name.
+    /// The access to the first key, and to the other keys if that differs; empty if the flags imply it.
+    pub access: &'static [KeyAccess],
+    /// The keyspace event for a written key: the class, as in `notify-keyspace-events`, and a name.
     pub event: Option<(char, &'static str)>,
-    /// The same for a key that it has removed.
-    pub removal: (char, &'static str),
-    /// Which nodes answer it and how their replies are combined, in Redis's words.
+    /// The keyspace event for a removed key.
+    pub removal_event: (char, &'static str),
+    /// Redis's command tips: which nodes receive the command, and how their replies are combined.
     pub tips: &'static [&'static str],
-    /// The oldest [`SEMANTICS`](super::SEMANTICS) of programs that know it. Its log entries say so, so that an older
-    /// program can tell them from damage.
+    /// The oldest [`SEMANTICS`](super::SEMANTICS) that supports the command. Its log entries record this, so that an older
+    /// version can distinguish them from corruption.
     pub semantics: u8,
-    /// Whether the arguments use an option that came with semantics 4, for a command that is older.
+    /// Returns whether the arguments use an option that semantics 4 added to an older command.
     pub has_newer_option: Option<fn(&mut Args<'_>) -> bool>,
-    /// How it deals with values that do not fit in memory.
-    pub growth: Growth,
+    /// How the command handles values that do not fit in memory.
+    pub large_values: LargeValueMode,
 }
 
-/// The defaults of a row. The default semantics are those of the commands that came with 2.
+/// Default values for table rows. Semantics default to 2.
 pub(super) const ROW: Spec = Spec {
     name: "",
     arity: 1,
@@ -65,66 +65,66 @@ pub(super) const ROW: Spec = Spec {
     arguments: "",
     summary: "",
     handler: Handler::Session(Session::Ping),
-    uses: &[],
+    access: &[],
     event: None,
-    removal: ('g', "del"),
+    removal_event: ('g', "del"),
     tips: &[],
     semantics: 2,
     has_newer_option: None,
-    growth: Growth::Bounded,
+    large_values: LargeValueMode::Bounded,
 };
 
-/// How a command deals with values that do not fit in memory.
+/// How a command handles values that do not fit in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Growth {
-    /// It touches little of them, or is limited by its quota.
+pub enum LargeValueMode {
+    /// Accesses only a small part of a value, or is limited by its quota.
     Bounded,
-    /// It [builds](super::Plan) a large result in steps.
+    /// [Builds](super::Plan) a large result incrementally.
     Builds,
-    /// It removes the elements that it names. If they are very many, it builds the value without them.
+    /// Removes the named elements. If there are very many, rebuilds the value without them.
     RemovesByName,
-    /// The same for elements that it has to search for.
-    Searches,
-    /// It removes as many elements as its last argument says, and sends them in pages.
+    /// Like `RemovesByName`, for elements that must be searched for.
+    RemovesBySearch,
+    /// Removes the number of elements given by the last argument, and sends them in pages.
     Pops,
-    /// Its reply is sent in pages.
+    /// Sends the reply in pages.
     LongReply,
 }
 
 /// The part of the server that runs a command.
 #[derive(Clone, Copy, Debug)]
 pub enum Handler {
-    /// The store. The function parses the words into a variant of [`Command`]: for commands whose speed matters by the
-    /// nanosecond, and for those that other modules inspect.
+    /// The store, after this function has parsed the arguments into a variant of [`Command`]. Used for the most
+    /// performance-critical commands, and for those that other modules inspect.
     Store(fn(&mut Args<'_>) -> Result<Command, Reply>),
-    /// The store, by the functions in its row: see [`Call`].
+    /// The store, using the functions in the command's row: see [`Call`].
     Call(Functions),
     /// The connection.
     Session(Session),
 }
 
-/// A property of a command, by Redis's names.
+/// Command flags, named as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flag {
     /// Changes keys.
     Write,
     /// Reads keys.
     ReadOnly,
-    /// May use more memory, so it is refused when there is none.
+    /// May use more memory, so it is rejected when out of memory.
     DenyOom,
-    /// For administrators.
+    /// An administrative command.
     Admin,
-    /// About messages.
-    Messages,
-    /// Not for scripts.
+    /// A Pub/Sub command.
+    PubSub,
+    /// Not allowed in scripts.
     NoScript,
-    /// May wait until a key has something to answer.
+    /// May block until a key has data.
     Blocking,
     /// Allowed while the store is still being opened.
     Loading,
     /// Allowed on a replica that lags.
     Stale,
-    /// Shown to MONITOR by its own code, before the commands that it runs.
+    /// Reports itself to MONITOR, ahead of the commands that it runs.
     SkipMonitor,
     /// Not in the slow log itself, although the commands that it runs may be.
     SkipSlowlog,
@@ -132,21 +132,22 @@ pub enum Flag {
     Fast,
     /// Allowed before authentication.
     NoAuth,
-    /// May name keys, but need not.
+    /// Keys are optional.
     NoMandatoryKeys,
-    /// Not while a replica loads new data and still serves the old.
+    /// Not allowed while a replica loads new data and still serves the old.
     NoAsyncLoading,
-    /// Not in a transaction.
+    /// Not allowed in a transaction.
     NoMulti,
     /// Allowed while a script blocks the server.
     AllowBusy,
-    /// Reveals or destroys much. This and the following are access categories, and are not listed among the flags.
+    /// Can expose or destroy much data. This and the following variants are ACL categories, and are not listed among the
+    /// flags.
     Dangerous,
     /// In the category `admin`, without that flag.
     InAdmin,
-    /// In the category `connection`, although its group is another one.
+    /// In the category `connection`, although in another group.
     InConnection,
-    /// In the category `keyspace`, although its group is another one.
+    /// In the category `keyspace`, although in another group.
     InKeyspace,
     /// In the categories `list`, `set` and `sortedset`, instead of `keyspace`.
     InSortable,
@@ -160,7 +161,7 @@ impl Flag {
             Self::ReadOnly => "readonly",
             Self::DenyOom => "denyoom",
             Self::Admin => "admin",
-            Self::Messages => "pubsub",
+            Self::PubSub => "pubsub",
             Self::NoScript => "noscript",
             Self::Blocking => "blocking",
             Self::Loading => "loading",
@@ -182,45 +183,45 @@ impl Flag {
     }
 }
 
-/// A family of commands.
+/// A command group, as in Redis's documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
-    /// On strings.
+    /// String commands.
     String,
-    /// On the bits of strings.
+    /// Commands on the bits of strings.
     Bitmap,
-    /// On hashes.
+    /// Hash commands.
     Hash,
-    /// On lists.
+    /// List commands.
     List,
-    /// On sets.
+    /// Set commands.
     Set,
-    /// On sorted sets.
+    /// Sorted set commands.
     SortedSet,
-    /// On geospatial indexes.
+    /// Geospatial commands.
     Geo,
-    /// On estimates of cardinality.
+    /// Cardinality estimation commands.
     HyperLogLog,
-    /// On streams.
+    /// Stream commands.
     Stream,
-    /// On keys of any type.
+    /// Commands on keys of any type.
     Generic,
-    /// About atomic transactions.
+    /// MULTI, EXEC and related commands.
     Transactions,
-    /// About scripts and functions.
+    /// Commands for scripts and functions.
     Scripting,
-    /// About the connection.
+    /// Connection management commands.
     Connection,
-    /// On messages.
+    /// Pub/Sub commands.
     PubSub,
-    /// About the server.
+    /// Server management commands.
     Server,
-    /// About the cluster.
+    /// Cluster management commands.
     Cluster,
 }
 
 impl Group {
-    /// All of them, in the order of the documentation.
+    /// All groups, in the order of the documentation.
     pub const ALL: [Self; 16] = [
         Self::String,
         Self::Bitmap,
@@ -240,7 +241,7 @@ impl Group {
         Self::Cluster,
     ];
 
-    /// The family's name.
+    /// The group's name.
     pub fn name(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -264,77 +265,80 @@ impl Group {
 }
 
 impl Spec {
-    /// Whether a command may have this many words, its name included.
-    pub fn accepts(&self, words: usize) -> bool {
-        accepts(self.arity, words)
+    /// Whether the command accepts `argc` arguments, including its name.
+    pub fn accepts(&self, argc: usize) -> bool {
+        accepts(self.arity, argc)
     }
 
-    /// Parses its words, as [`parse`](super::parse) does for a command that is not known yet.
+    /// Parses the arguments, like [`parse`](super::parse) but for a command that has already been looked up.
     ///
     /// # Errors
     ///
-    /// The number of words is wrong, or they are invalid: the reply to send.
-    pub fn parse(&'static self, words: &mut [Bytes]) -> Result<Parsed, Reply> {
-        let has_long_word = words.iter().any(|word| word.len() > KEY_BYTES_MAX);
-        if has_long_word && self.is_about_keys() && self.accepts(words.len()) {
-            for position in self.key_positions(words) {
-                if words[position].len() > KEY_BYTES_MAX {
-                    return Err(key_too_long(words[position].len()));
+    /// The error reply, if the arguments are invalid or their number is wrong.
+    pub fn parse(&'static self, args: &mut [Bytes]) -> Result<Parsed, Reply> {
+        let has_long_arg = args.iter().any(|arg| arg.len() > MAX_KEY_BYTES);
+        if has_long_arg && self.is_store_command() && self.accepts(args.len()) {
+            for position in self.key_positions(args) {
+                if args[position].len() > MAX_KEY_BYTES {
+                    return Err(key_too_long(args[position].len()));
                 }
             }
         }
-        self.read(words)
+        self.parse_without_key_limit(args)
     }
 
-    /// Whether the store runs it.
-    pub fn is_about_keys(&self) -> bool {
+    /// Whether the store runs the command.
+    pub fn is_store_command(&self) -> bool {
         !matches!(self.handler, Handler::Session(_))
     }
 
-    /// Parses its words, without a limit on the length of keys.
+    /// Parses the arguments without checking key lengths.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    pub(super) fn read(&'static self, words: &mut [Bytes]) -> Result<Parsed, Reply> {
-        if !self.accepts(words.len()) {
+    pub(super) fn parse_without_key_limit(
+        &'static self,
+        args: &mut [Bytes],
+    ) -> Result<Parsed, Reply> {
+        if !self.accepts(args.len()) {
             return Err(Reply::wrong_arity(self.name));
         }
-        let read = match self.handler {
+        let parser = match self.handler {
             Handler::Session(session) => return Ok(Parsed::Session(session)),
-            Handler::Store(read) => read,
+            Handler::Store(parser) => parser,
             Handler::Call(functions) => {
-                let arguments = words[1..].iter_mut().map(std::mem::take).collect();
+                let arguments = args[1..].iter_mut().map(std::mem::take).collect();
                 let call = Call::new(self, functions, arguments)?;
                 return Ok(Parsed::Store(Command::Call(call)));
             }
         };
-        read(&mut Args::new(self.name, &mut words[1..])).map(Parsed::Store)
+        parser(&mut Args::new(self.name, &mut args[1..])).map(Parsed::Store)
     }
 
-    /// Its index in the [`TABLE`].
-    pub fn place(&'static self) -> usize {
-        // Its address gives the index without a search.
+    /// The command's index in the [`TABLE`].
+    pub fn index(&'static self) -> usize {
+        // The row's address gives the index without a search.
         let bytes = std::ptr::from_ref(self).addr() - TABLE.as_ptr().addr();
         bytes / size_of::<Self>()
     }
 
-    /// Whether it has a flag.
-    pub fn is(&self, flag: Flag) -> bool {
+    /// Whether the command has `flag`.
+    pub fn has_flag(&self, flag: Flag) -> bool {
         self.flags.contains(&flag)
     }
 }
 
-/// Whether a number of words fits an arity.
-pub(super) fn accepts(arity: i32, words: usize) -> bool {
-    let wanted = arity.unsigned_abs() as usize;
+/// Whether `argc` arguments satisfy an arity.
+pub(super) fn accepts(arity: i32, argc: usize) -> bool {
+    let required = arity.unsigned_abs() as usize;
     if arity < 0 {
-        words >= wanted
+        argc >= required
     } else {
-        words == wanted
+        argc == required
     }
 }
 
 #[cold]
 fn key_too_long(len: usize) -> Reply {
     Reply::Error(
-        format!("ERR key of {len} bytes is too long; the limit is {KEY_BYTES_MAX} bytes").into(),
+        format!("ERR key of {len} bytes is too long; the limit is {MAX_KEY_BYTES} bytes").into(),
     )
 }

@@ -2,17 +2,16 @@
 
 use bytes::Bytes;
 
-use super::args::{Args, is};
+use super::args::{Args, is_keyword};
 use super::compare::{Comparison, SetIf};
 use super::events::EXPIRE;
-use super::expiry::{self, ExpiryOption, Unit, set_deadline};
+use super::expiry::{self, ExpiryOption, TimeUnit, set_deadline};
 use super::number::{format_integer, parse_integer};
 use super::state::{Stop, string};
-use super::{Command, Condition, Expiry, Reply, Set, State, Type, Value, long};
+use super::{Command, Condition, Expiry, Reply, Set, State, Type, Value, long_reply};
 use trilith_store::Result;
 use trilith_store::record::MAX_VALUE_BYTES;
 
-/// The value would become too long.
 pub(super) const TOO_LONG: Reply =
     Reply::error("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 
@@ -26,21 +25,21 @@ pub(super) fn parse_set(args: &mut Args<'_>) -> Result<Command, Reply> {
     let mut condition = Condition::Always;
     let mut get = false;
     let mut compared = None;
-    while let Some(word) = args.next() {
-        if is(&word, "get") {
+    while let Some(arg) = args.next() {
+        if is_keyword(&arg, "get") {
             get = true;
-        } else if !(condition.take(&word)
-            || is(&word, "keepttl") && expiry.take_plain(Expiry::Keep)
-            || expiry.take(&word, args))
+        } else if !(condition.parse_option(&arg)
+            || is_keyword(&arg, "keepttl") && expiry.take_flag(Expiry::Keep)
+            || expiry.take(&arg, args))
         {
             // As in Redis, a comparison may be repeated, and NX or XX may follow it but not precede it.
-            let comparison = Comparison::named(&word).filter(|&new| {
+            let comparison = Comparison::from_name(&arg).filter(|&new| {
                 condition == Condition::Always && compared.is_none_or(|(old, _)| old == new)
             });
-            compared = Some(comparison.zip(args.next_word()).ok_or(Reply::SYNTAX)?);
+            compared = Some(comparison.zip(args.next_ref()).ok_or(Reply::SYNTAX)?);
         }
     }
-    let expiry = expiry.read(args.command(), Expiry::Clear)?;
+    let expiry = expiry.resolve(args.command(), Expiry::Clear)?;
     let set = Set {
         key,
         value,
@@ -59,43 +58,43 @@ pub(super) fn parse_set(args: &mut Args<'_>) -> Result<Command, Reply> {
 }
 
 impl Condition {
-    /// Takes NX or XX. False if the word is neither, or conflicts with the one before.
+    /// Applies NX or XX. Returns false if `arg` is neither, or conflicts with an earlier option.
     #[inline]
-    pub(super) fn take(&mut self, word: &[u8]) -> bool {
+    pub(super) fn parse_option(&mut self, arg: &[u8]) -> bool {
         *self = match *self {
-            Self::Always | Self::Absent if is(word, "nx") => Self::Absent,
-            Self::Always | Self::Present if is(word, "xx") => Self::Present,
+            Self::Always | Self::Absent if is_keyword(arg, "nx") => Self::Absent,
+            Self::Always | Self::Present if is_keyword(arg, "xx") => Self::Present,
             _ => return false,
         };
         true
     }
 }
 
-fn parse_set_in(args: &mut Args<'_>, unit: Unit) -> Result<Command, Reply> {
+fn parse_set_with_ttl(args: &mut Args<'_>, unit: TimeUnit) -> Result<Command, Reply> {
     let key = args.take();
     let number = args.integer()?;
-    let deadline = expiry::positive(number, unit, true, args.command())?;
+    let deadline = expiry::positive_deadline(number, unit, true, args.command())?;
     Ok(Command::set(key, args.take(), Expiry::Set(deadline)))
 }
 
 pub(super) fn parse_setex(args: &mut Args<'_>) -> Result<Command, Reply> {
-    parse_set_in(args, Unit::Seconds)
+    parse_set_with_ttl(args, TimeUnit::Seconds)
 }
 
 pub(super) fn parse_psetex(args: &mut Args<'_>) -> Result<Command, Reply> {
-    parse_set_in(args, Unit::Millis)
+    parse_set_with_ttl(args, TimeUnit::Millis)
 }
 
 pub(super) fn parse_getex(args: &mut Args<'_>) -> Result<Command, Reply> {
     let key = args.take();
     let mut expiry = ExpiryOption::default();
-    while let Some(word) = args.next() {
-        let clears = word.eq_ignore_ascii_case(b"persist");
-        if !(clears && expiry.take_plain(Expiry::Clear) || expiry.take(&word, args)) {
+    while let Some(arg) = args.next() {
+        let clears = arg.eq_ignore_ascii_case(b"persist");
+        if !(clears && expiry.take_flag(Expiry::Clear) || expiry.take(&arg, args)) {
             return Err(Reply::SYNTAX);
         }
     }
-    let expiry = expiry.read(args.command(), Expiry::Keep)?;
+    let expiry = expiry.resolve(args.command(), Expiry::Keep)?;
     Ok(Command::GetEx { key, expiry })
 }
 
@@ -108,9 +107,9 @@ pub(super) fn parse_mset(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::MSet(args.rest()))
 }
 
-pub(super) fn read_msetnx<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
+pub(super) fn parse_msetnx<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
     check_pairs(args)?;
-    Ok(args.words())
+    Ok(args.rest_ref())
 }
 
 fn check_pairs(args: &Args<'_>) -> Result<(), Reply> {
@@ -150,18 +149,18 @@ pub(super) fn parse_decrby(args: &mut Args<'_>) -> Result<Command, Reply> {
 
 pub(super) fn get(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let value = state.string_record(key)?;
-    reply_of(key, value, state)
+    string_reply(key, value, state)
 }
 
-/// The reply with the string that has this record.
+/// Replies with the string whose record is `value`.
 #[inline]
-fn reply_of(key: &[u8], value: Option<Value>, state: &mut State<'_>) -> Result<Reply, Stop> {
+fn string_reply(key: &[u8], value: Option<Value>, state: &mut State<'_>) -> Result<Reply, Stop> {
     match value {
         None => Ok(Reply::Null),
         Some(value) if !value.is_large => Ok(Reply::Bulk(value.bytes)),
         Some(header) => {
-            let string = state.string_of(state.home(key), header)?;
-            long::bulk(state, 0..string.size(), string)
+            let string = state.string_of(state.namespace(key), header)?;
+            long_reply::bulk(state, 0..string.size(), string)
         }
     }
 }
@@ -169,10 +168,10 @@ fn reply_of(key: &[u8], value: Option<Value>, state: &mut State<'_>) -> Result<R
 pub(super) fn mget(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut values = Vec::with_capacity(keys.len());
     for key in keys {
-        // A value of another type is none here.
+        // A value of another type counts as absent.
         let value = state.get(key)?;
-        let value = value.filter(|value| value.of == Type::String);
-        values.push(reply_of(key, value, state)?);
+        let value = value.filter(|value| value.kind == Type::String);
+        values.push(string_reply(key, value, state)?);
     }
     Ok(Reply::Array(values))
 }
@@ -190,12 +189,12 @@ pub(super) fn set(set: &Set, state: &mut State<'_>) -> Result<Reply, Stop> {
     } else if set.condition != Condition::Always || set.expiry == Expiry::Keep {
         old_deadline_ms = state.meta(&set.key)?.map(|meta| meta.deadline_ms);
     }
-    let wanted = match set.condition {
+    let should_set = match set.condition {
         Condition::Always => true,
         Condition::Absent => old_deadline_ms.is_none(),
         Condition::Present => old_deadline_ms.is_some(),
     };
-    if !wanted {
+    if !should_set {
         return Ok(old_value);
     }
     let deadline_ms = match set.expiry {
@@ -211,7 +210,7 @@ pub(super) fn set(set: &Set, state: &mut State<'_>) -> Result<Reply, Stop> {
                 state.notify(&set.key, EXPIRE, Some(Type::String));
             }
         }
-        // Set, and expired at once.
+        // The deadline has already passed.
         None => state.put_expired(&set.key)?,
     }
     Ok(if set.get { old_value } else { Reply::OK })
@@ -271,7 +270,7 @@ pub(super) fn append((key, tail): (&Bytes, &Bytes), state: &mut State<'_>) -> Re
     let mut string = state.open_string(key)?;
     if !string.exists() {
         state.put(key, Value::string(tail.clone(), 0))?;
-        return Ok(length(tail.len()));
+        return Ok(length_reply(tail.len()));
     }
     let len = string.size() + tail.len();
     if len > MAX_VALUE_BYTES {
@@ -283,19 +282,18 @@ pub(super) fn append((key, tail): (&Bytes, &Bytes), state: &mut State<'_>) -> Re
         string.write(state, len - tail.len(), tail)?;
         state.save_string(key, string, &[b"APPEND", key, tail])?;
     }
-    Ok(length(len))
+    Ok(length_reply(len))
 }
 
 pub(super) fn strlen(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     match state.value_len(&key)? {
         None => Ok(Reply::Int(0)),
-        Some((Type::String, len)) => Ok(length(len as usize)),
+        Some((Type::String, len)) => Ok(length_reply(len as usize)),
         Some(_) => Err(Reply::WRONG_TYPE.into()),
     }
 }
 
-/// A length as a reply.
-pub(super) fn length(len: usize) -> Reply {
+pub(super) fn length_reply(len: usize) -> Reply {
     Reply::Int(i64::try_from(len).unwrap_or(i64::MAX))
 }
 
@@ -321,7 +319,7 @@ mod tests {
     use super::super::testing::Store;
 
     #[test]
-    fn what_is_set_is_got() {
+    fn get_returns_what_set_wrote() {
         let mut store = Store::at(1_000_000);
         assert_eq!(store.run("GET k"), "$-1");
         assert_eq!(store.run("set k v"), "+OK");
@@ -363,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn set_to_a_moment_that_has_passed_leaves_no_key() {
+    fn set_with_a_past_deadline_leaves_no_key() {
         let mut store = Store::at(1_000_000);
         store.run("SET k v");
         assert_eq!(store.run("SET k w PXAT 1000000"), "+OK");
@@ -373,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn set_refuses_options_that_exclude_each_other() {
+    fn set_rejects_conflicting_options() {
         let mut store = Store::at(1_000_000);
         for command in [
             "SET k v NX XX",
@@ -399,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_added_to_and_keep_their_deadline() {
+    fn incr_and_decr_keep_the_deadline() {
         let mut store = Store::at(1_000_000);
         assert_eq!(store.run("INCR n"), ":1");
         assert_eq!(store.run("INCRBY n 41"), ":42");
@@ -436,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn getset_setnx_getdel_and_getex_answer_what_was_there() {
+    fn getset_setnx_getdel_and_getex_report_the_previous_value() {
         let mut store = Store::at(1_000_000);
         assert_eq!(store.run("GETSET k a"), "$-1");
         store.run("EXPIRE k 9");
@@ -466,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn mset_takes_pairs_and_the_last_of_a_key_wins() {
+    fn mset_takes_pairs_and_the_last_value_of_a_key_wins() {
         let mut store = Store::at(1_000_000);
         assert_eq!(store.run("MSET a 1 b 2 a 3"), "+OK");
         assert_eq!(store.run("MGET a b"), "[$3 $2]");

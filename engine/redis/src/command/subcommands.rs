@@ -1,62 +1,62 @@
-//! The subcommands, as a continuation of the table of commands. It drives checks of arity, HELP, the COMMAND replies
-//! and docs/reference/commands.md; a subcommand that has no row does not exist.
+//! The subcommand table, which extends the command table. It drives arity checks, HELP, the COMMAND replies and
+//! docs/reference/commands.md; a subcommand that has no row does not exist.
 
 use bytes::Bytes;
 
-use super::args::is;
+use super::args::is_keyword;
 use super::spec::accepts;
 use super::table::{Flag, Spec, concat, find, streams, total_len};
-use super::{KeyUse, Reply};
+use super::{KeyAccess, Reply};
 use Flag::{
-    Admin, AllowBusy, DenyOom, InConnection, Loading, Messages, NoScript, ReadOnly, Stale, Write,
+    Admin, AllowBusy, DenyOom, InConnection, Loading, NoScript, PubSub, ReadOnly, Stale, Write,
 };
 
-/// Bytes of an unknown word that are quoted.
-const SHOWN: usize = 128;
+/// An error quotes at most this much of an unknown subcommand's name.
+const MAX_QUOTED_BYTES: usize = 128;
 
-/// Everything that is known of a subcommand before it runs.
+/// A subcommand's static metadata: one row of the subcommand table.
 #[derive(Clone, Copy, Debug)]
 pub struct Subcommand {
-    /// The command it belongs to, in lower case.
-    pub of: &'static str,
-    /// Its own name, in lower case.
+    /// The parent command's name, in lower case.
+    pub parent: &'static str,
+    /// The subcommand's name, in lower case.
     pub name: &'static str,
-    /// The flags that apply to every use of it.
+    /// The flags that apply to every invocation.
     pub flags: &'static [Flag],
-    /// The number of words, both names included; negative for a minimum.
+    /// The number of arguments, including both names; negative for a minimum.
     pub arity: i32,
-    /// The words after both names.
+    /// The syntax of the arguments after both names.
     pub arguments: &'static str,
-    /// What it does, in one sentence.
+    /// A one-sentence description.
     pub summary: &'static str,
-    /// What it does to its key; empty if its command's row says it.
-    pub uses: &'static [KeyUse],
+    /// The subcommand's access to its key; empty if the parent's row specifies it.
+    pub access: &'static [KeyAccess],
 }
 
 pub(super) const fn row(
-    of: &'static str,
+    parent: &'static str,
     name: &'static str,
     flags: &'static [Flag],
     arity: i32,
     arguments: &'static str,
     summary: &'static str,
 ) -> Subcommand {
-    // Of the commands with a HELP, the simulated cluster has only these.
+    // These are the only commands with a HELP that the simulated cluster supports.
     let has_docs = !cfg!(trilith_without_command_docs)
-        || matches!(of.as_bytes(), b"object" | b"xgroup" | b"xinfo");
+        || matches!(parent.as_bytes(), b"object" | b"xgroup" | b"xinfo");
     let (arguments, summary) = if has_docs {
         (arguments, summary)
     } else {
         ("", "")
     };
     Subcommand {
-        of,
+        parent,
         name,
         flags,
         arity,
         arguments,
         summary,
-        uses: &[],
+        access: &[],
     }
 }
 
@@ -157,12 +157,12 @@ const GENERAL: &[Subcommand] = &[
     row("object", "help", &[Loading, Stale], 2, "", "List the subcommands."),
     row("object", "idletime", &[ReadOnly], 3, "key", "Not supported: Trilith does not track access times."),
     row("object", "refcount", &[ReadOnly], 3, "key", "Return the reference count that Redis would report for the value."),
-    row("pubsub", "channels", &[Messages, Loading, Stale], -2, "[pattern]", "List the channels that have subscribers."),
+    row("pubsub", "channels", &[PubSub, Loading, Stale], -2, "[pattern]", "List the channels that have subscribers."),
     row("pubsub", "help", &[Loading, Stale], 2, "", "List the subcommands."),
-    row("pubsub", "numpat", &[Messages, Loading, Stale], 2, "", "Count the patterns that have subscribers."),
-    row("pubsub", "numsub", &[Messages, Loading, Stale], -2, "[channel ...]", "Count the subscribers of each given channel."),
-    row("pubsub", "shardchannels", &[Messages, Loading, Stale], -2, "[pattern]", "List the shard channels that have subscribers."),
-    row("pubsub", "shardnumsub", &[Messages, Loading, Stale], -2, "[channel ...]", "Count the subscribers of each given shard channel."),
+    row("pubsub", "numpat", &[PubSub, Loading, Stale], 2, "", "Count the patterns that have subscribers."),
+    row("pubsub", "numsub", &[PubSub, Loading, Stale], -2, "[channel ...]", "Count the subscribers of each given channel."),
+    row("pubsub", "shardchannels", &[PubSub, Loading, Stale], -2, "[pattern]", "List the shard channels that have subscribers."),
+    row("pubsub", "shardnumsub", &[PubSub, Loading, Stale], -2, "[channel ...]", "Count the subscribers of each given shard channel."),
     row("ring", "backup", &[Admin, NoScript, Loading, Stale], -3, "PIN | OPEN range [PINNED | KEPT] | RDB | NEXT | SPLIT | SEEK boundary | CLOSE", "Read a consistent snapshot of a range in chunks; used by `trilith backup`. A connection reads one range at a time. On a single node, PIN takes one point-in-time snapshot of all ranges. SPLIT, KEPT and SEEK divide a large range into files, and resume after one of them."),
     row("ring", "drain", &[Admin, NoScript, Loading, Stale], 3, "node", "Move all replicas off a node so that it can be removed."),
     row("ring", "fence", &[Admin, NoScript, Loading, Stale], -2, "[ON | OFF]", "Make every node reject writes and scripts, until OFF or its restart. Without an argument, return 1 if all nodes do."),
@@ -197,54 +197,54 @@ const GENERAL: &[Subcommand] = &[
     row("slowlog", "reset", &[Admin, Loading, Stale], 2, "", "Clear the slow log."),
 ];
 
-/// The row of the subcommand in `words`, the command's own name first. The error is the reply to send.
+/// Looks up the subcommand in `args`, which begin with the parent command's name.
 ///
 /// # Errors
 ///
-/// There is no such subcommand, or it takes another number of words.
-pub fn subcommand(words: &[Bytes]) -> Result<&'static Subcommand, Reply> {
-    let Some(spec) = words.first().and_then(|name| find(name)) else {
+/// The error reply, if the subcommand is unknown or the number of arguments is wrong.
+pub fn subcommand(args: &[Bytes]) -> Result<&'static Subcommand, Reply> {
+    let Some(spec) = args.first().and_then(|name| find(name)) else {
         return Err(Reply::SYNTAX);
     };
-    let Some(name) = words.get(1) else {
+    let Some(name) = args.get(1) else {
         return Err(Reply::wrong_arity(spec.name));
     };
     let Some(row) = spec.subcommand(name) else {
-        let shown = String::from_utf8_lossy(&name[..name.len().min(SHOWN)]);
+        let quoted = String::from_utf8_lossy(&name[..name.len().min(MAX_QUOTED_BYTES)]);
         let command = spec.name.to_ascii_uppercase();
         return Err(Reply::Error(
-            format!("ERR unknown subcommand '{shown}'. Try {command} HELP.").into(),
+            format!("ERR unknown subcommand '{quoted}'. Try {command} HELP.").into(),
         ));
     };
-    if !accepts(row.arity, words.len()) {
+    if !accepts(row.arity, args.len()) {
         return Err(Reply::wrong_arity(&row.full_name()));
     }
     Ok(row)
 }
 
 impl Subcommand {
-    /// The row with its own use of the key.
-    pub(super) const fn using(self, uses: &'static [KeyUse]) -> Self {
-        Self { uses, ..self }
+    /// Returns the row with its own key access.
+    pub(super) const fn with_access(self, access: &'static [KeyAccess]) -> Self {
+        Self { access, ..self }
     }
 
-    /// Both names as Redis joins them: `cluster|slots`.
+    /// The full name in Redis's notation, such as `cluster|slots`.
     pub fn full_name(&self) -> String {
-        format!("{}|{}", self.of, self.name)
+        format!("{}|{}", self.parent, self.name)
     }
 
-    /// Both names and the arguments, as they are typed.
+    /// The usage line: both names and the argument syntax.
     pub fn usage(&self) -> String {
-        let names = format!("{} {}", self.of, self.name).to_ascii_uppercase();
+        let names = format!("{} {}", self.parent, self.name).to_ascii_uppercase();
         format!("{names} {}", self.arguments).trim_end().to_owned()
     }
 
-    /// The reply to the HELP of its command.
+    /// The reply to the parent command's HELP.
     pub fn help(&self) -> Reply {
-        let title = format!("{} subcommands:", self.of.to_ascii_uppercase());
+        let title = format!("{} subcommands:", self.parent.to_ascii_uppercase());
         let rows = SUBCOMMANDS
             .iter()
-            .filter(|row| row.of == self.of)
+            .filter(|row| row.parent == self.parent)
             .flat_map(|row| [row.usage(), format!("    {}", row.summary)]);
         let lines = std::iter::once(title).chain(rows);
         Reply::Array(lines.map(|line| Reply::Simple(line.into())).collect())
@@ -252,48 +252,51 @@ impl Subcommand {
 }
 
 impl Spec {
-    /// Its subcommand of this name, in any case.
+    /// Looks up a subcommand by name, ignoring case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static Subcommand> {
-        self.subcommands().find(|row| is(name, row.name))
+        self.subcommands().find(|row| is_keyword(name, row.name))
     }
 
-    /// Its subcommands, if it has any.
+    /// The command's subcommands, if it has any.
     pub fn subcommands(&self) -> impl Iterator<Item = &'static Subcommand> {
-        let of = self.name;
-        SUBCOMMANDS.iter().filter(move |row| row.of == of)
+        let parent = self.name;
+        SUBCOMMANDS.iter().filter(move |row| row.parent == parent)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::words;
+    use super::super::testing::split_args;
     use super::*;
 
-    fn ask(line: &str) -> Result<&'static str, Reply> {
-        subcommand(&words(line)).map(|row| row.name)
+    fn lookup(line: &str) -> Result<&'static str, Reply> {
+        subcommand(&split_args(line)).map(|row| row.name)
     }
 
     #[test]
     fn rows_are_in_order_and_belong_to_commands() {
-        let names: Vec<_> = SUBCOMMANDS.iter().map(|row| (row.of, row.name)).collect();
+        let names: Vec<_> = SUBCOMMANDS
+            .iter()
+            .map(|row| (row.parent, row.name))
+            .collect();
         assert!(names.is_sorted_by(|a, b| a < b));
         assert!(
             SUBCOMMANDS
                 .iter()
-                .all(|row| find(row.of.as_bytes()).is_some())
+                .all(|row| find(row.parent.as_bytes()).is_some())
         );
     }
 
     #[test]
-    fn subcommands_are_found_in_any_case_and_their_words_counted() {
-        assert_eq!(ask("CLUSTER Slots"), Ok("slots"));
+    fn lookup_ignores_case_and_checks_arity() {
+        assert_eq!(lookup("CLUSTER Slots"), Ok("slots"));
         assert_eq!(
-            ask("CLUSTER KEYSLOT"),
+            lookup("CLUSTER KEYSLOT"),
             Err(Reply::wrong_arity("cluster|keyslot"))
         );
-        assert_eq!(ask("CLUSTER"), Err(Reply::wrong_arity("cluster")));
+        assert_eq!(lookup("CLUSTER"), Err(Reply::wrong_arity("cluster")));
         assert_eq!(
-            ask("RING nope"),
+            lookup("RING nope"),
             Err(Reply::error(
                 "ERR unknown subcommand 'nope'. Try RING HELP."
             ))
@@ -302,7 +305,7 @@ mod tests {
 
     #[test]
     fn help_lists_every_subcommand() {
-        let Reply::Array(lines) = subcommand(&words("RING HELP")).unwrap().help() else {
+        let Reply::Array(lines) = subcommand(&split_args("RING HELP")).unwrap().help() else {
             panic!("not a list");
         };
         assert!(lines.contains(&Reply::Simple("RING QUORUM n w r".into())));

@@ -1,40 +1,40 @@
-//! Commands on a part of a value.
+//! GETRANGE and SETRANGE.
 
 use bytes::Bytes;
 
 use super::args::Args;
 use super::state::Stop;
-use super::strings::{TOO_LONG, length};
-use super::{Reply, State, long};
+use super::strings::{TOO_LONG, length_reply};
+use super::{Reply, State, long_reply};
 use crate::collection::Collection;
 use trilith_store::Result;
 use trilith_store::record::MAX_VALUE_BYTES;
 
-/// Reads the key, and the first and the last position.
-pub(super) fn read_getrange(args: &mut Args<'_>) -> Result<(Bytes, i64, i64), Reply> {
+/// Parses the key, and the start and end offsets.
+pub(super) fn parse_getrange(args: &mut Args<'_>) -> Result<(Bytes, i64, i64), Reply> {
     Ok((args.take(), args.integer()?, args.integer()?))
 }
 
-/// Reads the key, the first position, and the bytes to write there.
-pub(super) fn read_setrange(args: &mut Args<'_>) -> Result<(Bytes, u64, Bytes), Reply> {
+/// Parses the key, the offset, and the bytes to write there.
+pub(super) fn parse_setrange(args: &mut Args<'_>) -> Result<(Bytes, u64, Bytes), Reply> {
     let key = args.take();
     let offset = u64::try_from(args.integer()?);
     let offset = offset.map_err(|_| Reply::error("ERR offset is out of range"))?;
     Ok((key, offset, args.take()))
 }
 
-/// The positions from `start` to `end`, both included, in a value of length `len`. Negative ones count from the end.
-pub(super) fn stretch(start: i64, end: i64, len: u64) -> Option<(u64, u64)> {
-    let place = |at: i64| match u64::try_from(at) {
+/// Resolves the inclusive range `start..=end` in a value of length `len`. Negative offsets count from the end.
+pub(super) fn resolve_range(start: i64, end: i64, len: u64) -> Option<(u64, u64)> {
+    let resolve = |at: i64| match u64::try_from(at) {
         Ok(at) => at,
         Err(_) => len.saturating_sub(at.unsigned_abs()),
     };
-    let (start, end) = (place(start), place(end).min(len.checked_sub(1)?));
+    let (start, end) = (resolve(start), resolve(end).min(len.checked_sub(1)?));
     (start <= end).then_some((start, end))
 }
 
-/// Whether both are counted from the end and in the wrong order: then the part is empty, even if both are before the
-/// beginning.
+/// Whether both offsets are negative and in the wrong order. The range is then empty, even if both lie before the start of
+/// the value.
 pub(super) fn is_reversed(start: i64, end: i64) -> bool {
     start < 0 && end < 0 && start > end
 }
@@ -44,9 +44,9 @@ pub(super) fn getrange(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let string = state.open_string(&key)?.into_inner();
-    let part = stretch(start, end, string.len()).filter(|_| !is_reversed(start, end));
+    let part = resolve_range(start, end, string.len()).filter(|_| !is_reversed(start, end));
     let part = part.map_or(0..0, |(first, last)| first as usize..last as usize + 1);
-    long::bulk(state, part, string)
+    long_reply::bulk(state, part, string)
 }
 
 pub(super) fn setrange(
@@ -55,7 +55,7 @@ pub(super) fn setrange(
 ) -> Result<Reply, Stop> {
     let mut string = state.open_string(&key)?;
     if part.is_empty() {
-        return Ok(length(string.size()));
+        return Ok(length_reply(string.size()));
     }
     let offset = usize::try_from(offset).unwrap_or(usize::MAX);
     let end = offset.saturating_add(part.len());
@@ -65,14 +65,14 @@ pub(super) fn setrange(
     string.write(state, offset, &part)?;
     let len = string.size();
     let mut digits = itoa::Buffer::new();
-    let words = [
+    let args = [
         b"SETRANGE",
         &key[..],
         digits.format(offset).as_bytes(),
         &part,
     ];
-    state.save_string(&key, string, &words)?;
-    Ok(length(len))
+    state.save_string(&key, string, &args)?;
+    Ok(length_reply(len))
 }
 
 #[cfg(test)]
@@ -80,7 +80,7 @@ mod tests {
     use super::super::testing::Store;
 
     #[test]
-    fn a_part_is_read_by_places_from_either_end() {
+    fn getrange_counts_offsets_from_either_end() {
         let mut store = Store::at(1_000_000);
         store.run("SET k 0123456789");
         for (range, part) in [
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_written_over_or_behind_what_is_there() {
+    fn setrange_overwrites_or_extends_the_value() {
         let mut store = Store::at(1_000_000);
         assert_eq!(store.run("SETRANGE k 2 ab"), ":4");
         assert_eq!(store.run("GET k"), "$\0\0ab");

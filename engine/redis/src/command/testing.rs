@@ -1,16 +1,16 @@
-//! A store in a map, for tests of commands in this crate and in those above it.
+//! An in-memory store for testing commands, in this crate and in those that depend on it.
 
 use bytes::Bytes;
 
 use super::Quota;
-use super::{Command, Parsed, Reply, Transaction, Volatile, events, table};
+use super::{Command, MemoryKeyspace, Parsed, Reply, Transaction, events, table};
 use crate::archive::aof::encode;
 use crate::collection::Limits;
 use trilith_store::ranges::Changes;
 
-/// Every command, with every option.
+/// Sample command lines for string, bitmap and keyspace commands and their options.
 #[cfg(test)]
-pub(super) const LINES: &[&str] = &[
+pub(super) const SAMPLE_COMMANDS: &[&str] = &[
     "GET k",
     "SET k v",
     "SET k v NX GET PX 77",
@@ -87,32 +87,32 @@ pub(super) const LINES: &[&str] = &[
     "EXPLAIN FIELDS GETRANGE k 0 1",
 ];
 
-/// Keys with their values and deadlines, at a fixed time.
+/// A test store with a manually set clock.
 pub struct Store {
     pub now_ms: u64,
-    pub keyspace: Volatile,
-    /// The database of the next commands.
+    pub keyspace: MemoryKeyspace,
+    /// The database that subsequent commands use.
     pub database: u8,
-    /// What one line may take.
+    /// The quota of each command line.
     pub quota: Quota,
-    /// What the last line has done.
-    last: Changes,
+    /// The changes that the last line made.
+    last_changes: Changes,
 }
 
-pub fn words(line: &str) -> Vec<Bytes> {
+pub fn split_args(line: &str) -> Vec<Bytes> {
     line.split_whitespace()
-        .map(|word| Bytes::copy_from_slice(word.as_bytes()))
+        .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
         .collect()
 }
 
-/// The store command in a line.
+/// Parses a line as a store command.
 ///
 /// # Errors
-/// The reply to a line that is not one.
+/// The error reply, if the line is invalid.
 pub fn parse(line: &str) -> Result<Command, Reply> {
-    match table::parse(&mut words(line))? {
+    match table::parse(&mut split_args(line))? {
         Parsed::Store(command) => Ok(command),
-        Parsed::Session(session) => panic!("{session:?} is for the connection"),
+        Parsed::Session(session) => panic!("{session:?} is a session command"),
     }
 }
 
@@ -120,10 +120,10 @@ impl Store {
     pub fn at(now_ms: u64) -> Self {
         Self {
             now_ms,
-            keyspace: Volatile::default(),
+            keyspace: MemoryKeyspace::default(),
             database: 0,
             quota: Quota::Memory(u64::MAX),
-            last: Changes::default(),
+            last_changes: Changes::default(),
         }
     }
 
@@ -132,13 +132,13 @@ impl Store {
         self
     }
 
-    /// Whether it has no keys, not even expired ones.
+    /// Whether the store has no keys, not even expired ones.
     pub fn is_empty(&self) -> bool {
         self.keyspace.keys().is_empty()
     }
 
-    /// Runs a line, or several with `; ` between them as a transaction, and shows the reply: `+status`, `-error`,
-    /// `:1`, `$bulk`, `$-1`, `[a b]`, `{a=b}`.
+    /// Runs a line, or several separated by `; ` as a transaction, and formats the reply: `+status`, `-error`, `:1`,
+    /// `$bulk`, `$-1`, `[a b]`, `{a=b}`.
     pub fn run(&mut self, line: &str) -> String {
         let commands = line
             .split("; ")
@@ -146,22 +146,24 @@ impl Store {
         let command = match commands.collect::<Result<Vec<_>, Reply>>() {
             Ok(mut commands) if commands.len() == 1 => commands.remove(0),
             Ok(commands) => Command::Exec(Transaction::new(Vec::new(), commands).into()),
-            Err(reply) => return show(&reply),
+            Err(reply) => return format_reply(&reply),
         };
-        show(&self.apply(&command))
+        format_reply(&self.apply(&command))
     }
 
-    /// Runs a command, by way of its encoding.
+    /// Runs a command, after checking that its encoding round-trips.
     pub fn apply(&mut self, command: &Command) -> Reply {
-        assert_encodes(command);
-        let (reply, changes) = self.keyspace.run_within(command, self.now_ms, self.quota);
-        self.last = changes;
+        assert_round_trips(command);
+        let (reply, changes) = self
+            .keyspace
+            .run_with_quota(command, self.now_ms, self.quota);
+        self.last_changes = changes;
         reply
     }
 
     /// The events of the last line: `$ set k, g expire k`.
     pub fn events(&self) -> String {
-        let events = events::changes(&self.last.events);
+        let events = events::changes(&self.last_changes.events);
         let events = events.map(|event| {
             format!(
                 "{} {} {}",
@@ -173,25 +175,25 @@ impl Store {
         events.collect::<Vec<_>>().join(", ")
     }
 
-    /// The size of what the last line has written, to the store and to the AOF.
+    /// The number of bytes that the last line wrote to the store and to the AOF.
     pub fn written_bytes(&self) -> u64 {
-        self.last.logical_bytes() + self.last.journal.len() as u64
+        self.last_changes.logical_bytes() + self.last_changes.journal.len() as u64
     }
 
-    /// Runs what the last line of another store has given the AOF.
+    /// Replays the AOF commands of another store's last line.
     pub fn load_journal_of(&mut self, other: &Self) {
-        for (_, words) in encode::commands_in(&other.last.journal) {
-            let mut words: Vec<Bytes> = words.into_iter().map(Bytes::copy_from_slice).collect();
-            let Ok(Parsed::Store(command)) = table::parse(&mut words) else {
-                panic!("{words:?} is not for the store")
+        for (_, args) in encode::commands_in(&other.last_changes.journal) {
+            let mut args: Vec<Bytes> = args.into_iter().map(Bytes::copy_from_slice).collect();
+            let Ok(Parsed::Store(command)) = table::parse(&mut args) else {
+                panic!("{args:?} is not a store command")
             };
             assert!(!self.apply(&command).is_error());
         }
     }
 
-    /// What the last line has given the AOF: `DEL k; RPUSH k a`.
+    /// The AOF commands of the last line: `DEL k; RPUSH k a`.
     pub fn journal(&self) -> String {
-        let text = String::from_utf8_lossy(&self.last.journal);
+        let text = String::from_utf8_lossy(&self.last_changes.journal);
         let mut lines = text.lines();
         let commands = std::iter::from_fn(|| {
             let count: usize = lines.next()?[1..].parse().expect("the journal is RESP");
@@ -206,15 +208,14 @@ impl Store {
     }
 }
 
-/// Checks that a command's encoding loses nothing.
-pub(super) fn assert_encodes(command: &Command) {
+pub(super) fn assert_round_trips(command: &Command) {
     let mut encoded = Vec::new();
     command.encode(&mut encoded);
     let decoded = Command::decode(&encoded).expect("it was just encoded");
-    assert_eq!(decoded, *command, "does not survive its encoding");
+    assert_eq!(decoded, *command, "the encoding does not round-trip");
 }
 
-pub fn show(reply: &Reply) -> String {
+pub fn format_reply(reply: &Reply) -> String {
     match reply {
         Reply::Simple(text) => format!("+{text}"),
         Reply::Error(text) => format!("-{text}"),
@@ -223,7 +224,10 @@ pub fn show(reply: &Reply) -> String {
         Reply::Null | Reply::NullArray => "$-1".to_owned(),
         Reply::Verbatim(text) => format!("${text}"),
         Reply::Array(items) | Reply::Set(items) => {
-            format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(" "))
+            format!(
+                "[{}]",
+                items.iter().map(format_reply).collect::<Vec<_>>().join(" ")
+            )
         }
         Reply::Paged(_)
         | Reply::Long(_)
@@ -233,13 +237,13 @@ pub fn show(reply: &Reply) -> String {
         | Reply::Formatted(_) => {
             format!("{reply:?}")
         }
-        Reply::Pairs(pairs) => show(&Reply::Array(
+        Reply::Pairs(pairs) => format_reply(&Reply::Array(
             pairs.iter().cloned().flat_map(<[_; 2]>::from).collect(),
         )),
         Reply::Map(pairs) | Reply::Keyed(pairs) => {
             let pairs = pairs
                 .iter()
-                .map(|(key, value)| format!("{}={}", show(key), show(value)));
+                .map(|(key, value)| format!("{}={}", format_reply(key), format_reply(value)));
             format!("{{{}}}", pairs.collect::<Vec<_>>().join(" "))
         }
     }

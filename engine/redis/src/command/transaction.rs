@@ -1,4 +1,4 @@
-//! MULTI, as it is logged: commands that take effect atomically, if the watched keys have not changed.
+//! Transactions as they are logged: commands that take effect atomically, unless a watched key has changed.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -9,19 +9,19 @@ use xxhash_rust::xxh3::Xxh3Default;
 use super::deferred::{defer, should_defer};
 use super::state::Stop;
 use super::{Command, Paging, Reply, State, Type, Value};
-use crate::collection::detached_in;
+use crate::collection::parse_detached;
 use trilith_store::Result;
 use trilith_store::abort::{Abort, CacheMiss};
 
-/// A transaction stops looking for further records to load once it has found this many.
-const MAX_COLD_KEYS: usize = 100_000;
+/// A transaction stops collecting cache misses once it has this many.
+const MAX_MISSED_KEYS: usize = 100_000;
 
 /// Commands that take effect atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    watched: Vec<Watched>,
+    watched: Vec<WatchedKey>,
     commands: Vec<Command>,
-    /// The keys of all of them.
+    /// The watched keys, followed by the keys of the commands.
     keys: Vec<Bytes>,
     registrations: Registrations,
 }
@@ -29,7 +29,7 @@ pub struct Transaction {
 /// The registration of watched keys with the leader of their range, which sees every write to them. Fingerprints alone
 /// would miss a key that was changed and then restored. The registration ends when this is dropped.
 pub trait WatchRegistration: Debug + Send + Sync {
-    /// Identifies it in the whole cluster.
+    /// A cluster-wide unique id.
     fn id(&self) -> u128;
 }
 
@@ -40,8 +40,8 @@ impl WatchRegistration for u128 {
     }
 }
 
-/// Not logged, and so no part of a transaction's identity. They are checked before the transaction gets its position
-/// in the log, and must never decide the result of an entry, as other replicas do not have them.
+/// WATCH registrations, which are not logged and so are ignored in comparisons. They are checked before the transaction
+/// gets its log index, and must never affect the result of an entry, because other replicas do not have them.
 #[derive(Clone, Debug, Default)]
 struct Registrations(Vec<Arc<dyn WatchRegistration>>);
 
@@ -55,48 +55,51 @@ impl Eq for Registrations {}
 
 /// The result of WATCH for the keys of one range.
 #[derive(Debug)]
-pub struct Watch {
+pub struct WatchResult {
     /// The keys, with their fingerprints.
-    pub keys: Vec<Watched>,
-    /// Their registration.
+    pub keys: Vec<WatchedKey>,
+    /// The keys' registration with their leader.
     pub registration: Arc<dyn WatchRegistration>,
 }
 
 /// A key that must not have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Watched {
+pub struct WatchedKey {
     /// The key's database.
     pub database: u8,
     /// The key.
     pub key: Bytes,
-    /// The answer of [`Command::Watch`] for it; `None` if it did not exist.
-    pub seen: Option<Bytes>,
+    /// The key's fingerprint, as returned by [`Command::Watch`]; `None` if the key did not exist.
+    pub fingerprint: Option<Bytes>,
 }
 
-impl Watched {
+impl WatchedKey {
     /// Pairs keys with the reply of [`Command::Watch`] for them.
     ///
     /// # Errors
     /// The reply, if it is an error.
     pub fn from_reply(database: u8, keys: &[Bytes], reply: Reply) -> Result<Vec<Self>, Reply> {
-        let Reply::Array(marks) = reply else {
+        let Reply::Array(fingerprints) = reply else {
             return Err(reply);
         };
-        let watched = keys.iter().zip(marks).map(|(key, mark)| Self {
-            database,
-            key: key.clone(),
-            seen: match mark {
-                Reply::Bulk(mark) => Some(mark),
-                _ => None,
-            },
-        });
+        let watched = keys
+            .iter()
+            .zip(fingerprints)
+            .map(|(key, fingerprint)| Self {
+                database,
+                key: key.clone(),
+                fingerprint: match fingerprint {
+                    Reply::Bulk(fingerprint) => Some(fingerprint),
+                    _ => None,
+                },
+            });
         Ok(watched.collect())
     }
 }
 
 impl Transaction {
-    /// A transaction from watched keys and commands, none of which may be a transaction.
-    pub fn new(watched: Vec<Watched>, commands: Vec<Command>) -> Self {
+    /// Creates a transaction. None of `commands` may itself be a transaction.
+    pub fn new(watched: Vec<WatchedKey>, commands: Vec<Command>) -> Self {
         let watched_keys = watched.iter().map(|watched| &watched.key);
         let keys = watched_keys.chain(commands.iter().flat_map(Command::keys));
         let keys = keys.cloned().collect();
@@ -108,54 +111,57 @@ impl Transaction {
         }
     }
 
-    /// Adds the registrations of its watched keys.
+    /// Attaches the registrations of the watched keys.
     #[must_use]
-    pub fn registered(mut self, registrations: Vec<Arc<dyn WatchRegistration>>) -> Self {
+    pub fn with_registrations(mut self, registrations: Vec<Arc<dyn WatchRegistration>>) -> Self {
         self.registrations = Registrations(registrations);
         self
     }
 
-    /// The ids of those registrations.
+    /// The ids of the WATCH registrations.
     pub fn registration_ids(&self) -> impl Iterator<Item = u128> {
-        self.registrations.0.iter().map(|one| one.id())
+        self.registrations
+            .0
+            .iter()
+            .map(|registration| registration.id())
     }
 
     /// The keys that must not have changed.
-    pub fn watched(&self) -> &[Watched] {
+    pub fn watched(&self) -> &[WatchedKey] {
         &self.watched
     }
 
-    /// Its commands.
+    /// The queued commands.
     pub fn commands(&self) -> &[Command] {
         &self.commands
     }
 
-    /// All keys that it names.
+    /// All keys that the transaction watches or its commands name.
     pub(super) fn keys(&self) -> &[Bytes] {
         &self.keys
     }
 }
 
-/// A hash of a key's value and deadline. The index of its last change would do as well, but each record would have to
-/// store it. A key that was set to the same value and deadline again counts as unchanged.
-fn mark(value: &Value) -> Bytes {
+/// Hashes a key's value and deadline. The index of its last change would also work, but every record would have to store
+/// it. A key that was set to the same value and deadline again counts as unchanged.
+fn fingerprint_of(value: &Value) -> Bytes {
     let mut hasher = Xxh3Default::new();
     hasher.update(&value.deadline_ms.to_le_bytes());
-    let detached = detached_in(&value.bytes).filter(|_| value.is_large);
+    let detached = parse_detached(&value.bytes).filter(|_| value.is_large);
     hasher.update(detached.map_or(&value.bytes, |(version, _)| version));
-    if value.of != Type::String {
-        hasher.update(value.of.name().as_bytes());
+    if value.kind != Type::String {
+        hasher.update(value.kind.name().as_bytes());
     }
     Bytes::copy_from_slice(&hasher.digest128().to_le_bytes())
 }
 
 pub(super) fn watch(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
-    let mut marks = Vec::with_capacity(keys.len());
+    let mut fingerprints = Vec::with_capacity(keys.len());
     for key in keys {
         let value = state.get(key)?;
-        marks.push(value.map_or(Reply::Null, |value| Reply::Bulk(mark(&value))));
+        fingerprints.push(value.map_or(Reply::Null, |value| Reply::Bulk(fingerprint_of(&value))));
     }
-    Ok(Reply::Array(marks))
+    Ok(Reply::Array(fingerprints))
 }
 
 /// Whether the watched keys have not changed.
@@ -163,14 +169,14 @@ pub(super) fn is_unchanged(
     transaction: &Transaction,
     state: &mut State<'_>,
 ) -> Result<bool, Abort> {
-    for Watched {
+    for WatchedKey {
         database,
         key,
-        seen,
+        fingerprint: expected,
     } in &transaction.watched
     {
         state.select(*database);
-        if state.get(key)?.as_ref().map(mark) != *seen {
+        if state.get(key)?.as_ref().map(fingerprint_of) != *expected {
             return Ok(false);
         }
     }
@@ -178,65 +184,66 @@ pub(super) fn is_unchanged(
 }
 
 /// Runs one command of a transaction.
-type Step<'a> = dyn FnMut(&Command, &mut State<'_>) -> Result<Reply, Abort> + 'a;
+type RunCommand<'a> = dyn FnMut(&Command, &mut State<'_>) -> Result<Reply, Abort> + 'a;
 
-/// Runs a transaction, each of its commands by `step`.
+/// Runs a transaction, executing each of its commands with `run_command`.
 pub fn exec(
     transaction: &Transaction,
     state: &mut State<'_>,
-    step: &mut Step<'_>,
+    run_command: &mut RunCommand<'_>,
 ) -> Result<Reply, Abort> {
     if !is_unchanged(transaction, state)? {
         return Ok(Reply::NullArray);
     }
     state.scope.paging = Paging::indirect(state.scope.paging != Paging::Never);
     let mut replies = Vec::with_capacity(transaction.commands.len());
-    let mut cold = Box::new(CacheMiss {
+    let mut miss = Box::new(CacheMiss {
         keys: Vec::new(),
         with_value: false,
     });
     for command in &transaction.commands {
-        let ended = match should_defer(command, state) {
+        let result = match should_defer(command, state) {
             true => defer(command, state),
-            false => step(command, state),
+            false => run_command(command, state),
         };
-        match ended {
+        match result {
             Ok(reply) => replies.push(reply),
-            // The others still run, to find what they need: a halt for each would take quadratic time.
+            // The remaining commands still run, to collect their cache misses too: aborting once for each would take
+            // quadratic time.
             Err(Abort::CacheMiss(more)) => {
-                cold.keys.extend(more.keys);
-                cold.with_value |= more.with_value;
-                if cold.keys.len() >= MAX_COLD_KEYS {
+                miss.keys.extend(more.keys);
+                miss.with_value |= more.with_value;
+                if miss.keys.len() >= MAX_MISSED_KEYS {
                     break;
                 }
             }
-            // Commands were skipped, so only a run with their records can tell.
-            Err(Abort::OverQuota) if !cold.keys.is_empty() => break,
-            Err(halt) => return Err(halt),
+            // Commands were skipped, so only a run with their records loaded can decide whether the quota is exceeded.
+            Err(Abort::OverQuota) if !miss.keys.is_empty() => break,
+            Err(abort) => return Err(abort),
         }
     }
-    match cold.keys.is_empty() {
+    match miss.keys.is_empty() {
         true => Ok(Reply::Array(replies)),
-        false => Err(Abort::CacheMiss(cold)),
+        false => Err(Abort::CacheMiss(miss)),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{Store, parse, words};
+    use super::super::testing::{Store, parse, split_args};
 
     use super::*;
 
-    fn exec(store: &mut Store, watched: Vec<Watched>, lines: &[&str]) -> Reply {
+    fn exec(store: &mut Store, watched: Vec<WatchedKey>, lines: &[&str]) -> Reply {
         let commands = lines.iter().map(|line| parse(line).unwrap()).collect();
         let command = Command::Exec(Transaction::new(watched, commands).into());
         store.apply(&command)
     }
 
-    fn watch(store: &mut Store, keys: &str) -> Vec<Watched> {
-        let keys = words(keys);
+    fn watch(store: &mut Store, keys: &str) -> Vec<WatchedKey> {
+        let keys = split_args(keys);
         let reply = store.apply(&Command::Watch(keys.clone()));
-        Watched::from_reply(0, &keys, reply).unwrap()
+        WatchedKey::from_reply(0, &keys, reply).unwrap()
     }
 
     #[test]
@@ -253,10 +260,10 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_has_changed_since_it_was_watched_stops_everything() {
+    fn changing_a_watched_key_aborts_the_transaction() {
         let mut store = Store::at(1_000_000);
         store.run("SET a 1 PX 500");
-        for (change, goes_on) in [
+        for (change, commits) in [
             ("GET a", true),
             ("SET a 2", false),
             ("PERSIST a", false),
@@ -269,8 +276,8 @@ mod tests {
             let watched = watch(&mut store, "a none");
             store.run(change);
             let reply = exec(&mut store, watched, &["SET b 1"]);
-            assert_eq!(reply != Reply::NullArray, goes_on, "{change}");
-            assert_eq!(store.run("EXISTS b") == ":1", goes_on, "{change}");
+            assert_eq!(reply != Reply::NullArray, commits, "{change}");
+            assert_eq!(store.run("EXISTS b") == ":1", commits, "{change}");
         }
         let watched = watch(&mut store, "a");
         store.now_ms += 500;

@@ -1,5 +1,5 @@
-//! The arguments of a command for COMMAND DOCS, parsed from the usage text that people read. `[ ]` is optional, `< >`
-//! groups, `|` separates alternatives, `...` repeats, capitals are literal.
+//! Derives a command's arguments for COMMAND DOCS from its usage string. `[ ]` is optional, `< >` groups, `|` separates
+//! alternatives, `...` repeats, and capitals are literal.
 
 use super::Reply;
 
@@ -7,9 +7,9 @@ use super::Reply;
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Argument {
     name: String,
-    /// Its type, by Redis's names.
+    /// The argument's type, as named in Redis.
     kind: &'static str,
-    /// The literal word before it, or the one that it is.
+    /// The literal token that precedes the argument, or the token itself for a `pure-token`.
     token: Option<String>,
     is_optional: bool,
     is_multiple: bool,
@@ -17,7 +17,7 @@ struct Argument {
     parts: Vec<Argument>,
 }
 
-/// The arguments in a usage text, for COMMAND DOCS.
+/// Parses a usage string into the arguments of a COMMAND DOCS reply.
 pub(super) fn arguments(usage: &str) -> Vec<Reply> {
     let spaced = usage
         .replace('[', " [ ")
@@ -26,30 +26,34 @@ pub(super) fn arguments(usage: &str) -> Vec<Reply> {
         .replace('>', " > ")
         .replace('|', " | ");
     let mut words = spaced.split_whitespace();
-    read(&mut words).0.iter().map(Argument::reply).collect()
+    parse_sequence(&mut words)
+        .0
+        .iter()
+        .map(Argument::reply)
+        .collect()
 }
 
 /// Parses up to the end or a closing bracket. Also returns whether that part is repeated.
-fn read<'a>(words: &mut impl Iterator<Item = &'a str>) -> (Vec<Argument>, bool) {
+fn parse_sequence<'a>(words: &mut impl Iterator<Item = &'a str>) -> (Vec<Argument>, bool) {
     let (mut alternatives, mut sequence, mut repeats) = (Vec::new(), Vec::new(), false);
     loop {
         match words.next() {
             None | Some("]" | ">") => break,
             Some("|") => alternatives.push(Argument::group(std::mem::take(&mut sequence))),
             Some("...") => repeats = true,
-            Some("<") => sequence.push(Argument::group(read(words).0)),
+            Some("<") => sequence.push(Argument::group(parse_sequence(words).0)),
             Some("[") => {
-                let (inner, inner_repeats) = read(words);
+                let (inner, inner_repeats) = parse_sequence(words);
                 push_bracketed(&mut sequence, inner, inner_repeats);
             }
-            Some(word) => sequence.push(Argument::word(word)),
+            Some(word) => sequence.push(Argument::from_word(word)),
         }
     }
     if alternatives.is_empty() {
         return (sequence, repeats);
     }
     alternatives.push(Argument::group(sequence));
-    (vec![Argument::of("oneof", alternatives)], repeats)
+    (vec![Argument::compound("oneof", alternatives)], repeats)
 }
 
 /// `key [key ...]` is one argument that may be given several times.
@@ -68,7 +72,7 @@ fn push_bracketed(sequence: &mut Vec<Argument>, inner: Vec<Argument>, repeats: b
 }
 
 impl Argument {
-    fn word(word: &str) -> Self {
+    fn from_word(word: &str) -> Self {
         let is_token = !word.contains(|letter: char| letter.is_ascii_lowercase());
         let kind = match word {
             _ if is_token => "pure-token",
@@ -90,7 +94,7 @@ impl Argument {
         }
     }
 
-    fn of(kind: &'static str, parts: Vec<Self>) -> Self {
+    fn compound(kind: &'static str, parts: Vec<Self>) -> Self {
         Self {
             name: parts
                 .first()
@@ -106,7 +110,7 @@ impl Argument {
     /// Combines adjacent arguments: a single one stays as it is, `EX seconds` becomes one with a token.
     fn group(mut parts: Vec<Self>) -> Self {
         match &mut parts[..] {
-            [one] => return one.clone(),
+            [single] => return single.clone(),
             [token, value]
                 if token.kind == "pure-token" && value.token.is_none() && !value.is_optional =>
             {
@@ -115,7 +119,7 @@ impl Argument {
             }
             _ => {}
         }
-        Self::of("block", parts)
+        Self::compound("block", parts)
     }
 
     fn reply(&self) -> Reply {
@@ -158,43 +162,43 @@ impl Argument {
 mod tests {
     use super::*;
 
-    /// A short form for the tests: `name:kind=TOKEN?*(parts)`.
-    fn shown(usage: &str) -> String {
-        fn one(reply: &Reply) -> String {
+    /// Formats the parsed arguments compactly: `name:kind=TOKEN?*(parts)`.
+    fn summarise(usage: &str) -> String {
+        fn format_argument(reply: &Reply) -> String {
             let Reply::Map(pairs) = reply else {
                 panic!("not a map");
             };
-            let of = |name: &'static str| {
+            let field = |name: &'static str| {
                 let mut found = pairs.iter().filter(|(key, _)| *key == Reply::fixed(name));
                 found.next().map(|(_, value)| value.clone())
             };
-            let text = |name| match of(name) {
+            let text = |name| match field(name) {
                 Some(Reply::Bulk(text)) => String::from_utf8_lossy(&text).into_owned(),
                 _ => String::new(),
             };
-            let mut shown = format!("{}:{}", text("name"), text("type"));
-            if of("token").is_some() {
-                shown += &format!("={}", text("token"));
+            let mut summary = format!("{}:{}", text("name"), text("type"));
+            if field("token").is_some() {
+                summary += &format!("={}", text("token"));
             }
-            if let Some(Reply::Array(flags)) = of("flags") {
+            if let Some(Reply::Array(flags)) = field("flags") {
                 for (flag, mark) in [("optional", "?"), ("multiple", "*")] {
                     if flags.contains(&Reply::Simple(flag.into())) {
-                        shown += mark;
+                        summary += mark;
                     }
                 }
             }
-            if let Some(Reply::Array(parts)) = of("arguments") {
-                let parts: Vec<_> = parts.iter().map(one).collect();
-                shown += &format!("({})", parts.join(" "));
+            if let Some(Reply::Array(parts)) = field("arguments") {
+                let parts: Vec<_> = parts.iter().map(format_argument).collect();
+                summary += &format!("({})", parts.join(" "));
             }
-            shown
+            summary
         }
-        let arguments: Vec<_> = arguments(usage).iter().map(one).collect();
+        let arguments: Vec<_> = arguments(usage).iter().map(format_argument).collect();
         arguments.join(" ")
     }
 
     #[test]
-    fn words_options_alternatives_and_repetitions_are_told_apart() {
+    fn parses_arguments_options_alternatives_and_repetitions() {
         for (usage, expected) in [
             ("", ""),
             ("key value", "key:key value:string"),
@@ -224,7 +228,7 @@ mod tests {
                 "2:oneof?(2:pure-token=2 3:block(3:pure-token=3 name:string=SETNAME?))",
             ),
         ] {
-            assert_eq!(shown(usage), expected, "{usage}");
+            assert_eq!(summarise(usage), expected, "{usage}");
         }
     }
 }

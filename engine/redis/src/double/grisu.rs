@@ -1,9 +1,9 @@
 //! The decimal digits of a double, by Grisu2 (Loitsch, 2010).
 //!
-//! They always read back exactly, but for about one double in a thousand they are not the shortest or the nearest. The
-//! standard library's digits would differ from Redis's there, and scripts store these texts.
+//! The digits always round-trip, but for about one double in a thousand they are not the shortest or the nearest. The
+//! standard library's digits would differ from Redis's in those cases, and scripts store the formatted numbers.
 
-/// `mantissa` times two to the `exponent`.
+/// The value `mantissa` × 2^`exponent`.
 #[derive(Clone, Copy)]
 struct Power {
     mantissa: u64,
@@ -13,7 +13,7 @@ struct Power {
 const MIN_POWER: i32 = -348;
 const POWER_STEP: i32 = 8;
 
-/// Every eighth power of ten from [`MIN_POWER`] on.
+/// Every eighth power of ten, starting at [`MIN_POWER`].
 static POWERS: [Power; 87] = {
     let mut powers = [power_of_ten(0); 87];
     let mut index = 0;
@@ -24,7 +24,7 @@ static POWERS: [Power; 87] = {
     powers
 };
 
-/// Rounded to 64 bits. The 60 further bits absorb the errors of the steps.
+/// Computes 10^`power`, rounded to 64 bits. 60 guard bits absorb the intermediate rounding errors.
 const fn power_of_ten(mut power: i32) -> Power {
     let (mut mantissa, mut exponent) = (1u128 << 123, -123);
     while power != 0 {
@@ -43,7 +43,8 @@ const fn power_of_ten(mut power: i32) -> Power {
     }
 }
 
-/// A positive number between the bounds of what rounds to it, as mantissas with a common binary exponent.
+/// Returns a positive number's rounding interval as mantissas (lower bound, value, upper bound) with a common binary
+/// exponent.
 fn interval(number: f64) -> ([u64; 3], i32) {
     const LEADING_BIT: u64 = 1 << 52;
     let fraction = number.to_bits() % LEADING_BIT;
@@ -72,7 +73,7 @@ fn power_for(exponent: i32) -> usize {
     index
 }
 
-/// A positive, finite number as an integer and the power of ten to multiply it by.
+/// Converts a positive, finite number to decimal digits and a power of ten.
 pub(super) fn decimal(number: f64) -> (u64, i32) {
     let (bounds, exponent) = interval(number);
     let index = power_for(exponent);
@@ -84,27 +85,30 @@ pub(super) fn decimal(number: f64) -> (u64, i32) {
     let (lower, upper) = (lower + 1, upper - 1);
     let (mut width, mut distance) = (upper - lower, upper - exact);
 
-    // Takes digits of the upper bound until what is left of it fits into the interval.
-    let whole = (upper >> point) as u64;
-    let mut place = whole.ilog10() as i32;
+    // Generates digits of the upper bound until the remainder fits in the interval.
+    let integer_part = (upper >> point) as u64;
+    let mut digit_exponent = integer_part.ilog10() as i32;
     let (mut digits, mut rest, unit) = loop {
-        let scale = 10u64.pow(place.unsigned_abs());
-        let rest = upper - (u128::from(whole - whole % scale) << point);
-        if rest <= width || place == 0 {
-            break (whole / scale, rest, u128::from(scale) << point);
+        let scale = 10u64.pow(digit_exponent.unsigned_abs());
+        let rest = upper - (u128::from(integer_part - integer_part % scale) << point);
+        if rest <= width || digit_exponent == 0 {
+            break (integer_part / scale, rest, u128::from(scale) << point);
         }
-        place -= 1;
+        digit_exponent -= 1;
     };
-    while rest > width || rest == width && place < 0 {
+    while rest > width || rest == width && digit_exponent < 0 {
         digits = 10 * digits + ((10 * rest) >> point) as u64;
         (rest, width, distance) = ((10 * rest) & (unit - 1), 10 * width, 10 * distance);
-        place -= 1;
+        digit_exponent -= 1;
     }
 
-    // Lowers the last digit while that comes closer to the number.
+    // Decrements the last digit while that brings the result closer to the exact value.
     while rest + unit <= width && (rest + unit).abs_diff(distance) < rest.abs_diff(distance) {
         digits -= 1;
         rest += unit;
     }
-    (digits, place - MIN_POWER - POWER_STEP * index as i32)
+    (
+        digits,
+        digit_exponent - MIN_POWER - POWER_STEP * index as i32,
+    )
 }

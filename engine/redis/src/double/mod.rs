@@ -1,4 +1,4 @@
-//! Doubles as Redis reads and writes them, without the platform's C library.
+//! Redis-compatible parsing and formatting of doubles, without the platform's C library.
 //!
 //! No parser here returns NaN.
 
@@ -7,24 +7,24 @@ mod grisu;
 use bytes::Bytes;
 
 const MAX_TEXT_BYTES: usize = 25;
-/// Whole numbers up to this are written with all their digits.
-const WHOLE_MAX: f64 = (1u64 << 62) as f64;
-/// The exponent of the lowest bit of the smallest doubles.
-const EXPONENT_MIN: i64 = -1074;
+/// Integers up to this magnitude are formatted without an exponent.
+const MAX_PLAIN_INTEGER: f64 = (1u64 << 62) as f64;
+/// The exponent of the lowest bit of a subnormal double.
+const MIN_EXPONENT: i64 = -1074;
 
-/// A score or a coordinate. `None` also if it is too large for a double, or so small that it rounds to zero.
+/// Parses a score or a coordinate. Also returns `None` on overflow, or on underflow to zero.
 pub fn parse(text: &[u8]) -> Option<f64> {
     let (number, is_rounded) = read(text)?;
-    let is_lost = is_rounded && (number == 0.0 || number.is_infinite());
-    (!is_lost).then_some(number)
+    let is_out_of_range = is_rounded && (number == 0.0 || number.is_infinite());
+    (!is_out_of_range).then_some(number)
 }
 
-/// A bound of a range. It may be empty, begin with blanks, end at a zero byte, and round to zero or infinity.
+/// Parses a range bound, which may be empty, have leading whitespace, end at a NUL byte, and round to zero or infinity.
 pub fn parse_lenient(text: &[u8]) -> Option<f64> {
     read_c_string(text).map(|(number, _)| number)
 }
 
-/// A number that SORT compares in entries from before semantics 4: as [`parse_lenient`], but it has to be in the range of
+/// Parses a SORT key for log entries from before semantics 4. Like [`parse_lenient`], but the value must be in the range of
 /// normal doubles.
 pub fn parse_sort_key(text: &[u8]) -> Option<f64> {
     let (number, is_rounded) = read_c_string(text)?;
@@ -42,10 +42,10 @@ fn read_c_string(text: &[u8]) -> Option<(f64, bool)> {
     read(&text[start..])
 }
 
-/// The nearest double, and whether it may be rounded: the text is neither zero nor infinity.
+/// Returns the nearest double, and whether it may have been rounded (the text is neither zero nor infinity).
 fn read(text: &[u8]) -> Option<(f64, bool)> {
     let (is_negative, text) = split_sign(text);
-    let (size, is_rounded) = match text {
+    let (magnitude, is_rounded) = match text {
         [b'0', b'x' | b'X', digits @ ..] => read_hexadecimal(digits)?,
         [b'0'..=b'9' | b'.' | b'i' | b'I', ..] => {
             let mut digits = text.iter().take_while(|byte| !byte.is_ascii_alphabetic());
@@ -54,7 +54,7 @@ fn read(text: &[u8]) -> Option<(f64, bool)> {
         }
         _ => return None,
     };
-    Some((if is_negative { -size } else { size }, is_rounded))
+    Some((if is_negative { -magnitude } else { magnitude }, is_rounded))
 }
 
 fn split_sign(text: &[u8]) -> (bool, &[u8]) {
@@ -64,16 +64,16 @@ fn split_sign(text: &[u8]) -> (bool, &[u8]) {
     }
 }
 
-/// The exponent in a text, limited to what makes a difference.
+/// Parses a decimal exponent, saturating at ±2^32.
 pub(crate) fn read_exponent(text: &[u8]) -> Option<i64> {
     let (is_negative, digits) = split_sign(text);
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
         return None;
     }
-    let size = digits.iter().fold(0i64, |size, digit| {
-        (size * 10 + i64::from(digit - b'0')).min(1 << 32)
+    let magnitude = digits.iter().fold(0i64, |magnitude, digit| {
+        (magnitude * 10 + i64::from(digit - b'0')).min(1 << 32)
     });
-    Some(if is_negative { -size } else { size })
+    Some(if is_negative { -magnitude } else { magnitude })
 }
 
 fn read_hexadecimal(text: &[u8]) -> Option<(f64, bool)> {
@@ -98,50 +98,50 @@ fn read_hexadecimal(text: &[u8]) -> Option<(f64, bool)> {
     Some((nearest(bits, exponent), bits != 0))
 }
 
-/// The double nearest to `bits` times two to the `exponent`; the even one in a tie.
+/// The double nearest to `bits` × 2^`exponent`, with ties rounded to even.
 fn nearest(bits: u64, exponent: i64) -> f64 {
     if bits == 0 {
         return 0.0;
     }
     let len = i64::from(u64::BITS - bits.leading_zeros());
-    let lowest = (exponent + len - i64::from(f64::MANTISSA_DIGITS)).max(EXPONENT_MIN);
+    let lowest = (exponent + len - i64::from(f64::MANTISSA_DIGITS)).max(MIN_EXPONENT);
     let (bits, shift) = (u128::from(bits), (lowest - exponent).min(127));
-    let kept = match shift {
+    let mantissa = match shift {
         ..=0 => bits << -shift,
         _ => (bits + (1 << (shift - 1)) - 1 + (bits >> shift & 1)) >> shift,
     };
     // The leading bit of a normal number carries into the exponent's field.
-    let encoded = (((lowest - EXPONENT_MIN) as u128) << (f64::MANTISSA_DIGITS - 1)) + kept;
+    let encoded = (((lowest - MIN_EXPONENT) as u128) << (f64::MANTISSA_DIGITS - 1)) + mantissa;
     f64::from_bits(encoded.min(f64::INFINITY.to_bits().into()) as u64)
 }
 
-/// The text of a number, as [`format()`] writes it.
+/// Formats a number like [`format()`], into a new buffer.
 pub fn text(number: f64) -> Bytes {
-    if let Some(whole) = whole(number) {
-        return Bytes::copy_from_slice(itoa::Buffer::new().format(whole).as_bytes());
+    if let Some(integer) = as_integer(number) {
+        return Bytes::copy_from_slice(itoa::Buffer::new().format(integer).as_bytes());
     }
     let mut text = Vec::with_capacity(MAX_TEXT_BYTES);
     format(&mut text, number);
     text.into()
 }
 
-/// Appends a number with as few digits as it needs to read back exactly.
+/// Appends a number with as few digits as an exact round trip needs.
 pub fn format(out: &mut Vec<u8>, number: f64) {
-    match whole(number) {
-        Some(whole) => out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes()),
+    match as_integer(number) {
+        Some(integer) => out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes()),
         None if number.is_nan() => out.extend_from_slice(b"nan"),
         None => {
             out.extend(number.is_sign_negative().then_some(b'-'));
             match number.abs() {
                 0.0 => out.push(b'0'),
                 f64::INFINITY => out.extend_from_slice(b"inf"),
-                size => format_decimal(out, grisu::decimal(size)),
+                magnitude => format_decimal(out, grisu::decimal(magnitude)),
             }
         }
     }
 }
 
-/// Appends `digits` times ten to the `power`, with an exponent where Redis writes one.
+/// Appends `digits` × 10^`power`, in exponent notation where Redis uses it.
 fn format_decimal(out: &mut Vec<u8>, (digits, power): (u64, i32)) {
     let start = out.len();
     out.extend_from_slice(itoa::Buffer::new().format(digits).as_bytes());
@@ -164,20 +164,21 @@ fn format_decimal(out: &mut Vec<u8>, (digits, power): (u64, i32)) {
     }
 }
 
-/// The integer that has the same text. Negative zero has none.
-fn whole(number: f64) -> Option<i64> {
-    let whole = number as i64;
-    (number.abs() <= WHOLE_MAX && (whole as f64).to_bits() == number.to_bits()).then_some(whole)
+/// Returns the integer that formats identically, if any. Negative zero has none.
+fn as_integer(number: f64) -> Option<i64> {
+    let integer = number as i64;
+    (number.abs() <= MAX_PLAIN_INTEGER && (integer as f64).to_bits() == number.to_bits())
+        .then_some(integer)
 }
 
-/// A number rounded to so many significant digits, as C's `%g` writes it.
+/// Formats a number with `digits` significant digits, like C's `%g`.
 pub fn with_digits(number: f64, digits: u8) -> String {
     let mut text = format!("{number:.*e}", usize::from(digits.max(1) - 1));
-    let Some(mark) = text.rfind('e') else {
+    let Some(e_index) = text.rfind('e') else {
         return text;
     };
-    let exponent: i32 = text[mark + 1..].parse().unwrap_or(0);
-    text.truncate(mark);
+    let exponent: i32 = text[e_index + 1..].parse().unwrap_or(0);
+    text.truncate(e_index);
     if digits <= 1 {
         text.push('.');
     }
@@ -207,7 +208,7 @@ mod tests {
     use trilith_store::random::Random;
 
     #[test]
-    fn numbers_are_written_as_c_writes_them() {
+    fn with_digits_matches_c_printf() {
         for (number, expected) in [
             (0.0, "0"),
             (-0.0, "-0"),
@@ -229,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_written_as_redis_writes_them() {
+    fn formatting_matches_redis() {
         let texts = "0 -0 -inf 19.99 -0.1 100000000000000000 4611686018427387904 9223372036854776000 1e+19
             99999999999999990000000 0.000001 1e-7 0.00123456789 1.23456789e-4 1.23456123456789e+5 5e-324";
         for expected in texts.split_whitespace() {
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn every_number_reads_back_from_its_text() {
+    fn every_number_round_trips_through_text() {
         let mut random = Random::new(1);
         for _ in 0..5_000 {
             let ordinary = random.below(1 << 40) as f64 / (1 + random.below(1 << 30)) as f64;
@@ -269,18 +270,18 @@ mod tests {
     }
 
     #[test]
-    fn the_parsers_differ_in_blanks_and_range() {
-        let all =
+    fn the_parsers_differ_in_whitespace_and_range() {
+        let parse_all =
             |text: &str| [parse, parse_lenient, parse_sort_key].map(|parse| parse(text.as_bytes()));
-        assert_eq!(all("+Infinity"), [Some(f64::INFINITY); 3]);
-        assert_eq!(all("0e5"), [Some(0.0); 3]);
-        assert_eq!(all(""), [None, Some(0.0), Some(0.0)]);
-        assert_eq!(all(" 1\0x"), [None, Some(1.0), Some(1.0)]);
-        assert_eq!(all("1e999"), [None, Some(f64::INFINITY), None]);
-        assert_eq!(all("1e-999"), [None, Some(0.0), None]);
-        assert_eq!(all("1e-320"), [Some(1e-320), Some(1e-320), None]);
+        assert_eq!(parse_all("+Infinity"), [Some(f64::INFINITY); 3]);
+        assert_eq!(parse_all("0e5"), [Some(0.0); 3]);
+        assert_eq!(parse_all(""), [None, Some(0.0), Some(0.0)]);
+        assert_eq!(parse_all(" 1\0x"), [None, Some(1.0), Some(1.0)]);
+        assert_eq!(parse_all("1e999"), [None, Some(f64::INFINITY), None]);
+        assert_eq!(parse_all("1e-999"), [None, Some(0.0), None]);
+        assert_eq!(parse_all("1e-320"), [Some(1e-320), Some(1e-320), None]);
         for text in ["nan", " ", "1 ", "--1", ".", "1e", "0x", "0x1p", "in"] {
-            assert_eq!(all(text), [None; 3], "{text}");
+            assert_eq!(parse_all(text), [None; 3], "{text}");
         }
     }
 }

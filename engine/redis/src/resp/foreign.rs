@@ -1,24 +1,24 @@
-//! Recognising other protocols, which could pass for inline commands.
+//! Detects other protocols that could be mistaken for inline commands.
 //!
-//! A browser sends HTTP to any port that a page names, also to one of the visitor's own machine. Read as inline
-//! commands, the lines of such a request, and of the body that the page has chosen, would run. So the first line that
-//! is HTTP is an error, whatever its method: PUT and GET are commands here. Arrays are not looked at: no browser can
-//! begin with one.
+//! A web page can make a browser send HTTP to any port, including on the user's own machine. Parsed as inline commands, the
+//! lines of the request and of its page-controlled body would be executed. The first HTTP line is therefore an error
+//! regardless of its method (PUT and GET are valid commands). RESP arrays are not inspected, as a browser's request cannot
+//! start with one.
 
 use std::fmt;
 
-/// What a client speaks in the place of this protocol.
+/// A protocol other than RESP that was detected on a client connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Foreign {
+pub enum ForeignProtocol {
     /// The first line of an HTTP request.
     HttpRequest,
-    /// A header of one.
+    /// An HTTP header line.
     HttpHeader,
     /// The beginning of a TLS handshake.
     Tls,
 }
 
-impl fmt::Display for Foreign {
+impl fmt::Display for ForeignProtocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::HttpRequest => {
@@ -32,55 +32,55 @@ impl fmt::Display for Foreign {
     }
 }
 
-impl Foreign {
-    /// What a connection speaks whose next request begins with this byte. A line feed may never follow.
-    pub(super) fn by_first_byte(byte: u8) -> Option<Self> {
-        /// The type of a TLS record that is part of a handshake.
+impl ForeignProtocol {
+    /// Detects a protocol from the first byte of a request, as a line feed may never follow.
+    pub(super) fn from_first_byte(byte: u8) -> Option<Self> {
+        /// The content type of a TLS handshake record.
         const HANDSHAKE: u8 = 22;
         (byte == HANDSHAKE).then_some(Self::Tls)
     }
 
-    /// What a whole line is, if it is no inline command.
-    pub(super) fn by_line(line: &[u8]) -> Option<Self> {
+    /// Detects HTTP in a complete line; `None` for an inline command.
+    pub(super) fn from_line(line: &[u8]) -> Option<Self> {
         if is_header(line) {
             return Some(Self::HttpHeader);
         }
-        // METHOD TARGET VERSION. Some clients leave blanks in the target.
+        // METHOD TARGET VERSION. Some clients leave spaces in the target.
         let is_request =
-            words(line).next_back().is_some_and(is_version) && words(line).nth(2).is_some();
+            tokens(line).next_back().is_some_and(is_version) && tokens(line).nth(2).is_some();
         is_request.then_some(Self::HttpRequest)
     }
 
-    /// What a line is that is too long to wait for its end.
-    pub(super) fn by_beginning(line: &[u8]) -> Option<Self> {
+    /// Detects HTTP from the prefix of a line that exceeds the length limit.
+    pub(super) fn from_line_prefix(line: &[u8]) -> Option<Self> {
         if is_header(line) {
             return Some(Self::HttpHeader);
         }
-        let target = words(line).nth(1)?;
+        let target = tokens(line).nth(1)?;
         let is_target = target.starts_with(b"/") || target.windows(3).any(|part| part == b"://");
         is_target.then_some(Self::HttpRequest)
     }
 }
 
-/// The words of a line as they stand there: one that has quotes keeps them, and so is none of HTTP's.
-fn words(line: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+/// Splits a line at whitespace. Quotes are kept, so a quoted token never matches HTTP syntax.
+fn tokens(line: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     line.split(u8::is_ascii_whitespace)
-        .filter(|word| !word.is_empty())
+        .filter(|token| !token.is_empty())
 }
 
-/// Whether the line begins with a name and a colon. No command has one in its name.
+/// Whether the line starts with a name and a colon. No command name contains a colon.
 fn is_header(line: &[u8]) -> bool {
-    let Some(word) = words(line).next() else {
+    let Some(token) = tokens(line).next() else {
         return false;
     };
-    let name = word.iter().position(|byte| *byte == b':');
-    let name = name.map_or(&b""[..], |end| &word[..end]);
+    let name = token.iter().position(|byte| *byte == b':');
+    let name = name.map_or(&b""[..], |end| &token[..end]);
     !name.is_empty() && !name.iter().any(|byte| matches!(byte, b'"' | b'\''))
 }
 
-/// Whether the word is `HTTP/` and a version, such as 1.1 or 2.
-fn is_version(word: &[u8]) -> bool {
-    let Some((b"HTTP/", version)) = word.split_at_checked(5) else {
+/// Whether the token is `HTTP/` followed by a version, such as 1.1 or 2.
+fn is_version(token: &[u8]) -> bool {
+    let Some((b"HTTP/", version)) = token.split_at_checked(5) else {
         return false;
     };
     version.first().is_some_and(u8::is_ascii_digit)
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn request_lines_are_told_by_their_version_whatever_the_method_and_the_target() {
+    fn request_lines_are_detected_by_version_for_any_method_and_target() {
         for line in [
             "POST / HTTP/1.1",
             "PUT /key HTTP/1.1",
@@ -110,13 +110,13 @@ mod tests {
             "DEL /a \"b HTTP/1.1",
             " SET / HTTP/1.1 ",
         ] {
-            let found = Foreign::by_line(line.as_bytes());
-            assert_eq!(found, Some(Foreign::HttpRequest), "{line}");
+            let found = ForeignProtocol::from_line(line.as_bytes());
+            assert_eq!(found, Some(ForeignProtocol::HttpRequest), "{line}");
         }
     }
 
     #[test]
-    fn headers_are_told_by_the_colon_of_the_first_word() {
+    fn headers_are_detected_by_a_colon_in_the_first_token() {
         for line in [
             "Host: 127.0.0.1:6379",
             "host:x",
@@ -124,13 +124,13 @@ mod tests {
             "Set: k v",
             "DEL:k",
         ] {
-            let found = Foreign::by_line(line.as_bytes());
-            assert_eq!(found, Some(Foreign::HttpHeader), "{line}");
+            let found = ForeignProtocol::from_line(line.as_bytes());
+            assert_eq!(found, Some(ForeignProtocol::HttpHeader), "{line}");
         }
     }
 
     #[test]
-    fn inline_commands_are_let_through() {
+    fn inline_commands_are_not_mistaken_for_http() {
         for line in [
             "",
             "PING",
@@ -147,25 +147,32 @@ mod tests {
             "\"a:b\" c",
             ":1",
         ] {
-            assert_eq!(Foreign::by_line(line.as_bytes()), None, "{line}");
+            assert_eq!(ForeignProtocol::from_line(line.as_bytes()), None, "{line}");
         }
         for command in TABLE {
             let line = format!("{} http://a:1/ /b c:d", command.name);
-            assert_eq!(Foreign::by_line(line.as_bytes()), None, "{line}");
+            assert_eq!(ForeignProtocol::from_line(line.as_bytes()), None, "{line}");
         }
     }
 
     #[test]
-    fn a_line_without_an_end_is_told_by_its_beginning() {
+    fn an_unterminated_line_is_detected_by_its_prefix() {
         let long = "x".repeat(100);
-        for (line, found) in [
-            (format!("GET /{long}"), Some(Foreign::HttpRequest)),
-            (format!("GET http://h/{long}"), Some(Foreign::HttpRequest)),
-            (format!("Cookie: {long}"), Some(Foreign::HttpHeader)),
+        for (line, expected) in [
+            (format!("GET /{long}"), Some(ForeignProtocol::HttpRequest)),
+            (
+                format!("GET http://h/{long}"),
+                Some(ForeignProtocol::HttpRequest),
+            ),
+            (format!("Cookie: {long}"), Some(ForeignProtocol::HttpHeader)),
             (format!("SET key {long}"), None),
             (long, None),
         ] {
-            assert_eq!(Foreign::by_beginning(line.as_bytes()), found, "{line}");
+            assert_eq!(
+                ForeignProtocol::from_line_prefix(line.as_bytes()),
+                expected,
+                "{line}"
+            );
         }
     }
 }

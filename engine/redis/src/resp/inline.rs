@@ -1,50 +1,50 @@
-//! Requests as people type them: a line of words, with quotes where a word has blanks in it.
+//! Inline requests: one line of whitespace-separated arguments, optionally quoted.
 
 use bytes::BytesMut;
 
 use super::request::Span;
 
-/// Splits a typed line into words, undoing quotes and escapes as Redis does. False if a quote is not closed
-/// or something other than a blank follows it.
-pub(super) fn split_words(line: &[u8], copies: &mut BytesMut, spans: &mut Vec<Span>) -> bool {
+/// Splits an inline request into arguments, processing quotes and escapes as Redis does. Returns false if a quote is
+/// unterminated, or if a closing quote is followed by anything but whitespace.
+pub(super) fn split_args(line: &[u8], unescaped: &mut BytesMut, spans: &mut Vec<Span>) -> bool {
     let mut rest = line;
     loop {
         rest = rest.trim_ascii_start();
         if rest.is_empty() {
             return true;
         }
-        let start = copies.len();
+        let start = unescaped.len();
         loop {
             rest = match rest {
                 [] => break,
-                [blank, ..] if blank.is_ascii_whitespace() => break,
-                [b'"', quoted @ ..] => match double_quoted(quoted, copies) {
+                [space, ..] if space.is_ascii_whitespace() => break,
+                [b'"', quoted @ ..] => match double_quoted(quoted, unescaped) {
                     Some(rest) => rest,
                     None => return false,
                 },
-                [b'\'', quoted @ ..] => match single_quoted(quoted, copies) {
+                [b'\'', quoted @ ..] => match single_quoted(quoted, unescaped) {
                     Some(rest) => rest,
                     None => return false,
                 },
                 [byte, rest @ ..] => {
-                    copies.extend_from_slice(&[*byte]);
+                    unescaped.extend_from_slice(&[*byte]);
                     rest
                 }
             };
         }
         spans.push(Span {
             start,
-            end: copies.len(),
-            copied: true,
+            end: unescaped.len(),
+            is_inline: true,
         });
     }
 }
 
-fn double_quoted<'a>(mut rest: &'a [u8], copies: &mut BytesMut) -> Option<&'a [u8]> {
+fn double_quoted<'a>(mut rest: &'a [u8], unescaped: &mut BytesMut) -> Option<&'a [u8]> {
     loop {
         let (byte, after) = match rest {
             [] => return None,
-            [b'"', after @ ..] => return closed(after),
+            [b'"', after @ ..] => return after_closing_quote(after),
             [b'\\', b'x', high, low, after @ ..]
                 if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
@@ -63,26 +63,26 @@ fn double_quoted<'a>(mut rest: &'a [u8], copies: &mut BytesMut) -> Option<&'a [u
             }
             [byte, after @ ..] => (*byte, after),
         };
-        copies.extend_from_slice(&[byte]);
+        unescaped.extend_from_slice(&[byte]);
         rest = after;
     }
 }
 
-fn single_quoted<'a>(mut rest: &'a [u8], copies: &mut BytesMut) -> Option<&'a [u8]> {
+fn single_quoted<'a>(mut rest: &'a [u8], unescaped: &mut BytesMut) -> Option<&'a [u8]> {
     loop {
         let (byte, after) = match rest {
             [] => return None,
-            [b'\'', after @ ..] => return closed(after),
+            [b'\'', after @ ..] => return after_closing_quote(after),
             [b'\\', b'\'', after @ ..] => (b'\'', after),
             [byte, after @ ..] => (*byte, after),
         };
-        copies.extend_from_slice(&[byte]);
+        unescaped.extend_from_slice(&[byte]);
         rest = after;
     }
 }
 
-/// Behind a closing quote a blank or the end must follow.
-fn closed(rest: &[u8]) -> Option<&[u8]> {
+/// Checks that a closing quote is followed by whitespace or the end of the line.
+fn after_closing_quote(rest: &[u8]) -> Option<&[u8]> {
     match rest {
         [] => Some(rest),
         [next, ..] => next.is_ascii_whitespace().then_some(rest),

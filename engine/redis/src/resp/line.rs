@@ -1,14 +1,16 @@
-//! Finding where lines end.
+//! Scanning of CRLF-terminated lines.
 
-/// The most digits of a head that [`short_head`] reads. So many words are always allowed in a request.
-const SHORT_DIGITS: usize = 6;
+/// The maximum number of digits that [`parse_short_header`] accepts. An argument count of this size is always within the
+/// limit.
+const MAX_SHORT_DIGITS: usize = 6;
 
-/// The number in a whole line at `at` that is `mark` and a few digits, and the position behind the line.
+/// Parses a complete line at `at` that consists of `marker` and a few digits. Returns the number and the offset after the
+/// line.
 #[inline]
-pub(super) fn short_head(input: &[u8], at: usize, mark: u8) -> Option<(usize, usize)> {
-    let mut rest = input.get(at..)?.strip_prefix(&[mark])?;
+pub(super) fn parse_short_header(input: &[u8], at: usize, marker: u8) -> Option<(usize, usize)> {
+    let mut rest = input.get(at..)?.strip_prefix(&[marker])?;
     let mut number = 0;
-    for digits in 0..=SHORT_DIGITS {
+    for digits in 0..=MAX_SHORT_DIGITS {
         match rest {
             [b'\r', b'\n', ..] if digits > 0 => return Some((number, at + digits + 3)),
             // A leading zero is an error.
@@ -22,19 +24,18 @@ pub(super) fn short_head(input: &[u8], at: usize, mark: u8) -> Option<(usize, us
     None
 }
 
-/// Where the line that begins at `at` ends: the position of its carriage return, once the line feed
-/// behind it has arrived too. `seen` remembers how far was looked, so that a line that arrives byte by
-/// byte is not searched from its beginning each time.
-pub(super) fn line_end(input: &[u8], at: usize, seen: &mut usize) -> Option<usize> {
-    let from = (*seen).max(at);
+/// Returns the offset of the CR that ends the line starting at `at`, once the following LF has arrived too. `scanned`
+/// records the search progress, so that a line that arrives byte by byte is not rescanned.
+pub(super) fn line_end(input: &[u8], at: usize, scanned: &mut usize) -> Option<usize> {
+    let from = (*scanned).max(at);
     match input[from..].iter().position(|&byte| byte == b'\r') {
         Some(offset) => {
             let end = from + offset;
-            *seen = end;
+            *scanned = end;
             (end + 1 < input.len()).then_some(end)
         }
         None => {
-            *seen = input.len();
+            *scanned = input.len();
             None
         }
     }

@@ -1,6 +1,6 @@
-//! The Redis protocol: requests as a server reads them, replies as a client does.
+//! RESP parsers: requests for servers, and replies for clients.
 //!
-//! Both readers take input cut anywhere, in time linear in its length, and never panic.
+//! Both parsers accept input split at any byte, run in linear time, and never panic.
 
 mod foreign;
 mod inline;
@@ -8,9 +8,9 @@ mod line;
 mod reply;
 mod request;
 
-pub use foreign::Foreign;
+pub use foreign::ForeignProtocol;
 pub use reply::read_reply;
 pub use request::{ProtocolError, RequestLimits, RequestReader, Requests};
 
-/// The version of Redis whose behaviour the server has.
+/// The Redis version that the server emulates.
 pub const REDIS_VERSION: &str = "8.4.0";

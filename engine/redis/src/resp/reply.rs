@@ -1,4 +1,4 @@
-//! Reading replies, as a client does. For the tests and the bench: plain rather than fast.
+//! A client-side reply parser for tests and benchmarks. It is simple rather than fast.
 
 use bytes::Bytes;
 
@@ -6,21 +6,20 @@ use crate::command::{Reply, parse_integer};
 
 use super::line::line_end;
 
-/// How deep lists may nest.
-const DEPTH_MAX: usize = 32;
+const MAX_NESTING_DEPTH: usize = 32;
 
-/// The reply at the front of `input` and its length in bytes; `None` if it has not all arrived. An `Err` says
-/// what is wrong with the bytes.
+/// Parses the first reply in `input`, and returns it with its length in bytes; `None` if it is incomplete. An `Err`
+/// describes malformed input.
 pub fn read_reply(input: &[u8]) -> Result<Option<(Reply, usize)>, String> {
     let mut at = 0;
-    Ok(read_at(input, &mut at, DEPTH_MAX)?.map(|reply| (reply, at)))
+    Ok(read_at(input, &mut at, MAX_NESTING_DEPTH)?.map(|reply| (reply, at)))
 }
 
 fn read_at(input: &[u8], at: &mut usize, depth: usize) -> Result<Option<Reply>, String> {
     let Some(end) = line_end(input, *at, &mut 0) else {
         return Ok(None);
     };
-    let Some((&mark, line)) = input[*at..end].split_first() else {
+    let Some((&marker, line)) = input[*at..end].split_first() else {
         return Err("reply starts with an empty line".to_owned());
     };
     *at = end + 2;
@@ -33,7 +32,7 @@ fn read_at(input: &[u8], at: &mut usize, depth: usize) -> Result<Option<Reply>, 
         })
     };
     let text = || String::from_utf8_lossy(line).into_owned().into();
-    Ok(Some(match mark {
+    Ok(Some(match marker {
         b'+' => Reply::Simple(text()),
         b'-' => Reply::Error(text()),
         b':' => Reply::Int(number()?),
@@ -59,7 +58,7 @@ fn read_at(input: &[u8], at: &mut usize, depth: usize) -> Result<Option<Reply>, 
                 return Err("reply is nested too deeply".to_owned());
             }
             let mut items = Vec::new();
-            let len = if mark == b'%' {
+            let len = if marker == b'%' {
                 len.saturating_mul(2)
             } else {
                 len
@@ -81,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_read_back_as_they_were_written_once_they_are_whole() {
+    fn replies_round_trip_once_complete() {
         let reply = Reply::Array(vec![
             Reply::OK,
             Reply::SYNTAX,
@@ -102,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_reply_is_refused() {
+    fn malformed_replies_are_rejected() {
         for bytes in [
             &b"?\r\n"[..],
             b"\r\n",

@@ -1,8 +1,7 @@
-//! Reading requests out of a connection's buffer.
+//! Parses requests from a connection's input buffer.
 //!
-//! A reader remembers where it stands, so its work is linear however the input is cut. The words
-//! of a request are slices of the buffer that it came in; only inline requests, which people type, are
-//! copied, because their quotes have to be undone. Most command names are replaced by static ones.
+//! The parser is resumable, so it runs in linear time however the input is split. Arguments are slices of the input buffer;
+//! only inline requests are copied, because they must be unquoted. Most command names are replaced with interned strings.
 
 use std::fmt;
 
@@ -10,186 +9,185 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::command::{interned, parse_integer};
 
-use super::foreign::Foreign;
-use super::inline::split_words;
-use super::line::{line_end, short_head};
+use super::foreign::ForeignProtocol;
+use super::inline::split_args;
+use super::line::{line_end, parse_short_header};
 
-/// A request may always have so many words; more of them count against its bytes.
-const WORDS_ALWAYS: usize = 1024 * 1024;
+/// This many arguments are always allowed; a higher count is checked against the request size limit.
+const MIN_ARG_COUNT_LIMIT: usize = 1024 * 1024;
 
-/// What a word takes besides its text while it is read, in bytes.
-const WORD_ROOM: usize = 64;
+/// The parser's memory overhead per argument.
+const ARG_OVERHEAD_BYTES: usize = 64;
 
-/// The longest word, in bytes.
-const WORD_BYTES_MAX: i64 = 512 * 1024 * 1024;
+const MAX_ARG_BYTES: i64 = 512 * 1024 * 1024;
 
-/// The longest line, in bytes: an inline request, or the head of a word.
-const LINE_BYTES_MAX: usize = 64 * 1024;
+/// The maximum length of an inline request or a header line.
+const MAX_LINE_BYTES: usize = 64 * 1024;
 
-/// The longest request, in bytes: what one connection may make the server hold before it is a command.
-const REQUEST_BYTES_MAX: usize = 1024 * 1024 * 1024;
+/// Limits the input that one connection can make the server buffer for an incomplete request.
+const MAX_REQUEST_BYTES: usize = 1024 * 1024 * 1024;
 
-/// What a request may be, where that is less than the most.
+/// Per-connection request limits, which may be lower than the defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestLimits {
-    /// The longest word, in bytes.
-    pub word_bytes: usize,
-    /// The longest request, in bytes.
-    pub request_bytes: usize,
-    /// The client is not authenticated: a password is all that it can have to say.
-    pub is_stranger: bool,
+    /// The maximum length of an argument.
+    pub max_arg_bytes: usize,
+    /// The maximum length of a request.
+    pub max_request_bytes: usize,
+    /// Whether the client has yet to authenticate, which limits it to small requests.
+    pub is_unauthenticated: bool,
 }
 
 impl Default for RequestLimits {
     fn default() -> Self {
         Self {
-            word_bytes: WORD_BYTES_MAX as usize,
-            request_bytes: REQUEST_BYTES_MAX,
-            is_stranger: false,
+            max_arg_bytes: MAX_ARG_BYTES as usize,
+            max_request_bytes: MAX_REQUEST_BYTES,
+            is_unauthenticated: false,
         }
     }
 }
 
-/// The most words of a stranger's request, and the longest of them in bytes.
-const STRANGERS_WORDS_MAX: i64 = 10;
-const STRANGERS_WORD_BYTES_MAX: i64 = 16 * 1024;
+const MAX_UNAUTHENTICATED_ARGS: i64 = 10;
+const MAX_UNAUTHENTICATED_ARG_BYTES: i64 = 16 * 1024;
 
-/// What makes a connection unreadable; it is told and closed. The texts are Redis's.
+/// A fatal parse error: the server sends it and closes the connection. The messages match Redis's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProtocolError {
-    /// It is no request.
+    /// The input is not a valid request.
     Malformed(String),
-    /// The request exceeds [`RequestLimits::request_bytes`].
+    /// The request exceeds [`RequestLimits::max_request_bytes`].
     TooLarge,
-    /// It is something that browsers send.
-    Foreign(Foreign),
+    /// The input is HTTP or TLS.
+    Foreign(ForeignProtocol),
 }
 
 impl fmt::Display for ProtocolError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Malformed(what) => write!(f, "Protocol error: {what}"),
+            Self::Malformed(reason) => write!(f, "Protocol error: {reason}"),
             Self::TooLarge => f.write_str("Protocol error: request too large"),
-            Self::Foreign(what) => write!(f, "Protocol error: {what}"),
+            Self::Foreign(protocol) => write!(f, "Protocol error: {protocol}"),
         }
     }
 }
 
 impl std::error::Error for ProtocolError {}
 
-fn malformed(what: &str) -> ProtocolError {
-    ProtocolError::Malformed(what.to_owned())
+fn malformed(reason: &str) -> ProtocolError {
+    ProtocolError::Malformed(reason.to_owned())
 }
 
-/// Where a word lies.
+/// The byte range of an argument.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
     pub(super) start: usize,
     pub(super) end: usize,
-    /// Whether in the copies of inline words rather than in the input.
-    pub(super) copied: bool,
+    /// Whether the range refers to the buffer of unescaped inline arguments rather than to the input.
+    pub(super) is_inline: bool,
 }
 
-/// Reads requests; one for each connection.
+/// The incremental request parser of one connection.
 #[derive(Debug, Default)]
 pub struct RequestReader {
-    /// What a request may be, from the next word on.
+    /// Changes take effect from the next argument.
     pub limits: RequestLimits,
-    /// Everything before this has been read.
+    /// The offset of the first unparsed byte.
     at: usize,
-    /// How far the line at `at` was searched for its end.
-    seen: usize,
-    /// Words of the current request that are still to come.
-    words_left: usize,
-    /// The length of the word that is being read.
-    word_bytes: Option<usize>,
-    /// The words of all requests not yet taken; those of an unfinished one last.
+    /// The offset up to which the current line has been searched for its terminator.
+    scanned: usize,
+    /// The number of arguments of the current request that remain to be parsed.
+    args_left: usize,
+    /// The length of the current argument, once its header has been parsed.
+    arg_len: Option<usize>,
+    /// The arguments of all requests not yet taken, ending with those of any incomplete request.
     spans: Vec<Span>,
-    /// For each complete request the number of spans up to its end.
+    /// For each complete request, its end index in `spans`.
     ends: Vec<usize>,
-    /// Where in the input the last complete request ends.
-    complete: usize,
-    /// Inline words, their quotes undone.
-    copies: BytesMut,
+    /// The input offset after the last complete request.
+    complete_bytes: usize,
+    /// The arguments of inline requests, without quotes and escapes.
+    unescaped: BytesMut,
     error: Option<ProtocolError>,
 }
 
-/// Complete requests, in the order they came.
+/// A batch of complete requests, in arrival order.
 #[derive(Debug, Default)]
 pub struct Requests {
     input: Bytes,
-    copies: Bytes,
+    unescaped: Bytes,
     spans: Vec<Span>,
     ends: Vec<usize>,
     next: usize,
 }
 
 impl Requests {
-    /// How many are left.
+    /// The number of remaining requests.
     pub fn len(&self) -> usize {
         self.ends.len() - self.next
     }
 
-    /// Whether none is left.
+    /// Whether all requests have been consumed.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Puts the words of the next request into `words`, which need not be empty. False if there is none.
-    pub fn next_into(&mut self, words: &mut Vec<Bytes>) -> bool {
-        let is_there = self.words_into(self.next, words);
-        self.next += usize::from(is_there);
-        is_there
+    /// Replaces the contents of `args` with the arguments of the next request. Returns false if there is none.
+    pub fn next_into(&mut self, args: &mut Vec<Bytes>) -> bool {
+        let found = self.args_into(self.next, args);
+        self.next += usize::from(found);
+        found
     }
 
-    /// Puts the words of a request into `words`, counted from the first. False, and nothing changed, if there is none.
-    pub fn words_into(&self, request: usize, words: &mut Vec<Bytes>) -> bool {
-        let Some(spans) = self.spans_of(request) else {
+    /// Replaces the contents of `args` with the arguments of the request at `index`. Returns false, leaving `args`
+    /// unchanged, if there is none.
+    pub fn args_into(&self, index: usize, args: &mut Vec<Bytes>) -> bool {
+        let Some(spans) = self.spans_of(index) else {
             return false;
         };
-        words.clear();
-        if let Some(first) = spans.first().filter(|first| !first.copied)
+        args.clear();
+        if let Some(first) = spans.first().filter(|first| !first.is_inline)
             && let Some(name) = interned(&self.input[first.start..first.end])
         {
-            words.push(Bytes::from_static(name));
+            args.push(Bytes::from_static(name));
         }
-        words.extend(spans[words.len()..].iter().map(|span| {
-            let from = if span.copied {
-                &self.copies
+        args.extend(spans[args.len()..].iter().map(|span| {
+            let buffer = if span.is_inline {
+                &self.unescaped
             } else {
                 &self.input
             };
-            from.slice(span.start..span.end)
+            buffer.slice(span.start..span.end)
         }));
         true
     }
 
-    /// The first two words of a request that is not inline: for most commands the name and a key.
+    /// The first two arguments of a non-inline request: usually the command name and a key.
     #[inline]
-    pub fn head_of(&self, request: usize) -> Option<[&[u8]; 2]> {
-        let words = self
-            .spans_of(request)?
+    pub fn first_two_args(&self, index: usize) -> Option<[&[u8]; 2]> {
+        let args = self
+            .spans_of(index)?
             .first_chunk::<2>()
-            .filter(|words| !words[0].copied)?;
-        Some(words.map(|word| &self.input[word.start..word.end]))
+            .filter(|args| !args[0].is_inline)?;
+        Some(args.map(|arg| &self.input[arg.start..arg.end]))
     }
 
     #[inline]
-    fn spans_of(&self, request: usize) -> Option<&[Span]> {
-        let end = *self.ends.get(request)?;
-        let start = request.checked_sub(1).map_or(0, |before| self.ends[before]);
+    fn spans_of(&self, index: usize) -> Option<&[Span]> {
+        let end = *self.ends.get(index)?;
+        let start = index.checked_sub(1).map_or(0, |before| self.ends[before]);
         Some(&self.spans[start..end])
     }
 
-    /// How many were handed out.
-    pub fn handed_out(&self) -> usize {
+    /// The number of requests consumed so far.
+    pub fn consumed(&self) -> usize {
         self.next
     }
 
-    /// Lets go of the input, so that its room can be used again.
+    /// Releases the input buffer, so that its memory can be reused.
     pub fn clear(&mut self) {
         self.input = Bytes::new();
-        self.copies = Bytes::new();
+        self.unescaped = Bytes::new();
         self.spans.clear();
         self.ends.clear();
         self.next = 0;
@@ -197,11 +195,11 @@ impl Requests {
 }
 
 impl RequestReader {
-    /// Reads on in `input`, which begins with what was not taken yet, until `limit` requests are
-    /// complete or the input ends. An error stays: what came before it can still be taken.
+    /// Continues parsing `input`, which starts at the first byte not yet taken, until `limit` requests are complete or the
+    /// input ends. Errors are sticky, but earlier requests can still be taken.
     pub fn read(&mut self, input: &[u8], limit: usize) {
         while self.error.is_none() && self.ends.len() < limit {
-            if self.whole_request(input) {
+            if self.try_fast_path(input) {
                 continue;
             }
             match self.step(input) {
@@ -211,82 +209,82 @@ impl RequestReader {
             }
         }
         if self.error.is_none()
-            && input.len() - self.complete > self.limits.request_bytes
+            && input.len() - self.complete_bytes > self.limits.max_request_bytes
             && self.ends.is_empty()
         {
             self.error = Some(ProtocolError::TooLarge);
         }
     }
 
-    /// Moves what is complete from `input` to `requests`, replacing what was there.
+    /// Moves the complete requests from `input` to `requests`, replacing its contents.
     pub fn take(&mut self, input: &mut BytesMut, requests: &mut Requests) {
-        let words = self.ends.last().copied().unwrap_or(0);
+        let arg_count = self.ends.last().copied().unwrap_or(0);
         requests.next = 0;
         requests.ends.clear();
         requests.spans.clear();
         std::mem::swap(&mut requests.ends, &mut self.ends);
         std::mem::swap(&mut requests.spans, &mut self.spans);
-        // The words of the request that is still under way stay here.
-        let complete = std::mem::take(&mut self.complete);
+        // The arguments of an incomplete request stay in the parser.
+        let complete_bytes = std::mem::take(&mut self.complete_bytes);
         self.spans
-            .extend(requests.spans.drain(words..).map(|span| Span {
-                start: span.start - complete,
-                end: span.end - complete,
+            .extend(requests.spans.drain(arg_count..).map(|span| Span {
+                start: span.start - complete_bytes,
+                end: span.end - complete_bytes,
                 ..span
             }));
-        self.at -= complete;
-        self.seen = self.seen.saturating_sub(complete);
-        if words == 0 {
+        self.at -= complete_bytes;
+        self.scanned = self.scanned.saturating_sub(complete_bytes);
+        if arg_count == 0 {
             // Blank lines only, or nothing.
-            input.advance(complete);
+            input.advance(complete_bytes);
             requests.input = Bytes::new();
         } else {
-            requests.input = input.split_to(complete).freeze();
+            requests.input = input.split_to(complete_bytes).freeze();
         }
-        requests.copies = match self.copies.is_empty() {
+        requests.unescaped = match self.unescaped.is_empty() {
             true => Bytes::new(),
-            false => self.copies.split().freeze(),
+            false => self.unescaped.split().freeze(),
         };
     }
 
-    /// How many requests are complete.
-    pub fn complete(&self) -> usize {
+    /// The number of complete requests.
+    pub fn complete_count(&self) -> usize {
         self.ends.len()
     }
 
-    /// What makes the rest unreadable, once what came before it has been taken.
+    /// The error that stopped parsing, to be reported after the preceding requests have been taken.
     pub fn error(&self) -> Option<&ProtocolError> {
         self.error.as_ref()
     }
 
-    /// How many more bytes the word under way needs, so that room for them is made at once.
-    pub fn bytes_wanted(&self, have: usize) -> usize {
-        match self.word_bytes {
-            Some(len) => (self.at + len + 2).saturating_sub(have),
+    /// The number of bytes still missing from the current argument, so that the buffer can be grown once.
+    pub fn bytes_needed(&self, buffered: usize) -> usize {
+        match self.arg_len {
+            Some(len) => (self.at + len + 2).saturating_sub(buffered),
             None => 0,
         }
     }
 
-    /// Reads a request in one go if it has all arrived and is of the usual form. False, and nothing changed, if not:
-    /// [`Self::step`] reads it then, and tells what is wrong with it.
-    fn whole_request(&mut self, input: &[u8]) -> bool {
-        if self.words_left > 0 || self.limits.is_stranger {
+    /// The fast path: parses a request that is complete and has the common form. Otherwise returns false without side
+    /// effects, and [`Self::step`] parses the request and reports any error.
+    fn try_fast_path(&mut self, input: &[u8]) -> bool {
+        if self.args_left > 0 || self.limits.is_unauthenticated {
             return false;
         }
-        let Some((words @ 1.., mut at)) = short_head(input, self.at, b'*') else {
+        let Some((arg_count @ 1.., mut at)) = parse_short_header(input, self.at, b'*') else {
             return false;
         };
         let before = self.spans.len();
-        for _ in 0..words {
-            match short_head(input, at, b'$') {
+        for _ in 0..arg_count {
+            match parse_short_header(input, at, b'$') {
                 Some((len, start))
-                    if len <= self.limits.word_bytes && start + len + 2 <= input.len() =>
+                    if len <= self.limits.max_arg_bytes && start + len + 2 <= input.len() =>
                 {
                     let end = start + len;
                     self.spans.push(Span {
                         start,
                         end,
-                        copied: false,
+                        is_inline: false,
                     });
                     at = end + 2;
                 }
@@ -301,9 +299,9 @@ impl RequestReader {
         true
     }
 
-    /// Reads one thing: a word, a head or an inline request. False if it has not all arrived.
+    /// Parses one argument, header or inline request. Returns false if more input is needed.
     fn step(&mut self, input: &[u8]) -> Result<bool, ProtocolError> {
-        if let Some(len) = self.word_bytes {
+        if let Some(len) = self.arg_len {
             let end = self.at + len;
             if input.len() < end + 2 {
                 return Ok(false);
@@ -311,12 +309,12 @@ impl RequestReader {
             self.spans.push(Span {
                 start: self.at,
                 end,
-                copied: false,
+                is_inline: false,
             });
-            self.word_bytes = None;
+            self.arg_len = None;
             self.at = end + 2;
-            self.words_left -= 1;
-            if self.words_left == 0 {
+            self.args_left -= 1;
+            if self.args_left == 0 {
                 self.finish();
             }
             return Ok(true);
@@ -324,51 +322,51 @@ impl RequestReader {
         let Some(&first) = input.get(self.at) else {
             return Ok(false);
         };
-        if self.words_left > 0 {
-            return self.word_head(input, first);
+        if self.args_left > 0 {
+            return self.read_bulk_header(input, first);
         }
         if first == b'*' {
-            self.request_head(input)
+            self.read_array_header(input)
         } else {
-            self.inline(input)
+            self.read_inline(input)
         }
     }
 
     fn finish(&mut self) {
         self.ends.push(self.spans.len());
-        self.complete = self.at;
+        self.complete_bytes = self.at;
     }
 
-    /// The number behind the mark of a head line; `None` if the line has not all arrived.
-    fn head<'a>(
+    /// Consumes a header line and returns the text after its type marker; `None` if the line is incomplete.
+    fn read_header<'a>(
         &mut self,
         input: &'a [u8],
-        too_big: &str,
+        too_long_message: &str,
     ) -> Result<Option<&'a [u8]>, ProtocolError> {
-        match line_end(input, self.at, &mut self.seen) {
+        match line_end(input, self.at, &mut self.scanned) {
             Some(end) => {
                 let number = &input[self.at + 1..end];
                 self.at = end + 2;
                 Ok(Some(number))
             }
-            None if input.len() - self.at > LINE_BYTES_MAX => Err(malformed(too_big)),
+            None if input.len() - self.at > MAX_LINE_BYTES => Err(malformed(too_long_message)),
             None => Ok(None),
         }
     }
 
-    fn request_head(&mut self, input: &[u8]) -> Result<bool, ProtocolError> {
-        let Some(number) = self.head(input, "too big mbulk count string")? else {
+    fn read_array_header(&mut self, input: &[u8]) -> Result<bool, ProtocolError> {
+        let Some(number) = self.read_header(input, "too big mbulk count string")? else {
             return Ok(false);
         };
         match parse_integer(number) {
-            Some(words) if self.limits.is_stranger && words > STRANGERS_WORDS_MAX => {
+            Some(count) if self.limits.is_unauthenticated && count > MAX_UNAUTHENTICATED_ARGS => {
                 Err(malformed("unauthenticated multibulk length"))
             }
-            Some(words) if words <= self.words_most() => {
-                // None, or fewer: nothing is asked, nothing is answered.
-                self.words_left = usize::try_from(words).unwrap_or(0);
-                if self.words_left == 0 {
-                    self.complete_nothing();
+            Some(count) if count <= self.max_arg_count() => {
+                // A count of zero or less is an empty request, which gets no reply.
+                self.args_left = usize::try_from(count).unwrap_or(0);
+                if self.args_left == 0 {
+                    self.skip_empty_request();
                 }
                 Ok(true)
             }
@@ -376,41 +374,41 @@ impl RequestReader {
         }
     }
 
-    fn words_most(&self) -> i64 {
-        let most = WORDS_ALWAYS.max(self.limits.request_bytes / WORD_ROOM);
-        i64::try_from(most).unwrap_or(i64::MAX)
+    fn max_arg_count(&self) -> i64 {
+        let limit = MIN_ARG_COUNT_LIMIT.max(self.limits.max_request_bytes / ARG_OVERHEAD_BYTES);
+        i64::try_from(limit).unwrap_or(i64::MAX)
     }
 
-    fn word_head(&mut self, input: &[u8], first: u8) -> Result<bool, ProtocolError> {
+    fn read_bulk_header(&mut self, input: &[u8], first: u8) -> Result<bool, ProtocolError> {
         if first != b'$' {
-            let shown = char::from(first).escape_default();
-            return Err(malformed(&format!("expected '$', got '{shown}'")));
+            let escaped = char::from(first).escape_default();
+            return Err(malformed(&format!("expected '$', got '{escaped}'")));
         }
-        let Some(number) = self.head(input, "too big bulk count string")? else {
+        let Some(number) = self.read_header(input, "too big bulk count string")? else {
             return Ok(false);
         };
-        let most = i64::try_from(self.limits.word_bytes).unwrap_or(WORD_BYTES_MAX);
+        let limit = i64::try_from(self.limits.max_arg_bytes).unwrap_or(MAX_ARG_BYTES);
         match parse_integer(number) {
-            Some(len) if self.limits.is_stranger && len > STRANGERS_WORD_BYTES_MAX => {
+            Some(len) if self.limits.is_unauthenticated && len > MAX_UNAUTHENTICATED_ARG_BYTES => {
                 Err(malformed("unauthenticated bulk length"))
             }
-            Some(len) if (0..=most).contains(&len) => {
-                self.word_bytes = usize::try_from(len).ok();
+            Some(len) if (0..=limit).contains(&len) => {
+                self.arg_len = usize::try_from(len).ok();
                 Ok(true)
             }
             _ => Err(malformed("invalid bulk length")),
         }
     }
 
-    fn inline(&mut self, input: &[u8]) -> Result<bool, ProtocolError> {
-        if let Some(foreign) = Foreign::by_first_byte(input[self.at]) {
+    fn read_inline(&mut self, input: &[u8]) -> Result<bool, ProtocolError> {
+        if let Some(foreign) = ForeignProtocol::from_first_byte(input[self.at]) {
             return Err(ProtocolError::Foreign(foreign));
         }
-        let from = self.seen.max(self.at);
+        let from = self.scanned.max(self.at);
         let Some(offset) = input[from..].iter().position(|&byte| byte == b'\n') else {
-            self.seen = input.len();
-            if input.len() - self.at > LINE_BYTES_MAX {
-                return Err(match Foreign::by_beginning(&input[self.at..]) {
+            self.scanned = input.len();
+            if input.len() - self.at > MAX_LINE_BYTES {
+                return Err(match ForeignProtocol::from_line_prefix(&input[self.at..]) {
                     Some(foreign) => ProtocolError::Foreign(foreign),
                     None => malformed("too big inline request"),
                 });
@@ -418,28 +416,28 @@ impl RequestReader {
             return Ok(false);
         };
         let line = &input[self.at..from + offset];
-        // Before quotes are looked at: an address may have a single one.
-        if let Some(foreign) = Foreign::by_line(line) {
+        // Checked before unquoting, as a URL may contain an unbalanced quote.
+        if let Some(foreign) = ForeignProtocol::from_line(line) {
             return Err(ProtocolError::Foreign(foreign));
         }
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let before = self.spans.len();
-        if !split_words(line, &mut self.copies, &mut self.spans) {
+        if !split_args(line, &mut self.unescaped, &mut self.spans) {
             self.spans.truncate(before);
             return Err(malformed("unbalanced quotes in request"));
         }
         self.at = from + offset + 1;
         if self.spans.len() == before {
-            self.complete_nothing();
+            self.skip_empty_request();
         } else {
             self.finish();
         }
         Ok(true)
     }
 
-    /// What was read is no request; it goes with the next [`RequestReader::take`].
-    fn complete_nothing(&mut self) {
-        self.complete = self.at;
+    /// Skips an empty request. The next [`RequestReader::take`] discards its bytes.
+    fn skip_empty_request(&mut self) {
+        self.complete_bytes = self.at;
     }
 }
 

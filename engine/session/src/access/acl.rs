@@ -51,7 +51,7 @@ fn categories(words: &[Bytes]) -> Result<Reply, Reply> {
             }
             let commands = TABLE.iter().filter(|spec| spec.is_in(&category));
             let subcommands = SUBCOMMANDS.iter().filter(|row| {
-                find(row.of.as_bytes()).is_some_and(|spec| row.is_in(spec, &category))
+                find(row.parent.as_bytes()).is_some_and(|spec| row.is_in(spec, &category))
             });
             let commands = commands
                 .filter(|spec| spec.subcommands().next().is_none())

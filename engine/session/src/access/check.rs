@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use trilith_redis::command::table::find;
-use trilith_redis::command::{Spec, explained};
+use trilith_redis::command::{Spec, explained_command_index};
 
 use super::selector::{Selector, Use};
 use super::user::User;
@@ -92,7 +92,7 @@ impl Denied {
 
 /// The command that a command runs, and the word that it begins with.
 fn inner(words: &[Bytes]) -> Option<(&'static Spec, usize)> {
-    let at = explained(words)?;
+    let at = explained_command_index(words)?;
     let inner = find(words.get(at)?).filter(|inner| inner.accepts(words.len() - at))?;
     Some((inner, at))
 }
@@ -102,7 +102,7 @@ fn keys(spec: &Spec, words: &[Bytes]) -> Vec<(usize, Use)> {
     let positions = spec.key_positions(words);
     positions
         .map(|position| {
-            let used = spec.key_use(words, position);
+            let used = spec.key_access(words, position);
             let (reads, writes) = (used.reads, used.writes);
             (position, Use { reads, writes })
         })

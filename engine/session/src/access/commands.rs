@@ -107,7 +107,7 @@ fn named(target: &str) -> Option<SortedSet<Name>> {
     let rows = || {
         SUBCOMMANDS
             .iter()
-            .filter_map(|row| Some((row, find(row.of.as_bytes())?)))
+            .filter_map(|row| Some((row, find(row.parent.as_bytes())?)))
     };
     if let Some(category) = target.strip_prefix('@') {
         let is_all = category == "all";
@@ -120,16 +120,16 @@ fn named(target: &str) -> Option<SortedSet<Name>> {
             .map(|spec| (spec.name, ""));
         let subcommands = rows()
             .filter(|(row, spec)| is_all || row.is_in(spec, category))
-            .map(|(row, _)| (row.of, row.name));
+            .map(|(row, _)| (row.parent, row.name));
         return Some(commands.chain(subcommands).collect());
     }
     match target.split_once('|') {
         Some((of, name)) => rows()
-            .find(|(row, _)| (row.of, row.name) == (of, name))
-            .map(|(row, _)| [(row.of, row.name)].into()),
+            .find(|(row, _)| (row.parent, row.name) == (of, name))
+            .map(|(row, _)| [(row.parent, row.name)].into()),
         None => {
             let spec = find(target.as_bytes())?;
-            let subcommands = spec.subcommands().map(|row| (row.of, row.name));
+            let subcommands = spec.subcommands().map(|row| (row.parent, row.name));
             Some(subcommands.chain([(spec.name, "")]).collect())
         }
     }

@@ -1,7 +1,7 @@
 //! Dispatches the commands that do not go to the store.
 
 use bytes::Bytes;
-use trilith_redis::command::{Reply, Session, answer_command, check_database, subcommand};
+use trilith_redis::command::{Reply, Session, command_reply, parse_database, subcommand};
 
 use super::Client;
 use crate::access::{self, UserEdit};
@@ -86,7 +86,7 @@ impl Client {
             Session::Auth => self.auth(&words[1..]),
             Session::Ping => self.ping(words),
             Session::Echo => Reply::Bulk(std::mem::take(&mut words[1])),
-            Session::Select => match check_database(&words[1]) {
+            Session::Select => match parse_database(&words[1]) {
                 Ok(database) => {
                     self.select(database);
                     Reply::OK
@@ -101,7 +101,7 @@ impl Client {
             | Session::Watch => return Answer::Transaction,
             Session::Reset => return Answer::Reset,
             Session::Quit => return Answer::Last(Reply::OK),
-            Session::Command => answer_command(words),
+            Session::Command => command_reply(words),
             Session::Hello => self.hello(words),
             Session::Client => return clients::answer(words, self),
             Session::Monitor => return Answer::Monitor,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use trilith_redis::Mode;
-use trilith_redis::command::{Event, Message, Published, Watcher};
+use trilith_redis::command::{Event, KeyspaceListener, Message, PubSubMessage};
 use trilith_store::{MaybeSend, MaybeSync};
 
 use super::Events;
@@ -26,7 +26,7 @@ pub struct KeyEvents {
     _publishes: Arc<dyn Publishes>,
 }
 
-/// The [`Watcher`] to register with the store.
+/// The [`KeyspaceListener`] to register with the store.
 #[derive(Debug)]
 pub struct Notifier {
     hub: Arc<Hub>,
@@ -68,17 +68,17 @@ impl Notifier {
     }
 }
 
-impl Watcher for Notifier {
-    fn is_on(&self) -> bool {
+impl KeyspaceListener for Notifier {
+    fn is_enabled(&self) -> bool {
         let hub = &self.hub;
         hub.publishes_events.load(Relaxed) || hub.tracked_keys.is_any()
     }
 
-    fn saw_all(&self, range: u32) {
+    fn on_range_reset(&self, range: u32) {
         self.hub.invalidate_range(self.mode, range);
     }
 
-    fn saw_flush(&self, range: u32) -> bool {
+    fn on_flush(&self, range: u32) -> bool {
         // In cluster mode, a flush has an entry in each range that its node leads. The first stands for all of them.
         let is_first = self.mode == Mode::Standalone
             || self.publishes(range) && !(0..range).rev().any(|lower| self.publishes(lower));
@@ -92,10 +92,10 @@ impl Watcher for Notifier {
         self.mode == Mode::Standalone
     }
 
-    fn saw_message(&self, range: u32, message: Message<'_>) {
+    fn on_message(&self, range: u32, message: Message<'_>) {
         let (channel, is_shard) = (Bytes::copy_from_slice(message.channel), message.is_shard);
         if self.publishes(range) {
-            self.hub.publish(&Published {
+            self.hub.publish(&PubSubMessage {
                 channel,
                 message: Bytes::copy_from_slice(message.message),
                 is_shard,
@@ -107,11 +107,11 @@ impl Watcher for Notifier {
         }
     }
 
-    fn missed_messages(&self) {
+    fn on_messages_lost(&self) {
         self.hub.channels.report_gap(None);
     }
 
-    fn saw(&self, range: u32, event: Event<'_>) {
+    fn on_change(&self, range: u32, event: Event<'_>) {
         let (hub, max_bytes) = (&self.hub, self.hub.max_push_bytes());
         if hub.tracked_keys.is_any() {
             // A command may come across expired data, but its client has not made that change.

@@ -29,7 +29,7 @@ pub(crate) use command::{change_subscriptions, is_allowed_while_subscribed};
 pub use command::{confirms, introspect, subscribes};
 pub use events::{KeyEvents, Notifier};
 pub(crate) use subscriptions::Subscriptions;
-pub use trilith_redis::command::Published;
+pub use trilith_redis::command::PubSubMessage;
 
 /// Subscribers of something, by their numbers.
 type Subscribers = BTreeMap<u64, Arc<Entry>>;
@@ -59,7 +59,7 @@ pub struct Channels {
 
 impl Hub {
     /// Delivers a message to the subscribers of this hub, and returns their number.
-    pub fn publish(&self, published: &Published) -> usize {
+    pub fn publish(&self, published: &PubSubMessage) -> usize {
         self.channels.deliver(published, self.max_push_bytes())
     }
 }
@@ -93,8 +93,8 @@ impl Channels {
     }
 
     /// As [`publish`](Self::publish), for a client's message on either kind of channel.
-    fn deliver(&self, published: &Published, max_bytes: usize) -> usize {
-        let Published {
+    fn deliver(&self, published: &PubSubMessage, max_bytes: usize) -> usize {
+        let PubSubMessage {
             channel,
             message,
             is_shard,
@@ -116,7 +116,7 @@ impl Channels {
     }
 
     /// The command that publishes a message through the log.
-    pub fn logged(&self, published: Published) -> Command {
+    pub fn logged(&self, published: PubSubMessage) -> Command {
         Command::Publish {
             receivers: self.receivers(&published).try_into().unwrap_or(u32::MAX),
             published,
@@ -124,7 +124,7 @@ impl Channels {
     }
 
     /// How many subscribers a message would reach, here and on the nodes that announce theirs.
-    pub fn receivers(&self, published: &Published) -> usize {
+    pub fn receivers(&self, published: &PubSubMessage) -> usize {
         let channel = &published.channel;
         if published.is_shard {
             return self.subscribers(channel, Topic::ShardChannel);

@@ -17,13 +17,14 @@ use parking_lot::Mutex;
 use trilith_redis::Mode;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
-    Command, Encoder, Event, Parsed, Reply, Session, Volatile, Watch, Watched, Watcher, parse,
+    Command, Encoder, Event, KeyspaceListener, MemoryKeyspace, Parsed, Reply, Session, WatchResult,
+    WatchedKey, parse,
 };
 use trilith_redis::slot::{range_of_slot, slot_of};
 
 use crate::access::{Users, UsersStatus, rules_of_default};
 use crate::clients::Origin;
-use crate::pubsub::{Events, KeyEvents, Notifier, Published};
+use crate::pubsub::{Events, KeyEvents, Notifier, PubSubMessage};
 use crate::transaction::{Action, Enqueued, Exec, Outcome, Step};
 use crate::{Answer, Cause, Client, CommandId, Host, Hub, Settings};
 
@@ -62,7 +63,7 @@ pub fn words(line: &str) -> Vec<Bytes> {
 struct Server {
     hub: Arc<Hub>,
     now_ms: Arc<AtomicU64>,
-    store: Mutex<Volatile>,
+    store: Mutex<MemoryKeyspace>,
     notifier: Arc<Notifier>,
     _events: KeyEvents,
     /// Shared by all watches. This store has no leader to register them with, and checks fingerprints only.
@@ -109,7 +110,7 @@ impl Server {
             Command::Exec(transaction) => transaction.commands(),
             command => std::slice::from_ref(command),
         };
-        let is_reported = reply != Reply::NullArray && self.notifier.is_on();
+        let is_reported = reply != Reply::NullArray && self.notifier.is_enabled();
         for command in commands
             .iter()
             .filter(|command| is_reported && command.is_write())
@@ -120,10 +121,11 @@ impl Server {
                     class: '$',
                     name: "set",
                     key,
-                    database: command.unwrapped().0,
-                    of: None,
+                    database: command.split_database().0,
+                    kind: None,
                 };
-                self.notifier.saw(range_of_slot(slot_of(key)).into(), event);
+                self.notifier
+                    .on_change(range_of_slot(slot_of(key)).into(), event);
             }
         }
         reply
@@ -220,8 +222,8 @@ impl Connection<'_> {
                     let (database, keys) = (client.database(), client.unwatched(&command));
                     let marks = server.run(&Command::Watch(keys.clone()).in_database(database));
                     let registration = server.registration.clone();
-                    let watch = |keys| vec![Watch { keys, registration }];
-                    client.add_watches(Watched::from_reply(database, &keys, marks).map(watch))
+                    let watch = |keys| vec![WatchResult { keys, registration }];
+                    client.add_watches(WatchedKey::from_reply(database, &keys, marks).map(watch))
                 }
                 Action::Exec(exec) => self.exec(exec),
             },
@@ -235,7 +237,7 @@ impl Connection<'_> {
                 edited.unwrap_or_else(|error| error)
             }
             Answer::Host if matches!(session, Session::Publish | Session::SPublish) => {
-                let published = Published::parse(session, words).unwrap();
+                let published = PubSubMessage::parse(session, words).unwrap();
                 Reply::Int(server.hub.publish(&published) as i64)
             }
             Answer::Host | Answer::LoadUsers | Answer::SaveUsers => Reply::error("ERR unsupported"),

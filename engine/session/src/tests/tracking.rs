@@ -66,7 +66,9 @@ fn a_flushed_range_invalidates_its_keys() {
     let server = Server::new();
     let mut a = server.connect();
     a.send("HELLO 3; CLIENT TRACKING ON; GET k");
-    server.notifier.saw_all(range_of_slot(slot_of(b"k")).into());
+    server
+        .notifier
+        .on_range_reset(range_of_slot(slot_of(b"k")).into());
     assert_eq!(a.receive(), ">2 invalidate *1 k");
 }
 
@@ -91,7 +93,9 @@ fn a_script_does_not_miss_the_replacement_of_its_range() {
     let mut a = server.connect();
     a.send("HELLO 3; CLIENT TRACKING ON");
     let pending = a.client.begin_reads().unwrap();
-    server.notifier.saw_all(range_of_slot(slot_of(b"k")).into());
+    server
+        .notifier
+        .on_range_reset(range_of_slot(slot_of(b"k")).into());
     pending.track(words("k").iter(), |_| true);
     assert_eq!(a.receive(), ">2 invalidate *1 k");
 }

@@ -7,22 +7,22 @@
 use std::vec;
 
 use bytes::Bytes;
-use trilith_redis::command::{Command, Reply, Session, Transaction, Watch, subcommand};
+use trilith_redis::command::{Command, Reply, Session, Transaction, WatchResult, subcommand};
 
 use super::{NO_REPLY, Queued};
-use crate::pubsub::{Channels, Published};
+use crate::pubsub::{Channels, PubSubMessage};
 use crate::tracking::Saved;
 use crate::{Client, CommandId};
 
 /// A transaction whose client has sent EXEC.
 pub struct Exec {
-    pub(super) watches: Vec<Watch>,
+    pub(super) watches: Vec<WatchResult>,
     pub(super) queue: Vec<(Option<CommandId>, Queued)>,
 }
 
 /// Builds the store's transaction. `S` is the host's handle of a script.
 pub struct Plan<S> {
-    watches: Vec<Watch>,
+    watches: Vec<WatchResult>,
     queue: vec::IntoIter<(Option<CommandId>, Queued)>,
     commands: Vec<Command>,
     scripts_left: usize,
@@ -71,7 +71,7 @@ impl Exec {
         for (_, queued) in &mut self.queue {
             if let Queued::Session(session @ (Session::Publish | Session::SPublish), words) = queued
             {
-                *queued = match Published::parse(*session, words) {
+                *queued = match PubSubMessage::parse(*session, words) {
                     Ok(published) => Queued::Store(channels.logged(published)),
                     Err(reply) => Queued::Known(reply),
                 };
@@ -157,7 +157,8 @@ impl<S> Plan<S> {
             watched.extend(watch.keys);
             registrations.push(watch.registration);
         }
-        let transaction = Transaction::new(watched, self.commands).registered(registrations);
+        let transaction =
+            Transaction::new(watched, self.commands).with_registrations(registrations);
         (Some(transaction), self.pending)
     }
 }

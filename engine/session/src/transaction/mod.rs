@@ -9,7 +9,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use trilith_redis::command::table::find;
-use trilith_redis::command::{Command, Flag, Parsed, Reply, Session, Watch, parse, subcommand};
+use trilith_redis::command::{
+    Command, Flag, Parsed, Reply, Session, WatchResult, parse, subcommand,
+};
 
 use crate::access::Refusal;
 use crate::clients::{DeclaresWrites, PauseClass, may_replicate};
@@ -44,7 +46,7 @@ pub const NO_REPLY: Reply = Reply::error("ERR internal error: no reply from the 
 /// A client's watches, and its queue if it has sent MULTI.
 #[derive(Debug, Default)]
 pub(crate) struct Multi {
-    watches: Vec<Watch>,
+    watches: Vec<WatchResult>,
     queue: Option<Queue>,
 }
 
@@ -257,7 +259,7 @@ impl Client {
     }
 
     /// Completes WATCH with the store's result, and returns its reply.
-    pub fn add_watches(&mut self, watches: Result<Vec<Watch>, Reply>) -> Reply {
+    pub fn add_watches(&mut self, watches: Result<Vec<WatchResult>, Reply>) -> Reply {
         let added = watches.map(|watches| self.multi.watches.extend(watches));
         added.err().unwrap_or(Reply::OK)
     }
@@ -290,7 +292,7 @@ impl Client {
         // The words may be those of an equivalent command, so the permission is that of `id`.
         let (access, spec) = (&self.hub.access, id?.spec()?);
         let refusal = match queued {
-            Queued::Store(command) => access.deny(&self.identity, spec, &command.words()),
+            Queued::Store(command) => access.deny(&self.identity, spec, &command.to_args()),
             Queued::Session(_, words) => access.deny(&self.identity, spec, words),
             Queued::Known(_) => None,
         };

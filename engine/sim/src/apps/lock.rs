@@ -8,7 +8,7 @@ use super::{App, Done, Read, command, numbers_in};
 use crate::TestRuntime;
 use crate::keys::Slot;
 use crate::scripts::{Course, Program, from_words, to_words};
-use trilith_redis::command::{Calls, Command, Interrupt, Reply};
+use trilith_redis::command::{Command, Interrupt, Reply, ScriptContext};
 use trilith_store::random::Random;
 
 const CLIENTS: usize = 4;
@@ -66,7 +66,7 @@ impl Standing {
 pub(crate) fn take_turn(
     arguments: &[String],
     course: Course,
-    calls: &mut Calls<'_, '_>,
+    calls: &mut ScriptContext<'_, '_>,
 ) -> Result<Reply, Interrupt> {
     let [holder, log, counts, token] = arguments else {
         return Ok(Reply::wrong_arity("eval"));
@@ -76,9 +76,9 @@ pub(crate) fn take_turn(
         log: log.clone(),
         counts: counts.clone(),
     };
-    let may_take_long = calls.may_take_long();
+    let may_take_long = calls.has_own_thread();
     let mut call = |line: String| match calls.call(&command(&line))? {
-        error @ Reply::Error(_) => Err(Interrupt::Abort(error)),
+        error @ Reply::Error(_) => Err(Interrupt::Terminated(error)),
         reply => Ok(numbers_in(&reply)),
     };
     let standing = names.standing(&mut call)?;
@@ -238,7 +238,7 @@ impl App for Lock {
 mod tests {
     use super::*;
     use crate::keys::Keys;
-    use trilith_redis::command::Volatile;
+    use trilith_redis::command::MemoryKeyspace;
 
     /// The faults of a final state, after tokens 1, 2 and so on were answered these positions.
     fn faults(positions: &[usize], log: &str, turns: u64) -> String {
@@ -246,7 +246,7 @@ mod tests {
         let mut lock = Lock::new(0, slot, slot);
         lock.taken
             .extend((1..).zip(positions.iter().copied().map(Some)));
-        let mut store = Volatile::default();
+        let mut store = MemoryKeyspace::default();
         store.run(&command(&format!("RPUSH {} {log}", lock.names.log)), 1);
         store.run(
             &command(&format!("HSET {} turns {turns}", lock.names.counts)),

@@ -39,7 +39,7 @@ const RACE_US: u64 = 200_000;
 /// The limits of runs with odd seeds: a list of a few elements is a large one, with several levels.
 const LOW_LIMITS: Limits = Limits {
     packed_bytes: 8,
-    node_bytes: 64,
+    chunk_bytes: 64,
 };
 
 /// Reads the state directly: the numbers in a command's reply, if its range has a leader.

@@ -84,7 +84,7 @@ async fn back_up(node: &Node, range: RangeId) -> Result<Vec<u8>> {
     let mut pinned = node.backup(range).await?;
     let mut encoder = rdb::Encoder::new(rdb::EncodeOptions::default())?;
     let mut file = Vec::new();
-    encoder.header(&mut file, &[], rdb::Sizes::default());
+    encoder.header(&mut file, &[], rdb::KeyCounts::default());
     loop {
         let part = pinned.next_rdb(1 << 10).await?;
         if part.bytes.is_empty() {

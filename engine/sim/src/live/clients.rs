@@ -17,7 +17,7 @@ use crate::requests::{Request, Requests, classify, range_of};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::{Consistency, Imported, Service};
 use trilith_redis::command::table::{Group, find};
-use trilith_redis::command::{Command, Parsed, Reply, Session, check_database, parse};
+use trilith_redis::command::{Command, Parsed, Reply, Session, parse, parse_database};
 use trilith_store::random::Random;
 use trilith_store::task::Task;
 use trilith_store::{Error, Result};
@@ -135,7 +135,7 @@ impl Ring {
                 Ok(self.send_request(index, command, how, true))
             }
             Parsed::Session(Session::Select) => {
-                self.clients.database = check_database(&words[1]).map_err(rejection)?;
+                self.clients.database = parse_database(&words[1]).map_err(rejection)?;
                 let request = self.create_request(index, false, None, true);
                 Ok(self.answer(request, Some(Reply::OK)))
             }

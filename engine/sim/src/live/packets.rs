@@ -282,7 +282,7 @@ fn command_of(payload: &[u8]) -> String {
     let Some(command) = command_in(&Bytes::copy_from_slice(payload)) else {
         return format!("{} bytes", payload.len());
     };
-    let words = command.words();
+    let words = command.to_args();
     let texts = words.iter().map(|word| String::from_utf8_lossy(word));
     texts.collect::<Vec<_>>().join(" ")
 }

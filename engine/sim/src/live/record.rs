@@ -120,7 +120,7 @@ impl Record {
     }
 
     fn exclude_written_slots(&mut self, command: &Command) {
-        if let (_, Command::Clear) | (0, Command::ClearDatabase) = command.unwrapped() {
+        if let (_, Command::FlushAll) | (0, Command::FlushDb) = command.split_database() {
             self.slots.values_mut().for_each(Slot::exclude);
         } else if command.is_write() {
             for key in command.keys() {

@@ -426,7 +426,7 @@ fn a_pop_waits_in_the_database_that_was_selected() {
     answers.sort_by_key(|answer| answer.id);
     let replies = answers
         .iter()
-        .map(|answer| trilith_redis::command::testing::show(&answer.reply));
+        .map(|answer| trilith_redis::command::testing::format_reply(&answer.reply));
     assert_eq!(
         replies.collect::<Vec<_>>(),
         [":1", "+OK", "[$k $one]", ":1"]

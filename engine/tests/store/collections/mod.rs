@@ -174,7 +174,7 @@ fn run_model_test(seed: u64, limits: &[(usize, usize)]) -> u8 {
         let before = run_then_crash(&runtime, &mut storage, crash, async |node| {
             node.store().set_limits(Limits {
                 packed_bytes,
-                node_bytes: chunk_bytes,
+                chunk_bytes,
             });
             run_workload(node, &runtime, &mut model, &mut random).await
         });

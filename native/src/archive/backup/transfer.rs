@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use serde::Deserialize;
-use trilith::archive::rdb::{EncodeOptions, Sizes, Writer, Written};
+use trilith::archive::rdb::{EncodeOptions, KeyCounts, WriteSummary, Writer};
 use trilith::archive::{MODE_FIELD, POSITIONS_FIELD};
 use trilith::command::Reply;
 use trilith::ring::Mode;
@@ -176,18 +176,18 @@ async fn write_file(
     folder: &Path,
     name: &str,
     span_bytes: Option<u64>,
-) -> Result<(Written, Option<String>), Trouble> {
+) -> Result<(WriteSummary, Option<String>), Trouble> {
     let here = |error: trilith::Error| {
         let error = io::Error::other(error.to_string());
         Trouble::Here(cannot_write(folder, &error))
     };
     // How many keys a span will have is not known.
     let sizes = span_bytes.map_or(
-        Sizes {
+        KeyCounts {
             keys: head.keys,
             keys_with_deadline: head.keys_with_deadline,
         },
-        |_| Sizes::default(),
+        |_| KeyCounts::default(),
     );
     let time_s = (head.time_ms / 1000).to_string();
     let at = format!("{}={}", head.range, head.index);

@@ -9,7 +9,7 @@ mod show;
 
 use std::path::{Path, PathBuf};
 
-use trilith::archive::aof::{Chain, Covered};
+use trilith::archive::aof::{Chain, TimeSpan};
 use trilith::restore::{
     Depth, Gathered, Libraries, Log, Options, Report, Sink, Standing, Survey, covered_by_all,
 };
@@ -219,7 +219,7 @@ fn mode_of(archives: &[Archive]) -> Mode {
 }
 
 /// The seconds that all ranges are covered in, as a remedy.
-fn covered(archives: &[Archive]) -> (Vec<Covered>, String) {
+fn covered(archives: &[Archive]) -> (Vec<TimeSpan>, String) {
     let surveys: Vec<&Survey> = archives.iter().map(|archive| &archive.survey).collect();
     let covered = covered_by_all(&surveys, mode_of(archives));
     let text = words::covered(&covered);

@@ -74,7 +74,7 @@ impl Live {
             return Ok(Mode::Cluster);
         };
         let mode = fields.chunks(2).find_map(|field| match field {
-            [Reply::Bulk(name), Reply::Bulk(value)] if *name == "mode" => Mode::named(value),
+            [Reply::Bulk(name), Reply::Bulk(value)] if *name == "mode" => Mode::from_name(value),
             _ => None,
         });
         Ok(mode.unwrap_or_default())
@@ -180,15 +180,15 @@ impl Live {
 
     /// Sends commands. The connection is left in database 0.
     pub fn send(&mut self, batch: &[Command]) -> io::Result<Sent> {
-        self.has_sent_pieces |= batch
-            .iter()
-            .any(|command| matches!(command.unwrapped().1, Command::Call(call) if call.is_write()));
+        self.has_sent_pieces |= batch.iter().any(
+            |command| matches!(command.split_database().1, Command::Call(call) if call.is_write()),
+        );
         let (mut request, mut runs) = (Vec::new(), Vec::new());
-        for run in batch.chunk_by(|one, other| one.unwrapped().0 == other.unwrapped().0) {
-            let (database, _) = run[0].unwrapped();
+        for run in batch.chunk_by(|one, other| one.split_database().0 == other.split_database().0) {
+            let (database, _) = run[0].split_database();
             encode::in_database(&mut request, database, |request| {
                 for command in run {
-                    encode::command(request, &command.unwrapped().1.words());
+                    encode::command(request, &command.split_database().1.to_args());
                 }
             });
             runs.push((database, run.len()));
@@ -221,7 +221,7 @@ impl Live {
 
     /// Why a command must not be sent, if it must not.
     fn objection(&self, command: &Command) -> Option<String> {
-        match command.unwrapped() {
+        match command.split_database() {
             // Behind a SELECT that fails it would run in database 0.
             (database, _) if database >= self.databases => Some(format!(
                 "the source uses database {database}, which the server does not have"
@@ -238,8 +238,8 @@ impl Live {
 
 fn is_clear(command: &Command) -> bool {
     matches!(
-        command.unwrapped().1,
-        Command::Clear | Command::ClearDatabase
+        command.split_database().1,
+        Command::FlushAll | Command::FlushDb
     )
 }
 

@@ -10,7 +10,7 @@ use crate::bus::frame::{Frame, Kind};
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn message(channel: &'static str, bytes: usize) -> Bytes {
-    let published = Published {
+    let published = PubSubMessage {
         channel: channel.into(),
         message: vec![7; bytes].into(),
         is_shard: false,
@@ -76,7 +76,7 @@ async fn is_ready(future: impl Future<Output = ()>) -> bool {
 #[test]
 fn messages_round_trip_and_truncated_ones_are_rejected() {
     for is_shard in [false, true] {
-        let mut sent = Published {
+        let mut sent = PubSubMessage {
             channel: "news".into(),
             message: "rain".into(),
             is_shard,

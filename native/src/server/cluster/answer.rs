@@ -277,7 +277,7 @@ async fn keys_in(
             cursor,
             pattern: None,
             count: WALK_STEP,
-            of_type: None,
+            type_name: None,
         });
         let replies = member.execute(vec![step], Consistency::default()).await;
         let (next, keys) = read_scan(replies)?;

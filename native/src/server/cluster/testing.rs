@@ -1,6 +1,6 @@
 //! Views of a cluster of three, and the answers that are computed from a view alone.
 
-use trilith::command::testing::words as split;
+use trilith::command::testing::split_args as split;
 use trilith::command::{Encoder, Protocol, Reply};
 use trilith::ring::driver::{RangeStatus, View};
 use trilith::ring::meta::{Map, Proposal};

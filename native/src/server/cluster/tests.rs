@@ -4,7 +4,7 @@ mod addresses;
 mod ring;
 
 use trilith::command::Reply;
-use trilith::command::testing::{parse, words as split};
+use trilith::command::testing::{parse, split_args as split};
 use trilith::ring::driver::{Consistency, View};
 use trilith::ring::{META, NodeId, RangeId};
 use trilith::slot::{SLOTS, range_of_slot, slot_of};

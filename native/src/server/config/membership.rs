@@ -111,7 +111,8 @@ pub struct Membership {
 /// Parses the value of `--mode`.
 pub(crate) fn mode_parser() -> impl TypedValueParser<Value = Mode> {
     let values = Mode::ALL.map(|mode| PossibleValue::new(mode.name()).help(meaning(mode)));
-    PossibleValuesParser::new(values).map(|name| Mode::named(name.as_bytes()).unwrap_or_default())
+    PossibleValuesParser::new(values)
+        .map(|name| Mode::from_name(name.as_bytes()).unwrap_or_default())
 }
 
 /// What a mode means for clients.

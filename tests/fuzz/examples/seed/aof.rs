@@ -50,25 +50,25 @@ fn manifest(random: &mut Random) -> Manifest {
     let first = 1 + random.below(5);
     manifest.base = Some(File {
         time: known(random),
-        incr: Some(first),
+        first_incremental: Some(first),
         ..File::new(names::base(2), 2, Kind::Base)
     });
     for seq in 1..first {
         let name = if random.coin_flip() {
             names::base(seq)
         } else {
-            names::increment(seq)
+            names::incremental(seq)
         };
         manifest.history.push(File {
             until: known(random),
-            incr: known(random),
+            first_incremental: known(random),
             ..File::new(name, seq, Kind::History)
         });
     }
     for seq in first..first + random.below(4) {
         manifest
-            .increments
-            .push(File::new(names::increment(seq), seq, Kind::Increment));
+            .incrementals
+            .push(File::new(names::incremental(seq), seq, Kind::Incremental));
     }
     manifest
 }

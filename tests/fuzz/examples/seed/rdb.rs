@@ -1,6 +1,6 @@
 //! Snapshots as Redis writes them.
 
-use trilith::archive::rdb::{EncodeOptions, Encoder, Sizes};
+use trilith::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 use trilith::random::Random;
 
 use super::Outcome;
@@ -14,7 +14,7 @@ pub fn rdb(random: &mut Random) -> Outcome<Vec<u8>> {
     };
     let mut encoder = Encoder::new(options)?;
     let mut out = Vec::new();
-    let sizes = Sizes {
+    let sizes = KeyCounts {
         keys: random.next() >> random.below(64),
         keys_with_deadline: random.below(100),
     };

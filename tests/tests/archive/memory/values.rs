@@ -1,6 +1,6 @@
 //! Values of ten times the memory budget and more, in encodings that expand, and what a server has to say about them.
 
-use trilith::archive::rdb::{dump_string, sealed};
+use trilith::archive::rdb::{dump_string, with_footer};
 use trilith::random::Random;
 use trilith_tests::Reply;
 
@@ -42,7 +42,7 @@ impl Value {
     }
 
     pub fn payload(&self) -> Vec<u8> {
-        sealed(self.encoded.clone(), 12)
+        with_footer(self.encoded.clone(), 12)
     }
 }
 

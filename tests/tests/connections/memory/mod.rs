@@ -137,7 +137,7 @@ fn reset(client: &mut Client, spec: &Spec) {
         if say(client, "DBSIZE") == "0" {
             fill(client);
         }
-    } else if spec.is(Flag::Write) || spec.name == "xgroup" {
+    } else if spec.has_flag(Flag::Write) || spec.name == "xgroup" {
         let key = key_of(spec);
         assert_eq!(
             say(client, &format!("COPY {key}:original {key} REPLACE")),
@@ -222,7 +222,7 @@ fn every_command_stays_within_the_bound_in_a_transaction() {
 
 #[test]
 fn every_command_stays_within_the_bound_in_a_script() {
-    let not_in_scripts = TABLE.iter().filter(|spec| spec.is(Flag::NoScript));
+    let not_in_scripts = TABLE.iter().filter(|spec| spec.has_flag(Flag::NoScript));
     let excused: Vec<_> = not_in_scripts
         .map(|spec| spec.name)
         .chain(["explain"])

@@ -22,7 +22,7 @@ impl Databases {
         let mut swaps: Vec<(u64, [u64; 2])> = Vec::new();
         for scan in scans {
             swaps.extend(scan.swaps.iter().filter(|(offset, _)| *offset < scan.end()));
-            if scan.cut.is_some() {
+            if scan.cutoff.is_some() {
                 break;
             }
         }
@@ -52,11 +52,14 @@ impl Databases {
 
     /// Follows a SELECT, or a SWAPDB that was foreseen. False for any other command.
     pub(super) fn follow(&mut self, command: &aof::Command) -> bool {
-        if let Some([database]) = command.numbers("select") {
+        if let Some([database]) = command.numeric_args("select") {
             self.select(database);
             return true;
         }
-        let Some(pair) = command.numbers("swapdb").filter(|_| self.swaps_left > 0) else {
+        let Some(pair) = command
+            .numeric_args("swapdb")
+            .filter(|_| self.swaps_left > 0)
+        else {
             return false;
         };
         self.swaps_left -= 1;

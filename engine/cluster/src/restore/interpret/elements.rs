@@ -100,7 +100,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let payload = std::mem::replace(&mut words[3], dump_string(b"").into());
         let mut command = self.parsed(words)?;
         if let Command::Restore(restore) = &mut command {
-            (restore.payload, restore.of) = (payload, Type::Set);
+            (restore.payload, restore.kind) = (payload, Type::Set);
         }
         self.write(command).await
     }
@@ -116,15 +116,18 @@ impl<K: Sink> Interpreter<'_, K> {
                 expiry: Some(Expiry::Set(deadline)),
                 ..
             },
-        )) = FieldArgs::of(call)
+        )) = FieldArgs::from_call(call)
         else {
             return Ok(false);
         };
         let key = self.key(name.clone());
         if args.has_values() {
             // An HSETEX is only logged if its condition was met.
-            self.send_words(&key, [&["HSET".into(), name.clone()], args.words].concat())
-                .await?;
+            self.send_words(
+                &key,
+                [&["HSET".into(), name.clone()], args.operands].concat(),
+            )
+            .await?;
         }
         let fields = self.allowed_fields(&key, &args, deadline).await?;
         let in_sink_ms = self.field_deadline_for_sink(&key, &fields, self.moment(deadline));
@@ -232,8 +235,8 @@ impl<K: Sink> Interpreter<'_, K> {
             _ => ("", &[][..]),
         };
         match (command, call) {
-            (Command::Clear, _) => self.expiring.clear(),
-            (Command::ClearDatabase, _) => self.expiring.retain(|key, _| key.database != database),
+            (Command::FlushAll, _) => self.expiring.clear(),
+            (Command::FlushDb, _) => self.expiring.retain(|key, _| key.database != database),
             (Command::Expire(_), _) | (_, ("persist" | "sadd", _)) => {}
             (
                 _,

@@ -26,9 +26,9 @@ use super::report::Report;
 use super::sink::Sink;
 use trilith_redis::archive::aof;
 use trilith_redis::archive::rdb::{MAX_FIELD_DEADLINE_MS, stream};
-use trilith_redis::command::table::parse_any;
+use trilith_redis::command::table::parse_without_key_limit;
 use trilith_redis::command::{
-    Command, DATABASES, ExpireCondition, Expiry, KEY_BYTES_MAX, Parsed, Reply, parse_integer,
+    Command, DATABASES, ExpireCondition, Expiry, MAX_KEY_BYTES, Parsed, Reply, parse_integer,
 };
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Object;
@@ -44,7 +44,7 @@ pub(super) struct Key {
 impl Key {
     /// Whether Trilith can hold it.
     fn fits(&self) -> bool {
-        self.database < u64::from(DATABASES) && self.name.len() <= KEY_BYTES_MAX
+        self.database < u64::from(DATABASES) && self.name.len() <= MAX_KEY_BYTES
     }
 }
 
@@ -146,7 +146,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
             true => words.clone(),
             false => words[..1].to_vec(),
         };
-        match parse_any(&mut words) {
+        match parse_without_key_limit(&mut words) {
             Ok(Parsed::Store(command)) if !command.is_write() => Ok(()),
             Ok(Parsed::Store(command)) => match command.unconditional_writes() {
                 None => self.write(command).await,
@@ -188,9 +188,9 @@ impl<'a, K: Sink> Interpreter<'a, K> {
             } => {
                 return self.expire(key, deadline, ExpireCondition::default()).await;
             }
-            Command::Clear => {
+            Command::FlushAll => {
                 self.held.clear();
-                return self.send(0, Command::Clear).await;
+                return self.send(0, Command::FlushAll).await;
             }
             Command::Del(keys) => {
                 for key in &keys {

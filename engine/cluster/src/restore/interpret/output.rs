@@ -93,7 +93,7 @@ impl<K: Sink> Interpreter<'_, K> {
 
 /// The number of IDs in an XCLAIM of the form that Trilith writes to restore pending entries; 0 for other commands.
 fn restored_pending_len(command: &Command) -> usize {
-    match command.unwrapped().1 {
+    match command.split_database().1 {
         Command::Call(call) if call.name() == "xclaim" => restored_ids(call.arguments()).len(),
         _ => 0,
     }

@@ -7,10 +7,10 @@
 use bytes::Bytes;
 
 use super::{Hold, Interpreter, Key, Sink};
-use trilith_redis::archive::rdb::NotRestored;
+use trilith_redis::archive::rdb::DumpError;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
-    Command, Condition, DATABASES, KEY_BYTES_MAX, Reply, Set, parse_integer,
+    Command, Condition, DATABASES, MAX_KEY_BYTES, Reply, Set, parse_integer,
 };
 use trilith_store::Result;
 use trilith_store::record::hash_key;
@@ -21,9 +21,9 @@ const REMEMBERED_MAX: usize = 10_000_000;
 impl<K: Sink> Interpreter<'_, K> {
     /// Whether Trilith can hold a key. If not, it is counted or an error.
     pub(in crate::restore) fn admits(&mut self, key: &Key) -> Result<bool> {
-        if key.name.len() > KEY_BYTES_MAX {
+        if key.name.len() > MAX_KEY_BYTES {
             self.lost += 1;
-            self.pass_over(&format!("key of more than {KEY_BYTES_MAX} bytes"));
+            self.pass_over(&format!("key of more than {MAX_KEY_BYTES} bytes"));
         } else if !key.fits() {
             let why = format!("only databases 0 to {} are supported", DATABASES - 1);
             self.unsupported(&format!("database {}", key.database), &why)?;
@@ -75,7 +75,7 @@ impl<K: Sink> Interpreter<'_, K> {
             _ => "invalid arguments",
         };
         self.unsupported(&format!("command {name}"), shown)?;
-        match name == "RESTORE" && shown == format!("ERR {}", NotRestored::Deadlines) {
+        match name == "RESTORE" && shown == format!("ERR {}", DumpError::MemberTtls) {
             true => self.restore_expiring_set(words.to_vec()).await,
             false => self.drop_all(keys_of_refused(&name, words, why)).await,
         }
@@ -85,9 +85,9 @@ impl<K: Sink> Interpreter<'_, K> {
     pub(super) async fn known_part(&mut self, command: Command) -> Result<Option<Command>> {
         let database = self.databases.selected();
         match command {
-            Command::Clear => self.unknown.clear(),
+            Command::FlushAll => self.unknown.clear(),
             _ if !self.admits(&self.key(Bytes::new()))? => return Ok(None),
-            Command::ClearDatabase => self.unknown.retain(|&(other, _)| other != database),
+            Command::FlushDb => self.unknown.retain(|&(other, _)| other != database),
             _ if command
                 .keys()
                 .all(|name| self.is_known(&self.key(name.clone()))) => {}
@@ -98,7 +98,7 @@ impl<K: Sink> Interpreter<'_, K> {
 
     async fn without_unknown_keys(&mut self, command: Command) -> Result<Option<Command>> {
         let keys: Vec<Key> = command.keys().map(|name| self.key(name.clone())).collect();
-        let is_short = |name: &Bytes| name.len() <= KEY_BYTES_MAX;
+        let is_short = |name: &Bytes| name.len() <= MAX_KEY_BYTES;
         let fits = match keys.iter().find(|key| !key.fits()) {
             Some(key) if !matches!(command, Command::Del(_)) => self.admits(key)?,
             _ => true,
@@ -155,7 +155,7 @@ fn keys_of_refused(name: &str, words: &[Bytes], why: &Reply) -> Vec<Bytes> {
         ("BITOP" | "XGROUP", _) => (2, 1, 1),
         ("RESTORE", _) | (_, None) => (1, 1, 1),
         // An option of a newer server. A command that is wrong in another way has failed there too.
-        (_, Some(spec)) if spec.is_about_keys() && *why == Reply::SYNTAX => (1, 1, 1),
+        (_, Some(spec)) if spec.is_store_command() && *why == Reply::SYNTAX => (1, 1, 1),
         _ => return Vec::new(),
     };
     words

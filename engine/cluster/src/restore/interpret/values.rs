@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::deadlines::at;
 use super::{Hold, Interpreter, Key, Sink};
 use trilith_redis::archive::rdb::{
-    Dumped, DumpedPieces, ElementDeadline, NotRestored, Piece, read_dump,
+    DumpError, DumpedPieces, DumpedValue, ElementDeadline, Piece, read_dump,
 };
 use trilith_redis::archive::{StringCommands, aof};
 use trilith_redis::command::{
@@ -187,9 +187,11 @@ impl<K: Sink> Interpreter<'_, K> {
         origin: Origin,
     ) -> Result<()> {
         match read_dump(dumped).map_err(|why| self.unreadable(why))? {
-            Dumped::String(value) => return self.put(key, value, deadline_ms).await,
-            Dumped::LongString(mut parts) => self.put_parts(&key, || parts.next_part()).await?,
-            Dumped::Collection(pieces) => self.put_pieces(&key, pieces, origin).await?,
+            DumpedValue::String(value) => return self.put(key, value, deadline_ms).await,
+            DumpedValue::LongString(mut parts) => {
+                self.put_parts(&key, || parts.next_part()).await?
+            }
+            DumpedValue::Collection(pieces) => self.put_pieces(&key, pieces, origin).await?,
         }
         self.set_deadline(&key, deadline_ms).await
     }
@@ -198,7 +200,7 @@ impl<K: Sink> Interpreter<'_, K> {
     async fn put_parts(
         &mut self,
         key: &Key,
-        mut next_part: impl FnMut() -> Result<Option<Bytes>, NotRestored>,
+        mut next_part: impl FnMut() -> Result<Option<Bytes>, DumpError>,
     ) -> Result<()> {
         self.delete(key).await?;
         let mut string = StringCommands::default();
@@ -228,13 +230,13 @@ impl<K: Sink> Interpreter<'_, K> {
                     self.send_piece(key, piece).await?;
                 }
                 // A RESTORE with deadlines of members has been counted as unsupported already.
-                Ok(None) | Err(NotRestored::Deadlines) => return Ok(()),
+                Ok(None) | Err(DumpError::MemberTtls) => return Ok(()),
                 Err(why) => return Err(self.unreadable(why)),
             }
         }
     }
 
-    fn unreadable(&self, why: NotRestored) -> Error {
+    fn unreadable(&self, why: DumpError) -> Error {
         self.error(
             ErrorKind::Failed,
             format!("cannot decode a DUMP payload: {why}"),

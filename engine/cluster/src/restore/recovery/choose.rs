@@ -34,7 +34,7 @@ pub(super) fn choose(
     }
     let dumped_at = dumped.as_ref().and_then(|dumped| dumped.at.clone());
     let has_dumped = |choice: &Choice| match (&dumped_at, &choice.at) {
-        (Some(dumped), Some(at)) => at.have_all_of(dumped) || is_later(at, dumped),
+        (Some(dumped), Some(at)) => at.covers(dumped) || is_later(at, dumped),
         (dumped, _) => dumped.is_none(),
     };
     let rank = |choice: &Choice| {
@@ -59,7 +59,7 @@ pub(super) fn choose(
 /// because the archive's time stands still after a clock has stepped back.
 fn is_later(at: &Positions, before: &Positions) -> bool {
     let mut ranges = before.iter();
-    ranges.any(|(range, index)| index > 0 && at.of(range) > Some(index))
+    ranges.any(|(range, index)| index > 0 && at.get(range) > Some(index))
 }
 
 /// Only the snapshot.
@@ -82,18 +82,18 @@ fn since_bases(manifest: &Manifest, files: &SortedMap<String, Looked>) -> Vec<Ch
     let mut choices = Vec::new();
     if manifest.base.is_none() {
         // The log began with an empty keyspace.
-        let current = manifest.increments.iter().collect();
+        let current = manifest.incrementals.iter().collect();
         choices.extend(go_on(None, current, files));
     }
     for base in bases {
         let is_newest = manifest.base.as_ref() == Some(base);
-        let since: Vec<&File> = match base.incr {
+        let since: Vec<&File> = match base.first_incremental {
             Some(first) => all
                 .iter()
                 .copied()
                 .filter(|file| file.seq >= first)
                 .collect(),
-            None if is_newest => manifest.increments.iter().collect(),
+            None if is_newest => manifest.incrementals.iter().collect(),
             None => continue,
         };
         let looked = files.get(&base.name);
@@ -138,7 +138,7 @@ fn go_on(
         choice.until = file.time.max(snapshot.and_then(|found| found.seconds));
         choice.at = snapshot.and_then(|found| found.at.clone());
         choice.take_times(looked.commands.as_ref());
-        next = file.incr;
+        next = file.first_incremental;
     }
     choice.append(&since, next, files);
     (!choice.steps.is_empty()).then_some(choice)
@@ -156,7 +156,7 @@ fn since_dump(
         let looked = files.get(&file.name);
         let sound = looked.and_then(|looked| looked.commands.as_ref());
         let begins = sound.and_then(|sound| sound.begins.as_ref());
-        begins.is_some_and(|begins| dumped.have_all_of(begins))
+        begins.is_some_and(|begins| dumped.covers(begins))
     };
     let first = all.iter().rev().find(begins_before)?.seq;
     let since: Vec<&File> = all.into_iter().filter(|file| file.seq >= first).collect();
@@ -175,7 +175,7 @@ fn since_dump(
         step.start = step.start.max(commands.overlap.covered);
     }
     // Otherwise some keys would return to older values than the snapshot's.
-    let goes_beyond = choice.at.as_ref().is_some_and(|at| at.have_all_of(dumped));
+    let goes_beyond = choice.at.as_ref().is_some_and(|at| at.covers(dumped));
     goes_beyond.then_some(choice)
 }
 
@@ -191,7 +191,7 @@ impl Choice {
             return true;
         };
         let mut begins = begins.iter();
-        begins.all(|(range, index)| at.of(range).is_none_or(|has| has >= index))
+        begins.all(|(range, index)| at.get(range).is_none_or(|has| has >= index))
     }
 
     /// Adds the commands of these files, in order, up to the first file that is missing or incomplete.
@@ -227,7 +227,7 @@ impl Choice {
         self.is_whole = false;
         let rest = rest.iter().filter(|file| files.contains_key(&file.name));
         self.left.extend(rest.map(|file| PassedOver {
-            object: names::in_folder(&file.name),
+            object: names::in_directory(&file.name),
             offset: None,
             why: "an earlier file is missing or corrupt".to_owned(),
         }));

@@ -116,7 +116,7 @@ impl<S: Storage> Recovery<S> {
             .and_then(|dump| dump.snapshot.as_ref()?.at.clone());
         let mut files = SortedMap::new();
         for file in log.iter().flat_map(|log| log.manifest().files()) {
-            let object = names::in_folder(&file.name);
+            let object = names::in_directory(&file.name);
             if let Some(looked) = looking.file(object, Some(file)).await? {
                 files.insert(file.name.clone(), looked);
             }
@@ -217,7 +217,7 @@ impl<S: Storage, P: FnMut(Progress) + MaybeSend> Looking<'_, S, P> {
     /// Adds up how many bytes there are to read.
     async fn measure(&mut self, log: Option<&Log<S>>, dump: &Object) -> Result<()> {
         let files = log.iter().flat_map(|log| log.manifest().files());
-        let files = files.map(|file| names::in_folder(&file.name));
+        let files = files.map(|file| names::in_directory(&file.name));
         for object in files.chain([dump.clone()]) {
             if let Ok(reader) = self.storage.open(object).await {
                 self.told.of_bytes += reader.len();

@@ -27,10 +27,10 @@ impl Overlap {
         if self.has_ended || !at.is_complete() {
             return;
         }
-        if dumped.have_all_of(at) {
+        if dumped.covers(at) {
             (self.covered, self.is_ambiguous) = (offset, false);
         }
-        self.has_ended = at.have_all_of(dumped);
+        self.has_ended = at.covers(dumped);
     }
 
     /// Takes a command.

@@ -2,7 +2,9 @@
 //! it parses as commands.
 
 use super::overlap::Overlap;
-use trilith_redis::archive::aof::{Ending, Item, Line, Positions, Reader, Scan, Tear, checksum};
+use trilith_redis::archive::aof::{
+    AnnotationKind, EndState, Item, Positions, Reader, Scan, TornTailKind, checksum,
+};
 use trilith_store::storage::{self, Object};
 use trilith_store::{Error, ErrorKind, Result};
 
@@ -15,7 +17,7 @@ const PROGRESS_BYTES: u64 = 1 << 20;
 #[derive(Clone, Debug)]
 pub(super) enum Stop {
     /// Its tail is torn.
-    Torn(Tear),
+    Torn(TornTailKind),
     /// The rest is not what was written.
     Damaged(Error),
     /// The state changed in this second by something that is not in the commands.
@@ -48,9 +50,9 @@ impl Sound {
             Some(Stop::Damaged(_) | Stop::Gap(_)) => (None, Some(self.upto)),
         };
         Scan {
-            whole: self.upto,
-            tear,
-            cut,
+            valid_len: self.upto,
+            torn_tail: tear,
+            cutoff: cut,
             ..Scan::default()
         }
     }
@@ -74,7 +76,9 @@ impl Seen {
     fn compare(&mut self, item: &Item, dumped: &Positions) {
         let (offset, is_mark) = match item {
             Item::Command(command) => (command.offset, false),
-            Item::Annotation { offset, line, .. } => (*offset, *line == Line::Positions),
+            Item::Annotation {
+                offset, kind: line, ..
+            } => (*offset, *line == AnnotationKind::Positions),
         };
         if std::mem::replace(&mut self.is_within_mark, is_mark) && !is_mark {
             self.overlap.mark(offset, &self.at, dumped);
@@ -84,19 +88,19 @@ impl Seen {
         }
     }
 
-    fn line(&mut self, text: &[u8], line: Line) {
+    fn line(&mut self, text: &[u8], line: AnnotationKind) {
         match line {
-            Line::Timestamp(second) => {
+            AnnotationKind::Timestamp(second) => {
                 let (first, last) = self.times.unwrap_or((second, second));
                 self.times = Some((first.min(second), last.max(second)));
             }
-            Line::Positions => {
-                self.at.read(text);
+            AnnotationKind::Positions => {
+                self.at.apply_annotation(text);
                 if self.begins.is_none() && !self.has_commands && self.at.is_complete() {
                     self.begins = Some(self.at.clone());
                 }
             }
-            Line::Gap(_) | Line::Other | Line::Damaged => {}
+            AnnotationKind::Gap(_) | AnnotationKind::Other | AnnotationKind::Corrupt => {}
         }
     }
 
@@ -123,8 +127,8 @@ struct Looking {
 }
 
 impl Looking {
-    fn line(&mut self, offset: u64, text: &[u8], line: Line) {
-        if let (Line::Gap(second), None) = (line, &self.gap) {
+    fn line(&mut self, offset: u64, text: &[u8], line: AnnotationKind) {
+        if let (AnnotationKind::Gap(second), None) = (line, &self.gap) {
             self.seen.upto = offset;
             self.gap = Some((self.seen.clone(), second));
         }
@@ -155,12 +159,12 @@ impl Looking {
     }
 
     /// The file ends. Only a file with checksums has to end after one.
-    fn ended(self, ending: Ending, is_sealed: bool) -> Sound {
+    fn ended(self, ending: EndState, is_sealed: bool) -> Sound {
         let tear = match (&self.kept, is_sealed) {
-            (Some(_), false) => Some(ending.tear.unwrap_or(Tear::Checksum)),
-            _ => ending.tear,
+            (Some(_), false) => Some(ending.torn_tail.unwrap_or(TornTailKind::Checksum)),
+            _ => ending.torn_tail,
         };
-        self.ends(ending.whole, tear.map(Stop::Torn))
+        self.ends(ending.valid_len, tear.map(Stop::Torn))
     }
 
     /// A checksum is wrong: the data that it covers is unreliable.
@@ -185,7 +189,7 @@ pub(super) async fn look<R: storage::Reader>(
     dumped: Option<&Positions>,
     mut progress: impl FnMut(u64),
 ) -> Result<Sound> {
-    let mut commands = Reader::new(reader.clone(), object.clone()).from(start);
+    let mut commands = Reader::new(reader.clone(), object.clone()).start_at(start);
     let mut looking = Looking {
         start,
         seen: Seen::default(),
@@ -207,25 +211,29 @@ pub(super) async fn look<R: storage::Reader>(
                 looking.seen.has_commands = true;
                 continue;
             }
-            Ok(Some(Item::Annotation { offset, text, line })) => {
+            Ok(Some(Item::Annotation {
+                offset,
+                text,
+                kind: line,
+            })) => {
                 looking.line(offset, &text, line);
                 (offset, text)
             }
             Ok(None) => break,
             Err(error) if error.kind() == ErrorKind::Corrupt => {
-                return Ok(looking.ends(commands.ending().whole, Some(Stop::Damaged(error))));
+                return Ok(looking.ends(commands.end_state().valid_len, Some(Stop::Damaged(error))));
             }
             Err(error) => return Err(error),
         };
-        let Some(sum) = checksum::of_line(&text) else {
+        let Some(sum) = checksum::parse(&text) else {
             continue;
         };
-        if sum != checksum::of_bytes(&reader, summed, offset).await? {
+        if sum != checksum::compute(&reader, summed, offset).await? {
             let error = Error::corrupt(DOING, "checksum mismatch");
             return Ok(looking.differs(error.on(object).at(summed)));
         }
         summed = commands.offset();
         looking.keep(summed);
     }
-    Ok(looking.ended(commands.ending(), summed == commands.offset()))
+    Ok(looking.ended(commands.end_state(), summed == commands.offset()))
 }

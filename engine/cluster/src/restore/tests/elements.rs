@@ -5,7 +5,7 @@ use futures_lite::future::block_on;
 use crate::restore::testing::{MapSink, load_into, store};
 use crate::restore::{Options, load_rdb};
 use trilith_redis::archive::aof::encode;
-use trilith_redis::archive::rdb::sealed;
+use trilith_redis::archive::rdb::with_footer;
 use trilith_store::storage::{MemoryStorage, Object, Storage};
 
 const NOW_MS: u64 = 100;
@@ -56,7 +56,7 @@ fn an_expired_field_of_a_snapshot_is_not_loaded() {
 #[test]
 fn an_expired_field_of_a_logged_restore_is_not_loaded() {
     let mut file = Vec::new();
-    let payload = sealed([b"\x18", HASH].concat(), 12);
+    let payload = with_footer([b"\x18", HASH].concat(), 12);
     encode::command(&mut file, &[&b"RESTORE"[..], b"h", b"0", &payload]);
     assert_eq!(fields_after(file.clone(), ""), "bc");
     assert_eq!(fields_after(file, "HPERSIST h FIELDS 1 a"), "abc");

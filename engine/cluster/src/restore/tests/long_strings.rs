@@ -2,7 +2,7 @@
 
 use crate::restore::testing::{MapSink, load_into};
 use trilith_redis::archive::aof::encode;
-use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Sizes, dump_string};
+use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts, dump_string};
 
 const LEN: usize = 3 << 20;
 
@@ -23,7 +23,7 @@ fn loaded(file: &[u8]) -> MapSink {
 fn a_sparse_string_stays_sparse_and_replaces_its_key() {
     let (mut snapshot, mut set, mut restore) = (Vec::new(), Vec::new(), Vec::new());
     let mut encoder = Encoder::new(EncodeOptions::default()).unwrap();
-    encoder.header(&mut snapshot, &[], Sizes::default());
+    encoder.header(&mut snapshot, &[], KeyCounts::default());
     encoder.entry(&mut snapshot, b"k", b"before", 0);
     encoder.entry(&mut snapshot, b"k", &sparse(), 200);
     encoder.end(&mut snapshot);

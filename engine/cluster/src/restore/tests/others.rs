@@ -2,8 +2,8 @@
 
 use crate::restore::testing::load_file;
 use trilith_redis::archive::aof::encode;
-use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Sizes};
-use trilith_redis::command::KEY_BYTES_MAX;
+use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
+use trilith_redis::command::MAX_KEY_BYTES;
 
 const NOW_MS: u64 = 1_700_000_000_000;
 
@@ -92,7 +92,7 @@ fn a_key_that_holds_something_else_is_taken() {
 fn what_a_snapshot_before_the_commands_has_is_taken_too() {
     let mut encoder = Encoder::new(EncodeOptions::default()).unwrap();
     let mut out = Vec::new();
-    encoder.header(&mut out, &[], Sizes::default());
+    encoder.header(&mut out, &[], KeyCounts::default());
     out.extend(b"\x02\x01s\x01\x01x");
     encoder.entry(&mut out, b"a", b"1", 0);
     out.extend(b"\xff\0\0\0\0\0\0\0\0");
@@ -102,8 +102,8 @@ fn what_a_snapshot_before_the_commands_has_is_taken_too() {
 
 #[test]
 fn keys_that_are_too_long_are_left_out_and_counted_whatever_was_asked_for() {
-    let longest = "k".repeat(KEY_BYTES_MAX);
-    let longer = "k".repeat(KEY_BYTES_MAX + 1);
+    let longest = "k".repeat(MAX_KEY_BYTES);
+    let longer = "k".repeat(MAX_KEY_BYTES + 1);
     let lines = [
         format!("SET {longest} 1"),
         format!("SET {longer} 2"),

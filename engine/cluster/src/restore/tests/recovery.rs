@@ -5,7 +5,7 @@ use futures_lite::future::block_on;
 use crate::restore::testing::{MapSink, Pairs, store};
 use crate::restore::{Options, Recovery};
 use trilith_redis::archive::aof::{File, Kind, Manifest, Positions, checksum, encode, names};
-use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Sizes};
+use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 use trilith_redis::archive::{POSITIONS_FIELD, RDB_FILE};
 use trilith_store::storage::{MemoryStorage, Object};
 use trilith_store::{Error, ErrorKind};
@@ -50,7 +50,7 @@ impl Past {
                 let mut out = Vec::new();
                 Positions::from_iter(at(batch - 1)).encode_all(&mut out);
                 let mut file = Vec::new();
-                checksum::end(&mut out, &file);
+                checksum::append(&mut out, &file);
                 file.append(&mut out);
                 past.files.push((file, Vec::new()));
             }
@@ -72,7 +72,7 @@ impl Past {
             Positions::encode(&mut out, at(batch));
             let (file, ends) = past.files.last_mut().unwrap();
             let mut last = Vec::new();
-            checksum::end(&mut last, &out);
+            checksum::append(&mut last, &out);
             file.append(&mut out);
             file.append(&mut last);
             ends.push(file.len());
@@ -95,7 +95,7 @@ impl Past {
         let (time, at) = (time_s.to_string(), at.join(","));
         let aux: [(&str, &[u8]); 2] =
             [("ctime", time.as_bytes()), (POSITIONS_FIELD, at.as_bytes())];
-        let sizes = Sizes::default();
+        let sizes = KeyCounts::default();
         let mut encoder = Encoder::new(EncodeOptions::default()).unwrap();
         let mut out = Vec::new();
         encoder.header(&mut out, &aux, sizes);
@@ -111,27 +111,27 @@ impl Past {
     fn archive(&self, dumped: u64) -> Archive {
         let base = |seq: u64, batches: u64, kind: Kind, incr: u64| File {
             time: Some(second(batches)),
-            incr: Some(incr),
+            first_incremental: Some(incr),
             ..File::new(names::base(seq), seq, kind)
         };
         let mut manifest = Manifest {
             base: Some(base(2, 12, Kind::Base, 3)),
             history: vec![base(1, 0, Kind::History, 1)],
-            increments: Vec::new(),
+            incrementals: Vec::new(),
         };
         let mut files = vec![
-            (names::in_folder(&names::base(1)), self.snapshot(0)),
-            (names::in_folder(&names::base(2)), self.snapshot(12)),
+            (names::in_directory(&names::base(1)), self.snapshot(0)),
+            (names::in_directory(&names::base(2)), self.snapshot(12)),
             (Object::Archive(RDB_FILE.into()), self.snapshot(dumped)),
         ];
         for (place, (file, _)) in self.files.iter().enumerate() {
             let seq = place as u64 + 1;
             let (list, kind) = match seq {
                 1 | 2 => (&mut manifest.history, Kind::History),
-                _ => (&mut manifest.increments, Kind::Increment),
+                _ => (&mut manifest.incrementals, Kind::Incremental),
             };
             list.push(File::new(FILES[place], seq, kind));
-            files.push((names::in_folder(FILES[place]), file.clone()));
+            files.push((names::in_directory(FILES[place]), file.clone()));
         }
         files.push((names::manifest(), manifest.encode()));
         Archive(files)
@@ -164,7 +164,7 @@ impl Archive {
     }
 
     fn increment(&mut self, seq: usize) -> &mut Vec<u8> {
-        self.file(&names::in_folder(FILES[seq - 1]))
+        self.file(&names::in_directory(FILES[seq - 1]))
     }
 
     fn damage(&mut self, object: &Object) {
@@ -218,7 +218,7 @@ fn dump() -> Object {
 }
 
 fn base() -> Object {
-    names::in_folder(&names::base(2))
+    names::in_directory(&names::base(2))
 }
 
 #[track_caller]
@@ -240,7 +240,7 @@ fn a_whole_archive_gives_its_newest_base_and_the_commands_since() {
     assert!(found.is_whole && found.passed_over.is_empty());
     let names: Vec<String> = [&names::base(2), FILES[2], FILES[3]]
         .iter()
-        .map(|name| names::in_folder(name).to_string())
+        .map(|name| names::in_directory(name).to_string())
         .collect();
     assert_eq!(found.files, names);
 }
@@ -248,8 +248,9 @@ fn a_whole_archive_gives_its_newest_base_and_the_commands_since() {
 #[test]
 fn an_old_base_from_before_a_step_back_of_the_clock_is_not_preferred() {
     let past = Past::new();
-    let mut archive = past.archive(20).without(&names::in_folder(FILES[1]));
-    *archive.file(&names::in_folder(&names::base(1))) = past.snapshot_with(0, SECOND + 3600, at(0));
+    let mut archive = past.archive(20).without(&names::in_directory(FILES[1]));
+    *archive.file(&names::in_directory(&names::base(1))) =
+        past.snapshot_with(0, SECOND + 3600, at(0));
     assert_is(&past, &archive.recovered(), BATCHES);
 }
 
@@ -289,7 +290,7 @@ fn the_snapshot_and_the_commands_since_stand_in_for_all_bases() {
     for dumped in [7, 12, 13, 20, BATCHES] {
         let mut archive = past.archive(dumped);
         archive.damage(&base());
-        let archive = archive.without(&names::in_folder(&names::base(1)));
+        let archive = archive.without(&names::in_directory(&names::base(1)));
         let found = archive.recovered();
         assert_is(&past, &found, BATCHES);
         assert_eq!(found.files[0], dump().to_string());
@@ -301,14 +302,14 @@ fn commands_are_not_put_on_a_snapshot_that_lacks_what_came_before_them() {
     let past = Past::new();
     let mut archive = past.archive(8);
     archive.damage(&base());
-    archive.damage(&names::in_folder(FILES[1]));
-    let archive = archive.without(&names::in_folder(&names::base(1)));
+    archive.damage(&names::in_directory(FILES[1]));
+    let archive = archive.without(&names::in_directory(&names::base(1)));
     let found = archive.recovered();
     assert!(!found.is_whole);
     // The second file was damaged after the snapshot's entries.
     let batches = past.batches(&found.pairs).unwrap();
     assert!((8..12).contains(&batches), "{batches}");
-    let found = archive.without(&names::in_folder(FILES[1])).recovered();
+    let found = archive.without(&names::in_directory(FILES[1])).recovered();
     assert_is(&past, &found, 8);
     assert_eq!(found.files, [dump().to_string()]);
 }
@@ -319,7 +320,7 @@ fn commands_that_end_before_the_snapshot_are_not_put_on_it() {
     let mut archive = past.archive(20);
     archive.damage(&base());
     *archive.increment(4) = b"none".to_vec();
-    let archive = archive.without(&names::in_folder(&names::base(1)));
+    let archive = archive.without(&names::in_directory(&names::base(1)));
     let found = archive.recovered();
     assert_is(&past, &found, 20);
     assert_eq!(found.files, [dump().to_string()]);
@@ -392,7 +393,7 @@ fn files_go_as_far_as_a_gap_and_on_from_a_snapshot_behind_it() {
         encode::set(&mut last, b"behind", b"it", 0);
         let body = last.clone();
         last.clear();
-        checksum::end(&mut last, &body);
+        checksum::append(&mut last, &body);
         file.extend_from_slice(&body);
         file.extend_from_slice(&last);
         let found = archive.recovered();

@@ -40,7 +40,7 @@ impl Run {
     }
 
     fn file(&mut self) -> &mut Vec<u8> {
-        self.files.entry(names::increment(self.seq)).or_default()
+        self.files.entry(names::incremental(self.seq)).or_default()
     }
 
     async fn write(&mut self) {
@@ -108,7 +108,7 @@ impl Run {
             .base
             .take()
             .into_iter()
-            .chain(manifest.increments.drain(..));
+            .chain(manifest.incrementals.drain(..));
         let replaced = replaced.map(|file| File {
             kind: Kind::History,
             ..file
@@ -116,11 +116,11 @@ impl Run {
         manifest.history.extend(replaced);
         manifest.base = Some(File {
             time: Some(now),
-            incr: Some(self.seq),
+            first_incremental: Some(self.seq),
             ..File::new(name, self.seq, Kind::Base)
         });
-        let increment = File::new(names::increment(self.seq), self.seq, Kind::Increment);
-        manifest.increments.push(increment);
+        let increment = File::new(names::incremental(self.seq), self.seq, Kind::Incremental);
+        manifest.incrementals.push(increment);
         self.then.insert(now, self.now.clone());
     }
 

@@ -4,7 +4,7 @@ use futures_lite::future::block_on;
 
 use crate::restore::testing::folder;
 use crate::restore::{Depth, Gathered, Log, Standing, Survey};
-use trilith_redis::archive::aof::{File, Kind, Manifest, Missing, Positions, encode, names};
+use trilith_redis::archive::aof::{File, Kind, Manifest, MissingChanges, Positions, encode, names};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
@@ -19,18 +19,18 @@ fn archive(moved: u64, is_whole: bool, last: u64) -> Survey {
     Positions::from_iter(all).encode_all(&mut text);
     encode::timestamp(&mut text, 10);
     if !is_whole {
-        let missing = Missing {
+        let missing = MissingChanges {
             since_s: 10,
-            of: Some([MOVED].into()),
+            ranges: Some([MOVED].into()),
         };
         missing.encode(&mut text);
     }
     encode::set(&mut text, b"key", b"value", 0);
     encode::timestamp(&mut text, last);
     Positions::encode(&mut text, [(MOVED, moved)]);
-    let file = File::new(names::increment(1), 1, Kind::Increment);
+    let file = File::new(names::incremental(1), 1, Kind::Incremental);
     let mut manifest = Manifest::default();
-    manifest.increments.push(file.clone());
+    manifest.incrementals.push(file.clone());
     let storage = folder(&manifest, &[(file.name.as_str(), text.as_slice())]);
     block_on(async {
         let log = Log::open(storage, names::manifest()).await.unwrap();

@@ -5,7 +5,7 @@ use futures_lite::future::block_on;
 use crate::restore::testing::{error_of, folder, load, load_file};
 use crate::restore::{Torn, mend};
 use trilith_redis::archive::aof::{
-    Covered, File, Kind, Manifest, Positions, Tear, checksum, encode, names,
+    File, Kind, Manifest, Positions, TimeSpan, TornTailKind, checksum, encode, names,
 };
 use trilith_store::storage::{Object, Reader, Storage};
 use trilith_store::{ErrorKind, FaultyStorage};
@@ -15,8 +15,8 @@ const NOW_MS: u64 = 1_700_000_000_000;
 fn manifest(seqs: &[u64]) -> Manifest {
     let mut manifest = Manifest::default();
     for &seq in seqs {
-        let file = File::new(names::increment(seq), seq, Kind::Increment);
-        manifest.increments.push(file);
+        let file = File::new(names::incremental(seq), seq, Kind::Incremental);
+        manifest.incrementals.push(file);
     }
     manifest
 }
@@ -65,7 +65,7 @@ fn a_tail_torn_at_any_byte_is_left_out_and_reported() {
 fn only_the_newest_file_may_have_a_torn_tail() {
     let [first, second] = [increment(&[(10, "a"), (11, "b")]), increment(&[(12, "c")])];
     let torn = &first[..first.len() - 3];
-    let names = [names::increment(1), names::increment(2)];
+    let names = [names::incremental(1), names::incremental(2)];
     let files = |first, second| {
         folder(
             &manifest(&[1, 2]),
@@ -82,8 +82,8 @@ fn only_the_newest_file_may_have_a_torn_tail() {
     let (found, report) = load(&files(&first, &second[..second.len() - 1]), None, NOW_MS).unwrap();
     assert_eq!(found.len(), 2);
     let (object, torn) = report.torn().unwrap();
-    assert_eq!(*object, names::in_folder(&names[1]));
-    assert_eq!(torn.tear, Tear::Command);
+    assert_eq!(*object, names::in_directory(&names[1]));
+    assert_eq!(torn.tear, TornTailKind::Command);
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn from_a_gap_on_nothing_is_covered_until_there_is_a_new_base() {
         encode::set(&mut base, key, b"v", 0);
     }
     let after = increment(&[(21, "e"), (25, "f")]);
-    let first = names::increment(1);
+    let first = names::incremental(1);
     let storage = folder(&manifest(&[1]), &[(&first, &gap)]);
     let error = error_of(load(&storage, None, NOW_MS));
     assert!(
@@ -114,23 +114,23 @@ fn from_a_gap_on_nothing_is_covered_until_there_is_a_new_base() {
     let mut whole = Manifest {
         base: Some(File {
             time: Some(20),
-            incr: Some(2),
+            first_incremental: Some(2),
             ..File::new("x.1.base.aof", 1, Kind::Base)
         }),
         ..Manifest::default()
     };
     whole.history.push(File {
         time: Some(10),
-        incr: Some(1),
+        first_incremental: Some(1),
         ..File::new("x.0.base.aof", 1, Kind::History)
     });
     whole
         .history
-        .push(File::new(names::increment(1), 1, Kind::History));
+        .push(File::new(names::incremental(1), 1, Kind::History));
     whole
-        .increments
-        .push(File::new(names::increment(2), 2, Kind::Increment));
-    let second = names::increment(2);
+        .incrementals
+        .push(File::new(names::incremental(2), 2, Kind::Incremental));
+    let second = names::incremental(2);
     let files: [(&str, &[u8]); 4] = [
         (&first, &gap),
         (&second, &after),
@@ -156,11 +156,11 @@ fn from_a_gap_on_nothing_is_covered_until_there_is_a_new_base() {
     let (found, report) = load(&storage, None, NOW_MS).unwrap();
     assert_eq!(found.len(), 6);
     // The newest state needs no replaced files, so they are not read.
-    assert_eq!(report.covered, [Covered { from: 20, to: 25 }]);
+    assert_eq!(report.covered, [TimeSpan { from: 20, to: 25 }]);
     let (_, report) = load(&storage, Some(20), NOW_MS).unwrap();
     assert_eq!(
         report.covered,
-        [Covered { from: 10, to: 13 }, Covered { from: 20, to: 25 }]
+        [TimeSpan { from: 10, to: 13 }, TimeSpan { from: 20, to: 25 }]
     );
 }
 
@@ -198,7 +198,7 @@ fn a_wrong_checksum_is_damage_unless_nothing_that_is_right_follows() {
     for (second, key) in [(10, "a"), (11, "b"), (12, "c")] {
         let mut written = increment(&[(second, key)]);
         let mut last = Vec::new();
-        checksum::end(&mut last, &written);
+        checksum::append(&mut last, &written);
         bytes.append(&mut written);
         bytes.append(&mut last);
         ends.push(bytes.len());
@@ -220,7 +220,10 @@ fn a_wrong_checksum_is_damage_unless_nothing_that_is_right_follows() {
         let (found, report) = loaded.unwrap();
         assert_eq!(found.len(), 2);
         let torn = report.files[0].torn.unwrap();
-        assert_eq!((torn.offset, torn.tear), (ends[1] as u64, Tear::Checksum));
+        assert_eq!(
+            (torn.offset, torn.tear),
+            (ends[1] as u64, TornTailKind::Checksum)
+        );
     }
 }
 
@@ -233,7 +236,7 @@ fn zeros_behind_the_last_command_are_a_torn_tail() {
     let torn = Torn {
         offset: whole,
         bytes: 300_000,
-        tear: Tear::Zeros,
+        tear: TornTailKind::Zeros,
     };
     assert_eq!(report.files[0].torn, Some(torn));
 }

@@ -55,8 +55,12 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
         let dispatcher = Dispatcher::new(&handles, &rounds, &keyspace, &executor, &eviction).into();
         let blocking = Blocking::new(&handles, &dispatcher);
         if !handles.env.options.ring.breaks(Mutation::SkipWakeUp) {
-            handles.env.store.commands().watch(blocking.watcher());
-            handles.env.store.commands().watch(watches.watcher());
+            handles
+                .env
+                .store
+                .commands()
+                .add_listener(blocking.watcher());
+            handles.env.store.commands().add_listener(watches.watcher());
         }
         let admin = Arc::new(Admin::new(&handles));
         Self {

@@ -58,11 +58,11 @@ impl Route {
             Command::Set(set) => return Self::Range(mode.range_of(&set.key)),
             _ if command.first_script().is_some() => return Self::SHARED_OVERLAY,
             _ if mode == Mode::Standalone => return Self::in_standalone_mode(command),
-            _ if command.is_about_all() => return Self::Keyspace,
+            _ if command.is_keyspace_wide() => return Self::Keyspace,
             _ if command.touches_any_range() => return spanning(true),
             _ => {}
         }
-        match (range_of(command, mode), command.unwrapped()) {
+        match (range_of(command, mode), command.split_database()) {
             (Ok(Some(_)), _) if command.has_watches() => Self::SHARED_OVERLAY,
             (Ok(Some(range)), _) => Self::Range(range),
             (Ok(None), _) => Self::NoKey,
@@ -86,7 +86,7 @@ impl Route {
                 Self::SHARED_OVERLAY
             }
             Command::SwapDatabases(_) => Self::SHARED_OVERLAY,
-            _ if command.is_for_store() => Self::Keyspace,
+            _ if command.bypasses_apply() => Self::Keyspace,
             _ => Self::Range(0),
         }
     }
@@ -133,7 +133,8 @@ impl<S: Storage, R: Runtime> Router<S, R> {
         // The arguments of earlier commands are counted only when that matters.
         let (mut counted, mut argument_bytes) = (0, 0);
         let route = |(index, command): (usize, &Command)| {
-            let renames = |part: &Command| matches!(part.unwrapped().1, Command::Rename { .. });
+            let renames =
+                |part: &Command| matches!(part.split_database().1, Command::Rename { .. });
             is_outdated |= command.parts().iter().any(renames);
             let route = match Route::of(command, self.env.mode, can_span) {
                 // On an overlay a large write runs in steps, and replies in pages. That has to be decided now: once an
@@ -141,7 +142,8 @@ impl<S: Storage, R: Runtime> Router<S, R> {
                 Route::Range(range) if command.may_be_large() => {
                     let earlier = &commands[std::mem::replace(&mut counted, index)..index];
                     argument_bytes += earlier.iter().map(Command::argument_bytes).sum::<usize>();
-                    is_outdated |= argument_bytes as u64 > self.env.store.limits().step_bytes();
+                    is_outdated |=
+                        argument_bytes as u64 > self.env.store.limits().increment_bytes();
                     match self.is_large(command, range, is_outdated) {
                         true => Route::SHARED_OVERLAY,
                         false => Route::Range(range),
@@ -169,7 +171,8 @@ impl<S: Storage, R: Runtime> Router<S, R> {
         let (store, time_ms) = (&self.env.store, || self.logs.time_of(range));
         let is_unknown = || is_outdated || !self.shards.is_here(range);
         let reads_much = |command: &Command| {
-            command.may_read_much() && (is_unknown() || !store.reads_little(command, time_ms()))
+            command.may_read_whole_value()
+                && (is_unknown() || !store.reads_little(command, time_ms()))
         };
         // An entry would pass over expired fields while all later entries wait.
         let meets_expired = |command: &Command| {
@@ -186,7 +189,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
 
 /// The reply to a command with the route [`Route::CrossSlot`].
 pub fn cross_slot_error(command: &Command) -> Reply {
-    match command.unwrapped().1 {
+    match command.split_database().1 {
         Command::Call(call) if call.reads_unnamed_keys() => NO_PATTERNS,
         _ => CROSSSLOT,
     }

@@ -11,7 +11,7 @@ use super::{Mutation, Replica, Role};
 use crate::ring::effect::{Hold, Now};
 use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{Index, META};
-use trilith_redis::command::{is_step_back, step_back_payload};
+use trilith_redis::command::{clock_step_back_payload, is_clock_step_back};
 
 /// Clocks that differ by more than this disagree. A range's clock that is ahead by less waits for the others.
 pub(super) const STEP_MS: u64 = 500;
@@ -139,7 +139,7 @@ impl Replica {
         if self.hold() != Some(swept) || !may_append {
             return;
         }
-        let mut entry = self.next_entry(Content::Command(step_back_payload()));
+        let mut entry = self.next_entry(Content::Command(clock_step_back_payload()));
         entry.time_ms = voters.step_back_to_ms();
         self.push(entry.into());
         self.report_clock_now();
@@ -148,7 +148,7 @@ impl Replica {
     /// Follows an entry that is about to be appended, if it is a step back.
     pub(super) fn follow_step_back(&mut self, entry: &Entry) {
         // Its time does not tell: in an idle range it may still be later than that of the last entry.
-        if is_step_back(entry.payload()) {
+        if is_clock_step_back(entry.payload()) {
             self.clock = Some(Reading::new(entry.time_ms, self.now));
         }
     }

@@ -150,7 +150,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
 
     /// Where the next items begin, for [`Self::starting_at`]; `None` within a collection and after the last.
     pub fn boundary(&mut self) -> Option<Bytes> {
-        Some(self.items.rest()?.slice(size_of::<u16>()..))
+        Some(self.items.resume_key()?.slice(size_of::<u16>()..))
     }
 
     /// The same state, to be read from a [boundary](Self::boundary) on, as the items of another file. The empty
@@ -186,7 +186,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
             if !is_alive(record.deadline_ms, self.status.applied.time_ms) {
                 continue;
             }
-            let (home, (of, is_chunked)) = (record.home, Type::of(record.of)?);
+            let (home, (of, is_chunked)) = (record.home, Type::decode(record.value_type)?);
             if of != Type::String || home.database != 0 {
                 return Err(refused(
                     "the range has collections or databases other than 0; use a newer version of trilith backup",

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use super::RangeStore;
 use super::keys::number_of;
 use crate::ring::ids::RangeId;
-use trilith_redis::collection::{Home, NodeKey};
+use trilith_redis::collection::{ChunkKey, Namespace};
 use trilith_redis::command::{
-    DATABASES, STAMP_NODE, Stamp, Sweep, deadlines_of, expire_fields_payload, expire_payload,
-    field_deadlines_of, garbage_of, prune_payload, pruning_of, split_deadline, split_garbage,
-    sweep_payload,
+    BuildStamp, DATABASES, STAMP_CHUNK, Sweep, deadline_index_bounds, expire_fields_payload,
+    expire_payload, field_deadline_index_bounds, garbage_marker_bounds, prune_payload,
+    pruning_marker_bounds, split_deadline, split_garbage, sweep_payload,
 };
 use trilith_store::db::Range;
 use trilith_store::sorted::SortedMap;
@@ -80,15 +80,15 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let range = number_of(range)?;
         let (mut payloads, mut next_ms) = (Vec::new(), Vec::new());
         let census = self.census(range).await?;
-        for database in census.expiring() {
-            let home = Home { range, database };
+        for database in census.databases_with_deadlines() {
+            let home = Namespace { range, database };
             let (expired, later_ms) = self.expired_in(home, cursor, now_ms).await?;
             payloads.extend((!expired.is_empty()).then(|| expire_payload(database, &expired)));
             next_ms.extend(later_ms);
         }
         for database in (0..DATABASES).filter(|&database| census.has_field_deadlines(database)) {
             let (due, later_ms) = self
-                .hashes_due(Home { range, database }, cursor, now_ms, spares_held)
+                .hashes_due(Namespace { range, database }, cursor, now_ms, spares_held)
                 .await?;
             payloads.extend(
                 (!due.is_empty()).then(|| expire_fields_payload(self.limits(), database, &due)),
@@ -102,12 +102,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// the first.
     async fn hashes_due(
         &self,
-        home: Home,
+        home: Namespace,
         cursor: &mut SweepCursor,
         now_ms: u64,
         spares_held: bool,
     ) -> Result<(Vec<(u64, Bytes)>, Option<u64>)> {
-        let (prefix, end) = field_deadlines_of(home);
+        let (prefix, end) = field_deadline_index_bounds(home);
         let first = || [&prefix[..], &cursor.from_ms.to_be_bytes()].concat();
         let start = cursor.fields.entry(home.database).or_insert_with(first);
         let (mut index, mut found, mut next_ms) =
@@ -135,11 +135,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Some keys that have expired, with their deadlines, and the next deadline after them.
     async fn expired_in(
         &self,
-        home: Home,
+        home: Namespace,
         cursor: &mut SweepCursor,
         now_ms: u64,
     ) -> Result<(Vec<(u64, Bytes)>, Option<u64>)> {
-        let (prefix, end) = deadlines_of(home);
+        let (prefix, end) = deadline_index_bounds(home);
         let first = || [&prefix[..], &cursor.from_ms.to_be_bytes()].concat();
         let start = cursor.deadlines.entry(home.database).or_insert_with(first);
         let mut found = Vec::new();
@@ -160,7 +160,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// Some nodes that are garbage.
     async fn garbage(&self, range: u16, cursor: &mut SweepCursor) -> Result<Vec<Sweep>> {
-        let (first, end) = garbage_of(range);
+        let (first, end) = garbage_marker_bounds(range);
         let start = cursor.garbage.get_or_insert_with(|| first.to_vec());
         let mut notes = self.scan(Range::between(start, &end))?;
         let (mut sweeps, mut left) = (Vec::new(), AT_ONCE);
@@ -174,37 +174,37 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 Some(stamp) if self.holds_on_keys().has_owner(stamp.owner) => continue,
                 // Until its stamp is gone, a late step of the build could add nodes that this scan would miss.
                 Some(_) => Sweep {
-                    database: first.home.database,
+                    database: first.namespace.database,
                     collection: first.collection,
-                    nodes: vec![STAMP_NODE],
-                    next_node: Some(STAMP_NODE + 1),
+                    chunks: vec![STAMP_CHUNK],
+                    next_chunk: Some(STAMP_CHUNK + 1),
                 },
                 None => self.nodes_from(first, left).await?,
             };
             // Its note and the census are written too.
-            left = left.saturating_sub(sweep.nodes.len() + 2);
+            left = left.saturating_sub(sweep.chunks.len() + 2);
             sweeps.push(sweep);
         }
         Ok(sweeps)
     }
 
-    async fn stamp_of(&self, first: NodeKey) -> Result<Option<Stamp>> {
+    async fn stamp_of(&self, first: ChunkKey) -> Result<Option<BuildStamp>> {
         let node = self
             .db()
             .get(
-                &NodeKey {
-                    node: STAMP_NODE,
+                &ChunkKey {
+                    chunk: STAMP_CHUNK,
                     ..first
                 }
                 .internal_key(),
             )
             .await?;
-        Ok(node.as_deref().and_then(Stamp::decode))
+        Ok(node.as_deref().and_then(BuildStamp::decode))
     }
 
     /// Payloads that prune some keys by one step each.
     async fn pruning(&self, range: u16) -> Result<Vec<Bytes>> {
-        let (first, end) = pruning_of(range);
+        let (first, end) = pruning_marker_bounds(range);
         let (mut notes, mut payloads) = (self.scan(Range::between(&first, &end))?, Vec::new());
         while payloads.len() < PRUNED_AT_ONCE
             && let Some(note) = notes.next_live_key().await?
@@ -218,13 +218,17 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(payloads)
     }
 
-    async fn nodes_from(&self, first: NodeKey, most: usize) -> Result<Sweep> {
+    async fn nodes_from(&self, first: ChunkKey, most: usize) -> Result<Sweep> {
         let mut records = self.scan(first.rest_of_value())?;
         let mut nodes = Vec::new();
         while nodes.len() <= most
             && let Some((key, is_alive)) = records.next_key().await?
         {
-            nodes.extend(NodeKey::of(key).filter(|_| is_alive).map(|key| key.node));
+            nodes.extend(
+                ChunkKey::parse(key)
+                    .filter(|_| is_alive)
+                    .map(|key| key.chunk),
+            );
         }
         let next_node = if nodes.len() > most {
             nodes.pop()
@@ -232,10 +236,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             None
         };
         Ok(Sweep {
-            database: first.home.database,
+            database: first.namespace.database,
             collection: first.collection,
-            nodes,
-            next_node,
+            chunks: nodes,
+            next_chunk: next_node,
         })
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use trilith_redis::collection::Home;
-use trilith_redis::command::{DATABASES, HashCounts, field_deadlines_of};
+use trilith_redis::collection::Namespace;
+use trilith_redis::command::{DATABASES, HashCounts, field_deadline_index_bounds};
 use trilith_store::db::Range;
 use trilith_store::signal::Signal;
 use trilith_store::{Result, Runtime, Storage, Work};
@@ -22,7 +22,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             if !(0..DATABASES).any(|database| census.has_field_deadlines(database)) {
                 continue;
             }
-            let known = || self.commands().expiring_hashes().of_range(range);
+            let known = || self.commands().expiring_hashes().range_counts(range);
             // While the disk is full, the task that applies may wait for a long time.
             if known().is_none() && self.trouble().is_none() {
                 self.count_in_background(range).await;
@@ -53,7 +53,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let pin = {
             let _applying = self.ranges().begin_apply().await?;
             let status = self.ranges().status(range.into());
-            if hashes.of_range(range).is_some() || status.is_ok_and(|status| status.is_replacing) {
+            if hashes.range_counts(range).is_some()
+                || status.is_ok_and(|status| status.is_replacing)
+            {
                 return Ok(());
             }
             hashes.begin(range);
@@ -61,7 +63,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         };
         let mut counts = HashCounts::default();
         for (database, count) in (0..).zip(&mut counts) {
-            let (start, end) = field_deadlines_of(Home { range, database });
+            let (start, end) = field_deadline_index_bounds(Namespace { range, database });
             let mut index = pin.scan(Range::between(&start, &end))?;
             while index.next_live_key().await?.is_some() {
                 if self.ranges().has_stopped() {

@@ -57,7 +57,7 @@ impl Drop for Replaying<'_> {
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Whether the entries that are being applied were committed before this process served their range. For
-    /// [watchers](trilith_redis::command::Watcher), and known in standalone mode only.
+    /// [watchers](trilith_redis::command::KeyspaceListener), and known in standalone mode only.
     pub fn is_replaying(&self) -> bool {
         self.inner.history.is_replaying.load(Relaxed)
     }

@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::{RangeStore, invalid};
 use crate::ring::ids::RangeId;
-use trilith_redis::collection::{Home, Type};
+use trilith_redis::collection::{Namespace, Type};
 use trilith_redis::command::{
-    Census, Databases, KeyRange, KeySnapshot, Reply, ReplyQuota, census_key, internal_key,
-    key_by_seeking, key_of_rank, keys_in_order,
+    Census, DatabaseCounts, KeyRange, KeySnapshot, Reply, ReplyQuota, census_key, internal_key,
+    key_at_rank, keys_in_order, random_key_by_seeking,
 };
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Range, Scan};
@@ -45,9 +45,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ///
     /// # Errors
     /// Those of storage.
-    pub async fn databases(&self, ranges: &[RangeId]) -> Result<Databases> {
+    pub async fn databases(&self, ranges: &[RangeId]) -> Result<DatabaseCounts> {
         self.ranges().await_counts().await?;
-        let mut sum = Databases::default();
+        let mut sum = DatabaseCounts::default();
         for range in ranges.iter().filter_map(|&range| u16::try_from(range).ok()) {
             for (sum, counts) in sum.iter_mut().zip(self.databases_of(range).await?) {
                 *sum = sum.plus(counts);
@@ -56,20 +56,20 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(sum)
     }
 
-    async fn databases_of(&self, range: u16) -> Result<Databases> {
+    async fn databases_of(&self, range: u16) -> Result<DatabaseCounts> {
         let ranges = self.ranges();
         let all = ranges.counts(range.into());
         let census = self.census(range).await?;
         // While the disk is full, the task that applies may wait for a long time.
         if census == Census::default() || self.trouble().is_some() {
-            return Ok(census.databases(all));
+            return Ok(census.database_counts(all));
         }
         // The two agree between entries only.
         let _applying = ranges.begin_apply().await?;
         Ok(self
             .census(range)
             .await?
-            .databases(ranges.counts(range.into())))
+            .database_counts(ranges.counts(range.into())))
     }
 
     pub(crate) async fn census(&self, range: u16) -> Result<Census> {
@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Those of storage.
     pub async fn keys(
         &self,
-        home: Home,
+        home: Namespace,
         (prefix, after): (&[u8], Option<&[u8]>),
         budget: &mut KeyBudget,
         now_ms: u64,
@@ -145,7 +145,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         rank: u64,
     ) -> Result<Option<Bytes>> {
         let snapshot = KeySnapshot::new(self.ranges());
-        key_of_rank(homes(ranges, database), rank, &snapshot).await
+        key_at_rank(homes(ranges, database), rank, &snapshot).await
     }
 
     /// A random live key of the first of these ranges that has any, each at its own time.
@@ -160,7 +160,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let snapshot = KeySnapshot::new(self.ranges());
         for home in homes(ranges, database) {
             let random = Random::new(self.db().runtime().seed());
-            if let Some(key) = key_by_seeking(home, random, &snapshot).await? {
+            if let Some(key) = random_key_by_seeking(home, random, &snapshot).await? {
                 return Ok(Some(key));
             }
         }
@@ -173,10 +173,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 }
 
-fn homes(ranges: &[(RangeId, u64)], database: u8) -> Vec<(Home, u64)> {
+fn homes(ranges: &[(RangeId, u64)], database: u8) -> Vec<(Namespace, u64)> {
     let home = |&(range, now_ms): &(RangeId, u64)| {
         let range = number_of(range).ok()?;
-        Some((Home { range, database }, now_ms))
+        Some((Namespace { range, database }, now_ms))
     };
     ranges.iter().filter_map(home).collect()
 }

@@ -1,7 +1,7 @@
 //! Measures the [size of a range's data](trilith_redis::command::DataSize) with a scan of its keys.
 
-use trilith_redis::collection::{Home, Type};
-use trilith_redis::command::{DATABASES, key_size, keys_of, stored_size};
+use trilith_redis::collection::{Namespace, Type};
+use trilith_redis::command::{DATABASES, key_record_bounds, key_size, stored_size};
 use trilith_store::db::{Pin, Range};
 use trilith_store::{Result, Runtime, Storage};
 
@@ -27,19 +27,21 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             self.ranges().pin()
         };
         for database in 0..DATABASES {
-            let measured = self.measure_database(&pin, Home { range, database }).await;
-            measured.inspect_err(|_| sizes.forget(range))?;
+            let measured = self
+                .measure_database(&pin, Namespace { range, database })
+                .await;
+            measured.inspect_err(|_| sizes.invalidate(range))?;
         }
         Ok(())
     }
 
-    async fn measure_database(&self, pin: &Pin<S, R>, home: Home) -> Result<()> {
-        let (sizes, (start, end)) = (self.commands().data_size(), keys_of(home));
+    async fn measure_database(&self, pin: &Pin<S, R>, home: Namespace) -> Result<()> {
+        let (sizes, (start, end)) = (self.commands().data_size(), key_record_bounds(home));
         let mut scan = pin.scan(Range::between(&start, &end))?;
         let (mut bytes, mut records) = (0, 0_u64);
         while let Some((_, is_alive)) = scan.next_key().await? {
             let (key, _) = scan.current();
-            if is_alive && Type::of(scan.value_type())?.1 {
+            if is_alive && Type::decode(scan.value_type())?.1 {
                 bytes += self
                     .ranges()
                     .lookups(pin.seq())

@@ -50,7 +50,7 @@ use super::replica::Recovered;
 use trilith_redis::Mode;
 use trilith_redis::archiver::Archiver;
 use trilith_redis::collection::Limits;
-use trilith_redis::command::{Commands, Reply, is_step_back};
+use trilith_redis::command::{CommandMachine, Reply, is_clock_step_back};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Db, Options};
 use trilith_store::fifo_lock::FifoLock;
@@ -77,7 +77,7 @@ pub use trilith_store::ranges::LocalEntry;
 pub(super) use victims::{Hand, Victim};
 
 /// The commands of [`LocalEntry`]s and their answers, which are complete once the append is [finished](RangeDb::finish).
-pub type Submission<S, R> = trilith_store::ranges::Submission<S, R, Commands>;
+pub type Submission<S, R> = trilith_store::ranges::Submission<S, R, CommandMachine>;
 
 /// A store of ranges. See the [module](self). Clones share it; its background work ends when the last one is dropped.
 pub struct RangeStore<S: Storage, R: Runtime> {
@@ -93,8 +93,8 @@ impl<S: Storage, R: Runtime> Clone for RangeStore<S, R> {
 }
 
 struct Inner<S: Storage, R: Runtime> {
-    db: Db<S, R, Ranges<Commands>>,
-    ranges: RangeDb<S, R, Commands>,
+    db: Db<S, R, Ranges<CommandMachine>>,
+    ranges: RangeDb<S, R, CommandMachine>,
     archiver: Arc<Archiver<S, R>>,
     storage: S,
     /// Stored parts of leaders' snapshots that are yet to be installed.
@@ -144,7 +144,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// As [`Db::open`]; `Invalid` if the store was not made by a ring.
     pub async fn open(storage: S, runtime: R, options: Options) -> Result<(Self, Vec<Recovered>)> {
-        let commands = Commands::of_ranges(encode::votes_alone);
+        let commands = CommandMachine::for_ranges(encode::votes_alone);
         let opening = OpeningRanges::begin(storage.clone(), runtime, commands, options).await?;
         let (ranges, archiver) = (opening.ranges(), Archiver::open(&opening).await);
         let db = opening.finish().await?;
@@ -212,13 +212,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     /// The underlying store.
-    pub fn db(&self) -> &Db<S, R, Ranges<Commands>> {
+    pub fn db(&self) -> &Db<S, R, Ranges<CommandMachine>> {
         &self.inner.db
     }
 
     /// Its ranges.
     #[inline]
-    pub fn ranges(&self) -> &RangeDb<S, R, Commands> {
+    pub fn ranges(&self) -> &RangeDb<S, R, CommandMachine> {
         &self.inner.ranges
     }
 
@@ -239,7 +239,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// The interpreter of its entries.
     #[inline]
-    pub fn commands(&self) -> &Commands {
+    pub fn commands(&self) -> &CommandMachine {
         self.ranges().machine()
     }
 
@@ -290,7 +290,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<Vec<(Index, Reply)>> {
         let ranges = self.ranges();
         let mut replies = Vec::with_capacity(entries.len());
-        let steps_back = |entry: &Arc<Entry>| is_step_back(entry.payload());
+        let steps_back = |entry: &Arc<Entry>| is_clock_step_back(entry.payload());
         let at_once = match self.mode() {
             Mode::Cluster => APPLIED_AT_ONCE,
             Mode::Standalone => APPLIED_AT_ONCE_ALONE,

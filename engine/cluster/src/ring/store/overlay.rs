@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::RangeStore;
 use super::deferred::DeferredPages;
 use trilith_redis::command::{
-    Commands, Pager, Pages, ReadPage, Reply, Scope, SearchResults, State, Task,
+    CommandMachine, Pager, Pages, ReadPage, Reply, Scope, SearchResults, State, Task,
 };
 use trilith_store::abort::Abort;
 use trilith_store::db::{Pin, ScopedPin};
@@ -19,7 +19,7 @@ pub(crate) struct Overlay<'a, S: Storage, R: Runtime> {
     store: &'a RangeStore<S, R>,
     /// Pins the state that is read.
     held: ScopedPin<'a, S, R>,
-    below: Lookups<'a, S, R, Commands>,
+    below: Lookups<'a, S, R, CommandMachine>,
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
@@ -122,7 +122,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
 }
 
 struct PinnedPages<S: Storage, R: Runtime> {
-    ranges: RangeDb<S, R, Commands>,
+    ranges: RangeDb<S, R, CommandMachine>,
     pin: Pin<S, R>,
     pager: Mutex<Box<dyn ReadPage>>,
     first_page_bytes: u64,

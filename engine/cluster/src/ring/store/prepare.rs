@@ -12,7 +12,7 @@ use crate::ring::entry::Entry;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{
     Bounds, Command, DEADLINE_PREFIX_BYTES, MAX_PREFETCHED_KEY_BYTES, METERED_SINCE, Quota, Scope,
-    State, apply, command_in, prefetch_hash, read_ahead_of_upkeep,
+    State, apply, command_in, prefetch_for_maintenance, prefetch_hash,
 };
 use trilith_store::abort::Abort;
 use trilith_store::db::{EntryFootprint, SIZE_CHECK_THRESHOLD_BYTES};
@@ -60,7 +60,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub(crate) fn bounds(&self, quota: Quota) -> Bounds {
         Bounds {
             limits: self.limits(),
-            ..Bounds::of(quota)
+            ..Bounds::with_quota(quota)
         }
     }
 
@@ -83,7 +83,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         {
             return db.check_size(payload.len(), &needs);
         }
-        let (_, command) = command.unwrapped();
+        let (_, command) = command.split_database();
         let large_value_bytes = db.context().options().large_value_bytes;
         let mut values = match command {
             Command::MSet(pairs) => Some(pairs.iter().skip(1).step_by(2)),
@@ -110,7 +110,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Brings the records of commands' keys into the processor's cache, all at once, instead of one miss after the other.
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
         let (mode, mut hashes, mut len) = (self.mode(), [0; 32], 0);
-        let hash_of = |(database, key)| prefetch_hash(mode.home_of(database, key), key);
+        let hash_of = |(database, key)| prefetch_hash(mode.namespace_of(database, key), key);
         // Not even the slot of a long one is computed: it may be any word, such as a script.
         let keys = keys.filter(|(_, key)| key.len() <= MAX_PREFETCHED_KEY_BYTES);
         for hash in keys.take(MAX_PREFETCHED_KEYS).filter_map(hash_of) {
@@ -126,7 +126,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// The same for the first key of each command.
     pub(crate) fn prefetch_first_keys<'a>(&self, commands: impl Iterator<Item = &'a Command>) {
         self.prefetch(commands.filter_map(|command| {
-            let (database, command) = command.unwrapped();
+            let (database, command) = command.split_database();
             Some((database, &command.keys().next()?[..]))
         }));
     }
@@ -193,14 +193,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         // As when they are applied.
         scope.bounds.semantics = METERED_SINCE;
         for payload in payloads {
-            let read = |state: &mut State<'_>| read_ahead_of_upkeep(payload, state);
+            let read = |state: &mut State<'_>| prefetch_for_maintenance(payload, state);
             // An error shows again when the entry is applied.
             let _read = self.load_for(&scope, read).await;
         }
     }
 
     async fn dry_run(&self, command: &Command, now_ms: u64, seed: u64) -> Result<()> {
-        if command.is_about_all() {
+        if command.is_keyspace_wide() {
             return Ok(());
         }
         let scope = Scope {

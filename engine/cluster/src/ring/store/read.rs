@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering::SeqCst;
 use super::{Overlay, RangeStore, invalid};
 use crate::ring::ids::{Index, RangeId};
 use bytes::Bytes;
-use trilith_redis::collection::Stored;
-use trilith_redis::collection::{Home, Type, first_field_deadline};
+use trilith_redis::collection::StoredValue;
+use trilith_redis::collection::{Namespace, Type, first_field_deadline};
 use trilith_redis::command::{
-    Bounds, Command, Paging, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive,
-    read_now,
+    Bounds, Command, Paging, Quota, ReadSummary, Reply, Scope, State, apply, internal_key,
+    is_alive, read_now,
 };
 use trilith_store::db::{Meta, Pin};
 use trilith_store::{Result, Runtime, Storage};
@@ -27,7 +27,7 @@ pub struct Seen {
     pub hits: u64,
     /// Keys that were not found.
     pub misses: u64,
-    /// See [`Reads::expired_field_ms`]. It is by the log's time.
+    /// See [`ReadSummary::expired_field_ms`]. It is by the log's time.
     pub expired_field_ms: Option<u64>,
 }
 
@@ -96,7 +96,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     #[inline]
     pub(crate) fn get_now(
         &self,
-        home: Home,
+        home: Namespace,
         key: &[u8],
         now_ms: impl Fn() -> u64,
         out: &mut Vec<u8>,
@@ -107,7 +107,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                          deadline_ms,
                      }| {
             let is_alive = deadline_ms == 0 || is_alive(deadline_ms, now_ms());
-            (of == Type::String.stored(false) && is_alive).then_some(true)
+            (of == Type::String.encode(false) && is_alive).then_some(true)
         };
         self.ranges()
             .get_now(&internal_key(home, key), out, alive)
@@ -123,14 +123,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         at_least: Index,
         clock: impl Fn() -> u64,
     ) -> Option<Reply> {
-        let (database, Command::Get(key)) = command.unwrapped() else {
+        let (database, Command::Get(key)) = command.split_database() else {
             return None;
         };
         let steps_back = self.inner.steps_back.load(SeqCst);
         let applied = self.ranges().status(range).ok()?.applied;
         // The clock steps back when that entry is appended, and the state only when it is applied.
         let now_ms = || clock().max(applied.time_ms);
-        let (home, mut value) = (self.mode().home_of(database, key), Vec::new());
+        let (home, mut value) = (self.mode().namespace_of(database, key), Vec::new());
         let is_found = self.get_now(home, key, now_ms, &mut value)?;
         let status = self.ranges().status(range).ok()?;
         let is_valid = !status.is_replacing
@@ -146,23 +146,23 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     /// Answers any read from memory whose reply is short and no error.
-    pub(crate) fn read_now(&self, command: &Command, now_ms: u64) -> Option<(Reply, Reads)> {
+    pub(crate) fn read_now(&self, command: &Command, now_ms: u64) -> Option<(Reply, ReadSummary)> {
         let scope = self.scope_of_read(command, now_ms, Paging::IfLong);
         read_now(command, self.overlay().records(), scope)
     }
 
-    /// Whether a command that [may read much](Command::may_read_much) is known not to, on the state as it is.
+    /// Whether a command that [may read much](Command::may_read_whole_value) is known not to, on the state as it is.
     pub(crate) fn reads_little(&self, command: &Command, now_ms: u64) -> bool {
-        let (overlay, database) = (self.overlay(), command.unwrapped().0);
-        let max_bytes = self.limits().step_bytes();
+        let (overlay, database) = (self.overlay(), command.split_database().0);
+        let max_bytes = self.limits().increment_bytes();
         let is_small = |key: &Bytes| {
             let record = overlay
                 .records()
-                .get(&internal_key(self.mode().home_of(database, key), key));
+                .get(&internal_key(self.mode().namespace_of(database, key), key));
             record.is_ok_and(|record| {
                 record.is_none_or(|(bytes, meta)| {
-                    Type::of(meta.value_type).is_ok_and(|(_, is_large)| {
-                        Stored { bytes, is_large }.total_bytes() <= max_bytes
+                    Type::decode(meta.value_type).is_ok_and(|(_, is_large)| {
+                        StoredValue { bytes, is_large }.total_bytes() <= max_bytes
                     })
                 })
             })
@@ -173,16 +173,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         };
         // One whole string always fits the quota, so a trial of DIGEST would read all of it and succeed.
         let is_digest =
-            matches!(command.unwrapped().1, Command::Call(call) if call.name() == "digest");
+            matches!(command.split_database().1, Command::Call(call) if call.name() == "digest");
         command.keys().all(is_small)
             || !is_digest && read_now(command, overlay.records(), scope).is_some()
     }
 
     /// Whether a command's key may have a large hash of which fields have expired by a time.
     pub(crate) fn may_meet_expired_fields(&self, command: &Command, by_ms: u64) -> bool {
-        let (overlay, database) = (self.overlay(), command.unwrapped().0);
+        let (overlay, database) = (self.overlay(), command.split_database().0);
         command.keys().any(|key| {
-            let place = internal_key(self.mode().home_of(database, key), key);
+            let place = internal_key(self.mode().namespace_of(database, key), key);
             match overlay.records().meta(&place) {
                 Ok(Some(meta)) if meta.value_type == Type::expiring_hash(true) => {}
                 found => return found.is_err(),
@@ -203,7 +203,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         command: &Command,
         now_ms: u64,
         streams: bool,
-    ) -> Result<(Reply, Reads)> {
+    ) -> Result<(Reply, ReadSummary)> {
         let scope = self.scope_of_read(command, now_ms, Paging::direct(streams));
         let mut overlay = self.overlay_on(self.ranges().share_pin(pin));
         overlay.read(command, &scope).await
@@ -211,7 +211,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// A read has no entry, and so no seed: the host has one for those that pick at random.
     pub(super) fn seed_of_read(&self, command: &Command) -> u64 {
-        match command.unwrapped().1 {
+        match command.split_database().1 {
             Command::Call(_) | Command::Exec(_) => self.db().runtime().seed(),
             _ => 0,
         }
@@ -221,7 +221,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let seed = self.seed_of_read(command);
         Scope {
             paging,
-            bounds: Bounds::of(Quota::Memory(self.command_bytes())),
+            bounds: Bounds::with_quota(Quota::Memory(self.command_bytes())),
             ..Scope::at(self.mode(), now_ms, seed)
         }
     }
@@ -233,7 +233,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 }
 
 impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
-    async fn read(&mut self, command: &Command, scope: &Scope) -> Result<(Reply, Reads)> {
+    async fn read(&mut self, command: &Command, scope: &Scope) -> Result<(Reply, ReadSummary)> {
         if command.is_write() {
             return Err(invalid("a write command cannot run as a read"));
         }
@@ -252,7 +252,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
 
 /// Whether the reply has a duration in it, which changes even where the log stands still.
 fn tells_time(command: &Command) -> bool {
-    match command.unwrapped().1 {
+    match command.split_database().1 {
         Command::Call(call) => matches!(
             call.name(),
             "ttl" | "pttl" | "httl" | "hpttl" | "expiretime" | "pexpiretime" | "xinfo" | "xpending"

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::RangeStore;
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::LogId;
-use trilith_redis::command::{Command, Reads, Reply, Scope, read_now};
+use trilith_redis::command::{Command, ReadSummary, Reply, Scope, read_now};
 use trilith_store::db::Pin;
 use trilith_store::ranges::Records;
 use trilith_store::{Result, Runtime, Storage};
@@ -24,7 +24,7 @@ pub struct Rider<S: Storage, R: Runtime> {
 }
 
 enum Progress<S: Storage, R: Runtime> {
-    Done(Reply, Reads),
+    Done(Reply, ReadSummary),
     /// It is cold or long. These are the state after the entry, and the entry's time.
     Pinned(Pin<S, R>, u64),
 }
@@ -66,7 +66,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> bool {
         while let Some(rider) = next_rider(riders, entry) {
             let seed = self.seed_of_read(&rider.command);
-            let scope = Scope::of_short_read(self.mode(), entry.time_ms, seed, rider.streams);
+            let scope = Scope::for_short_read(self.mode(), entry.time_ms, seed, rider.streams);
             let read = state.and_then(|state| read_now(&rider.command, state, scope));
             let Some((reply, reads)) = read else {
                 return true;
@@ -86,7 +86,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     /// The reply to a rider; `None` if its entry has not been applied here.
-    pub(crate) async fn finish_rider(&self, rider: &Rider<S, R>) -> Option<Result<(Reply, Reads)>> {
+    pub(crate) async fn finish_rider(
+        &self,
+        rider: &Rider<S, R>,
+    ) -> Option<Result<(Reply, ReadSummary)>> {
         let progress = rider.progress.lock().take();
         Some(match progress? {
             Progress::Done(reply, reads) => Ok((reply, reads)),

@@ -6,9 +6,9 @@
 //! used alike, so comparing a key with its neighbours would not do.
 
 use bytes::Bytes;
-use trilith_redis::collection::Home;
+use trilith_redis::collection::Namespace;
 use trilith_redis::command::{
-    KEYS_PREFIX_BYTES, deadlines_of, internal_key, keys_of, split_deadline,
+    KEYS_PREFIX_BYTES, deadline_index_bounds, internal_key, key_record_bounds, split_deadline,
 };
 use trilith_store::db::Range;
 use trilith_store::random::Random;
@@ -34,7 +34,7 @@ const MIN_CUTOFF: u64 = (1 << TIE_BITS) / SAMPLE_ONE_IN - 1;
 pub(in crate::ring) struct Victim {
     /// Where the index of deadlines lists it; 0 if it was chosen among all keys.
     pub listed_ms: u64,
-    pub home: Home,
+    pub home: Namespace,
     pub key: Bytes,
 }
 
@@ -120,16 +120,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Moves the hand through `homes`, which ascend, until it has `count` victims, has done enough work, or ends a lap.
     pub(in crate::ring) async fn sample_victims(
         &self,
-        homes: &[Home],
+        homes: &[Namespace],
         hand: &mut Hand,
         count: usize,
     ) -> Result<Vec<Victim>> {
         let (mut victims, mut passed) = (Vec::new(), 0);
         for &home in homes {
             let (start, end) = if hand.only_volatile {
-                deadlines_of(home)
+                deadline_index_bounds(home)
             } else {
-                keys_of(home)
+                key_record_bounds(home)
             };
             if hand.position[..] >= end[..] {
                 continue;
@@ -160,7 +160,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Up to `count` of the keys that expire first from `from_ms` on, in that order.
     pub(in crate::ring) async fn soonest_victims(
         &self,
-        homes: &[Home],
+        homes: &[Namespace],
         from_ms: u64,
         count: usize,
     ) -> Result<Vec<Victim>> {
@@ -168,7 +168,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let (mut victims, mut known_ms) = (Vec::new(), u64::MAX);
         let per_home = (2 * count / homes.len().max(1) + 8).min(count);
         for &home in homes {
-            let (prefix, end) = deadlines_of(home);
+            let (prefix, end) = deadline_index_bounds(home);
             let mut index = self.scan(Range::between(
                 &[&prefix[..], &from_ms.to_be_bytes()].concat(),
                 &end,

@@ -1,53 +1,53 @@
-//! Selects the files to read for a moment: the newest base that is not later, and the commands since.
+//! Selects the files to load for a point in time: the newest base at or before it, and the incremental files that follow.
 
 use super::manifest::{File, Manifest};
 use trilith_store::sorted::{sort_cold_by_key, sort_short};
 use trilith_store::{Error, ErrorKind, Result};
 
-const DOING: &str = "selecting AOF files";
+const ERROR_CONTEXT: &str = "selecting AOF files";
 
-/// A base and the commands since.
+/// A base file and the incremental files that follow it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Chain {
-    /// The keyspace that it begins with; without one, an empty one.
+    /// The base file, or `None` if the chain starts from an empty keyspace.
     pub base: Option<File>,
-    /// The commands since, in order.
-    pub increments: Vec<File>,
+    /// The incremental files, in load order.
+    pub incrementals: Vec<File>,
 }
 
 impl Chain {
-    /// All its files, in the order in which they are read.
+    /// Returns all files of the chain, in load order.
     pub fn files(&self) -> impl Iterator<Item = &File> {
-        self.base.iter().chain(&self.increments)
+        self.base.iter().chain(&self.incrementals)
     }
 }
 
-/// Seconds for which a log has everything, the first and the last included.
+/// An inclusive interval of Unix seconds for which the AOF is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Covered {
-    /// The first.
+pub struct TimeSpan {
+    /// The first second of the interval.
     pub from: u64,
-    /// The last.
+    /// The last second of the interval, inclusive.
     pub to: u64,
 }
 
-impl Covered {
-    /// Whether a second is among them.
-    pub fn has(&self, seconds: u64) -> bool {
+impl TimeSpan {
+    /// Whether the interval includes the given second.
+    pub fn contains(&self, seconds: u64) -> bool {
         (self.from..=self.to).contains(&seconds)
     }
 
-    /// Joins what overlaps or touches, in order.
-    pub fn merged(mut all: Vec<Self>) -> Vec<Self> {
-        all.retain(|covered| covered.from <= covered.to);
-        sort_cold_by_key(&mut all, |covered| covered.from);
+    /// Sorts intervals, merges those that overlap or are adjacent, and drops empty ones.
+    pub fn merged(mut spans: Vec<Self>) -> Vec<Self> {
+        spans.retain(|span| span.from <= span.to);
+        sort_cold_by_key(&mut spans, |span| span.from);
         let mut merged: Vec<Self> = Vec::new();
-        for covered in all {
+        for span in spans {
             match merged.last_mut() {
-                Some(last) if covered.from <= last.to.saturating_add(1) => {
-                    last.to = last.to.max(covered.to);
+                Some(last) if span.from <= last.to.saturating_add(1) => {
+                    last.to = last.to.max(span.to);
                 }
-                _ => merged.push(covered),
+                _ => merged.push(span),
             }
         }
         merged
@@ -55,41 +55,43 @@ impl Covered {
 }
 
 impl Manifest {
-    /// The files to read for the newest state.
-    pub fn newest(&self) -> Chain {
+    /// Returns the chain that restores the latest state.
+    pub fn newest_chain(&self) -> Chain {
         Chain {
             base: self.base.clone(),
-            increments: self.increments.clone(),
+            incrementals: self.incrementals.clone(),
         }
     }
 
-    /// Every chain that there is, the newest first: one for each base, replaced ones included. A replaced base has none
-    /// if it is not known which file continues it.
+    /// Returns one chain per base file, newest first, including superseded bases. A superseded base is skipped if its
+    /// incremental files are unknown or partly missing.
     ///
     /// # Errors
-    /// `Missing` if the newest chain has a hole.
+    /// `Missing` if the newest chain skips an incremental file.
     pub fn chains(&self) -> Result<Vec<Chain>> {
-        let newest = self.newest();
-        check_whole(&newest)?;
+        let newest = self.newest_chain();
+        check_contiguous(&newest)?;
         let mut chains = vec![newest];
         let mut bases: Vec<&File> = self.history.iter().filter(|file| file.is_base()).collect();
         sort_short(&mut bases, |base| std::cmp::Reverse(base.seq));
-        let mut increments: Vec<&File> = self
+        let mut incrementals: Vec<&File> = self
             .history
             .iter()
             .filter(|file| !file.is_base())
-            .chain(&self.increments)
+            .chain(&self.incrementals)
             .collect();
-        sort_short(&mut increments, |file| file.seq);
+        sort_short(&mut incrementals, |file| file.seq);
         for base in bases {
-            let Some(first) = base.incr else { continue };
-            let since = increments.iter().filter(|file| file.seq >= first);
+            let Some(first) = base.first_incremental else {
+                continue;
+            };
+            let following = incrementals.iter().filter(|file| file.seq >= first);
             let chain = Chain {
                 base: Some(base.clone()),
-                increments: since.map(|&file| file.clone()).collect(),
+                incrementals: following.map(|&file| file.clone()).collect(),
             };
-            // Replaced files may be gone in part.
-            if check_whole(&chain).is_ok() {
+            // Some history files may have been removed.
+            if check_contiguous(&chain).is_ok() {
                 chains.push(chain);
             }
         }
@@ -97,15 +99,15 @@ impl Manifest {
     }
 }
 
-/// Fails if an incremental file is missing between others.
-fn check_whole(chain: &Chain) -> Result<()> {
-    let mut next = chain.base.as_ref().and_then(|base| base.incr);
-    for file in &chain.increments {
+/// Fails if the chain's incremental files are not numbered consecutively.
+fn check_contiguous(chain: &Chain) -> Result<()> {
+    let mut next = chain.base.as_ref().and_then(|base| base.first_incremental);
+    for file in &chain.incrementals {
         if let Some(next) = next
             && file.seq != next
         {
             let detail = format!("incremental file {next} is not listed in the manifest");
-            return Err(Error::new(ErrorKind::Missing, DOING, detail));
+            return Err(Error::new(ErrorKind::Missing, ERROR_CONTEXT, detail));
         }
         next = file.seq.checked_add(1);
     }

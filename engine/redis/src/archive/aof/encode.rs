@@ -1,10 +1,10 @@
-//! Encodes commands and annotations: appended to a buffer, without an allocation of their own.
+//! Encodes commands and annotations into a caller's buffer, without temporary allocations.
 
 use super::number;
 use crate::frame::{bulk, header};
 
-/// The longest line that is written, its end included. Redis reads lines of up to 1023 bytes.
-pub const LINE_BYTES_MAX: usize = 1000;
+/// Maximum length of a written line, including CRLF. Redis reads lines of up to 1023 bytes.
+pub const MAX_LINE_BYTES: usize = 1000;
 
 /// Appends `SET key value`, with `PXAT deadline_ms` unless that is 0.
 ///
@@ -15,17 +15,17 @@ pub const LINE_BYTES_MAX: usize = 1000;
 /// ```
 pub fn set(out: &mut Vec<u8>, key: &[u8], value: &[u8], deadline_ms: u64) {
     out.reserve(key.len() + value.len() + 96);
-    let begin: &[u8] = match deadline_ms {
+    let prefix: &[u8] = match deadline_ms {
         0 => b"*3\r\n$3\r\nSET\r\n",
         _ => b"*5\r\n$3\r\nSET\r\n",
     };
-    out.extend_from_slice(begin);
+    out.extend_from_slice(prefix);
     bulk(out, key);
     bulk(out, value);
     if deadline_ms != 0 {
         out.extend_from_slice(b"$4\r\nPXAT\r\n");
-        let mut digits = [0; number::DIGITS];
-        // Redis reads signed numbers, which end here.
+        let mut digits = [0; number::MAX_DIGITS];
+        // Redis parses the deadline as a signed 64-bit integer.
         let deadline_ms = deadline_ms.min(i64::MAX as u64);
         bulk(out, number::format(deadline_ms, &mut digits));
     }
@@ -43,7 +43,7 @@ pub fn flush_all(out: &mut Vec<u8>) {
     out.extend_from_slice(b"*1\r\n$8\r\nFLUSHALL\r\n");
 }
 
-/// Appends the commands that `write` appends, between a SELECT of `database` and one of 0, unless it is 0.
+/// Calls `write` to append commands, wrapped in `SELECT database` and `SELECT 0` unless `database` is 0.
 #[inline]
 pub fn in_database(out: &mut Vec<u8>, database: u8, write: impl FnOnce(&mut Vec<u8>)) {
     if database == 0 {
@@ -54,18 +54,18 @@ pub fn in_database(out: &mut Vec<u8>, database: u8, write: impl FnOnce(&mut Vec<
     command(out, &["SELECT", "0"]);
 }
 
-/// Appends any command of these words.
-pub fn command(out: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
-    header(out, b'*', words.len());
-    for word in words {
-        bulk(out, word.as_ref());
+/// Appends a command as a RESP array of `args`.
+pub fn command(out: &mut Vec<u8>, args: &[impl AsRef<[u8]>]) {
+    header(out, b'*', args.len());
+    for arg in args {
+        bulk(out, arg.as_ref());
     }
 }
 
-/// The annotation that begins a run of commands, without its line's end.
+/// The annotation that starts a run of commands, without its line ending.
 pub(super) const BEGIN: &[u8] = b"#BEGIN";
 
-/// The annotation, before the first command of a file, that its node is in standalone mode.
+/// The annotation that marks a file as written in standalone mode. It precedes the file's first command.
 pub const STANDALONE: &[u8] = b"#MODE:standalone";
 
 /// Appends `#BEGIN`: the commands that follow are complete only if another annotation follows them.
@@ -74,28 +74,28 @@ pub fn begin(out: &mut Vec<u8>) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Appends `#TS:seconds`: what follows was applied in that second of Unix time, or later.
+/// Appends `#TS:seconds`: the following commands were applied in that Unix second or later.
 pub fn timestamp(out: &mut Vec<u8>, seconds: u64) {
-    line(out, b"#TS:", seconds);
+    numeric_annotation(out, b"#TS:", seconds);
 }
 
-/// Appends `#GAP:seconds`: the commands that follow are incomplete, as they lack a change in that second.
+/// Appends `#GAP:seconds`: a change made in that second is missing, so the following commands are incomplete.
 pub fn gap(out: &mut Vec<u8>, seconds: u64) {
-    line(out, b"#GAP:", seconds);
+    numeric_annotation(out, b"#GAP:", seconds);
 }
 
-fn line(out: &mut Vec<u8>, begin: &[u8], number: u64) {
-    let mut digits = [0; number::DIGITS];
-    out.extend_from_slice(begin);
+fn numeric_annotation(out: &mut Vec<u8>, prefix: &[u8], number: u64) {
+    let mut digits = [0; number::MAX_DIGITS];
+    out.extend_from_slice(prefix);
     out.extend_from_slice(number::format(number, &mut digits));
     out.extend_from_slice(b"\r\n");
 }
 
-/// The position and the words of each command in bytes that this module has written.
+/// Iterates over the commands in `bytes`, which this module encoded, yielding each one's byte range and arguments.
 pub(crate) fn commands_in(
     bytes: &[u8],
 ) -> impl Iterator<Item = (std::ops::Range<usize>, Vec<&[u8]>)> {
-    let line = |at: &mut usize| {
+    let read_line = |at: &mut usize| {
         let line = bytes.get(*at..)?.split(|&byte| byte == b'\r').next()?;
         *at += line.len() + 2;
         std::str::from_utf8(line.get(1..)?).ok()
@@ -103,15 +103,15 @@ pub(crate) fn commands_in(
     let mut at = 0;
     std::iter::from_fn(move || {
         while *bytes.get(at)? == b'#' {
-            line(&mut at)?;
+            read_line(&mut at)?;
         }
-        let (start, mut words) = (at, Vec::new());
-        for _ in 0..line(&mut at)?.parse::<usize>().ok()? {
-            let len = line(&mut at)?.parse().ok()?;
-            words.push(bytes.get(at..)?.get(..len)?);
+        let (start, mut args) = (at, Vec::new());
+        for _ in 0..read_line(&mut at)?.parse::<usize>().ok()? {
+            let len = read_line(&mut at)?.parse().ok()?;
+            args.push(bytes.get(at..)?.get(..len)?);
             at += len + 2;
         }
-        Some((start..at.min(bytes.len()), words))
+        Some((start..at.min(bytes.len()), args))
     })
 }
 
@@ -119,38 +119,41 @@ pub(crate) fn commands_in(
 mod tests {
     use super::*;
 
-    fn made(make: impl Fn(&mut Vec<u8>)) -> String {
+    fn encoded(write: impl Fn(&mut Vec<u8>)) -> String {
         let mut out = Vec::new();
-        make(&mut out);
+        write(&mut out);
         String::from_utf8(out).unwrap()
     }
 
     #[test]
     fn commands_are_arrays_of_bulk_strings() {
         assert_eq!(
-            made(|out| set(out, b"key", b"", 0)),
+            encoded(|out| set(out, b"key", b"", 0)),
             "*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$0\r\n\r\n"
         );
-        assert_eq!(made(|out| del(out, b"k")), "*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n");
-        assert_eq!(made(flush_all), "*1\r\n$8\r\nFLUSHALL\r\n");
         assert_eq!(
-            made(|out| command(out, &["SELECT", "0"])),
+            encoded(|out| del(out, b"k")),
+            "*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n"
+        );
+        assert_eq!(encoded(flush_all), "*1\r\n$8\r\nFLUSHALL\r\n");
+        assert_eq!(
+            encoded(|out| command(out, &["SELECT", "0"])),
             "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"
         );
     }
 
     #[test]
-    fn a_deadline_beyond_signed_numbers_is_the_last_there_is() {
-        let text = made(|out| set(out, b"k", b"v", u64::MAX));
+    fn deadline_is_clamped_to_i64_max() {
+        let text = encoded(|out| set(out, b"k", b"v", u64::MAX));
         assert!(text.ends_with("$19\r\n9223372036854775807\r\n"), "{text}");
     }
 
     #[test]
     fn annotations_are_lines() {
         assert_eq!(
-            made(|out| timestamp(out, 1_700_000_000)),
+            encoded(|out| timestamp(out, 1_700_000_000)),
             "#TS:1700000000\r\n"
         );
-        assert_eq!(made(|out| gap(out, 0)), "#GAP:0\r\n");
+        assert_eq!(encoded(|out| gap(out, 0)), "#GAP:0\r\n");
     }
 }

@@ -1,4 +1,4 @@
-//! Entry points for the fuzzers: no input may cause a panic or an allocation out of proportion.
+//! Fuzzing entry points. No input may cause a panic or a disproportionate allocation.
 
 use super::encode;
 use super::manifest::Manifest;
@@ -7,35 +7,34 @@ use super::scan::Scanner;
 use trilith_store::storage::{self, Object};
 use trilith_store::{Error, Result};
 
-/// A whole file, scanned twice: in one go, and again only as far as it is whole. Items that are read are written and
-/// read again.
+/// Scans a file, then reads its valid prefix again and re-encodes each command. Returns the number of items.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails if the file is corrupt, or if the two passes disagree.
 pub async fn file<R: storage::Reader>(reader: R) -> Result<u64> {
     let object = || Object::Archive("fuzzed".into());
-    let found = Scanner::new(Reader::new(reader.clone(), object()))
+    let scan = Scanner::new(Reader::new(reader.clone(), object()))
         .run(|_| {})
         .await?;
-    let mut whole = Reader::new(reader, object()).upto(found.whole);
-    let (mut items, mut again) = (0, Vec::new());
-    while let Some(item) = whole.next().await? {
+    let mut valid_prefix = Reader::new(reader, object()).end_at(scan.valid_len);
+    let (mut items, mut reencoded) = (0, Vec::new());
+    while let Some(item) = valid_prefix.next().await? {
         items += 1;
         if let Item::Command(command) = item {
-            again.clear();
-            encode::command(&mut again, &command.args);
-            if again.len() as u64 > whole.offset() - command.offset {
+            reencoded.clear();
+            encode::command(&mut reencoded, &command.args);
+            if reencoded.len() as u64 > valid_prefix.offset() - command.offset {
                 return Err(Error::corrupt("writing again", "it has become longer"));
             }
         }
     }
-    if whole.ending().tear.is_some() {
+    if valid_prefix.end_state().torn_tail.is_some() {
         return Err(Error::corrupt("reading again", "what was whole is torn"));
     }
     Ok(items)
 }
 
-/// A manifest, written and read again; false if it is none.
+/// Checks that a manifest survives a round trip. Returns `false` if `text` is not a valid manifest.
 pub fn manifest(text: &[u8]) -> bool {
     let Ok(manifest) = Manifest::decode(text) else {
         return false;

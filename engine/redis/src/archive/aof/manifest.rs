@@ -1,8 +1,8 @@
-//! The manifest: which files there are, and in which order they are read.
+//! The AOF manifest, which lists the files in load order.
 //!
-//! One line a file, as Redis 7 writes it: `file NAME seq NUMBER type b`, where the type is `b` for the base, `i` for an
-//! incremental file and `h` for one that is not needed any more. Redis ignores lines that begin with `#`; what else we
-//! know of a file is in such a line before it:
+//! One line per file, in Redis 7's format: `file NAME seq NUMBER type b`, where the type is `b` for the base, `i` for an
+//! incremental file and `h` for a superseded (history) file. Redis ignores lines that begin with `#`, so Trilith stores
+//! additional metadata in such a comment before the file's line:
 //!
 //! ```text
 //! # of appendonly.aof.2.base.rdb: time 1700000000 incr 7
@@ -12,19 +12,19 @@
 use trilith_store::storage::Object;
 use trilith_store::{Error, Result};
 
-const DOING: &str = "reading the AOF manifest";
-/// The longest line, as Redis has it.
-const LINE_BYTES_MAX: usize = 1023;
-const FACTS: &str = "# of ";
+const ERROR_CONTEXT: &str = "reading the AOF manifest";
+/// Maximum line length, the same as in Redis.
+const MAX_LINE_BYTES: usize = 1023;
+const METADATA_PREFIX: &str = "# of ";
 
-/// The type of a file.
+/// The role of a file in the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The keyspace when the incremental files were begun.
+    /// The keyspace at the start of the first incremental file.
     Base,
-    /// Commands since.
-    Increment,
-    /// Replaced by a newer base: needed only to go back in time.
+    /// Commands applied after the base.
+    Incremental,
+    /// A file superseded by a newer base, needed only for point-in-time restore.
     History,
 }
 
@@ -32,65 +32,66 @@ impl Kind {
     fn letter(self) -> char {
         match self {
             Self::Base => 'b',
-            Self::Increment => 'i',
+            Self::Incremental => 'i',
             Self::History => 'h',
         }
     }
 }
 
-/// A file that the manifest names.
+/// A file listed in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its name in the folder of the manifest.
+    /// The file name, relative to the manifest's directory.
     pub name: String,
-    /// Its number among the bases, or among the incremental files.
+    /// The sequence number. Base files and incremental files are numbered separately.
     pub seq: u64,
-    /// Its type.
+    /// Whether the file is the base, an incremental file or history.
     pub kind: Kind,
-    /// The second of the newest entry that a base holds, or of the first that an incremental file may hold; if known.
+    /// Unix second of the newest entry in a base, or of the earliest possible entry in an incremental file, if known.
     pub time: Option<u64>,
-    /// The number of the first incremental file since a base; if known.
-    pub incr: Option<u64>,
-    /// The second in which it became history; if known.
+    /// For a base, the sequence number of the first incremental file after it, if known.
+    pub first_incremental: Option<u64>,
+    /// The Unix second in which the file was superseded, if known.
     pub until: Option<u64>,
 }
 
 impl File {
-    /// A file of which only this is known.
+    /// Creates a manifest entry without the optional metadata.
     pub fn new(name: impl Into<String>, seq: u64, kind: Kind) -> Self {
         Self {
             name: name.into(),
             seq,
             kind,
             time: None,
-            incr: None,
+            first_incremental: None,
             until: None,
         }
     }
 
-    /// Whether it is, or was, a base.
+    /// Whether the file is a base, current or superseded.
     pub fn is_base(&self) -> bool {
         match self.kind {
             Kind::Base => true,
-            Kind::Increment => false,
-            // Redis records that only in the name.
+            Kind::Incremental => false,
+            // For history files, Redis records the original type only in the name.
             Kind::History => self.name.contains(".base."),
         }
     }
 
-    /// Whether it holds a snapshot rather than commands.
+    /// Whether the file is in RDB format rather than AOF format.
     pub fn is_rdb(&self) -> bool {
         self.name.ends_with(".rdb")
     }
 }
 
-/// The files of an append-only log.
+/// The list of files that make up a multi-part AOF.
 ///
 /// ```
 /// use trilith_redis::archive::aof::{File, Kind, Manifest, names};
 /// let mut manifest = Manifest::default();
-/// manifest.base = Some(File { time: Some(1_700_000_000), incr: Some(2), ..File::new(names::base(1), 1, Kind::Base) });
-/// manifest.increments.push(File::new(names::increment(2), 2, Kind::Increment));
+/// let base = File::new(names::base(1), 1, Kind::Base);
+/// manifest.base = Some(File { time: Some(1_700_000_000), first_incremental: Some(2), ..base });
+/// manifest.incrementals.push(File::new(names::incremental(2), 2, Kind::Incremental));
 /// assert_eq!(
 ///     std::str::from_utf8(&manifest.encode()).unwrap(),
 ///     "# of appendonly.aof.1.base.rdb: time 1700000000 incr 2\n\
@@ -102,41 +103,41 @@ impl File {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
-    /// The keyspace when the first of the incremental files was begun; without one, it was empty.
+    /// The base file, or `None` if the incremental files start from an empty keyspace.
     pub base: Option<File>,
-    /// Files that the base has replaced, in any order.
+    /// Files superseded by the base, in any order.
     pub history: Vec<File>,
-    /// The commands since the base, in order.
-    pub increments: Vec<File>,
+    /// The incremental files after the base, in load order.
+    pub incrementals: Vec<File>,
 }
 
 impl Manifest {
-    /// Every file, in the order of the lines.
+    /// Returns all files, in the order in which the manifest lists them.
     pub fn files(&self) -> impl Iterator<Item = &File> {
         self.base
             .iter()
             .chain(&self.history)
-            .chain(&self.increments)
+            .chain(&self.incrementals)
     }
 
-    /// The text.
+    /// Encodes the manifest in Redis's text format.
     pub fn encode(&self) -> Vec<u8> {
         let mut text = String::new();
         for file in self.files() {
             let name = quote(&file.name);
-            let facts = [
+            let metadata = [
                 ("time", file.time),
-                ("incr", file.incr),
+                ("incr", file.first_incremental),
                 ("until", file.until),
             ];
-            let known = facts
+            let present = metadata
                 .iter()
                 .filter_map(|(key, value)| Some((key, (*value)?)));
-            let facts: String = known
+            let metadata: String = present
                 .map(|(key, value)| format!(" {key} {value}"))
                 .collect();
-            if !facts.is_empty() {
-                text.push_str(&format!("{FACTS}{name}:{facts}\n"));
+            if !metadata.is_empty() {
+                text.push_str(&format!("{METADATA_PREFIX}{name}:{metadata}\n"));
             }
             let letter = file.kind.letter();
             text.push_str(&format!("file {name} seq {} type {letter}\n", file.seq));
@@ -144,35 +145,34 @@ impl Manifest {
         text.into_bytes()
     }
 
-    /// The manifest that `text` holds.
+    /// Parses a manifest from Redis's text format.
     ///
     /// # Errors
-    /// `Corrupt` where Redis would not read it either.
+    /// `Corrupt` if the manifest is invalid by Redis's rules.
     pub fn decode(text: &[u8]) -> Result<Self> {
         let mut manifest = Self::default();
-        let mut facts: Vec<(String, Vec<(String, u64)>)> = Vec::new();
+        let mut metadata: Vec<(String, Vec<(String, u64)>)> = Vec::new();
         let mut offset = 0;
         for line in text.split_inclusive(|&byte| byte == b'\n') {
-            let wrong = |why: &str| Error::corrupt(DOING, why).at(offset);
-            if line.len() > LINE_BYTES_MAX {
-                return Err(wrong("line is too long"));
+            let corrupt = |reason: &str| Error::corrupt(ERROR_CONTEXT, reason).at(offset);
+            if line.len() > MAX_LINE_BYTES {
+                return Err(corrupt("line is too long"));
             }
-            let line = std::str::from_utf8(line).map_err(|_| wrong("line is not valid UTF-8"))?;
+            let line = std::str::from_utf8(line).map_err(|_| corrupt("line is not valid UTF-8"))?;
             if line.starts_with('#') {
-                facts.extend(read_facts(line.trim()));
+                metadata.extend(parse_metadata(line.trim()));
             } else {
-                let mut file = read_file(line.trim()).map_err(wrong)?;
-                // The comment on a file is used once: another file of the same name has its own comment before it, or
-                // none.
-                if let Some(place) = facts.iter().position(|(name, _)| *name == file.name) {
-                    file.learn(&facts.remove(place).1);
+                let mut file = parse_file_line(line.trim()).map_err(corrupt)?;
+                // Each metadata comment is consumed once, so it does not also apply to a later file with the same name.
+                if let Some(index) = metadata.iter().position(|(name, _)| *name == file.name) {
+                    file.apply_metadata(&metadata.remove(index).1);
                 }
-                manifest.add(file).map_err(wrong)?;
+                manifest.add(file).map_err(corrupt)?;
             }
             offset += line.len() as u64;
         }
         if manifest.files().next().is_none() {
-            return Err(Error::corrupt(DOING, "no files are listed"));
+            return Err(Error::corrupt(ERROR_CONTEXT, "no files are listed"));
         }
         Ok(manifest)
     }
@@ -182,15 +182,15 @@ impl Manifest {
             Kind::Base if self.base.is_some() => return Err("more than one base file"),
             Kind::Base => self.base = Some(file),
             Kind::History => self.history.push(file),
-            Kind::Increment => {
+            Kind::Incremental => {
                 if self
-                    .increments
+                    .incrementals
                     .last()
                     .is_some_and(|last| last.seq >= file.seq)
                 {
                     return Err("incremental files are out of order");
                 }
-                self.increments.push(file);
+                self.incrementals.push(file);
             }
         }
         Ok(())
@@ -198,11 +198,11 @@ impl Manifest {
 }
 
 impl File {
-    fn learn(&mut self, facts: &[(String, u64)]) {
-        for (key, value) in facts {
+    fn apply_metadata(&mut self, metadata: &[(String, u64)]) {
+        for (key, value) in metadata {
             match key.as_str() {
                 "time" => self.time = Some(*value),
-                "incr" => self.incr = Some(*value),
+                "incr" => self.first_incremental = Some(*value),
                 "until" => self.until = Some(*value),
                 _ => {}
             }
@@ -210,37 +210,37 @@ impl File {
     }
 }
 
-/// Parses a comment of ours: a file's name, and its numbers. `None` for any other comment.
-fn read_facts(line: &str) -> Option<(String, Vec<(String, u64)>)> {
-    let rest = line.strip_prefix(FACTS)?;
+/// Parses a metadata comment into a file name and key-value pairs. Returns `None` for any other comment.
+fn parse_metadata(line: &str) -> Option<(String, Vec<(String, u64)>)> {
+    let rest = line.strip_prefix(METADATA_PREFIX)?;
     let (name, pairs) = rest.rsplit_once(':')?;
-    let [name] = <[String; 1]>::try_from(words(name)?).ok()?;
+    let [name] = <[String; 1]>::try_from(tokenise(name)?).ok()?;
     let pairs: Vec<&str> = pairs.split_ascii_whitespace().collect();
     let pair = |pair: &[&str]| Some((pair[0].to_owned(), pair.get(1)?.parse().ok()?));
     Some((name, pairs.chunks(2).map(pair).collect::<Option<_>>()?))
 }
 
-fn read_file(line: &str) -> Result<File, &'static str> {
-    let words = words(line).ok_or("unbalanced quotes")?;
-    if words.len() < 6 || !words.len().is_multiple_of(2) {
+fn parse_file_line(line: &str) -> Result<File, &'static str> {
+    let tokens = tokenise(line).ok_or("unbalanced quotes")?;
+    if tokens.len() < 6 || !tokens.len().is_multiple_of(2) {
         return Err("expected at least three key-value pairs");
     }
     let value = |key: &str| {
-        let mut pairs = words.chunks(2);
+        let mut pairs = tokens.chunks(2);
         pairs
             .find(|pair| pair[0].eq_ignore_ascii_case(key))
             .map(|pair| pair[1].as_str())
     };
     let name = value("file").ok_or("missing file name")?;
-    let is_plain = !name.contains('/') && Object::Archive(name.into()).check_name().is_ok();
-    if !is_plain {
+    let is_valid_name = !name.contains('/') && Object::Archive(name.into()).check_name().is_ok();
+    if !is_valid_name {
         return Err("invalid file name");
     }
     let seq = value("seq").ok_or("missing sequence number")?;
     let seq = seq.parse().map_err(|_| "invalid sequence number")?;
     let kind = match value("type").ok_or("missing file type")? {
         "b" => Kind::Base,
-        "i" => Kind::Increment,
+        "i" => Kind::Incremental,
         "h" => Kind::History,
         _ => return Err("unknown file type"),
     };
@@ -250,7 +250,7 @@ fn read_file(line: &str) -> Result<File, &'static str> {
     Ok(File::new(name, seq, kind))
 }
 
-/// Whether a name can stand without quotes.
+/// Whether a name can be written without quotes.
 fn is_bare(name: &str) -> bool {
     !name.is_empty()
         && name
@@ -274,45 +274,45 @@ fn quote(name: &str) -> String {
     quoted
 }
 
-/// The words of a line: bare, in double quotes with escapes, or in single quotes.
-fn words(line: &str) -> Option<Vec<String>> {
-    let mut words = Vec::new();
+/// Splits a line into tokens, which are bare, double-quoted with escapes, or single-quoted.
+fn tokenise(line: &str) -> Option<Vec<String>> {
+    let mut tokens = Vec::new();
     let mut rest = line.trim_ascii_start().as_bytes();
     while let Some(&first) = rest.first() {
-        let mut word = Vec::new();
+        let mut token = Vec::new();
         rest = match first {
-            b'"' => double_quoted(&rest[1..], &mut word)?,
-            b'\'' => single_quoted(&rest[1..], &mut word)?,
+            b'"' => parse_double_quoted(&rest[1..], &mut token)?,
+            b'\'' => parse_single_quoted(&rest[1..], &mut token)?,
             _ => {
                 let end = rest.iter().position(u8::is_ascii_whitespace);
-                let (bare, behind) = rest.split_at(end.unwrap_or(rest.len()));
-                word.extend_from_slice(bare);
-                behind
+                let (bare, tail) = rest.split_at(end.unwrap_or(rest.len()));
+                token.extend_from_slice(bare);
+                tail
             }
         };
-        // Only a blank may follow a quote.
+        // A closing quote must be followed by whitespace.
         if rest.first().is_some_and(|byte| !byte.is_ascii_whitespace()) {
             return None;
         }
-        words.push(String::from_utf8(word).ok()?);
+        tokens.push(String::from_utf8(token).ok()?);
         rest = rest.trim_ascii_start();
     }
-    Some(words)
+    Some(tokens)
 }
 
-fn double_quoted<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
+fn parse_double_quoted<'a>(mut rest: &'a [u8], token: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
         rest = match rest {
-            [b'"', behind @ ..] => return Some(behind),
-            [b'\\', b'x', high, low, behind @ ..]
+            [b'"', tail @ ..] => return Some(tail),
+            [b'\\', b'x', high, low, tail @ ..]
                 if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
                 let digit = |byte: u8| char::from(byte).to_digit(16);
-                word.push((digit(*high)? << 4 | digit(*low)?) as u8);
-                behind
+                token.push((digit(*high)? << 4 | digit(*low)?) as u8);
+                tail
             }
-            [b'\\', escaped, behind @ ..] => {
-                word.push(match escaped {
+            [b'\\', escaped, tail @ ..] => {
+                token.push(match escaped {
                     b'n' => b'\n',
                     b'r' => b'\r',
                     b't' => b'\t',
@@ -320,28 +320,28 @@ fn double_quoted<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]>
                     b'a' => 7,
                     other => *other,
                 });
-                behind
+                tail
             }
-            [byte, behind @ ..] => {
-                word.push(*byte);
-                behind
+            [byte, tail @ ..] => {
+                token.push(*byte);
+                tail
             }
             [] => return None,
         };
     }
 }
 
-fn single_quoted<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
+fn parse_single_quoted<'a>(mut rest: &'a [u8], token: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
         rest = match rest {
-            [b'\'', behind @ ..] => return Some(behind),
-            [b'\\', b'\'', behind @ ..] => {
-                word.push(b'\'');
-                behind
+            [b'\'', tail @ ..] => return Some(tail),
+            [b'\\', b'\'', tail @ ..] => {
+                token.push(b'\'');
+                tail
             }
-            [byte, behind @ ..] => {
-                word.push(*byte);
-                behind
+            [byte, tail @ ..] => {
+                token.push(*byte);
+                tail
             }
             [] => return None,
         };

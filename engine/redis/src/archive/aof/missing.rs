@@ -1,43 +1,44 @@
-//! Changes that are missing from the commands: since when, and of which ranges.
+//! Gaps in the AOF: when changes were lost, and in which ranges.
 //!
-//! Written as `#GAP:seconds`. A second line, `#GAPOF:3,17-20`, names the ranges; without one it may be any.
+//! A gap is written as `#GAP:seconds`. An optional second line, `#GAPOF:3,17-20`, lists the affected ranges; without it,
+//! any range may be affected.
 
 use super::{encode, number};
 use trilith_store::sorted::SortedSet;
 
-const OF: &[u8] = b"#GAPOF:";
+const RANGES_PREFIX: &[u8] = b"#GAPOF:";
 
-/// See the module.
+/// A gap in the AOF: changes that were applied but are not recorded as commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Missing {
-    /// The second of Unix time of the change.
+pub struct MissingChanges {
+    /// Unix second of the earliest missing change.
     pub since_s: u64,
-    /// The ranges that changed; `None` if that is not known.
-    pub of: Option<SortedSet<u32>>,
+    /// The affected ranges, or `None` if unknown.
+    pub ranges: Option<SortedSet<u32>>,
 }
 
-impl Missing {
-    /// Both gaps as one.
-    pub fn joined(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+impl MissingChanges {
+    /// Merges two optional gaps, taking the earlier start and the union of their ranges.
+    pub fn merge(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         let (Some(one), Some(other)) = (&one, &other) else {
             return one.or(other);
         };
-        let of = one.of.iter().zip(&other.of).next();
+        let ranges = one.ranges.iter().zip(&other.ranges).next();
         Some(Self {
             since_s: one.since_s.min(other.since_s),
-            of: of.map(|(one, other)| one.iter().chain(&**other).copied().collect()),
+            ranges: ranges.map(|(one, other)| one.iter().chain(&**other).copied().collect()),
         })
     }
 
-    /// Appends it as annotations.
+    /// Appends the `#GAP:` annotation, and `#GAPOF:` if the ranges are known.
     pub fn encode(&self, out: &mut Vec<u8>) {
         encode::gap(out, self.since_s);
-        let Some(of) = &self.of else { return };
-        let mut digits = [0; number::DIGITS];
+        let Some(ranges) = &self.ranges else { return };
+        let mut digits = [0; number::MAX_DIGITS];
         let mut is_first = true;
-        out.extend_from_slice(OF);
-        // Written as runs, so that any selection of a cluster's ranges fits into a line.
-        for (first, last) in runs(of) {
+        out.extend_from_slice(RANGES_PREFIX);
+        // Consecutive ranges are written as intervals, so that any subset of a cluster's ranges fits on one line.
+        for (first, last) in consecutive_runs(ranges) {
             if !std::mem::take(&mut is_first) {
                 out.push(b',');
             }
@@ -51,16 +52,19 @@ impl Missing {
     }
 }
 
-/// The ranges that a line names, which comes without its end; `None` if it is another line, or damaged.
-pub fn ranges_of_line(line: &[u8]) -> Option<SortedSet<u32>> {
-    /// More than any cluster has: a damaged line must not fill the memory.
-    const RANGES_MOST: u32 = 1 << 16;
+/// Parses a `#GAPOF:` annotation, given without its line ending. Returns `None` for any other line, or a malformed one.
+pub fn parse_gap_ranges(line: &[u8]) -> Option<SortedSet<u32>> {
+    /// Exceeds any real range count, and bounds the memory that a corrupt line can allocate.
+    const MAX_RANGES: u32 = 1 << 16;
     let range = |digits: &[u8]| {
         let number = u32::try_from(number::parse(digits)?).ok()?;
-        (number < RANGES_MOST).then_some(number)
+        (number < MAX_RANGES).then_some(number)
     };
     let mut ranges = SortedSet::new();
-    for run in line.strip_prefix(OF)?.split(|&byte| byte == b',') {
+    for run in line
+        .strip_prefix(RANGES_PREFIX)?
+        .split(|&byte| byte == b',')
+    {
         let mut ends = run.splitn(2, |&byte| byte == b'-');
         let first = range(ends.next()?)?;
         let last = match ends.next() {
@@ -72,10 +76,10 @@ pub fn ranges_of_line(line: &[u8]) -> Option<SortedSet<u32>> {
     Some(ranges)
 }
 
-/// The runs of consecutive ranges: the first and the last of each.
-fn runs(of: &SortedSet<u32>) -> Vec<(u32, u32)> {
+/// Groups consecutive range IDs into inclusive `(first, last)` intervals.
+fn consecutive_runs(ranges: &SortedSet<u32>) -> Vec<(u32, u32)> {
     let mut runs: Vec<(u32, u32)> = Vec::new();
-    for &range in of {
+    for &range in ranges {
         match runs.last_mut() {
             Some((_, last)) if *last + 1 == range => *last = range,
             _ => runs.push((range, range)),
@@ -88,38 +92,38 @@ fn runs(of: &SortedSet<u32>) -> Vec<(u32, u32)> {
 mod tests {
     use super::*;
 
-    fn lines(missing: &Missing) -> String {
+    fn encoded(missing: &MissingChanges) -> String {
         let mut out = Vec::new();
         missing.encode(&mut out);
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn ranges_read_as_they_were_written() {
-        let missing = |of: &[u32]| Missing {
+    fn gap_ranges_round_trip() {
+        let missing = |ranges: &[u32]| MissingChanges {
             since_s: 7,
-            of: Some(of.iter().copied().collect()),
+            ranges: Some(ranges.iter().copied().collect()),
         };
         assert_eq!(
-            lines(&missing(&[3, 17, 18, 20])),
+            encoded(&missing(&[3, 17, 18, 20])),
             "#GAP:7\r\n#GAPOF:3,17-18,20\r\n"
         );
         let every_other: Vec<u32> = (0..256).step_by(2).collect();
-        for of in [&[0][..], &[255], &every_other, &[1, 2, 3, 9]] {
-            let written = lines(&missing(of));
+        for ranges in [&[0][..], &[255], &every_other, &[1, 2, 3, 9]] {
+            let written = encoded(&missing(ranges));
             let line = written.lines().last().unwrap();
-            assert!(line.len() < encode::LINE_BYTES_MAX);
-            assert_eq!(ranges_of_line(line.as_bytes()), missing(of).of);
+            assert!(line.len() < encode::MAX_LINE_BYTES);
+            assert_eq!(parse_gap_ranges(line.as_bytes()), missing(ranges).ranges);
         }
-        let unknown = Missing {
+        let unknown = MissingChanges {
             since_s: 7,
-            of: None,
+            ranges: None,
         };
-        assert_eq!(lines(&unknown), "#GAP:7\r\n");
+        assert_eq!(encoded(&unknown), "#GAP:7\r\n");
     }
 
     #[test]
-    fn a_line_that_makes_no_sense_names_nothing() {
+    fn malformed_gap_ranges_are_rejected() {
         for line in [
             "#GAP:7",
             "#GAPOF:",
@@ -128,20 +132,20 @@ mod tests {
             "#GAPOF:1-",
             "#GAPOF:4294967295",
         ] {
-            assert_eq!(ranges_of_line(line.as_bytes()), None, "{line}");
+            assert_eq!(parse_gap_ranges(line.as_bytes()), None, "{line}");
         }
     }
 
     #[test]
-    fn of_two_the_earlier_second_counts_and_what_is_not_known_is_any_range() {
-        let missing = |since_s, of: Option<&[u32]>| {
-            let of = of.map(|of| of.iter().copied().collect());
-            Some(Missing { since_s, of })
+    fn merge_keeps_the_earlier_start_and_unknown_ranges() {
+        let missing = |since_s, ranges: Option<&[u32]>| {
+            let ranges = ranges.map(|ranges| ranges.iter().copied().collect());
+            Some(MissingChanges { since_s, ranges })
         };
-        let both = Missing::joined(missing(9, Some(&[1])), missing(7, Some(&[2])));
+        let both = MissingChanges::merge(missing(9, Some(&[1])), missing(7, Some(&[2])));
         assert_eq!(both, missing(7, Some(&[1, 2])));
-        assert_eq!(Missing::joined(both.clone(), None), both);
-        let any = Missing::joined(both, missing(8, None));
+        assert_eq!(MissingChanges::merge(both.clone(), None), both);
+        let any = MissingChanges::merge(both, missing(8, None));
         assert_eq!(any, missing(7, None));
     }
 }

@@ -1,43 +1,42 @@
-//! The append-only file as Redis 7 lays it out: a manifest, a base file, incremental files.
+//! The append-only file (AOF) in Redis 7's multi-part layout: a manifest, a base file and incremental files.
 //!
 //! ```text
-//! appendonlydir/appendonly.aof.manifest      which files there are, and in which order they are read
-//! appendonlydir/appendonly.aof.2.base.rdb    the keyspace when the files behind it were begun (or .aof: as commands)
-//! appendonlydir/appendonly.aof.7.incr.aof    commands since, in the order in which they took effect
+//! appendonlydir/appendonly.aof.manifest      lists the files in load order
+//! appendonlydir/appendonly.aof.2.base.rdb    the keyspace before the first incremental file (or .aof: as commands)
+//! appendonlydir/appendonly.aof.7.incr.aof    the commands since the base, in apply order
 //! ```
 //!
 //! Commands are RESP arrays of bulk strings. Lines that begin with `#` are annotations, which Redis ignores:
 //!
 //! ```text
-//! #TS:1700000000                  what follows was applied in this second (Unix time) or later: Redis's own
-//! #ATALL:3;0=17,1=9,2=40          the file has every entry of these three ranges up to these indices
-//! #AT:1=12                        and by now of this one up to here
-//! #BEGIN                          the commands that follow count only if another annotation follows them
-//! #GAP:1700000100                 here a change is missing from the commands: until the next base all after it
-//!                                 is incomplete
-//! #GAPOF:3,17-20                  but only of these ranges
+//! #TS:1700000000                  the following commands were applied in this Unix second or later (as in Redis)
+//! #ATALL:3;0=17,1=9,2=40          the AOF is complete up to these log indexes, for all three ranges
+//! #AT:1=12                        range 1 is now complete up to index 12
+//! #BEGIN                          the following commands are valid only if another annotation follows them
+//! #GAP:1700000100                 a change is missing here, so the AOF is incomplete until the next base
+//! #GAPOF:3,17-20                  the preceding gap affects only these ranges
 //! ```
 
+mod annotation;
 pub mod chain;
 pub mod checksum;
 pub mod encode;
-mod front;
 pub mod fuzz;
-mod line;
 pub mod manifest;
 mod missing;
 pub mod names;
 mod number;
+mod parse;
 mod positions;
 mod reader;
 mod scan;
 #[cfg(test)]
 mod tests;
 
-pub use chain::{Chain, Covered};
-pub use line::Line;
+pub use annotation::AnnotationKind;
+pub use chain::{Chain, TimeSpan};
 pub use manifest::{File, Kind, Manifest};
-pub use missing::{Missing, ranges_of_line};
+pub use missing::{MissingChanges, parse_gap_ranges};
 pub use positions::Positions;
-pub use reader::{Command, Ending, Item, Reader, Tear};
+pub use reader::{Command, EndState, Item, Reader, TornTailKind};
 pub use scan::{Gap, Scan, Scanner};

@@ -2,40 +2,40 @@
 
 use trilith_store::storage::Object;
 
-/// The folder of the append-only files.
-pub const FOLDER: &str = "appendonlydir";
-/// The name that all append-only files begin with.
+/// The directory of the AOF files.
+pub const DIRECTORY: &str = "appendonlydir";
+/// The common prefix of all AOF file names.
 pub const STEM: &str = "appendonly.aof";
-/// The manifest.
+/// Returns the storage object of the AOF manifest.
 pub fn manifest() -> Object {
     Object::Archive(crate::archive::AOF_MANIFEST.into())
 }
 
-/// The name of the manifest of files that begin with `stem`.
+/// Returns the manifest's file name for AOF files with the prefix `stem`.
 pub fn manifest_name(stem: &str) -> String {
-    format!("{stem}{MANIFEST}")
+    format!("{stem}{MANIFEST_SUFFIX}")
 }
 
-/// The end of a manifest's name.
-pub const MANIFEST: &str = ".manifest";
+/// The extension of a manifest's file name.
+pub const MANIFEST_SUFFIX: &str = ".manifest";
 
-/// The name of the base file of this number.
+/// Returns the name of the base file with sequence number `seq`.
 pub fn base(seq: u64) -> String {
     format!("{STEM}.{seq}.base.rdb")
 }
 
-/// The name of the incremental file of this number.
-pub fn increment(seq: u64) -> String {
+/// Returns the name of the incremental file with sequence number `seq`.
+pub fn incremental(seq: u64) -> String {
     format!("{STEM}.{seq}.incr.aof")
 }
 
-/// The object of a file that the manifest names.
-pub fn in_folder(name: &str) -> Object {
-    Object::Archive(format!("{FOLDER}/{name}").into())
+/// Returns the storage object for a file in the AOF directory.
+pub fn in_directory(name: &str) -> Object {
+    Object::Archive(format!("{DIRECTORY}/{name}").into())
 }
 
-/// The object that keeps the bytes that were cut off a file at `offset`.
-pub fn cut(object: &Object, offset: u64) -> Object {
+/// Returns the object that preserves the bytes removed when `object` is truncated at `offset`.
+pub fn truncated_tail(object: &Object, offset: u64) -> Object {
     match object {
         Object::Archive(name) => Object::Archive(format!("{name}.cut-{offset}").into()),
         other => other.clone(),

@@ -1,11 +1,11 @@
-//! Decimal numbers: written without an allocation, and read strictly.
+//! Allocation-free formatting and strict parsing of decimal numbers.
 
-/// The most digits that a number has.
-pub(super) const DIGITS: usize = 20;
+/// The number of digits in `u64::MAX`.
+pub(super) const MAX_DIGITS: usize = 20;
 
-/// The digits of `number`, at the end of `buffer`.
-pub(super) fn format(mut number: u64, buffer: &mut [u8; DIGITS]) -> &[u8] {
-    let mut at = DIGITS;
+/// Formats `number` at the end of `buffer`, and returns the digits.
+pub(super) fn format(mut number: u64, buffer: &mut [u8; MAX_DIGITS]) -> &[u8] {
+    let mut at = MAX_DIGITS;
     loop {
         at -= 1;
         buffer[at] = b'0' + (number % 10) as u8;
@@ -16,7 +16,7 @@ pub(super) fn format(mut number: u64, buffer: &mut [u8; DIGITS]) -> &[u8] {
     }
 }
 
-/// The number that `digits` stand for; `None` if they are none, or too many.
+/// Parses ASCII digits. Returns `None` for empty input, any other character, or overflow.
 pub(super) fn parse(digits: &[u8]) -> Option<u64> {
     if digits.is_empty() {
         return None;
@@ -33,9 +33,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_read_as_they_were_written() {
+    fn numbers_round_trip() {
         for number in [0, 7, 10, 99, 100, 1_700_000_000, u64::MAX - 1, u64::MAX] {
-            let mut buffer = [0; DIGITS];
+            let mut buffer = [0; MAX_DIGITS];
             let digits = format(number, &mut buffer);
             assert_eq!(digits, number.to_string().as_bytes());
             assert_eq!(parse(digits), Some(number));

@@ -1,16 +1,16 @@
-//! The index of each range up to which a file has everything.
+//! Log positions in the AOF: the index up to which a file is complete for each range.
 //!
-//! Written as annotations. `#ATALL:` begins a full set and says how many ranges it has; where they do not fit into one
-//! line, `#AT:` lines continue it. A set that is not complete is ignored: its end was cut off.
+//! Positions are written as annotations. `#ATALL:` starts a full set and gives its number of ranges; `#AT:` lines continue
+//! a set that does not fit on one line. An incomplete set was truncated, and is ignored.
 
-use super::encode::LINE_BYTES_MAX;
+use super::encode::MAX_LINE_BYTES;
 use super::number;
 use trilith_store::sorted::SortedMap;
 
-const SOME: &[u8] = b"#AT:";
-const ALL: &[u8] = b"#ATALL:";
+const AT_PREFIX: &[u8] = b"#AT:";
+const AT_ALL_PREFIX: &[u8] = b"#ATALL:";
 
-/// Indices of ranges.
+/// A map from range to log index.
 ///
 /// ```
 /// use trilith_redis::archive::aof::Positions;
@@ -18,94 +18,98 @@ const ALL: &[u8] = b"#ATALL:";
 /// Positions::from_iter([(0, 17), (1, 9)]).encode_all(&mut out);
 /// assert_eq!(out, b"#ATALL:2;0=17,1=9\r\n");
 /// Positions::encode(&mut out, [(1, 12)]);
-/// let mut read = Positions::default();
+/// let mut positions = Positions::default();
 /// for line in out.split_inclusive(|&byte| byte == b'\n') {
-///     read.read(line.trim_ascii_end());
+///     positions.apply_annotation(line.trim_ascii_end());
 /// }
-/// assert_eq!(read.of(1), Some(12));
+/// assert_eq!(positions.get(1), Some(12));
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Positions {
     indices: SortedMap<u32, u64>,
-    /// How many ranges the full set has; `None` before there was one.
-    wanted: Option<u64>,
+    /// The declared number of ranges in the full set, or `None` until a full set has started.
+    expected_len: Option<u64>,
 }
 
 impl FromIterator<(u32, u64)> for Positions {
     fn from_iter<T: IntoIterator<Item = (u32, u64)>>(pairs: T) -> Self {
         let indices = SortedMap::from_iter(pairs);
-        let wanted = Some(indices.len() as u64);
-        Self { indices, wanted }
+        let expected_len = Some(indices.len() as u64);
+        Self {
+            indices,
+            expected_len,
+        }
     }
 }
 
 impl Positions {
-    /// The index of a range, if it is known.
-    pub fn of(&self, range: u32) -> Option<u64> {
+    /// Returns the log index of `range`, if known.
+    pub fn get(&self, range: u32) -> Option<u64> {
         self.indices.get(&range).copied()
     }
 
-    /// Every range and its index, in order.
+    /// Iterates over the `(range, index)` pairs, ordered by range.
     pub fn iter(&self) -> impl Iterator<Item = (u32, u64)> {
         self.indices.iter().map(|(&range, &index)| (range, index))
     }
 
-    /// Whether a full set has been read whole.
+    /// Whether a full set has been read completely.
     pub fn is_complete(&self) -> bool {
-        self.wanted
-            .is_some_and(|wanted| self.indices.len() as u64 >= wanted)
+        self.expected_len
+            .is_some_and(|expected_len| self.indices.len() as u64 >= expected_len)
     }
 
-    /// A full set that was written as `range=index,range=index`, as snapshots have it; `None` if it is something else.
+    /// Parses a full set in the RDB snapshot format, `range=index,range=index`. Returns `None` if malformed.
     pub fn parse(text: &[u8]) -> Option<Self> {
-        pairs(text).map(Self::from_iter)
+        parse_pairs(text).map(Self::from_iter)
     }
 
-    /// Whether these have everything that `others` have.
-    pub fn have_all_of(&self, others: &Self) -> bool {
-        let has = |(range, index)| index == 0 || self.of(range).is_some_and(|has| has >= index);
-        others.iter().all(has)
+    /// Whether every range is at or beyond its position in `others`.
+    pub fn covers(&self, others: &Self) -> bool {
+        let reached =
+            |(range, index)| index == 0 || self.get(range).is_some_and(|reached| reached >= index);
+        others.iter().all(reached)
     }
 
-    /// Records that a range is there up to `index`.
+    /// Sets the log index of `range`.
     pub fn set(&mut self, range: u32, index: u64) {
         self.indices.insert(range, index);
     }
 
-    /// Appends them as a full set.
+    /// Appends the positions as a full set, starting with `#ATALL:`.
     pub fn encode_all(&self, out: &mut Vec<u8>) {
-        let mut digits = [0; number::DIGITS];
-        let mut begin = ALL.to_vec();
-        begin.extend_from_slice(number::format(self.indices.len() as u64, &mut digits));
-        begin.push(b';');
-        lines(out, &begin, self.iter(), true);
+        let mut digits = [0; number::MAX_DIGITS];
+        let mut prefix = AT_ALL_PREFIX.to_vec();
+        prefix.extend_from_slice(number::format(self.indices.len() as u64, &mut digits));
+        prefix.push(b';');
+        encode_lines(out, &prefix, self.iter(), true);
     }
 
-    /// Appends some pairs of range and index; nothing if there are none.
+    /// Appends `(range, index)` pairs as `#AT:` lines, or nothing if there are none.
     pub fn encode(out: &mut Vec<u8>, pairs: impl IntoIterator<Item = (u32, u64)>) {
-        lines(out, SOME, pairs, false);
+        encode_lines(out, AT_PREFIX, pairs, false);
     }
 
-    /// Whether an annotation begins a full set.
-    pub fn begins(line: &[u8]) -> bool {
-        line.starts_with(ALL)
+    /// Whether an annotation starts a full set (`#ATALL:`).
+    pub fn starts_full_set(line: &[u8]) -> bool {
+        line.starts_with(AT_ALL_PREFIX)
     }
 
-    /// Reads an annotation, without its line's end. False if it is not one of positions, or damaged: it then changed
-    /// nothing.
-    pub fn read(&mut self, line: &[u8]) -> bool {
-        if let Some(rest) = line.strip_prefix(ALL) {
+    /// Updates the positions from an annotation, given without its line ending. Returns `false`, and changes nothing, if
+    /// the annotation is malformed or of another type.
+    pub fn apply_annotation(&mut self, line: &[u8]) -> bool {
+        if let Some(rest) = line.strip_prefix(AT_ALL_PREFIX) {
             let mut parts = rest.splitn(2, |&byte| byte == b';');
-            let wanted = parts.next().and_then(number::parse);
-            let pairs = parts.next().and_then(pairs);
-            let (Some(wanted), Some(pairs)) = (wanted, pairs) else {
+            let expected_len = parts.next().and_then(number::parse);
+            let pairs = parts.next().and_then(parse_pairs);
+            let (Some(expected_len), Some(pairs)) = (expected_len, pairs) else {
                 return false;
             };
             self.indices = pairs.into_iter().collect();
-            self.wanted = Some(wanted);
+            self.expected_len = Some(expected_len);
             return true;
         }
-        match line.strip_prefix(SOME).and_then(pairs) {
+        match line.strip_prefix(AT_PREFIX).and_then(parse_pairs) {
             Some(pairs) => self.indices.extend(pairs),
             None => return false,
         }
@@ -113,8 +117,8 @@ impl Positions {
     }
 }
 
-/// Pairs as `range=index,range=index`; an empty list is valid.
-fn pairs(text: &[u8]) -> Option<Vec<(u32, u64)>> {
+/// Parses `range=index,range=index`. An empty list is valid.
+fn parse_pairs(text: &[u8]) -> Option<Vec<(u32, u64)>> {
     if text.is_empty() {
         return Some(Vec::new());
     }
@@ -126,31 +130,32 @@ fn pairs(text: &[u8]) -> Option<Vec<(u32, u64)>> {
     text.split(|&byte| byte == b',').map(pair).collect()
 }
 
-/// Appends pairs in as many lines as they need: the first begins with `begin`, the others with `#AT:`.
-fn lines(
+/// Appends `pairs` on as many `#AT:` lines as needed. With `even_if_empty`, a first line is always written, and starts with
+/// `first_prefix` instead.
+fn encode_lines(
     out: &mut Vec<u8>,
-    begin: &[u8],
+    first_prefix: &[u8],
     pairs: impl IntoIterator<Item = (u32, u64)>,
     even_if_empty: bool,
 ) {
-    /// A comma, the range, the equals sign, the index and the line's end.
-    const PAIR_BYTES_MAX: usize = 1 + 10 + 1 + number::DIGITS + 2;
-    let mut digits = [0; number::DIGITS];
+    /// A comma, the range, an equals sign, the index and CRLF.
+    const MAX_PAIR_BYTES: usize = 1 + 10 + 1 + number::MAX_DIGITS + 2;
+    let mut digits = [0; number::MAX_DIGITS];
     let mut start = None;
     if even_if_empty {
         start = Some(out.len());
-        out.extend_from_slice(begin);
+        out.extend_from_slice(first_prefix);
     }
     let mut is_first = true;
     for (range, index) in pairs {
         let is_full =
-            start.is_some_and(|start| out.len() - start + PAIR_BYTES_MAX > LINE_BYTES_MAX);
+            start.is_some_and(|start| out.len() - start + MAX_PAIR_BYTES > MAX_LINE_BYTES);
         if is_full {
             out.extend_from_slice(b"\r\n");
         }
         if is_full || start.is_none() {
             start = Some(out.len());
-            out.extend_from_slice(SOME);
+            out.extend_from_slice(AT_PREFIX);
             is_first = true;
         }
         if !is_first {
@@ -173,14 +178,14 @@ mod tests {
     fn read(bytes: &[u8]) -> Positions {
         let mut positions = Positions::default();
         for line in bytes.split_inclusive(|&byte| byte == b'\n') {
-            assert!(line.len() <= LINE_BYTES_MAX && line.ends_with(b"\r\n"));
-            assert!(positions.read(&line[..line.len() - 2]));
+            assert!(line.len() <= MAX_LINE_BYTES && line.ends_with(b"\r\n"));
+            assert!(positions.apply_annotation(&line[..line.len() - 2]));
         }
         positions
     }
 
     #[test]
-    fn a_full_set_of_any_size_reads_as_it_was_written() {
+    fn full_sets_of_any_size_round_trip() {
         for count in [0, 1, 7, 40, 257, 5000] {
             let written = Positions::from_iter((0..count).map(|range| {
                 let index = u64::MAX - u64::from(range);
@@ -195,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_whose_end_is_cut_off_is_not_complete() {
+    fn a_truncated_set_is_incomplete() {
         let mut out = Vec::new();
         Positions::from_iter((0..257).map(|range| (range, 1 << 40))).encode_all(&mut out);
         let ends: Vec<usize> = (0..out.len()).filter(|&at| out[at] == b'\n').collect();
@@ -207,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn later_lines_replace_what_earlier_ones_said_and_a_full_set_everything() {
+    fn updates_override_ranges_and_a_full_set_replaces_all() {
         let mut out = Vec::new();
         Positions::from_iter([(1, 1), (2, 2)]).encode_all(&mut out);
         Positions::encode(&mut out, [(2, 5), (3, 1)]);
@@ -223,10 +228,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_less_of_one_range_does_not_have_everything() {
+    fn covers_is_false_if_any_range_is_behind() {
         let positions = |text: &str| Positions::parse(text.as_bytes()).unwrap();
-        let some = positions("1=5,2=9");
-        for (others, has_all) in [
+        let own = positions("1=5,2=9");
+        for (others, expected) in [
             ("", true),
             ("1=5,2=9", true),
             ("1=4", true),
@@ -234,13 +239,13 @@ mod tests {
             ("3=0", true),
             ("3=1", false),
         ] {
-            assert_eq!(some.have_all_of(&positions(others)), has_all, "{others}");
+            assert_eq!(own.covers(&positions(others)), expected, "{others}");
         }
         assert_eq!(Positions::parse(b"1=5,2"), None);
     }
 
     #[test]
-    fn what_is_no_position_changes_nothing() {
+    fn invalid_annotations_leave_positions_unchanged() {
         let mut positions = Positions::from_iter([(1, 1)]);
         let before = positions.clone();
         for line in [
@@ -257,7 +262,7 @@ mod tests {
             "#ATALL:x;1=1",
             "",
         ] {
-            assert!(!positions.read(line.as_bytes()), "{line}");
+            assert!(!positions.apply_annotation(line.as_bytes()), "{line}");
         }
         assert_eq!(positions, before);
     }

@@ -1,91 +1,88 @@
-//! Reads an append-only file in order, with bounded memory, and distinguishes a torn tail from damage.
+//! Reads an AOF sequentially in bounded memory, and distinguishes a torn tail from corruption.
 //!
-//! A file that was being written when its process or machine died ends within a command, within a transaction (between
-//! MULTI and EXEC), or in zeros that a file system has put where bytes had not arrived. That is a torn tail: everything
-//! before it is whole. Anything else that is neither command nor annotation is damage, and an error.
+//! After a process or machine crash, a file may end inside a command, inside a transaction (between `MULTI` and `EXEC`), or
+//! in zeros that the file system left in place of unwritten data. That is a torn tail, and everything before it is valid.
+//! Any other data that is neither a command nor an annotation is corruption, and an error.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::annotation::AnnotationKind;
 use super::checksum;
-use super::front::{Front, front, value_of_set};
-use super::line::Line;
+use super::parse::{ParseResult, locate_set_value, parse_item};
 use crate::archive::sparse::STRING_PART_BYTES;
 use trilith_store::storage::{self, Object};
 use trilith_store::{Error, Result};
 
-/// How much is read at once, unless a command is longer.
+/// Read size, unless a command needs more.
 const WINDOW_BYTES: u64 = 256 << 10;
-/// The longest command: as long as Redis takes one.
-const COMMAND_BYTES_MAX: u64 = 1 << 30;
-/// The value of a SET is left in the file if it is longer than this.
+/// Maximum size of a command, the same as in Redis.
+const MAX_COMMAND_BYTES: u64 = 1 << 30;
+/// A longer `SET` value is not loaded, but left in the file to be streamed.
 const MAX_READ_VALUE_BYTES: u64 = 1 << 20;
-/// The most bytes after such a value: its line's end, PXAT and a time.
+/// Maximum bytes that follow a long `SET` value: CRLF, `PXAT` and a timestamp.
 const MAX_OPTION_BYTES: u64 = 64;
 
-const DOING: &str = "reading the append-only file";
+const ERROR_CONTEXT: &str = "reading the append-only file";
 
-/// A command and its position.
+/// A command read from an AOF, with its offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Its first byte in the file.
+    /// The file offset of the command's first byte.
     pub offset: u64,
-    /// Its words: never none.
+    /// The command name and arguments. Never empty.
     pub args: Vec<Bytes>,
-    /// Where in the file the value of a `SET key value [PXAT ms]` is, if it is too long to be read whole. Its word is
+    /// The file range of the value of a `SET key value [PXAT ms]` that is too long to load at once. The value in `args` is
     /// then empty.
     pub long_value: Option<Range<u64>>,
 }
 
 impl Command {
-    /// Whether its name is `name`, which is in lower case.
+    /// Whether the command's name is `name`, ignoring case.
     pub fn is(&self, name: &str) -> bool {
         self.args[0].eq_ignore_ascii_case(name.as_bytes())
     }
 
-    /// Its arguments, if its name is `name` and they are `N` numbers.
-    pub fn numbers<const N: usize>(&self, name: &str) -> Option<[u64; N]> {
-        let words = self.args.get(1..).filter(|_| self.is(name))?;
-        let numbers: Option<Vec<u64>> = words
-            .iter()
-            .map(|word| super::number::parse(word))
-            .collect();
+    /// Returns the arguments as integers, if the command is `name` and has exactly `N` numeric arguments.
+    pub fn numeric_args<const N: usize>(&self, name: &str) -> Option<[u64; N]> {
+        let args = self.args.get(1..).filter(|_| self.is(name))?;
+        let numbers: Option<Vec<u64>> = args.iter().map(|arg| super::number::parse(arg)).collect();
         numbers?.try_into().ok()
     }
 }
 
-/// An item of a file.
+/// A command or annotation in an AOF.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// A command, MULTI and EXEC included.
+    /// A command. `MULTI` and `EXEC` are returned as commands too.
     Command(Command),
-    /// An annotation.
+    /// A line that starts with `#`.
     Annotation {
-        /// Its first byte in the file.
+        /// The file offset of the annotation's first byte.
         offset: u64,
-        /// The line without its end.
+        /// The line, without its line ending.
         text: Bytes,
-        /// Its meaning.
-        line: Line,
+        /// The parsed type of the annotation.
+        kind: AnnotationKind,
     },
 }
 
-/// How a file's tail is torn.
+/// The kind of torn tail at the end of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tear {
+pub enum TornTailKind {
     /// The file ends within a command or an annotation.
     Command,
     /// The file ends between MULTI and EXEC.
     Transaction,
-    /// The file has only zeros from some offset on.
+    /// The file contains only zeros after some offset.
     Zeros,
-    /// The last write has no checksum behind it, or a wrong one. A [`Reader`] alone does not check them.
+    /// The last write's checksum is missing or does not match. [`Reader`] itself does not verify checksums.
     Checksum,
 }
 
-impl Tear {
-    /// A description for messages, which follows "the file".
+impl TornTailKind {
+    /// Returns a phrase for messages, to follow "the file".
     pub fn describe(self) -> &'static str {
         match self {
             Self::Checksum => "ends without a valid checksum",
@@ -93,7 +90,7 @@ impl Tear {
         }
     }
 
-    /// The value in JSON reports, which must not change.
+    /// Returns the string used in JSON reports, which must not change.
     pub fn name(self) -> &'static str {
         match self {
             Self::Command => "ends within a command",
@@ -104,35 +101,35 @@ impl Tear {
     }
 }
 
-/// How a file ends.
+/// The length of a file's valid prefix, and the torn tail after it, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ending {
-    /// Everything before this offset is whole commands, transactions and annotations.
-    pub whole: u64,
-    /// Why there is more, if there is.
-    pub tear: Option<Tear>,
+pub struct EndState {
+    /// Length of the prefix that contains only complete commands, transactions and annotations.
+    pub valid_len: u64,
+    /// The kind of torn tail, if bytes follow the valid prefix.
+    pub torn_tail: Option<TornTailKind>,
 }
 
-/// Reads one file, from the front.
+/// A sequential reader for one AOF file.
 #[derive(Debug)]
 pub struct Reader<R> {
     reader: R,
     object: Object,
-    /// Where reading ends.
+    /// The offset at which reading stops.
     len: u64,
     window: Bytes,
-    /// Where the window begins in the file, and how far it has been read.
-    start: u64,
-    at: usize,
-    /// Where the words of the present command lie in the window.
-    words: Vec<Range<usize>>,
-    /// Where a transaction begins that has not ended.
-    multi: Option<u64>,
-    tear: Option<Tear>,
+    /// The file offset of `window`.
+    window_offset: u64,
+    consumed: usize,
+    /// Byte ranges of the current command's arguments, relative to the start of the command.
+    args: Vec<Range<usize>>,
+    /// The offset of the `MULTI` of the open transaction, if any.
+    multi_offset: Option<u64>,
+    torn_tail: Option<TornTailKind>,
 }
 
 impl<R: storage::Reader> Reader<R> {
-    /// Reads what `reader` has of `object`.
+    /// Creates a reader for a whole file. `object` names the file in errors.
     pub fn new(reader: R, object: Object) -> Self {
         let len = reader.len();
         Self {
@@ -140,164 +137,171 @@ impl<R: storage::Reader> Reader<R> {
             object,
             len,
             window: Bytes::new(),
-            start: 0,
-            at: 0,
-            words: Vec::new(),
-            multi: None,
-            tear: None,
+            window_offset: 0,
+            consumed: 0,
+            args: Vec::new(),
+            multi_offset: None,
+            torn_tail: None,
         }
     }
 
-    /// Reads from `offset` on: behind an RDB file that the file begins with.
+    /// Starts reading at `offset`, for example after an RDB preamble.
     #[must_use]
-    pub fn from(mut self, offset: u64) -> Self {
-        self.start = offset.min(self.len);
+    pub fn start_at(mut self, offset: u64) -> Self {
+        self.window_offset = offset.min(self.len);
         self
     }
 
-    /// Reads no further than `offset`, as if the file ended there.
+    /// Stops reading at `offset`, as if the file ended there.
     #[must_use]
-    pub fn upto(mut self, offset: u64) -> Self {
+    pub fn end_at(mut self, offset: u64) -> Self {
         self.len = self.len.min(offset);
         self
     }
 
-    /// The object that is read.
+    /// The storage object being read.
     pub fn object(&self) -> &Object {
         &self.object
     }
 
-    /// Where the next item begins.
+    /// The file offset of the next item.
     pub fn offset(&self) -> u64 {
-        self.start + self.at as u64
+        self.window_offset + self.consumed as u64
     }
 
-    /// The checksum of the bytes between two offsets.
+    /// Computes the checksum of the bytes in `from..to`.
     pub(super) async fn checksum(&self, from: u64, to: u64) -> Result<u32> {
-        checksum::of_bytes(&self.reader, from, to).await
+        checksum::compute(&self.reader, from, to).await
     }
 
-    /// How the file ends, as far as it has been read: final once [`Reader::next`] has returned `None`.
-    pub fn ending(&self) -> Ending {
-        Ending {
-            whole: self.multi.unwrap_or(self.offset()),
-            tear: self.tear,
+    /// Returns the valid length and torn tail found so far. They are final once [`Reader::next`] has returned `None`.
+    pub fn end_state(&self) -> EndState {
+        EndState {
+            valid_len: self.multi_offset.unwrap_or(self.offset()),
+            torn_tail: self.torn_tail,
         }
     }
 
-    /// The next item; `None` where the file ends or its tail is torn.
+    /// Returns the next item, or `None` at the end of the file or at a torn tail.
     ///
     /// # Errors
-    /// `Corrupt` where there is neither a command nor an annotation, and more follows. Those of storage.
+    /// `Corrupt` for invalid data that is not a torn tail. Also fails on a storage error.
     pub async fn next(&mut self) -> Result<Option<Item>> {
         self.next_item(true).await
     }
 
-    /// As [`Self::next`], but commands are only checked, which is faster.
+    /// Like [`Self::next`], but validates and skips commands, which is faster.
     pub(crate) async fn next_annotation(&mut self) -> Result<Option<Item>> {
         self.next_item(false).await
     }
 
-    async fn next_item(&mut self, wants_commands: bool) -> Result<Option<Item>> {
-        if self.tear.is_some() {
+    async fn next_item(&mut self, returns_commands: bool) -> Result<Option<Item>> {
+        if self.torn_tail.is_some() {
             return Ok(None);
         }
         loop {
-            let left = self.len - self.offset();
-            if left == 0 {
-                self.tear = self.multi.map(|_| Tear::Transaction);
+            let remaining = self.len - self.offset();
+            if remaining == 0 {
+                self.torn_tail = self.multi_offset.map(|_| TornTailKind::Transaction);
                 return Ok(None);
             }
-            match front(&self.window[self.at..], &mut self.words) {
-                Front::Command { bytes } => {
-                    let command = wants_commands.then(|| self.command());
-                    self.pass_command(bytes)?;
+            match parse_item(&self.window[self.consumed..], &mut self.args) {
+                ParseResult::Command { len } => {
+                    let command = returns_commands.then(|| self.current_command());
+                    self.consume_command(len)?;
                     if let Some(command) = command {
                         return Ok(Some(Item::Command(command)));
                     }
                 }
-                Front::Line { bytes, text } => return self.take_line(bytes, text).map(Some),
-                Front::Needs(bytes) if bytes > left => {
-                    self.tear = Some(match self.is_zero_from(self.offset()).await? {
-                        true => Tear::Zeros,
-                        false => Tear::Command,
+                ParseResult::Annotation { len, text_len } => {
+                    return self.take_annotation(len, text_len).map(Some);
+                }
+                ParseResult::Incomplete(needed) if needed > remaining => {
+                    self.torn_tail = Some(match self.is_zero_from(self.offset()).await? {
+                        true => TornTailKind::Zeros,
+                        false => TornTailKind::Command,
                     });
                     return Ok(None);
                 }
-                Front::Needs(bytes) => match self.take_long_set(bytes).await? {
-                    Some(command) if wants_commands => return Ok(Some(Item::Command(command))),
+                ParseResult::Incomplete(needed) => match self.take_long_set(needed).await? {
+                    Some(command) if returns_commands => return Ok(Some(Item::Command(command))),
                     Some(_) => {}
-                    None => self.refill(bytes, left).await?,
+                    None => self.refill(needed, remaining).await?,
                 },
-                Front::Wrong(behind, why) => {
-                    let wrong = self.offset() + behind as u64;
-                    if self.is_zero_from(wrong).await? {
-                        self.tear = Some(Tear::Zeros);
+                ParseResult::Invalid(relative_offset, reason) => {
+                    let error_offset = self.offset() + relative_offset as u64;
+                    if self.is_zero_from(error_offset).await? {
+                        self.torn_tail = Some(TornTailKind::Zeros);
                         return Ok(None);
                     }
-                    return Err(self.corrupt(wrong, why));
+                    return Err(self.corrupt(error_offset, reason));
                 }
             }
         }
     }
 
-    fn corrupt(&self, offset: u64, why: impl Into<String>) -> Error {
-        Error::corrupt(DOING, why)
+    fn corrupt(&self, offset: u64, reason: impl Into<String>) -> Error {
+        Error::corrupt(ERROR_CONTEXT, reason)
             .on(self.object.clone())
             .at(offset)
     }
 
-    /// The command that was parsed last.
-    fn command(&self) -> Command {
-        let words = self.words.iter();
-        let words = words.map(|word| self.window.slice(self.at + word.start..self.at + word.end));
+    /// Builds a `Command` from the arguments that were just parsed.
+    fn current_command(&self) -> Command {
+        let args = self.args.iter();
+        let args = args.map(|arg| {
+            self.window
+                .slice(self.consumed + arg.start..self.consumed + arg.end)
+        });
         Command {
             offset: self.offset(),
-            args: words.collect(),
+            args: args.collect(),
             long_value: None,
         }
     }
 
-    /// Moves past the command that was parsed last, and checks that transactions are well formed.
-    fn pass_command(&mut self, bytes: usize) -> Result<()> {
+    /// Advances past the command that was just parsed, and checks that `MULTI` and `EXEC` are paired.
+    fn consume_command(&mut self, len: usize) -> Result<()> {
         let (offset, name) = (
             self.offset(),
-            &self.window[self.at..][self.words[0].clone()],
+            &self.window[self.consumed..][self.args[0].clone()],
         );
-        if name.eq_ignore_ascii_case(b"multi") && self.multi.replace(offset).is_some() {
+        if name.eq_ignore_ascii_case(b"multi") && self.multi_offset.replace(offset).is_some() {
             return Err(self.corrupt(offset, "nested MULTI"));
         }
-        if name.eq_ignore_ascii_case(b"exec") && self.multi.take().is_none() {
+        if name.eq_ignore_ascii_case(b"exec") && self.multi_offset.take().is_none() {
             return Err(self.corrupt(offset, "EXEC without MULTI"));
         }
-        self.at += bytes;
+        self.consumed += len;
         Ok(())
     }
 
-    /// Moves past the next command, which needs so many bytes, if it has a [long value](Command::long_value).
+    /// Consumes the next command if it is a `SET` with a [long value](Command::long_value). `needed` is its minimum size in
+    /// bytes.
     async fn take_long_set(&mut self, needed: u64) -> Result<Option<Command>> {
-        let (offset, bytes) = (self.offset(), &self.window[self.at..]);
-        let is_long = (MAX_READ_VALUE_BYTES..=COMMAND_BYTES_MAX).contains(&needed);
-        let Some((head, value)) = value_of_set(bytes, &self.words).filter(|_| is_long) else {
+        let (offset, bytes) = (self.offset(), &self.window[self.consumed..]);
+        let is_long = (MAX_READ_VALUE_BYTES..=MAX_COMMAND_BYTES).contains(&needed);
+        let Some((header_offset, value)) = locate_set_value(bytes, &self.args).filter(|_| is_long)
+        else {
             return Ok(None);
         };
         let value = offset + value.start..offset + value.end;
-        let mut short = [&bytes[..head], b"$0\r\n"].concat();
-        let value_at = short.len();
+        let mut without_value = [&bytes[..header_offset], b"$0\r\n"].concat();
+        let value_at = without_value.len();
         let option_bytes = (self.len - value.end).min(MAX_OPTION_BYTES) as u32;
-        short.extend_from_slice(&read(&self.reader, value.end, option_bytes).await?);
-        let Front::Command { bytes } = front(&short, &mut self.words) else {
+        without_value.extend_from_slice(&read(&self.reader, value.end, option_bytes).await?);
+        let ParseResult::Command { len } = parse_item(&without_value, &mut self.args) else {
             return Ok(None);
         };
-        let short = Bytes::from(short);
-        let args = Vec::from_iter(self.words.iter().map(|word| short.slice(word.clone())));
+        let without_value = Bytes::from(without_value);
+        let args = Vec::from_iter(self.args.iter().map(|arg| without_value.slice(arg.clone())));
         match &args[3..] {
             [] => {}
             [option, _] if option.eq_ignore_ascii_case(b"pxat") => {}
             _ => return Ok(None),
         }
-        (self.window, self.at) = (Bytes::new(), 0);
-        self.start = value.end + (bytes - value_at) as u64;
+        (self.window, self.consumed) = (Bytes::new(), 0);
+        self.window_offset = value.end + (len - value_at) as u64;
         Ok(Some(Command {
             offset,
             args,
@@ -305,10 +309,11 @@ impl<R: storage::Reader> Reader<R> {
         }))
     }
 
-    /// Takes the first part off the rest of a [long value](Command::long_value); `None` once that is empty.
+    /// Reads the next part of a [long value](Command::long_value), and advances `rest` past it. Returns `None` once `rest`
+    /// is empty.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Fails on a storage error.
     pub async fn next_part(&self, rest: &mut Range<u64>) -> Result<Option<Bytes>> {
         let len = (rest.end - rest.start).min(STRING_PART_BYTES as u64);
         if len == 0 {
@@ -320,30 +325,30 @@ impl<R: storage::Reader> Reader<R> {
             .map(Some)
     }
 
-    fn take_line(&mut self, bytes: usize, text: usize) -> Result<Item> {
+    fn take_annotation(&mut self, len: usize, text_len: usize) -> Result<Item> {
         let offset = self.offset();
-        let text = self.window.slice(self.at..self.at + text);
-        let line = Line::of(&text);
-        if line == Line::Damaged {
+        let text = self.window.slice(self.consumed..self.consumed + text_len);
+        let kind = AnnotationKind::parse(&text);
+        if kind == AnnotationKind::Corrupt {
             return Err(self.corrupt(offset, "invalid timestamp in an annotation"));
         }
-        self.at += bytes;
-        Ok(Item::Annotation { offset, text, line })
+        self.consumed += len;
+        Ok(Item::Annotation { offset, text, kind })
     }
 
-    /// Fills the window so that it begins with the next item and holds `needed` bytes of the `left` that there are.
-    async fn refill(&mut self, needed: u64, left: u64) -> Result<()> {
-        if needed > COMMAND_BYTES_MAX {
+    /// Refills the window from the start of the next item, with at least `needed` of the file's `remaining` bytes.
+    async fn refill(&mut self, needed: u64, remaining: u64) -> Result<()> {
+        if needed > MAX_COMMAND_BYTES {
             return Err(self.corrupt(self.offset(), "command exceeds 1 GiB"));
         }
-        // At least doubled, so that a command of many words is not parsed again for each window.
-        let before = (self.window.len() - self.at) as u64;
-        let wanted = needed.max(2 * before).max(WINDOW_BYTES);
-        let wanted = wanted.min(left).min(u64::from(u32::MAX)) as u32;
-        self.start = self.offset();
-        self.at = 0;
+        // At least double the window, so that a command with many arguments is not parsed again for every window.
+        let buffered = (self.window.len() - self.consumed) as u64;
+        let read_len = needed.max(2 * buffered).max(WINDOW_BYTES);
+        let read_len = read_len.min(remaining).min(u64::from(u32::MAX)) as u32;
+        self.window_offset = self.offset();
+        self.consumed = 0;
         self.window = Bytes::new();
-        self.window = read(&self.reader, self.start, wanted).await?;
+        self.window = read(&self.reader, self.window_offset, read_len).await?;
         Ok(())
     }
 

@@ -1,211 +1,217 @@
-//! Scans a file without interpreting its commands: how much it holds, of which time, and how far it is whole.
+//! Scans an AOF without executing its commands, to find its command count, time span and valid length.
 
-use super::line::Line;
-use super::missing::ranges_of_line;
+use super::annotation::AnnotationKind;
+use super::missing::parse_gap_ranges;
 use super::positions::Positions;
-use super::reader::{Command, Ending, Item, Reader, Tear};
+use super::reader::{Command, EndState, Item, Reader, TornTailKind};
 use super::{checksum, encode};
 use trilith_store::sorted::SortedSet;
 use trilith_store::{Error, Result, storage};
 
-const DOING: &str = "reading the append-only file";
+const ERROR_CONTEXT: &str = "reading the append-only file";
 
-/// An offset from which on a file is incomplete.
+/// A `#GAP:` annotation, after which the file is incomplete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     /// The offset of the annotation.
     pub offset: u64,
-    /// The second of the missing change.
+    /// Unix second of the missing change.
     pub seconds: u64,
-    /// The ranges of which it is incomplete; `None` if it may be any.
-    pub of: Option<SortedSet<u32>>,
+    /// The affected ranges, or `None` if any range may be affected.
+    pub ranges: Option<SortedSet<u32>>,
 }
 
-/// The result of a scan.
+/// The summary of a scanned AOF file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scan {
-    /// Bytes that are whole commands, transactions and annotations.
-    pub whole: u64,
-    /// Why there are more bytes, if there are.
-    pub tear: Option<Tear>,
-    /// Commands, MULTI and EXEC included.
+    /// Length of the prefix that contains only complete commands, transactions and annotations.
+    pub valid_len: u64,
+    /// The kind of torn tail, if bytes follow the valid prefix.
+    pub torn_tail: Option<TornTailKind>,
+    /// The number of commands, including `MULTI` and `EXEC`.
     pub commands: u64,
-    /// The first and the last time in it, in seconds.
-    pub times: Option<(u64, u64)>,
-    /// The gaps in it.
+    /// The earliest and latest timestamps in the file, in Unix seconds.
+    pub time_span: Option<(u64, u64)>,
+    /// The file's gap annotations, in order.
     pub gaps: Vec<Gap>,
-    /// The positions up to which it has everything.
+    /// The log positions at the end of the file.
     pub positions: Positions,
-    /// The offset at which the file has to be cut for the requested time; `None` if it has no later times.
-    pub cut: Option<u64>,
-    /// The positions up to which the part before the cut has everything.
-    pub reached: Positions,
-    /// The end of the last FLUSHALL before the cut: nothing of what comes before it is left.
-    pub emptied: Option<u64>,
-    /// The offset of each SWAPDB, and its databases.
+    /// The offset at which to stop reading for the requested time, or `None` if the file has no later timestamp.
+    pub cutoff: Option<u64>,
+    /// The log positions at `cutoff`, or at the end of the file if there is no cutoff.
+    pub cutoff_positions: Positions,
+    /// The end offset of the last `FLUSHALL` before the cutoff, which makes all earlier commands irrelevant.
+    pub flushall_end: Option<u64>,
+    /// The offset and the two databases of each `SWAPDB`.
     pub swaps: Vec<(u64, [u64; 2])>,
 }
 
 impl Scan {
-    /// The end of the part to be read.
+    /// Returns the offset at which loading stops: the cutoff or the valid length, whichever is less.
     pub fn end(&self) -> u64 {
-        self.cut.map_or(self.whole, |cut| cut.min(self.whole))
+        self.cutoff
+            .map_or(self.valid_len, |cut| cut.min(self.valid_len))
     }
 }
 
-/// Scans a file.
+/// Verifies an AOF file's checksums and builds its [`Scan`].
 #[derive(Debug)]
 pub struct Scanner<R> {
     reader: Reader<R>,
-    /// The last second that was requested.
+    /// The last Unix second to include, if a cutoff was requested.
     until: Option<u64>,
-    /// The next checksum covers the bytes from here on.
-    summed: u64,
-    /// The last checksum was wrong: it covers the bytes from here on.
-    wrong: Option<u64>,
-    /// The offset of a `#BEGIN` that no annotation has followed yet, and [`Scan::emptied`] as it was there.
-    run: Option<(u64, Option<u64>)>,
-    found: Scan,
+    /// The start offset of the bytes that the next checksum covers.
+    checksum_start: u64,
+    /// The start offset of the first write whose checksum did not match.
+    mismatch_offset: Option<u64>,
+    /// The offset of a `#BEGIN` that no annotation has followed yet, and the value of [`Scan::flushall_end`] at that point.
+    open_run: Option<(u64, Option<u64>)>,
+    scan: Scan,
 }
 
 impl<R: storage::Reader> Scanner<R> {
-    /// Scans what `reader` reads.
+    /// Creates a scanner that starts at the current offset of `reader`.
     pub fn new(reader: Reader<R>) -> Self {
         Self {
-            summed: reader.offset(),
-            wrong: None,
-            run: None,
+            checksum_start: reader.offset(),
+            mismatch_offset: None,
+            open_run: None,
             reader,
             until: None,
-            found: Scan::default(),
+            scan: Scan::default(),
         }
     }
 
-    /// Also finds where the file has to be cut so that it holds nothing later than this second: before the first
-    /// annotation of a later one, as redis-check-aof cuts it; if that is within a transaction, before the transaction.
+    /// Also finds the cutoff that excludes everything after the given second. As in redis-check-aof, the cutoff precedes
+    /// the first annotation with a later time, or the transaction that contains that annotation.
     #[must_use]
     pub fn until(mut self, seconds: Option<u64>) -> Self {
         self.until = seconds;
         self
     }
 
-    /// Reads one item: the command, or `None` for an annotation. `Ok(None)` where the file ends.
+    /// Reads one item. Returns `Some(Some(_))` for a command, `Some(None)` for an annotation, and `None` at the end.
     ///
     /// # Errors
-    /// As [`Reader::next`]; `Corrupt` too if a checksum was wrong and a right one follows. Where none follows the tail
-    /// is torn, as a loss of power may leave it.
+    /// As [`Reader::next`], and `Corrupt` if a valid checksum follows a mismatch. A mismatch that no valid checksum follows
+    /// is a torn tail, which a power loss can cause.
     pub async fn step(&mut self) -> Result<Option<Option<Command>>> {
-        let whole = self.reader.ending().whole;
+        let valid_len = self.reader.end_state().valid_len;
         Ok(match self.reader.next().await? {
             None => None,
             Some(Item::Command(command)) => {
-                self.found.commands += 1;
-                if self.found.cut.is_none() && command.is("flushall") {
-                    self.found.emptied = Some(self.reader.offset());
+                self.scan.commands += 1;
+                if self.scan.cutoff.is_none() && command.is("flushall") {
+                    self.scan.flushall_end = Some(self.reader.offset());
                 }
-                if let Some(databases) = command.numbers("swapdb") {
-                    self.found.swaps.push((command.offset, databases));
+                if let Some(databases) = command.numeric_args("swapdb") {
+                    self.scan.swaps.push((command.offset, databases));
                 }
                 Some(Some(command))
             }
-            Some(Item::Annotation { offset, text, line }) => {
-                self.run = (text == encode::BEGIN).then_some((offset, self.found.emptied));
-                match line {
-                    Line::Timestamp(seconds) => self.at_time(seconds, whole),
-                    Line::Gap(seconds) => {
-                        let of = None;
-                        self.found.gaps.push(Gap {
+            Some(Item::Annotation { offset, text, kind }) => {
+                self.open_run = (text == encode::BEGIN).then_some((offset, self.scan.flushall_end));
+                match kind {
+                    AnnotationKind::Timestamp(seconds) => self.on_timestamp(seconds, valid_len),
+                    AnnotationKind::Gap(seconds) => {
+                        let ranges = None;
+                        self.scan.gaps.push(Gap {
                             offset,
                             seconds,
-                            of,
+                            ranges,
                         });
-                        self.cut_if_later(seconds, whole);
+                        self.set_cutoff_if_later(seconds, valid_len);
                     }
-                    Line::Positions => {
-                        self.found.positions.read(&text);
-                        if self.found.cut.is_none() {
-                            self.found.reached.read(&text);
+                    AnnotationKind::Positions => {
+                        self.scan.positions.apply_annotation(&text);
+                        if self.scan.cutoff.is_none() {
+                            self.scan.cutoff_positions.apply_annotation(&text);
                         }
                     }
-                    Line::Other => match (ranges_of_line(&text), self.found.gaps.last_mut()) {
-                        (Some(of), Some(gap)) => gap.of = Some(of),
-                        _ => self.check(&text, offset).await?,
-                    },
-                    Line::Damaged => {}
+                    AnnotationKind::Other => {
+                        match (parse_gap_ranges(&text), self.scan.gaps.last_mut()) {
+                            (Some(ranges), Some(gap)) => gap.ranges = Some(ranges),
+                            _ => self.verify_checksum(&text, offset).await?,
+                        }
+                    }
+                    AnnotationKind::Corrupt => {}
                 }
                 Some(None)
             }
         })
     }
 
-    /// If an annotation is a checksum, verifies it.
-    async fn check(&mut self, text: &[u8], offset: u64) -> Result<()> {
-        let Some(sum) = checksum::of_line(text) else {
+    /// Verifies the annotation `text` if it is a checksum.
+    async fn verify_checksum(&mut self, text: &[u8], offset: u64) -> Result<()> {
+        let Some(expected) = checksum::parse(text) else {
             return Ok(());
         };
-        let is_right = sum == self.reader.checksum(self.summed, offset).await?;
-        match (is_right, self.wrong) {
-            (true, Some(wrong)) => {
-                let error = Error::corrupt(DOING, "checksum mismatch");
-                return Err(error.on(self.reader.object().clone()).at(wrong));
+        let is_valid = expected == self.reader.checksum(self.checksum_start, offset).await?;
+        match (is_valid, self.mismatch_offset) {
+            (true, Some(mismatch_offset)) => {
+                let error = Error::corrupt(ERROR_CONTEXT, "checksum mismatch");
+                return Err(error.on(self.reader.object().clone()).at(mismatch_offset));
             }
-            (false, None) => self.wrong = Some(self.summed),
+            (false, None) => self.mismatch_offset = Some(self.checksum_start),
             _ => {}
         }
-        self.summed = self.reader.offset();
+        self.checksum_start = self.reader.offset();
         Ok(())
     }
 
-    fn at_time(&mut self, seconds: u64, whole: u64) {
-        let (first, last) = self.found.times.unwrap_or((seconds, seconds));
-        self.found.times = Some((first.min(seconds), last.max(seconds)));
-        self.cut_if_later(seconds, whole);
+    fn on_timestamp(&mut self, seconds: u64, valid_len: u64) {
+        let (first, last) = self.scan.time_span.unwrap_or((seconds, seconds));
+        self.scan.time_span = Some((first.min(seconds), last.max(seconds)));
+        self.set_cutoff_if_later(seconds, valid_len);
     }
 
-    fn cut_if_later(&mut self, seconds: u64, whole: u64) {
+    fn set_cutoff_if_later(&mut self, seconds: u64, valid_len: u64) {
         if self.until.is_some_and(|until| seconds > until) {
-            self.found.cut.get_or_insert(whole);
+            self.scan.cutoff.get_or_insert(valid_len);
         }
     }
 
-    /// The present offset.
+    /// The file offset of the next item.
     pub fn offset(&self) -> u64 {
         self.reader.offset()
     }
 
-    /// Ends the scan.
+    /// Finishes the scan and returns its summary.
     pub fn finish(mut self) -> Scan {
-        let Ending { whole, tear } = self.reader.ending();
-        self.found.whole = whole;
-        self.found.tear = tear;
-        if let Some((offset, emptied)) = self.run {
-            // The run may end in the middle of a transaction.
-            self.found.whole = whole.min(offset);
-            self.found.tear = tear.or(Some(Tear::Checksum));
-            self.found.emptied = emptied;
+        let EndState {
+            valid_len,
+            torn_tail,
+        } = self.reader.end_state();
+        self.scan.valid_len = valid_len;
+        self.scan.torn_tail = torn_tail;
+        if let Some((offset, flushall_end)) = self.open_run {
+            // An unterminated run of commands may end in the middle of a transaction.
+            self.scan.valid_len = valid_len.min(offset);
+            self.scan.torn_tail = torn_tail.or(Some(TornTailKind::Checksum));
+            self.scan.flushall_end = flushall_end;
         }
-        if let Some(wrong) = self.wrong {
-            self.found.whole = wrong;
-            self.found.tear = Some(Tear::Checksum);
+        if let Some(mismatch_offset) = self.mismatch_offset {
+            self.scan.valid_len = mismatch_offset;
+            self.scan.torn_tail = Some(TornTailKind::Checksum);
         }
-        self.found
+        self.scan
     }
 
-    /// Scans to the end, calling `progress` with the offset from time to time.
+    /// Scans to the end, periodically calling `progress` with the current offset.
     ///
     /// # Errors
     /// As [`Reader::next`].
     pub async fn run(mut self, mut progress: impl FnMut(u64)) -> Result<Scan> {
-        let mut told = 0;
+        let mut reported = 0;
         while self.step().await?.is_some() {
-            if self.offset() - told >= PROGRESS_BYTES {
-                told = self.offset();
-                progress(told);
+            if self.offset() - reported >= PROGRESS_BYTES {
+                reported = self.offset();
+                progress(reported);
             }
         }
         Ok(self.finish())
     }
 }
 
-/// How often progress is reported.
+/// Bytes scanned between two progress reports.
 const PROGRESS_BYTES: u64 = 1 << 20;

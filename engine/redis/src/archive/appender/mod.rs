@@ -1,77 +1,77 @@
-//! The files of the AOF: appends to the last of them, begins new ones, and writes the manifest that names them.
+//! Writes the AOF: appends to the last incremental file, rotates files, and updates the manifest.
 //!
-//! A file is named in the manifest only once its beginning is synced. Each write ends with the positions that the file
-//! has reached, and a checksum over all of it: when the file is opened again, everything behind the last sound write is
-//! cut off. A file is ended when it is large, so that no more than that is read when the store is opened.
+//! A file is listed in the manifest only after its header is synced. Each write ends with the log positions reached and a
+//! checksum; on reopening, everything after the last intact write is truncated. Files are rotated at a size limit, which
+//! bounds how much must be read when the store opens.
 //!
-//! Where changes are missing from the commands (a *gap*), or nothing could be written for a while, the next file stays
-//! *hidden*, which means that no manifest names it, until there is a base to go before it.
+//! After changes were lost (a *gap*), or after a period in which nothing could be written, the next file stays *unlisted*:
+//! it is left out of the manifest until a base has been written to precede it.
 
 mod open;
 mod repair;
 
-use super::aof::{File, Kind, Manifest, Missing, Positions, checksum, encode, names};
-use super::feed::Batch;
+use super::aof::{File, Kind, Manifest, MissingChanges, Positions, checksum, encode, names};
+use super::feed::FeedBatch;
 use super::timed::TimedFile;
 use super::{TimedStorage, draft_of};
 use crate::Mode;
-pub(crate) use open::Found;
-use repair::Unended;
+pub(crate) use open::AofState;
+use repair::UnfinalisedFile;
 use trilith_store::crc32;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::{Durability, Writer as _};
 use trilith_store::{Error, ErrorKind, Result, Storage};
 
-/// A file that is this long is ended, and another one begun.
-const FILE_BYTES: u64 = if cfg!(test) { 12 << 10 } else { 64 << 20 };
+/// The size at which an incremental file is rotated.
+const ROTATION_BYTES: u64 = if cfg!(test) { 12 << 10 } else { 64 << 20 };
 
-/// How much is appended at once.
-const PIECE_BYTES: usize = 1 << 20;
+/// Maximum size of a single append to the storage.
+const MAX_APPEND_BYTES: usize = 1 << 20;
 
-/// See the [module](self).
+/// Writes feed batches to the AOF's incremental files, and maintains the manifest.
 pub(crate) struct Appender<S: Storage> {
     storage: TimedStorage<S>,
-    /// As it is stored.
+    /// The manifest as last committed to storage.
     manifest: Manifest,
-    /// Replacing the stored manifest has failed, so it may be either the old or the new one.
+    /// Whether a failed replacement has left it unknown if the stored manifest is the old or the new one.
     is_manifest_unknown: bool,
-    current: Option<Current<S::Writer>>,
-    /// Up to which entry the files have everything of each range.
-    at: SortedMap<u32, u64>,
+    current: Option<CurrentFile<S::Writer>>,
+    /// The log index up to which the files are complete, by range.
+    positions: SortedMap<u32, u64>,
     time_s: u64,
-    /// Changes that are missing from the commands, unless a base has been written since.
-    gap: Option<Missing>,
-    /// The same, for changes that a base which is being written will have.
-    gap_before: Option<Missing>,
-    /// The numbers that were used last.
-    last_base: u64,
-    last_increment: u64,
-    /// The present file continues the last named one.
-    follows: bool,
-    /// The file that was begun for the commands after a base that is being written.
-    cut: Option<u64>,
-    /// Lengths of the files that the manifest names, without the present one's.
+    /// Changes missing from the AOF, unless a base has been written since.
+    gap: Option<MissingChanges>,
+    /// Missing changes that the base now being written will cover.
+    gap_before_base: Option<MissingChanges>,
+    /// The most recently used sequence numbers for base and incremental files.
+    last_base_seq: u64,
+    last_incremental_seq: u64,
+    /// Whether the next file directly continues the last listed one. If not, a sequence number is skipped.
+    is_contiguous: bool,
+    /// Sequence number of the first incremental file after the base that is being written.
+    rewrite_seq: Option<u64>,
+    /// Sizes of the files listed in the manifest, except the current file.
     sizes: SortedMap<String, u64>,
-    /// A buffer for positions.
-    lines: Vec<u8>,
-    /// Whether this process has written the mode to the present file.
+    /// Scratch buffer for annotations.
+    annotations: Vec<u8>,
+    /// Whether this process has written the `#MODE:` annotation to the current file.
     has_mode: bool,
-    /// A file that could not be ended yet.
-    unended: Option<Unended>,
+    /// A closed file whose truncation and gap annotation are still pending.
+    unfinalised: Option<UnfinalisedFile>,
 }
 
-/// The file that is appended to.
-struct Current<W> {
+/// The incremental file that is open for appending.
+struct CurrentFile<W> {
     file: File,
     writer: TimedFile<W>,
-    /// The manifest does not name it yet.
-    is_hidden: bool,
+    /// Whether the file is not yet listed in the manifest.
+    is_unlisted: bool,
     bytes: u64,
-    synced: u64,
-    /// The end of the last complete write.
-    whole: u64,
-    /// The checksum of the bytes after it.
-    sum: crc32::Hasher,
+    synced_bytes: u64,
+    /// The end offset of the last complete write.
+    valid_len: u64,
+    /// Running checksum of the bytes after `valid_len`.
+    hasher: crc32::Hasher,
 }
 
 impl<S: Storage> Appender<S> {
@@ -80,81 +80,81 @@ impl<S: Storage> Appender<S> {
         self.current.is_some()
     }
 
-    /// Since when changes are missing from the commands.
-    pub fn gap_s(&self) -> Option<u64> {
-        let gap = self.gap_before.as_ref().or(self.gap.as_ref());
+    /// Returns the Unix second from which changes are missing, if the AOF has a gap.
+    pub fn gap_start_s(&self) -> Option<u64> {
+        let gap = self.gap_before_base.as_ref().or(self.gap.as_ref());
         gap.map(|missing| missing.since_s)
     }
 
-    /// Bytes that are read for the newest state: the base's, and all of them.
+    /// Returns the size in bytes of the base, and of the base and its incremental files together.
     pub fn sizes(&self) -> (u64, u64) {
         let size = |file: &File| self.sizes.get(&file.name).copied().unwrap_or(0);
         let base = self.manifest.base.as_ref().map_or(0, size);
-        let increments: u64 = self.manifest.increments.iter().map(size).sum();
+        let incrementals: u64 = self.manifest.incrementals.iter().map(size).sum();
         let current = self.current.as_ref().map_or(0, |current| current.bytes);
-        (base, base + increments + current)
+        (base, base + incrementals + current)
     }
 
-    /// Bytes of files that a base has replaced, and how many they are.
-    pub fn history(&self) -> (u64, usize) {
+    /// Returns the total size in bytes and the number of the history files.
+    pub fn history_usage(&self) -> (u64, usize) {
         let files = &self.manifest.history;
         let bytes = files.iter().filter_map(|file| self.sizes.get(&file.name));
         (bytes.sum(), files.len())
     }
 
-    /// The number of the file that was begun last for a new base; returned once.
-    pub fn take_cut(&mut self) -> Option<u64> {
-        self.cut.take()
+    /// Takes the sequence number of the incremental file that was started for the latest rewrite.
+    pub fn take_rewrite_seq(&mut self) -> Option<u64> {
+        self.rewrite_seq.take()
     }
 
-    /// Appends a batch, and begins another file where one is due.
+    /// Appends a batch, and rotates the file if it is full or the batch ends it.
     ///
     /// # Errors
-    /// Those of storage: then [`Self::close`] is all that may be called.
-    pub async fn write(&mut self, batch: &Batch, mode: Mode) -> Result<()> {
+    /// Fails on a storage error, after which only [`Self::close`] may be called.
+    pub async fn write(&mut self, batch: &FeedBatch, mode: Mode) -> Result<()> {
         let Some(current) = &mut self.current else {
             return Err(not_open());
         };
-        self.at.extend(batch.at.iter().copied());
+        self.positions.extend(batch.positions.iter().copied());
         self.time_s = self.time_s.max(batch.time_s);
-        self.gap = Missing::joined(self.gap.take(), batch.gap.clone());
-        // Not in the file's header: a new store has a file before it has a mode.
+        self.gap = MissingChanges::merge(self.gap.take(), batch.gap.clone());
+        // The mode is not in the file's header, because a new store creates a file before its mode is known.
         if mode == Mode::Standalone && !std::mem::replace(&mut self.has_mode, true) {
             let line = [encode::STANDALONE, b"\r\n"].concat();
-            current.sum.update(&line);
+            current.hasher.update(&line);
             current.bytes = current.writer.append(&line)?;
         }
-        current.sum.update(&batch.bytes);
-        // In pieces, so that the storage need not buffer all of it, and a slow disk shows progress.
-        for (number, piece) in batch.bytes.chunks(PIECE_BYTES).enumerate() {
-            if number > 0 {
-                let settled = current.writer.settle(current.bytes, Durability::Written);
-                settled.await?;
+        current.hasher.update(&batch.bytes);
+        // Write in pieces, so that the storage need not buffer the whole batch, and a slow disk shows progress.
+        for (index, piece) in batch.bytes.chunks(MAX_APPEND_BYTES).enumerate() {
+            if index > 0 {
+                let written = current.writer.settle(current.bytes, Durability::Written);
+                written.await?;
             }
             current.bytes = current.writer.append(piece)?;
         }
         if batch.is_partial {
-            let settled = current.writer.settle(current.bytes, Durability::Written);
-            return settled.await;
+            let written = current.writer.settle(current.bytes, Durability::Written);
+            return written.await;
         }
-        self.lines.clear();
-        Positions::encode(&mut self.lines, batch.at.iter().copied());
-        checksum::end_summed(&mut self.lines, std::mem::take(&mut current.sum));
-        current.bytes = current.writer.append(&self.lines)?;
-        let settled = current.writer.settle(current.bytes, Durability::Written);
-        settled.await?;
-        current.whole = current.bytes;
-        let (is_long, is_hidden) = (current.bytes >= FILE_BYTES, current.is_hidden);
+        self.annotations.clear();
+        Positions::encode(&mut self.annotations, batch.positions.iter().copied());
+        checksum::append_with_hasher(&mut self.annotations, std::mem::take(&mut current.hasher));
+        current.bytes = current.writer.append(&self.annotations)?;
+        let written = current.writer.settle(current.bytes, Durability::Written);
+        written.await?;
+        current.valid_len = current.bytes;
+        let (is_full, is_unlisted) = (current.bytes >= ROTATION_BYTES, current.is_unlisted);
         if batch.ends_file {
-            self.next_file(self.gap.is_some()).await?;
-            self.cut = self.current.as_ref().map(|current| current.file.seq);
-        } else if is_long && !is_hidden {
-            self.next_file(false).await?;
+            self.rotate(self.gap.is_some()).await?;
+            self.rewrite_seq = self.current.as_ref().map(|current| current.file.seq);
+        } else if is_full && !is_unlisted {
+            self.rotate(false).await?;
         }
         Ok(())
     }
 
-    /// Syncs everything that was written.
+    /// Syncs all data written to the current file.
     ///
     /// # Errors
     /// As [`Self::write`].
@@ -162,91 +162,99 @@ impl<S: Storage> Appender<S> {
         let Some(current) = &mut self.current else {
             return Err(not_open());
         };
-        if current.synced < current.bytes {
-            let settled = current.writer.settle(current.bytes, Durability::Synced);
-            settled.await?;
-            current.synced = current.bytes;
+        if current.synced_bytes < current.bytes {
+            let synced = current.writer.settle(current.bytes, Durability::Synced);
+            synced.await?;
+            current.synced_bytes = current.bytes;
         }
         Ok(())
     }
 
-    /// Begins a file behind the present one.
-    async fn next_file(&mut self, hidden: bool) -> Result<()> {
+    /// Syncs the current file and starts the next incremental file.
+    async fn rotate(&mut self, is_unlisted: bool) -> Result<()> {
         // Only the last file may be torn.
         self.sync().await?;
-        let seq = self.last_increment + 1;
-        let current = self.create(seq, hidden).await?;
-        if !hidden {
+        let seq = self.last_incremental_seq + 1;
+        let current = self.create(seq, is_unlisted).await?;
+        if !is_unlisted {
             let mut next = self.manifest.clone();
-            next.increments.push(current.file.clone());
-            self.commit(next).await?;
+            next.incrementals.push(current.file.clone());
+            self.commit_manifest(next).await?;
         }
-        self.last_increment = seq;
-        if let Some(before) = self.current.replace(current) {
-            self.sizes.insert(before.file.name, before.bytes);
+        self.last_incremental_seq = seq;
+        if let Some(previous) = self.current.replace(current) {
+            self.sizes.insert(previous.file.name, previous.bytes);
         }
-        if hidden {
-            self.gap_before = self.gap.take();
+        if is_unlisted {
+            self.gap_before_base = self.gap.take();
         }
         Ok(())
     }
 
-    /// Begins a hidden file, from which on everything is there, for ranges whose positions are `at`.
+    /// Starts an unlisted file that records all changes after `positions`.
     ///
     /// # Errors
     /// As [`Self::write`].
-    pub async fn begin(&mut self, at: SortedMap<u32, u64>, time_s: u64) -> Result<()> {
-        (self.at, self.time_s) = (at, time_s);
-        self.gap_before = Missing::joined(self.gap_before.take(), self.gap.take());
-        self.end_file().await;
-        // If the file before does not record the gap, the skipped number does.
-        let seq = self.last_increment + if self.follows { 1 } else { 2 };
-        let seq = if self.last_increment == 0 { 1 } else { seq };
+    pub async fn start_unlisted_file(
+        &mut self,
+        positions: SortedMap<u32, u64>,
+        time_s: u64,
+    ) -> Result<()> {
+        (self.positions, self.time_s) = (positions, time_s);
+        self.gap_before_base = MissingChanges::merge(self.gap_before_base.take(), self.gap.take());
+        self.finalise_file().await;
+        // If the previous file does not record the gap, a skipped sequence number marks it.
+        let seq = self.last_incremental_seq + if self.is_contiguous { 1 } else { 2 };
+        let seq = if self.last_incremental_seq == 0 {
+            1
+        } else {
+            seq
+        };
         self.current = Some(self.create(seq, true).await?);
-        self.cut = Some(seq);
+        self.rewrite_seq = Some(seq);
         Ok(())
     }
 
-    async fn create(&mut self, seq: u64, is_hidden: bool) -> Result<Current<S::Writer>> {
+    async fn create(&mut self, seq: u64, is_unlisted: bool) -> Result<CurrentFile<S::Writer>> {
         let file = File {
             time: Some(self.time_s),
-            ..File::new(names::increment(seq), seq, Kind::Increment)
+            ..File::new(names::incremental(seq), seq, Kind::Incremental)
         };
         self.has_mode = false;
-        self.lines.clear();
-        encode::timestamp(&mut self.lines, self.time_s);
-        let at: Positions = self
-            .at
+        self.annotations.clear();
+        encode::timestamp(&mut self.annotations, self.time_s);
+        let positions: Positions = self
+            .positions
             .iter()
             .map(|(&range, &index)| (range, index))
             .collect();
-        at.encode_all(&mut self.lines);
-        if let (false, Some(missing)) = (is_hidden, &self.gap) {
-            missing.encode(&mut self.lines);
+        positions.encode_all(&mut self.annotations);
+        if let (false, Some(missing)) = (is_unlisted, &self.gap) {
+            missing.encode(&mut self.annotations);
         }
-        checksum::end(&mut self.lines, b"");
-        let mut writer = self.storage.create(names::in_folder(&file.name)).await?;
-        let bytes = writer.append(&self.lines)?;
+        checksum::append(&mut self.annotations, b"");
+        let mut writer = self.storage.create(names::in_directory(&file.name)).await?;
+        let bytes = writer.append(&self.annotations)?;
         writer.settle(bytes, Durability::Synced).await?;
-        Ok(Current {
+        Ok(CurrentFile {
             file,
             writer,
-            is_hidden,
+            is_unlisted,
             bytes,
-            synced: bytes,
-            whole: bytes,
-            sum: crc32::Hasher::new(),
+            synced_bytes: bytes,
+            valid_len: bytes,
+            hasher: crc32::Hasher::new(),
         })
     }
 
-    /// The name of the next base, and its number.
+    /// Returns the file name and sequence number of the next base.
     pub fn next_base(&self) -> (String, u64) {
-        let seq = self.last_base + 1;
+        let seq = self.last_base_seq + 1;
         (names::base(seq), seq)
     }
 
-    /// Installs a base that is complete, synced, and has its name: it takes the place of every file before `first`,
-    /// which are kept as history.
+    /// Commits to the manifest a base that is complete, synced and under its final name. It supersedes the previous base
+    /// and all incremental files numbered below `first`, which become history.
     ///
     /// # Errors
     /// As [`Self::write`].
@@ -257,107 +265,110 @@ impl<S: Storage> Appender<S> {
         time_s: u64,
         first: u64,
     ) -> Result<()> {
-        let is_hidden = self
+        let is_unlisted = self
             .current
             .as_ref()
-            .is_some_and(|current| current.is_hidden);
-        if is_hidden {
+            .is_some_and(|current| current.is_unlisted);
+        if is_unlisted {
             self.sync().await?;
         }
         let mut next = self.manifest.clone();
-        let (before, since): (Vec<File>, Vec<File>) = std::mem::take(&mut next.increments)
+        let (superseded, live): (Vec<File>, Vec<File>) = std::mem::take(&mut next.incrementals)
             .into_iter()
             .partition(|file| file.seq < first);
-        for file in next.base.take().into_iter().chain(before) {
+        for file in next.base.take().into_iter().chain(superseded) {
             next.history.push(File {
                 kind: Kind::History,
                 until: Some(time_s),
                 ..file
             });
         }
-        next.increments = since;
-        if let Some(current) = self.current.as_ref().filter(|_| is_hidden) {
-            next.increments.push(current.file.clone());
+        next.incrementals = live;
+        if let Some(current) = self.current.as_ref().filter(|_| is_unlisted) {
+            next.incrementals.push(current.file.clone());
         }
         let base = File {
             time: Some(time_s),
-            incr: Some(first),
+            first_incremental: Some(first),
             ..File::new(names::base(seq), seq, Kind::Base)
         };
         self.sizes.insert(base.name.clone(), bytes);
         next.base = Some(base);
-        self.commit(next).await?;
-        self.last_base = seq;
-        if let Some(current) = self.current.as_mut().filter(|_| is_hidden) {
-            current.is_hidden = false;
-            self.last_increment = current.file.seq;
-            self.gap_before = None;
+        self.commit_manifest(next).await?;
+        self.last_base_seq = seq;
+        if let Some(current) = self.current.as_mut().filter(|_| is_unlisted) {
+            current.is_unlisted = false;
+            self.last_incremental_seq = current.file.seq;
+            self.gap_before_base = None;
         }
-        self.follows = true;
-        self.unended = None;
+        self.is_contiguous = true;
+        self.unfinalised = None;
         Ok(())
     }
 
-    /// Goes on after a base could not be written: names the present file if it is hidden, and records in it that
-    /// changes are missing.
+    /// Recovers from a failed rewrite. If the current file is unlisted, records the gap in it and adds it to the manifest.
     ///
     /// # Errors
     /// As [`Self::write`].
-    pub async fn go_on_without_base(&mut self) -> Result<()> {
-        let Some(current) = self.current.as_mut().filter(|current| current.is_hidden) else {
+    pub async fn continue_without_base(&mut self) -> Result<()> {
+        let Some(current) = self.current.as_mut().filter(|current| current.is_unlisted) else {
             return Ok(());
         };
-        if current.whole < current.bytes {
+        if current.valid_len < current.bytes {
             let detail = "a transaction is partially written";
             return Err(Error::new(ErrorKind::Failed, "marking a gap", detail));
         }
-        self.gap = Missing::joined(self.gap_before.take(), self.gap.take());
-        self.lines.clear();
+        self.gap = MissingChanges::merge(self.gap_before_base.take(), self.gap.take());
+        self.annotations.clear();
         match &self.gap {
-            Some(missing) => missing.encode(&mut self.lines),
-            None => encode::gap(&mut self.lines, self.time_s),
+            Some(missing) => missing.encode(&mut self.annotations),
+            None => encode::gap(&mut self.annotations, self.time_s),
         }
-        checksum::end(&mut self.lines, b"");
-        current.bytes = current.writer.append(&self.lines)?;
-        let settled = current.writer.settle(current.bytes, Durability::Synced);
-        settled.await?;
-        (current.whole, current.synced) = (current.bytes, current.bytes);
+        checksum::append(&mut self.annotations, b"");
+        current.bytes = current.writer.append(&self.annotations)?;
+        let synced = current.writer.settle(current.bytes, Durability::Synced);
+        synced.await?;
+        (current.valid_len, current.synced_bytes) = (current.bytes, current.bytes);
         let mut next = self.manifest.clone();
-        next.increments.push(current.file.clone());
+        next.incrementals.push(current.file.clone());
         let seq = current.file.seq;
-        self.commit(next).await?;
-        self.last_increment = seq;
+        self.commit_manifest(next).await?;
+        self.last_incremental_seq = seq;
         if let Some(current) = &mut self.current {
-            current.is_hidden = false;
+            current.is_unlisted = false;
         }
         Ok(())
     }
 
-    /// Drops the oldest history that is older than `oldest_s` or more than `bytes_most`, and removes its files. A base
-    /// and the commands since go as a whole.
+    /// Removes history files, oldest first, that are older than `oldest_s` or exceed `max_bytes` in total. A base and its
+    /// incremental files are removed together.
     ///
     /// # Errors
-    /// Those of storage; the manifest names the files that are there.
-    pub async fn retain(&mut self, oldest_s: u64, bytes_most: u64) -> Result<()> {
-        let gone = super::retain::too_much(&self.manifest.history, oldest_s, bytes_most, |file| {
-            self.sizes.get(&file.name).copied().unwrap_or(0)
-        });
-        if gone.is_empty() {
+    /// Fails on a storage error. The manifest never lists a file that was removed.
+    pub async fn retain(&mut self, oldest_s: u64, max_bytes: u64) -> Result<()> {
+        let expired =
+            super::retain::files_to_remove(&self.manifest.history, oldest_s, max_bytes, |file| {
+                self.sizes.get(&file.name).copied().unwrap_or(0)
+            });
+        if expired.is_empty() {
             return Ok(());
         }
         let mut next = self.manifest.clone();
-        next.history.retain(|file| !gone.contains(&file.name));
-        self.commit(next).await?;
-        for name in &gone {
+        next.history.retain(|file| !expired.contains(&file.name));
+        self.commit_manifest(next).await?;
+        for name in &expired {
             self.sizes.remove(name);
         }
-        let objects = gone.iter().map(|name| names::in_folder(name)).collect();
+        let objects = expired
+            .iter()
+            .map(|name| names::in_directory(name))
+            .collect();
         self.storage.remove(objects).await
     }
 
-    async fn commit(&mut self, next: Manifest) -> Result<()> {
+    async fn commit_manifest(&mut self, next: Manifest) -> Result<()> {
         let object = names::manifest();
-        let name = format!("{}/{}", names::FOLDER, names::manifest_name(names::STEM));
+        let name = format!("{}/{}", names::DIRECTORY, names::manifest_name(names::STEM));
         let draft = draft_of(&name);
         let mut writer = self.storage.create(draft.clone()).await?;
         let bytes = writer.append(&next.encode())?;

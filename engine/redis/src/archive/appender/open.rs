@@ -1,9 +1,9 @@
-//! Opens the files of an AOF: reads the manifest, finds how far the last file is whole, and removes what a crash has
-//! left.
+//! Opens an existing AOF: reads the manifest, finds the valid length of the last file, and cleans up after a crash.
 
-use super::{Appender, Current};
+use super::{Appender, CurrentFile};
 use crate::archive::aof::{
-    File, Item, Line, Manifest, Missing, Positions, Reader, checksum, names, ranges_of_line,
+    AnnotationKind, File, Item, Manifest, MissingChanges, Positions, Reader, checksum, names,
+    parse_gap_ranges,
 };
 use crate::archive::{DRAFT_SUFFIX, TimedStorage};
 use trilith_store::crc32;
@@ -11,96 +11,96 @@ use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::Reader as _;
 use trilith_store::{Error, ErrorKind, Object, Result, Storage};
 
-/// The name that a damaged manifest gets.
-const ASIDE: &str = "appendonly.aof.manifest.damaged";
+/// The name to which a corrupt manifest is renamed.
+const CORRUPT_MANIFEST_NAME: &str = "appendonly.aof.manifest.damaged";
 
-/// The state of the files when they were opened.
-pub(crate) struct Found {
-    /// The entry of each range up to which they have everything; `None` if they cannot be continued.
-    pub at: Option<SortedMap<u32, u64>>,
-    /// Changes are missing in them.
+/// The state of the AOF at the time it was opened.
+pub(crate) struct AofState {
+    /// The log index up to which the AOF is complete, by range. `None` if the AOF cannot be resumed.
+    pub positions: Option<SortedMap<u32, u64>>,
+    /// Whether changes are missing from the AOF.
     pub has_gap: bool,
-    /// The newest second in the last file.
+    /// The latest timestamp in the last file, in Unix seconds.
     pub time_s: u64,
-    /// The newest second in the manifest. A base may be later than all commands.
-    pub listed_s: u64,
+    /// The latest timestamp in the manifest, in Unix seconds. A base may be newer than all commands.
+    pub manifest_time_s: u64,
 }
 
 impl<S: Storage> Appender<S> {
-    /// Opens the AOF, if there is one, to continue it; `objects` are all objects and their lengths. Files that cannot
-    /// be continued are left as they are.
+    /// Opens the AOF for appending, if it exists. `objects` lists all storage objects with their lengths. Files that cannot
+    /// be resumed are left unchanged.
     ///
     /// # Errors
-    /// Only if the storage has stalled, which says nothing about the files.
+    /// Fails only if the storage has stalled, which does not imply that the files are corrupt.
     pub async fn open(
         storage: TimedStorage<S>,
         objects: &[(Object, u64)],
-    ) -> Result<(Self, Found)> {
+    ) -> Result<(Self, AofState)> {
         let mut this = Self {
             storage,
             manifest: Manifest::default(),
             is_manifest_unknown: false,
             current: None,
-            at: SortedMap::new(),
+            positions: SortedMap::new(),
             time_s: 0,
             gap: None,
-            gap_before: None,
-            last_base: 0,
-            last_increment: 0,
-            follows: false,
-            cut: None,
+            gap_before_base: None,
+            last_base_seq: 0,
+            last_incremental_seq: 0,
+            is_contiguous: false,
+            rewrite_seq: None,
             sizes: SortedMap::new(),
-            lines: Vec::new(),
+            annotations: Vec::new(),
             has_mode: false,
-            unended: None,
+            unfinalised: None,
         };
-        let there: SortedMap<&str, u64> = objects.iter().filter_map(in_folder).collect();
-        for name in there.keys() {
-            this.note_number(name);
+        let file_sizes: SortedMap<&str, u64> = objects.iter().filter_map(aof_file_entry).collect();
+        for name in file_sizes.keys() {
+            this.track_seq(name);
         }
-        if there.contains_key(names::manifest_name(names::STEM).as_str()) {
-            let mut opened = this.read_manifest(&there).await;
+        if file_sizes.contains_key(names::manifest_name(names::STEM).as_str()) {
+            let mut result = this.read_manifest(&file_sizes).await;
             this.storage.check()?;
-            match &opened {
-                Ok(()) => opened = this.resume(&there).await,
-                Err(_) => this.lay_aside().await,
+            match &result {
+                Ok(()) => result = this.resume(&file_sizes).await,
+                Err(_) => this.quarantine_manifest().await,
             }
             this.storage.check()?;
-            if let Err(error) = opened {
+            if let Err(error) = result {
                 tracing::error!(%error, "cannot resume the AOF; writing a new base file");
             }
         }
         let times = this.manifest.files().filter_map(|file| file.time);
-        let found = Found {
-            at: this.current.is_some().then(|| this.at.clone()),
+        let state = AofState {
+            positions: this.current.is_some().then(|| this.positions.clone()),
             has_gap: this.gap.is_some(),
             time_s: this.time_s,
-            listed_s: times.max().unwrap_or(0),
+            manifest_time_s: times.max().unwrap_or(0),
         };
-        Ok((this, found))
+        Ok((this, state))
     }
 
-    /// Renames a manifest that cannot be used, and leaves its files for people to look at.
-    async fn lay_aside(&mut self) {
+    /// Renames an unusable manifest, and leaves its files in place for manual inspection.
+    async fn quarantine_manifest(&mut self) {
         self.manifest = Manifest::default();
         self.sizes.clear();
-        let aside = names::in_folder(ASIDE);
-        if let Err(error) = self.storage.replace(names::manifest(), aside).await {
+        let quarantined = names::in_directory(CORRUPT_MANIFEST_NAME);
+        if let Err(error) = self.storage.replace(names::manifest(), quarantined).await {
             tracing::warn!(%error, "cannot rename the unusable AOF manifest");
         }
     }
 
-    fn note_number(&mut self, name: &str) {
-        if let Some((seq, is_base)) = number_of(name) {
+    fn track_seq(&mut self, name: &str) {
+        if let Some((seq, is_base)) = parse_file_name(name) {
             let last = match is_base {
-                true => &mut self.last_base,
-                false => &mut self.last_increment,
+                true => &mut self.last_base_seq,
+                false => &mut self.last_incremental_seq,
             };
             *last = seq.max(*last);
         }
     }
 
-    async fn read_manifest(&mut self, there: &SortedMap<&str, u64>) -> Result<()> {
+    async fn read_manifest(&mut self, file_sizes: &SortedMap<&str, u64>) -> Result<()> {
         let reader = self.storage.open(names::manifest()).await?;
         let len = u32::try_from(reader.len())
             .map_err(|_| Error::corrupt("opening the AOF", "the manifest is too large"))?;
@@ -109,138 +109,152 @@ impl<S: Storage> Appender<S> {
             len => reader.read_at(0, len).await?,
         };
         let manifest = Manifest::decode(&text).map_err(|error| error.on(names::manifest()))?;
-        for file in manifest.base.iter().chain(&manifest.increments) {
-            if !there.contains_key(file.name.as_str()) {
+        for file in manifest.base.iter().chain(&manifest.incrementals) {
+            if !file_sizes.contains_key(file.name.as_str()) {
                 let detail = "listed in the AOF manifest but missing";
                 return Err(Error::new(ErrorKind::Missing, "opening the AOF", detail)
-                    .on(names::in_folder(&file.name)));
+                    .on(names::in_directory(&file.name)));
             }
         }
-        let numbers = |files: &[&File]| files.iter().map(|file| file.seq).max().unwrap_or(0);
+        let max_seq = |files: &[&File]| files.iter().map(|file| file.seq).max().unwrap_or(0);
         let all: Vec<&File> = manifest.files().collect();
-        let (bases, others): (Vec<&File>, Vec<&File>) = all.iter().partition(|file| file.is_base());
-        let last = (numbers(&bases), numbers(&others));
+        let (bases, incrementals): (Vec<&File>, Vec<&File>) =
+            all.iter().partition(|file| file.is_base());
+        let last = (max_seq(&bases), max_seq(&incrementals));
         for file in all {
-            let bytes = there.get(file.name.as_str()).copied().unwrap_or(0);
+            let bytes = file_sizes.get(file.name.as_str()).copied().unwrap_or(0);
             self.sizes.insert(file.name.clone(), bytes);
         }
         self.manifest = manifest;
-        self.remove_unnamed(there, last).await?;
-        // They are removed, so their numbers may be used again.
-        (self.last_base, self.last_increment) = last;
+        self.remove_orphans(file_sizes, last).await?;
+        // The unlisted files were removed, so their sequence numbers can be reused.
+        (self.last_base_seq, self.last_incremental_seq) = last;
         Ok(())
     }
 
-    /// Removes the files of work that a crash has cut short.
-    async fn remove_unnamed(&self, there: &SortedMap<&str, u64>, last: (u64, u64)) -> Result<()> {
-        let named: SortedSet<&str> = self
+    /// Removes the drafts and unlisted files that a crash left behind.
+    async fn remove_orphans(
+        &self,
+        file_sizes: &SortedMap<&str, u64>,
+        last: (u64, u64),
+    ) -> Result<()> {
+        let listed: SortedSet<&str> = self
             .manifest
             .files()
             .map(|file| file.name.as_str())
             .collect();
-        let is_aside = there.contains_key(ASIDE);
-        let is_left = |name: &str| match number_of(name) {
+        let has_quarantined_manifest = file_sizes.contains_key(CORRUPT_MANIFEST_NAME);
+        let is_orphan = |name: &str| match parse_file_name(name) {
             Some((seq, is_base)) => {
                 let last = if is_base { last.0 } else { last.1 };
-                // Files with lower numbers may be named by a manifest that was renamed.
-                !named.contains(name) && (seq > last || !is_aside)
+                // Files with lower sequence numbers may belong to a quarantined manifest.
+                !listed.contains(name) && (seq > last || !has_quarantined_manifest)
             }
             None => name.ends_with(DRAFT_SUFFIX),
         };
-        let left = there.keys().filter(|name| is_left(name));
-        let left: Vec<Object> = left.map(|name| names::in_folder(name)).collect();
-        if left.is_empty() {
+        let orphans = file_sizes.keys().filter(|name| is_orphan(name));
+        let orphans: Vec<Object> = orphans.map(|name| names::in_directory(name)).collect();
+        if orphans.is_empty() {
             return Ok(());
         }
-        self.storage.remove(left).await
+        self.storage.remove(orphans).await
     }
 
-    /// Finds out how far the last file is whole, and continues behind that.
-    async fn resume(&mut self, there: &SortedMap<&str, u64>) -> Result<()> {
-        let Some(file) = self.manifest.increments.last().cloned() else {
+    /// Truncates the last incremental file after its last valid checksum, and reopens it for appending.
+    async fn resume(&mut self, file_sizes: &SortedMap<&str, u64>) -> Result<()> {
+        let Some(file) = self.manifest.incrementals.last().cloned() else {
             return Ok(());
         };
-        let object = names::in_folder(&file.name);
+        let object = names::in_directory(&file.name);
         let bytes = self.storage.open(object.clone()).await?;
         let mut reader = Reader::new(bytes.clone(), object.clone());
-        let mut whole = 0;
-        let mut seen = Seen::default();
-        let mut found = None;
+        let mut valid_len = 0;
+        let mut summary = FileSummary::default();
+        let mut verified = None;
         loop {
             match reader.next_annotation().await {
-                Ok(Some(Item::Annotation { offset, text, line })) => match line {
-                    Line::Timestamp(second) => seen.time_s = seen.time_s.max(second),
-                    Line::Gap(since_s) => seen.gaps.push(Missing { since_s, of: None }),
-                    Line::Positions => _ = seen.at.read(&text),
-                    Line::Other | Line::Damaged => {
-                        if let (Some(gap), Some(of)) = (seen.gaps.last_mut(), ranges_of_line(&text))
+                Ok(Some(Item::Annotation { offset, text, kind })) => match kind {
+                    AnnotationKind::Timestamp(second) => {
+                        summary.time_s = summary.time_s.max(second)
+                    }
+                    AnnotationKind::Gap(since_s) => summary.gaps.push(MissingChanges {
+                        since_s,
+                        ranges: None,
+                    }),
+                    AnnotationKind::Positions => _ = summary.positions.apply_annotation(&text),
+                    AnnotationKind::Other | AnnotationKind::Corrupt => {
+                        if let (Some(gap), Some(ranges)) =
+                            (summary.gaps.last_mut(), parse_gap_ranges(&text))
                         {
-                            gap.of = Some(of);
+                            gap.ranges = Some(ranges);
                         }
-                        let Some(sum) = checksum::of_line(&text) else {
+                        let Some(expected) = checksum::parse(&text) else {
                             continue;
                         };
-                        if sum != checksum::of_bytes(&bytes, whole, offset).await? {
+                        if expected != checksum::compute(&bytes, valid_len, offset).await? {
                             break;
                         }
-                        whole = reader.offset();
-                        found = Some(seen.clone());
+                        valid_len = reader.offset();
+                        verified = Some(summary.clone());
                     }
                 },
                 Ok(Some(Item::Command(_))) => {}
-                // The rest may be what a power loss has left of it.
+                // Invalid data here may be the torn tail left by a power loss.
                 Err(error) if error.kind() == ErrorKind::Corrupt => break,
                 Err(error) => return Err(error),
                 Ok(None) => break,
             }
         }
-        let Some(found) = found else {
+        let Some(verified) = verified else {
             tracing::warn!(%object, "AOF has no valid Trilith checksum; writing a new base file");
             return Ok(());
         };
-        let len = there.get(file.name.as_str()).copied().unwrap_or(whole);
-        if len > whole {
-            tracing::warn!(%object, offset = whole, bytes = len - whole, "truncating torn AOF tail");
+        let len = file_sizes
+            .get(file.name.as_str())
+            .copied()
+            .unwrap_or(valid_len);
+        if len > valid_len {
+            tracing::warn!(%object, offset = valid_len, bytes = len - valid_len, "truncating torn AOF tail");
         }
-        let writer = self.storage.resume(object, whole).await?;
-        self.at = found.at.iter().collect();
-        self.time_s = found.time_s.max(file.time.unwrap_or(0));
-        let gaps = found.gaps.into_iter().map(Some);
-        self.gap = gaps.fold(None, Missing::joined);
+        let writer = self.storage.resume(object, valid_len).await?;
+        self.positions = verified.positions.iter().collect();
+        self.time_s = verified.time_s.max(file.time.unwrap_or(0));
+        let gaps = verified.gaps.into_iter().map(Some);
+        self.gap = gaps.fold(None, MissingChanges::merge);
         self.sizes.remove(&file.name);
-        self.follows = true;
-        self.current = Some(Current {
+        self.is_contiguous = true;
+        self.current = Some(CurrentFile {
             file,
             writer,
-            is_hidden: false,
-            bytes: whole,
-            synced: 0,
-            whole,
-            sum: crc32::Hasher::new(),
+            is_unlisted: false,
+            bytes: valid_len,
+            synced_bytes: 0,
+            valid_len,
+            hasher: crc32::Hasher::new(),
         });
         Ok(())
     }
 }
 
-/// What has been read of a file so far.
+/// The positions, latest timestamp and gaps read from a file so far.
 #[derive(Clone, Default)]
-struct Seen {
-    at: Positions,
+struct FileSummary {
+    positions: Positions,
     time_s: u64,
-    gaps: Vec<Missing>,
+    gaps: Vec<MissingChanges>,
 }
 
-/// The name of a file in the folder of the AOF, and its length.
-fn in_folder((object, bytes): &(Object, u64)) -> Option<(&str, u64)> {
+/// Returns an object's file name and length, if the object is in the AOF directory.
+fn aof_file_entry((object, bytes): &(Object, u64)) -> Option<(&str, u64)> {
     let Object::Archive(name) = object else {
         return None;
     };
-    let (folder, name) = name.split_once('/')?;
-    (folder == names::FOLDER).then_some((name, *bytes))
+    let (directory, name) = name.split_once('/')?;
+    (directory == names::DIRECTORY).then_some((name, *bytes))
 }
 
-/// The number of a file of ours, and whether it is a base.
-fn number_of(name: &str) -> Option<(u64, bool)> {
+/// Parses an AOF file name into its sequence number and whether it is a base.
+fn parse_file_name(name: &str) -> Option<(u64, bool)> {
     let rest = name.strip_prefix(names::STEM)?.strip_prefix('.')?;
     let (seq, kind) = rest.split_once('.')?;
     let seq = seq.parse().ok()?;

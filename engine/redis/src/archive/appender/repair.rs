@@ -1,45 +1,45 @@
-//! Brings the files into a known state after an error or a stall, and records the gap in them.
+//! Restores the AOF files to a known state after an error or a stall, and records the gap in them.
 
 use super::Appender;
-use crate::archive::aof::{Missing, checksum, encode, names};
+use crate::archive::aof::{MissingChanges, checksum, encode, names};
 use trilith_store::storage::{Durability, Writer as _};
 use trilith_store::{Error, Result, Storage};
 
-/// A file that is not appended to any more: its name, how far it is whole, and since when changes are missing.
-pub(super) struct Unended {
+/// A closed file that must still be truncated to `valid_len` and get a gap annotation for `gap_s`.
+pub(super) struct UnfinalisedFile {
     name: String,
-    whole: u64,
+    valid_len: u64,
     gap_s: u64,
 }
 
 impl<S: Storage> Appender<S> {
-    /// Ends the present file, which may have failed: cuts off an incomplete write, and records that changes are missing
-    /// from there on. A hidden file is removed.
+    /// Closes the current file, possibly after an error: truncates any incomplete write, and records a gap from `gap_s`. An
+    /// unlisted file is removed instead.
     pub async fn close(&mut self, gap_s: u64) {
         let Some(current) = self.current.take() else {
             return;
         };
-        // The commands in a hidden file are lost with it, so a gap of some ranges before it becomes a gap of all.
-        if let Some(Missing {
+        // An unlisted file's commands are lost with it, so a preceding gap in some ranges becomes a gap in all ranges.
+        if let Some(MissingChanges {
             since_s,
-            of: Some(_),
-        }) = self.gap_before
-            && let Some(last) = self.manifest.increments.last()
-            && let Some(&whole) = self.sizes.get(&last.name)
+            ranges: Some(_),
+        }) = self.gap_before_base
+            && let Some(last) = self.manifest.incrementals.last()
+            && let Some(&valid_len) = self.sizes.get(&last.name)
         {
-            self.unended = Some(Unended {
+            self.unfinalised = Some(UnfinalisedFile {
                 name: last.name.clone(),
-                whole,
+                valid_len,
                 gap_s: since_s,
             });
         }
-        let gap = Missing {
+        let gap = MissingChanges {
             since_s: gap_s,
-            of: None,
+            ranges: None,
         };
-        self.gap_before = Missing::joined(self.gap_before.take(), Some(gap));
-        let object = names::in_folder(&current.file.name);
-        if current.is_hidden {
+        self.gap_before_base = MissingChanges::merge(self.gap_before_base.take(), Some(gap));
+        let object = names::in_directory(&current.file.name);
+        if current.is_unlisted {
             drop(current);
             if self.restore_manifest().await.is_ok()
                 && !self.storage.is_stalled()
@@ -48,49 +48,50 @@ impl<S: Storage> Appender<S> {
                 tracing::warn!(%error, "cannot remove unused AOF file");
             }
         } else {
-            self.sizes.insert(current.file.name.clone(), current.whole);
-            self.unended = Some(Unended {
+            self.sizes
+                .insert(current.file.name.clone(), current.valid_len);
+            self.unfinalised = Some(UnfinalisedFile {
                 name: current.file.name,
-                whole: current.whole,
+                valid_len: current.valid_len,
                 gap_s,
             });
         }
-        self.end_file().await;
+        self.finalise_file().await;
     }
 
-    /// Ends a file that is not appended to any more, if there is one.
-    pub async fn end_file(&mut self) {
-        let Some(file) = self.unended.take() else {
+    /// Truncates the unfinalised file, if any, and appends its gap annotation. After an error, the next call retries.
+    pub async fn finalise_file(&mut self) {
+        let Some(file) = self.unfinalised.take() else {
             return;
         };
         let restored = self.restore_manifest().await;
-        self.lines.clear();
-        encode::gap(&mut self.lines, file.gap_s);
-        checksum::end(&mut self.lines, b"");
-        let object = names::in_folder(&file.name);
-        let ended = async {
+        self.annotations.clear();
+        encode::gap(&mut self.annotations, file.gap_s);
+        checksum::append(&mut self.annotations, b"");
+        let object = names::in_directory(&file.name);
+        let finalised = async {
             restored?;
-            let mut writer = self.storage.resume(object, file.whole).await?;
-            let bytes = writer.append(&self.lines)?;
+            let mut writer = self.storage.resume(object, file.valid_len).await?;
+            let bytes = writer.append(&self.annotations)?;
             writer.settle(bytes, Durability::Synced).await?;
             Ok::<u64, Error>(bytes)
         };
-        let ended = ended.await;
-        self.follows = ended.is_ok();
-        match ended {
+        let finalised = finalised.await;
+        self.is_contiguous = finalised.is_ok();
+        match finalised {
             Ok(bytes) => _ = self.sizes.insert(file.name, bytes),
             Err(error) => {
                 tracing::debug!(%error, "cannot finalize the last AOF file");
-                self.unended = Some(file);
+                self.unfinalised = Some(file);
             }
         }
     }
 
-    /// Writes the manifest again if an attempt to replace it has failed. The replacement may have taken effect all the same,
-    /// so the files that it lists must not be changed or removed until this succeeds.
+    /// Rewrites the manifest if an attempt to replace it has failed. The replacement may still have taken effect, so the
+    /// files that it lists must not be changed or removed until this succeeds.
     pub async fn restore_manifest(&mut self) -> Result<()> {
         match self.is_manifest_unknown {
-            true => self.commit(self.manifest.clone()).await,
+            true => self.commit_manifest(self.manifest.clone()).await,
             false => Ok(()),
         }
     }

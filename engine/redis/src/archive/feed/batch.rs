@@ -1,38 +1,38 @@
-//! What the writer of the AOF takes from the feed at a time.
+//! A batch of feed data, as taken by the AOF writer.
 
-use crate::archive::aof::Missing;
+use crate::archive::aof::MissingChanges;
 
-/// A buffer that has grown beyond this is freed.
-const KEPT_BYTES: usize = 4 << 20;
+/// A buffer with a larger capacity is freed instead of reused.
+const MAX_RETAINED_BYTES: usize = 4 << 20;
 
-/// A part of the feed, taken to be written.
+/// Feed data that the writer appends to the AOF in one write.
 #[derive(Default)]
-pub(crate) struct Batch {
-    /// Commands and annotations.
+pub(crate) struct FeedBatch {
+    /// Encoded commands and annotations.
     pub bytes: Vec<u8>,
-    /// The entry of each changed range up to which a file has everything once it has these bytes.
-    pub at: Vec<(u32, u64)>,
-    /// All of the first so many entries are in the files then.
+    /// For each changed range, the log index up to which the AOF is complete once this batch is written.
+    pub positions: Vec<(u32, u64)>,
+    /// The number of feed entries that are completely in the AOF once this batch is written.
     pub entries: u64,
-    /// The second of the oldest change, or an earlier one.
+    /// A lower bound on the Unix second of the batch's oldest change.
     pub from_s: Option<u64>,
-    /// The second of the newest entry.
+    /// Unix second of the batch's latest entry.
     pub time_s: u64,
-    /// Changes that are missing from the commands.
-    pub gap: Option<Missing>,
-    /// The next batch goes to another file, as a base is being written that has everything up to here.
+    /// The gap recorded in this batch, if any.
+    pub gap: Option<MissingChanges>,
+    /// Whether the next batch goes to a new file, because a base is being written that covers everything up to here.
     pub ends_file: bool,
-    /// The bytes end within a unit, so neither positions nor a checksum may follow them.
+    /// Whether the bytes end inside a unit, in which case neither positions nor a checksum may follow them.
     pub is_partial: bool,
 }
 
-impl Batch {
+impl FeedBatch {
     pub(super) fn clear(&mut self) {
         self.bytes.clear();
-        if self.bytes.capacity() > KEPT_BYTES {
+        if self.bytes.capacity() > MAX_RETAINED_BYTES {
             self.bytes = Vec::new();
         }
-        self.at.clear();
+        self.positions.clear();
         self.from_s = None;
         self.gap = None;
         self.ends_file = false;

@@ -1,16 +1,16 @@
-//! The feed: effects that have been applied and are yet to be written to the AOF.
+//! The feed: a buffer of applied effects that have not been written to the AOF yet.
 //!
-//! The task that applies adds the effects of each entry here, one step at a time and in the order of apply; another
-//! task takes what has gathered and writes it. Adding is a copy under a lock that is never held for longer than it
-//! takes to swap two buffers, and allocates nothing once the buffers have grown.
+//! The applying task adds each entry's effects in apply order, one apply batch at a time; a writer task takes the buffered
+//! data and writes it. Adding copies bytes under a lock that is held only as long as a buffer swap takes, and does not
+//! allocate once the buffers have grown.
 //!
-//! For each range the feed knows up to which entry everything has been added. An entry at or below that is not added
-//! again: after a restart the log replays some entries that the files have.
+//! The feed tracks the log index up to which each range has been added, and skips entries at or below it. After a restart,
+//! log replay repeats some entries that the AOF already contains.
 //!
-//! A range whose keys are removed at once is *held*: which keys they were is found out later, and until then nothing
-//! else of the range is added. After a crash those DELs may be added again; no other command ever is.
+//! A range that is cleared in one operation is *held*: its removed keys are enumerated later, and until then nothing else
+//! is added for the range. After a crash those DELs may be added again; no other command ever is.
 //!
-//! Commands that take effect together and are added in several steps form a [`unit`](mod@unit).
+//! Commands that take effect atomically but are added in several calls form a [`unit`](mod@unit).
 
 mod batch;
 mod state;
@@ -20,23 +20,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
-use super::aof::{Missing, encode};
+use super::aof::{MissingChanges, encode};
 use trilith_store::ranges::AppliedEntry;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-pub(crate) use batch::Batch;
-use unit::{Cause, Unit};
+pub(crate) use batch::FeedBatch;
+use unit::{Unit, WaitingFor};
 
-/// See the [module](self).
+/// Buffers applied effects, encoded as commands, until the AOF writer takes them.
 #[derive(Default)]
 pub(crate) struct Feed {
     state: Mutex<State>,
-    is_on: AtomicBool,
-    /// Bytes that wait to be taken.
-    waiting: AtomicUsize,
-    /// Ranges that are held.
-    held: AtomicUsize,
-    /// Keys that were set or removed since the store was opened.
+    is_enabled: AtomicBool,
+    /// Bytes that are ready for the writer to take.
+    pending_bytes: AtomicUsize,
+    /// The number of held ranges.
+    held_count: AtomicUsize,
+    /// The number of keys set or removed since the store was opened.
     changes: AtomicU64,
     /// Whether the entries of an atomic batch are being added.
     is_in_batch: AtomicBool,
@@ -45,105 +45,104 @@ pub(crate) struct Feed {
 #[derive(Default)]
 struct State {
     bytes: Vec<u8>,
-    /// By range.
-    places: Vec<Place>,
+    /// Indexed by range ID.
+    positions: Vec<RangePosition>,
     /// Ranges whose position has changed since the last batch.
-    touched: Vec<u32>,
+    dirty_ranges: Vec<u32>,
     entries: u64,
-    /// The newest entry's time.
+    /// The latest entry timestamp.
     time_ms: u64,
-    /// The second that was written last.
-    stamped_s: u64,
-    gap: Option<Missing>,
-    held: SortedMap<u32, Held>,
-    /// The last batch for a file that ends.
-    sealed: Option<Batch>,
+    /// The Unix second in the most recent `#TS:` annotation.
+    last_timestamp_s: u64,
+    gap: Option<MissingChanges>,
+    held: SortedMap<u32, HeldRange>,
+    /// The final batch of the current file, sealed by [`Feed::rotate`].
+    sealed: Option<FeedBatch>,
     unit: Option<Unit>,
     /// Ranges whose position has changed within the open unit.
-    staged: Vec<u32>,
+    staged_ranges: Vec<u32>,
     /// Whether commands were added since the last annotation.
     is_in_run: bool,
-    /// The second of the oldest change that is not in a batch yet.
-    waiting_from_s: Option<u64>,
-    /// The second of the oldest change in the batch that is being written, or that was dropped when the feed stopped.
+    /// Unix second of the oldest change that has not been moved to a batch.
+    pending_from_s: Option<u64>,
+    /// Unix second of the oldest change in the batch being written, or in the data dropped when the feed stopped.
     unwritten_from_s: Option<u64>,
 }
 
-/// The position of a range.
+/// The log index up to which a range has been added to the feed.
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct RangePosition {
     index: u64,
-    /// The index without the entries of the open unit: the one that the files are told.
-    complete: u64,
-    is_touched: bool,
+    /// The index excluding the entries of the open unit. This is the position written to the AOF.
+    complete_index: u64,
+    is_dirty: bool,
 }
 
-/// A range whose keys are being found out.
-struct Held {
-    /// Entries before the one that removes the keys.
-    before: u64,
-    /// The index of that entry.
+/// A cleared range whose removed keys are still being enumerated.
+struct HeldRange {
+    /// The feed's entry count before the clearing entry.
+    entries_before: u64,
+    /// The log index of the clearing entry.
     clear_index: u64,
-    /// Its commands, which follow the DELs.
+    /// The clearing entry's other commands, which are written after the DELs.
     journal: Vec<u8>,
-    /// The range's newest entry.
+    /// The log index of the range's latest entry.
     index: u64,
 }
 
 impl Feed {
-    /// Whether effects are added.
+    /// Whether the feed accepts effects.
     #[inline]
-    pub fn is_on(&self) -> bool {
-        self.is_on.load(Relaxed)
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Relaxed)
     }
 
-    /// Bytes that wait to be taken.
+    /// Returns the number of bytes that are ready for the writer to take.
     #[inline]
-    pub fn waiting(&self) -> usize {
-        self.waiting.load(Relaxed)
+    pub fn pending_bytes(&self) -> usize {
+        self.pending_bytes.load(Relaxed)
     }
 
-    /// Whether any range is held.
     #[inline]
-    pub fn any_held(&self) -> bool {
-        self.held.load(Relaxed) > 0
+    pub fn has_held_ranges(&self) -> bool {
+        self.held_count.load(Relaxed) > 0
     }
 
-    /// Keys that were set or removed since the store was opened.
+    /// Returns the number of keys set or removed since the store was opened.
     pub fn changes(&self) -> u64 {
         self.changes.load(Relaxed)
     }
 
-    /// Counts changes that are not added.
-    pub fn note_changes(&self, changes: u64) {
+    /// Counts changes that do not pass through [`Self::add`].
+    pub fn count_changes(&self, changes: u64) {
         self.changes.fetch_add(changes, Relaxed);
     }
 
-    /// Begins to add effects, of ranges whose positions are `at`.
-    pub fn begin(&self, at: impl IntoIterator<Item = (u32, u64)>, time_ms: u64) {
+    /// Resets and enables the feed, starting from the given range positions.
+    pub fn start(&self, positions: impl IntoIterator<Item = (u32, u64)>, time_ms: u64) {
         let mut state = self.state.lock();
         let entries = state.entries;
         *state = State {
             entries,
             time_ms: time_ms.max(state.time_ms),
-            stamped_s: time_ms / 1000,
+            last_timestamp_s: time_ms / 1000,
             ..State::default()
         };
-        for (range, index) in at {
-            let place = state.place(range);
-            (place.index, place.complete) = (index, index);
+        for (range, index) in positions {
+            let position = state.position_mut(range);
+            (position.index, position.complete_index) = (index, index);
         }
-        self.note(&state);
-        self.is_on.store(true, Relaxed);
+        self.update_counters(&state);
+        self.is_enabled.store(true, Relaxed);
     }
 
-    /// Stops adding, and drops what waits. Returns the second from which changes are missing in the files.
+    /// Disables the feed and drops its buffered data. Returns the Unix second from which changes are missing in the AOF.
     pub fn stop(&self) -> u64 {
         let mut state = self.state.lock();
         let (entries, time_ms) = (state.entries, state.time_ms);
         let gap_s = (state.unwritten_from_s)
             .or(state.sealed.as_ref().and_then(|sealed| sealed.from_s))
-            .or(state.waiting_from_s)
+            .or(state.pending_from_s)
             .unwrap_or(time_ms / 1000);
         *state = State {
             entries,
@@ -151,22 +150,22 @@ impl Feed {
             unwritten_from_s: Some(gap_s),
             ..State::default()
         };
-        self.note(&state);
-        self.is_on.store(false, Relaxed);
+        self.update_counters(&state);
+        self.is_enabled.store(false, Relaxed);
         gap_s
     }
 
-    /// Entries so far, including those of held ranges. Those of an unfinished atomic batch are not counted: a task that
-    /// waits for them to be written could block the rest of the batch.
+    /// Returns the number of entries added, including those of held ranges. Entries of an unfinished atomic batch are
+    /// excluded, because a task that waited for them to be written could block the rest of the batch.
     pub fn entries(&self) -> u64 {
         let state = self.state.lock();
         match &state.unit {
-            Some(unit) if unit.cause == Cause::Batch => unit.entries,
+            Some(unit) if unit.waiting_for == WaitingFor::Batch => unit.entries_before,
             _ => state.entries,
         }
     }
 
-    /// The newest entry's time, in milliseconds since the Unix epoch.
+    /// Returns the latest entry timestamp, in milliseconds since the Unix epoch.
     pub fn time_ms(&self) -> u64 {
         self.state.lock().time_ms
     }
@@ -179,186 +178,187 @@ impl Feed {
         state.time_ms
     }
 
-    /// Adds the commands of entries, which lie in `journal`, and counts their changes. Returns how many bytes wait.
+    /// Adds the entries' commands, which are stored in `journal`, and counts their changes. Returns the pending bytes.
     pub fn add(&self, entries: &[AppliedEntry], journal: &[u8]) -> usize {
         let (mut state, mut changes) = (self.state.lock(), 0);
         for entry in entries {
             if let Some(commands) = entry.commands.clone()
-                && self.is_on()
+                && self.is_enabled()
             {
-                if !state.enter(entry.range, entry.index, entry.time_ms) {
+                if !state.admit_entry(entry.range, entry.index, entry.time_ms) {
                     continue;
                 }
                 state.push(&journal[commands]);
-                state.reach(entry.range, entry.index);
+                state.set_position(entry.range, entry.index);
             }
             changes += entry.keys;
         }
         self.changes.fetch_add(changes, Relaxed);
-        self.note(&state)
+        self.update_counters(&state)
     }
 
-    /// Holds a range whose entry `index` removes keys without naming them, and then does what `journal` says.
-    /// [`Self::delete`] adds which they were. False if that entry was added before.
+    /// Holds a range whose entry `index` clears it and then runs the commands in `journal`. [`Self::add_deletes`] supplies
+    /// the removed keys later. Returns `false` if the feed is disabled or already has the entry.
     pub fn hold(&self, range: u32, index: u64, time_ms: u64, journal: &[u8]) -> bool {
         let mut state = self.state.lock();
-        if !self.is_on() || state.place(range).index >= index {
+        if !self.is_enabled() || state.position_mut(range).index >= index {
             return false;
         }
         state.time_ms = state.time_ms.max(time_ms);
-        state.note_waiting();
-        let before = state.entries;
+        state.track_pending_time();
+        let entries_before = state.entries;
         state.entries += 1;
-        let held = Held {
-            before,
+        let held = HeldRange {
+            entries_before,
             clear_index: index,
             journal: journal.to_vec(),
             index,
         };
         state.held.insert(range, held);
-        self.note(&state);
+        self.update_counters(&state);
         true
     }
 
-    /// Whether an entry is yet to be added. After a restart the files may have it already.
-    pub fn lacks(&self, range: u32, index: u64) -> bool {
-        self.is_on() && self.state.lock().place(range).index < index
+    /// Whether an entry still has to be added. After a restart, the AOF may already contain it.
+    pub fn needs_entry(&self, range: u32, index: u64) -> bool {
+        self.is_enabled() && self.state.lock().position_mut(range).index < index
     }
 
-    /// Whether a range is held.
+    /// Whether a range is held until its cleared keys have been added.
     pub fn is_held(&self, range: u32) -> bool {
-        self.any_held() && self.state.lock().held.contains_key(&range)
+        self.has_held_ranges() && self.state.lock().held.contains_key(&range)
     }
 
-    /// Whether a command of a range must wait: the range is held, or the open unit lacks only the keys of held ranges.
+    /// Whether a range's commands must wait, because the range is held or the open unit is waiting only for cleared keys.
     pub fn blocks(&self, range: u32) -> bool {
-        if !self.any_held() {
+        if !self.has_held_ranges() {
             return false;
         }
         let state = self.state.lock();
-        let awaits_keys = |unit: &Unit| unit.cause != Cause::Batch;
+        let awaits_keys = |unit: &Unit| unit.waiting_for != WaitingFor::Batch;
         state.held.contains_key(&range) || state.unit.as_ref().is_some_and(awaits_keys)
     }
 
-    /// Adds the DELs of so many `keys` that the entry `index` has removed. False if its range is not held for it any
-    /// more.
-    pub fn delete(&self, range: u32, index: u64, commands: &[u8], keys: u64) -> bool {
+    /// Adds `DEL` commands for `keys` keys that entry `index` removed. Returns `false` if the range is no longer held for
+    /// that entry.
+    pub fn add_deletes(&self, range: u32, index: u64, commands: &[u8], keys: u64) -> bool {
         let mut state = self.state.lock();
         if !state.is_held_for(range, index) {
             return false;
         }
-        state.open_unit(Cause::Clear(range));
+        state.open_unit(WaitingFor::Clear(range));
         state.push(commands);
         self.changes.fetch_add(keys, Relaxed);
-        self.note(&state);
+        self.update_counters(&state);
         true
     }
 
-    /// Releases a range, after all keys that its entry `index` has removed have been added.
+    /// Releases a held range, once all keys that entry `index` removed have been added.
     pub fn release(&self, range: u32, index: u64) {
         let mut state = self.state.lock();
         if state.is_held_for(range, index)
             && let Some(held) = state.held.remove(&range)
         {
             state.push(&held.journal);
-            state.reach(range, held.index);
+            state.set_position(range, held.index);
             state.close_unit_if_complete();
         }
-        self.note(&state);
+        self.update_counters(&state);
     }
 
-    /// Adds commands that belong to no entry and may be repeated. They replace any that still wait for the open unit.
-    pub fn add_absolute(&self, time_ms: u64, commands: Vec<u8>) {
+    /// Adds idempotent commands that belong to no entry. They replace any such commands still deferred by the open unit.
+    pub fn add_idempotent(&self, time_ms: u64, commands: Vec<u8>) {
         let mut state = self.state.lock();
-        if self.is_on() {
+        if self.is_enabled() {
             state.time_ms = state.time_ms.max(time_ms);
             match &mut state.unit {
-                Some(unit) => unit.followed_by = commands,
+                Some(unit) => unit.deferred_commands = commands,
                 None => state.push(&commands),
             }
         }
-        self.note(&state);
+        self.update_counters(&state);
     }
 
-    /// Adds the positions of all ranges, so that a reader can go on from a snapshot of this moment.
-    pub fn mark(&self) {
+    /// Writes the positions of the changed ranges, so that a reader can resume from a snapshot taken now.
+    pub fn mark_positions(&self) {
         let mut state = self.state.lock();
-        if !state.touched.is_empty() && state.unit.is_none() {
-            state.mark();
-            // Ends the mark: the next one may follow without a command in between.
-            let time_s = state.stamped_s;
+        if !state.dirty_ranges.is_empty() && state.unit.is_none() {
+            state.write_positions();
+            // A timestamp ends this group of positions, because the next group may follow with no command in between.
+            let time_s = state.last_timestamp_s;
             encode::timestamp(&mut state.bytes, time_s);
         }
-        self.note(&state);
+        self.update_counters(&state);
     }
 
-    /// Adds a FLUSHALL, as the store holds no key, and releases all ranges.
-    pub fn clear(&self) {
+    /// Adds a `FLUSHALL` and releases all held ranges. Called when the store has become empty.
+    pub fn add_flush_all(&self) {
         let mut state = self.state.lock();
-        if !self.is_on() {
+        if !self.is_enabled() {
             return;
         }
         state.begin_commands();
         encode::flush_all(&mut state.bytes);
         for (range, held) in std::mem::take(&mut state.held) {
-            state.reach(range, held.index);
+            state.set_position(range, held.index);
         }
         state.close_unit_if_complete();
         self.changes.fetch_add(1, Relaxed);
-        self.note(&state);
+        self.update_counters(&state);
     }
 
-    /// Adds a gap: a change that is missing from the commands, of these ranges, or of any. Returns the entries so far,
-    /// this one included.
-    pub fn gap(&self, now_ms: u64, of: Option<SortedSet<u32>>) -> u64 {
-        self.gap_since(self.time_ms().max(now_ms) / 1000, of)
+    /// Records a gap in `ranges`, or in any range if `None`. Returns the number of entries added, counting the gap as one.
+    pub fn add_gap(&self, now_ms: u64, ranges: Option<SortedSet<u32>>) -> u64 {
+        self.add_gap_since(self.time_ms().max(now_ms) / 1000, ranges)
     }
 
-    /// As [`Self::gap`], for changes that may be older than the newest entry.
-    pub fn gap_since(&self, since_s: u64, of: Option<SortedSet<u32>>) -> u64 {
+    /// Like [`Self::add_gap`], for changes that may be older than the latest entry.
+    pub fn add_gap_since(&self, since_s: u64, ranges: Option<SortedSet<u32>>) -> u64 {
         let mut state = self.state.lock();
-        if self.is_on() {
-            state.waiting_from_s = Some(since_s.min(state.waiting_from_s.unwrap_or(since_s)));
-            let missing = Missing { since_s, of };
+        if self.is_enabled() {
+            state.pending_from_s = Some(since_s.min(state.pending_from_s.unwrap_or(since_s)));
+            let missing = MissingChanges { since_s, ranges };
             match &mut state.unit {
-                Some(unit) => unit.gap = Missing::joined(unit.gap.take(), Some(missing)),
+                Some(unit) => unit.gap = MissingChanges::merge(unit.gap.take(), Some(missing)),
                 None => state.add_gap(missing),
             }
             state.entries += 1;
         }
-        self.note(&state);
+        self.update_counters(&state);
         state.entries
     }
 
-    /// Sets the position of a range that was replaced, by no entry.
-    pub fn replace(&self, range: u32, index: u64) {
+    /// Sets the position of a range whose contents were replaced without a log entry, and drops any hold on it.
+    pub fn reset_range(&self, range: u32, index: u64) {
         let mut state = self.state.lock();
-        if self.is_on() {
+        if self.is_enabled() {
             state.held.remove(&range);
-            state.reach(range, index);
+            state.set_position(range, index);
             state.close_unit_if_complete();
         }
-        self.note(&state);
+        self.update_counters(&state);
     }
 
-    /// Whether the files have more of a range than `at`. After a restart they do until the log has been applied again.
-    pub fn is_ahead_of(&self, at: &SortedMap<u32, u64>) -> bool {
+    /// Whether the AOF is ahead of `positions` for any range. After a restart, it is until the log has been replayed.
+    pub fn is_ahead_of(&self, positions: &SortedMap<u32, u64>) -> bool {
         let mut state = self.state.lock();
-        at.iter()
-            .any(|(&range, &index)| state.place(range).index > index)
+        positions
+            .iter()
+            .any(|(&range, &index)| state.position_mut(range).index > index)
     }
 
-    /// Sends everything that is added from now on to another file. Nothing may be added meanwhile.
-    pub fn cut(&self) {
+    /// Seals the buffered data, so that later additions go to a new file. Must not run concurrently with an addition.
+    pub fn rotate(&self) {
         let mut state = self.state.lock();
         let mut batch = state.sealed.take().unwrap_or_default();
-        state.fill(&mut batch);
+        state.drain_into(&mut batch);
         batch.ends_file = true;
         state.sealed = Some(batch);
     }
 
-    /// Takes everything that waits, up to the open unit. False if that is nothing. The previous batch has been written.
-    pub fn take(&self, batch: &mut Batch) -> bool {
+    /// Moves the buffered data, up to the open unit, into `batch`. Returns `false` if there is none. The caller must have
+    /// written the previous batch.
+    pub fn take(&self, batch: &mut FeedBatch) -> bool {
         batch.clear();
         let mut state = self.state.lock();
         if let Some(sealed) = state.sealed.take() {
@@ -366,19 +366,19 @@ impl Feed {
             state.unwritten_from_s = batch.from_s;
             return true;
         }
-        let is_any = state.fill(batch);
-        if self.is_on() {
+        let has_data = state.drain_into(batch);
+        if self.is_enabled() {
             state.unwritten_from_s = batch.from_s;
         }
-        self.note(&state);
-        is_any
+        self.update_counters(&state);
+        has_data
     }
 
-    fn note(&self, state: &State) -> usize {
-        let waiting = state.takable_bytes();
-        self.waiting.store(waiting, Relaxed);
-        self.held.store(state.held.len(), Relaxed);
-        waiting
+    fn update_counters(&self, state: &State) -> usize {
+        let pending_bytes = state.ready_bytes();
+        self.pending_bytes.store(pending_bytes, Relaxed);
+        self.held_count.store(state.held.len(), Relaxed);
+        pending_bytes
     }
 }
 

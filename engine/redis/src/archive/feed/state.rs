@@ -1,19 +1,19 @@
-//! The feed's buffer and positions: what is done under its lock.
+//! Operations on the feed's buffer and positions, all performed under its lock.
 
-use super::{Batch, Place, State};
-use crate::archive::aof::{Missing, Positions, encode};
+use super::{FeedBatch, RangePosition, State};
+use crate::archive::aof::{MissingChanges, Positions, encode};
 
 impl State {
-    pub(super) fn place(&mut self, range: u32) -> &mut Place {
-        let at = range as usize;
-        if self.places.len() <= at {
-            self.places.resize(at + 1, Place::default());
+    pub(super) fn position_mut(&mut self, range: u32) -> &mut RangePosition {
+        let index = range as usize;
+        if self.positions.len() <= index {
+            self.positions.resize(index + 1, RangePosition::default());
         }
-        &mut self.places[at]
+        &mut self.positions[index]
     }
 
-    /// Whether an entry is new. If so it is counted.
-    pub(super) fn enter(&mut self, range: u32, index: u64, time_ms: u64) -> bool {
+    /// Counts an entry and returns `true`, unless it was already added or its range is held.
+    pub(super) fn admit_entry(&mut self, range: u32, index: u64, time_ms: u64) -> bool {
         if !self.held.is_empty()
             && let Some(held) = self.held.get_mut(&range)
         {
@@ -21,7 +21,7 @@ impl State {
             held.index = held.index.max(index);
             return false;
         }
-        if self.place(range).index >= index {
+        if self.position_mut(range).index >= index {
             return false;
         }
         self.entries += 1;
@@ -47,76 +47,76 @@ impl State {
     #[inline]
     pub(super) fn begin_commands(&mut self) {
         if self.unit.is_none() {
-            self.stamp();
+            self.write_timestamp_if_due();
         }
         if !std::mem::replace(&mut self.is_in_run, true) {
             encode::begin(&mut self.bytes);
         }
     }
 
-    pub(super) fn add_gap(&mut self, missing: Missing) {
-        self.mark();
+    pub(super) fn add_gap(&mut self, missing: MissingChanges) {
+        self.write_positions();
         missing.encode(&mut self.bytes);
-        self.gap = Missing::joined(self.gap.take(), Some(missing));
+        self.gap = MissingChanges::merge(self.gap.take(), Some(missing));
     }
 
-    pub(super) fn reach(&mut self, range: u32, index: u64) {
-        self.place(range).index = index;
+    pub(super) fn set_position(&mut self, range: u32, index: u64) {
+        self.position_mut(range).index = index;
         match self.unit {
-            Some(_) => self.staged.push(range),
-            None => self.touch(range),
+            Some(_) => self.staged_ranges.push(range),
+            None => self.mark_dirty(range),
         }
     }
 
-    /// Includes a range's position in the next mark.
-    pub(super) fn touch(&mut self, range: u32) {
-        let place = self.place(range);
-        place.complete = place.index;
-        if !std::mem::replace(&mut place.is_touched, true) {
-            self.touched.push(range);
+    /// Marks a range's position as changed, so that the next `#AT:` annotation includes it.
+    pub(super) fn mark_dirty(&mut self, range: u32) {
+        let position = self.position_mut(range);
+        position.complete_index = position.index;
+        if !std::mem::replace(&mut position.is_dirty, true) {
+            self.dirty_ranges.push(range);
         }
     }
 
-    /// Adds the positions of the ranges that have changed since the last batch, for readers that stop here.
-    pub(super) fn mark(&mut self) {
-        let places = &self.places;
-        let at = self.touched.iter();
-        let at = at.map(|&range| (range, places[range as usize].complete));
-        Positions::encode(&mut self.bytes, at);
+    /// Appends the positions of the ranges that changed since the last batch, for readers that stop at this point.
+    pub(super) fn write_positions(&mut self) {
+        let positions = &self.positions;
+        let dirty = self.dirty_ranges.iter();
+        let dirty = dirty.map(|&range| (range, positions[range as usize].complete_index));
+        Positions::encode(&mut self.bytes, dirty);
         self.is_in_run = false;
     }
 
-    /// Records the present second as that of the oldest waiting change, unless an older one waits.
-    pub(super) fn note_waiting(&mut self) {
-        self.waiting_from_s.get_or_insert(self.time_ms / 1000);
+    /// Records the current second as the time of the oldest pending change, unless an older change is pending.
+    pub(super) fn track_pending_time(&mut self) {
+        self.pending_from_s.get_or_insert(self.time_ms / 1000);
     }
 
-    /// If a new second has begun, adds the positions at the end of the one before, and the new timestamp.
-    pub(super) fn stamp(&mut self) {
-        self.note_waiting();
+    /// If a new second has started, appends the positions at the end of the previous second, and the new timestamp.
+    pub(super) fn write_timestamp_if_due(&mut self) {
+        self.track_pending_time();
         let time_s = self.time_ms / 1000;
-        if time_s > self.stamped_s {
-            self.mark();
+        if time_s > self.last_timestamp_s {
+            self.write_positions();
             encode::timestamp(&mut self.bytes, time_s);
-            self.stamped_s = time_s;
+            self.last_timestamp_s = time_s;
         }
     }
 
-    /// Moves what waits to the end of a batch. False if that is nothing.
-    pub(super) fn fill(&mut self, batch: &mut Batch) -> bool {
-        let before = self.held.values().map(|held| held.before);
-        let before = before.chain(self.unit.as_ref().map(|unit| unit.entries));
-        batch.entries = before.min().unwrap_or(self.entries);
-        batch.time_s = self.stamped_s;
-        let complete = self.complete_bytes();
-        if complete == 0 && self.touched.is_empty() {
+    /// Moves the pending data to the end of `batch`. Returns `false` if there is none.
+    pub(super) fn drain_into(&mut self, batch: &mut FeedBatch) -> bool {
+        let entry_limits = self.held.values().map(|held| held.entries_before);
+        let entry_limits = entry_limits.chain(self.unit.as_ref().map(|unit| unit.entries_before));
+        batch.entries = entry_limits.min().unwrap_or(self.entries);
+        batch.time_s = self.last_timestamp_s;
+        let complete_bytes = self.complete_bytes();
+        if complete_bytes == 0 && self.dirty_ranges.is_empty() {
             return self.spill(batch);
         }
-        batch.from_s = batch.from_s.or(self.waiting_from_s);
+        batch.from_s = batch.from_s.or(self.pending_from_s);
         if self.unit.is_none() && self.held.is_empty() {
-            self.waiting_from_s = None;
+            self.pending_from_s = None;
         }
-        let end = batch.bytes.len() + complete;
+        let end = batch.bytes.len() + complete_bytes;
         if batch.bytes.is_empty() {
             std::mem::swap(&mut batch.bytes, &mut self.bytes);
         } else {
@@ -130,12 +130,12 @@ impl State {
             }
             None => self.is_in_run = false,
         }
-        for range in self.touched.drain(..) {
-            let place = &mut self.places[range as usize];
-            place.is_touched = false;
-            batch.at.push((range, place.complete));
+        for range in self.dirty_ranges.drain(..) {
+            let position = &mut self.positions[range as usize];
+            position.is_dirty = false;
+            batch.positions.push((range, position.complete_index));
         }
-        batch.gap = Missing::joined(batch.gap.take(), self.gap.take());
+        batch.gap = MissingChanges::merge(batch.gap.take(), self.gap.take());
         true
     }
 }

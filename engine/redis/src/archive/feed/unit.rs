@@ -1,4 +1,4 @@
-//! Units: commands that take effect together but reach the feed in several steps.
+//! Units: groups of commands that take effect atomically but reach the feed in several calls.
 //!
 //! A unit is an atomic cross-range batch, or the DELs of a cleared range and the rest of that entry. No annotation is
 //! written inside a unit. Readers stop only at annotations (a checksum, a timestamp or a gap), so they load a unit
@@ -6,15 +6,15 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Batch, Feed, State};
-use crate::archive::aof::Missing;
+use super::{Feed, FeedBatch, State};
+use crate::archive::aof::MissingChanges;
 
-/// An open unit stays in memory up to this size. Beyond it, it is written in parts.
+/// An open unit is buffered in memory up to this size. A larger unit is written in parts.
 const SPILL_BYTES: usize = 256 << 10;
 
-/// What an open unit is waiting for.
+/// The data that an open unit needs before it can close.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum WaitingFor {
     /// The remaining entries of an atomic batch.
     Batch,
     /// The keys of all ranges that an atomic batch has cleared.
@@ -23,81 +23,81 @@ pub(super) enum Cause {
     Clear(u32),
 }
 
-/// The open unit.
+/// An atomic group of commands that is still being added to the feed.
 pub(super) struct Unit {
-    pub cause: Cause,
-    /// Its offset in the buffer.
+    pub waiting_for: WaitingFor,
+    /// The unit's start offset in the buffer.
     pub start: usize,
-    /// The number of entries before it.
-    pub entries: u64,
-    /// A gap that was reported meanwhile, and is written after it.
-    pub gap: Option<Missing>,
-    /// Commands of no entry that were added meanwhile, and are written after it.
-    pub followed_by: Vec<u8>,
+    /// The feed's entry count before the unit.
+    pub entries_before: u64,
+    /// A gap reported while the unit is open, to be written after it.
+    pub gap: Option<MissingChanges>,
+    /// Commands from [`Feed::add_idempotent`] that arrived while the unit is open, to be written after it.
+    pub deferred_commands: Vec<u8>,
 }
 
 impl Feed {
-    /// Whether an atomic batch has begun and not ended, also while the feed is off.
+    /// Whether an atomic batch is in progress. Tracked even while the feed is disabled.
     #[inline]
     pub fn is_in_batch(&self) -> bool {
         self.is_in_batch.load(Relaxed)
     }
 
-    /// Begins an atomic batch whose first entry has this time. No range may be held.
+    /// Begins an atomic batch whose first entry has the timestamp `time_ms`. No range may be held.
     pub fn begin_batch(&self, time_ms: u64) {
         let mut state = self.state.lock();
-        if self.is_on() {
+        if self.is_enabled() {
             state.time_ms = state.time_ms.max(time_ms);
-            state.open_unit(Cause::Batch);
+            state.open_unit(WaitingFor::Batch);
         }
         self.is_in_batch.store(true, Relaxed);
     }
 
-    /// Ends an atomic batch, after its last entry was added. Returns how many bytes wait.
+    /// Ends an atomic batch after its last entry has been added. Returns the pending bytes.
     pub fn end_batch(&self) -> usize {
         let mut state = self.state.lock();
         self.is_in_batch.store(false, Relaxed);
         if let Some(unit) = &mut state.unit {
-            unit.cause = Cause::BatchClears;
+            unit.waiting_for = WaitingFor::BatchClears;
         }
         state.close_unit_if_complete();
-        self.note(&state)
+        self.update_counters(&state)
     }
 }
 
 impl State {
     /// Opens a unit, unless one is open.
-    pub(super) fn open_unit(&mut self, cause: Cause) {
+    pub(super) fn open_unit(&mut self, waiting_for: WaitingFor) {
         if self.unit.is_some() {
             return;
         }
-        self.stamp();
+        self.write_timestamp_if_due();
         // A write may end just before the unit, which therefore needs its own `#BEGIN`.
         self.is_in_run = false;
         self.unit = Some(Unit {
-            cause,
+            waiting_for,
             start: self.bytes.len(),
-            entries: self.entries,
+            entries_before: self.entries,
             gap: None,
-            followed_by: Vec::new(),
+            deferred_commands: Vec::new(),
         });
     }
 
     pub(super) fn close_unit_if_complete(&mut self) {
         let held = &self.held;
-        let is_complete = |unit: &mut Unit| match unit.cause {
-            Cause::Batch => false,
-            Cause::BatchClears => held.is_empty(),
-            Cause::Clear(range) => !held.contains_key(&range),
+        let is_complete = |unit: &mut Unit| match unit.waiting_for {
+            WaitingFor::Batch => false,
+            WaitingFor::BatchClears => held.is_empty(),
+            WaitingFor::Clear(range) => !held.contains_key(&range),
         };
         let Some(unit) = self.unit.take_if(is_complete) else {
             return;
         };
-        for place in 0..self.staged.len() {
-            self.touch(self.staged[place]);
+        for index in 0..self.staged_ranges.len() {
+            self.mark_dirty(self.staged_ranges[index]);
         }
-        self.staged.clear();
-        self.push(&unit.followed_by);
+        self.staged_ranges.clear();
+        self.push(&unit.deferred_commands);
         if let Some(missing) = unit.gap {
             self.add_gap(missing);
         }
@@ -109,18 +109,19 @@ impl State {
         unit.map_or(self.bytes.len(), |unit| unit.start)
     }
 
-    /// The bytes that the writer would get now.
+    /// Returns the number of bytes that the writer could take now.
     #[inline]
-    pub(super) fn takable_bytes(&self) -> usize {
+    pub(super) fn ready_bytes(&self) -> usize {
         match &self.unit {
             Some(unit) if self.bytes.len() - unit.start < SPILL_BYTES => unit.start,
             _ => self.bytes.len(),
         }
     }
 
-    /// Moves the open unit's bytes, which are all that is buffered, to an empty batch. False if they are few.
-    pub(super) fn spill(&mut self, batch: &mut Batch) -> bool {
-        batch.is_partial = self.takable_bytes() > 0;
+    /// Moves the open unit's bytes, which must be all that is buffered, to an empty batch. Returns `false` if the unit is
+    /// smaller than `SPILL_BYTES`.
+    pub(super) fn spill(&mut self, batch: &mut FeedBatch) -> bool {
+        batch.is_partial = self.ready_bytes() > 0;
         if batch.is_partial {
             std::mem::swap(&mut batch.bytes, &mut self.bytes);
         }

@@ -1,4 +1,4 @@
-//! Compressed strings come back, and no input does harm.
+//! Tests of LZF round trips and of malformed input.
 
 use proptest::prelude::*;
 
@@ -21,14 +21,14 @@ fn decompressed(input: &[u8], len: usize) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn a_run_is_a_byte_and_a_copy_of_what_is_being_made() {
+fn a_run_compresses_to_a_literal_and_an_overlapping_match() {
     let bytes = compressed(&mut Compressor::default(), &[b'a'; 100]).unwrap();
     assert_eq!(bytes, [0, b'a', 7 << 5, 99 - 9, 0]);
     assert_eq!(decompressed(&bytes, 100).unwrap(), [b'a'; 100]);
 }
 
 #[test]
-fn the_parts_are_read_as_the_format_has_them() {
+fn every_token_type_is_decoded() {
     for (bytes, expected) in [
         (&[2, b'a', b'b', b'c'][..], &b"abc"[..]),
         (&[1, b'a', b'b', 1 << 5, 1], b"ababa"),
@@ -41,19 +41,19 @@ fn the_parts_are_read_as_the_format_has_them() {
 }
 
 #[test]
-fn what_does_not_add_up_is_refused() {
+fn malformed_input_is_rejected() {
     for (bytes, len) in [
-        // Literals, a long copy and a copy that are cut off.
+        // Truncated tokens: a literal run, a long back-reference and a short one.
         (&[2, b'a', b'b'][..], 3),
         (&[0, b'a', 7 << 5, 0], 10),
         (&[0, b'a', 1 << 5], 4),
-        // From before the beginning.
+        // A back-reference to before the start of the output.
         (&[0, b'a', 1 << 5, 1], 4),
-        // Less and more than was declared.
+        // Output shorter or longer than the declared length.
         (&[2, b'a', b'b', b'c'], 4),
         (&[2, b'a', b'b', b'c'], 2),
         (&[], 1),
-        // More than so few bytes can hold: no memory is taken.
+        // A declared length that the input cannot expand to; nothing is allocated.
         (&[0, b'a'], usize::MAX),
     ] {
         assert_eq!(decompressed(bytes, len), None, "{bytes:?} {len}");
@@ -61,21 +61,21 @@ fn what_does_not_add_up_is_refused() {
 }
 
 #[test]
-fn a_copy_reaches_as_far_as_it_can_and_no_further() {
-    let odd: Vec<u8> = (1..=40).collect();
-    let len = |distance: usize| {
-        let mut input = odd.clone();
+fn matches_are_found_only_within_the_maximum_distance() {
+    let pattern: Vec<u8> = (1..=40).collect();
+    let compressed_len = |distance: usize| {
+        let mut input = pattern.clone();
         input.resize(distance, 0);
-        input.extend(&odd);
+        input.extend(&pattern);
         let bytes = compressed(&mut Compressor::default(), &input).unwrap();
         assert_eq!(decompressed(&bytes, input.len()).unwrap(), input);
         bytes.len()
     };
-    assert!(len(DISTANCE_MAX) + 30 < len(DISTANCE_MAX + 1));
+    assert!(compressed_len(MAX_DISTANCE) + 30 < compressed_len(MAX_DISTANCE + 1));
 }
 
 #[test]
-fn what_was_compressed_before_changes_nothing() {
+fn earlier_inputs_do_not_affect_the_output() {
     let inputs: Vec<Vec<u8>> = (0..200u32)
         .map(|n| {
             let words = ["alpha", "beta", "gamma", "delta"];
@@ -85,20 +85,20 @@ fn what_was_compressed_before_changes_nothing() {
                 .into_bytes()
         })
         .collect();
-    let mut kept = Compressor::default();
+    let mut reused = Compressor::default();
     for input in inputs.iter().chain(&inputs) {
         let fresh = compressed(&mut Compressor::default(), input);
-        assert_eq!(compressed(&mut kept, input), fresh);
+        assert_eq!(compressed(&mut reused, input), fresh);
     }
 }
 
 #[test]
-fn places_begin_anew_before_they_run_out() {
+fn table_is_reset_before_positions_overflow() {
     let input = b"abcabcabcabcabcabcabcabcabcabcabc";
     let expected = compressed(&mut Compressor::default(), input);
-    for left in 0..100 {
+    for headroom in 0..100 {
         let mut compressor = Compressor {
-            base: u32::MAX - left,
+            base: u32::MAX - headroom,
             ..Compressor::default()
         };
         for _ in 0..3 {
@@ -107,7 +107,7 @@ fn places_begin_anew_before_they_run_out() {
     }
 }
 
-/// Strings that compress well: pieces of few different bytes, repeated.
+/// Generates compressible strings: repeated pieces over a small alphabet.
 fn repetitive() -> impl Strategy<Value = Vec<u8>> {
     let piece = (prop::collection::vec(0u8..4, 1..40), 1usize..60);
     prop::collection::vec(piece, 0..40).prop_map(|pieces| {
@@ -120,7 +120,7 @@ fn repetitive() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn what_is_compressed_comes_back(
+    fn compression_round_trips(
         inputs in prop::collection::vec(
             prop_oneof![repetitive(), prop::collection::vec(any::<u8>(), 0..300)],
             1..6,
@@ -129,14 +129,14 @@ proptest! {
         let mut compressor = Compressor::default();
         for input in inputs {
             if let Some(bytes) = compressed(&mut compressor, &input) {
-                prop_assert!(bytes.len() + SAVED_MIN <= input.len());
+                prop_assert!(bytes.len() + MIN_SAVED_BYTES <= input.len());
                 prop_assert_eq!(decompressed(&bytes, input.len()), Some(input));
             }
         }
     }
 
     #[test]
-    fn any_bytes_are_taken_without_panic_or_excess(
+    fn arbitrary_input_never_panics_and_output_is_bounded(
         bytes in prop::collection::vec(any::<u8>(), 0..200),
         len in 0usize..20_000,
     ) {
@@ -144,6 +144,6 @@ proptest! {
         if decompress(&bytes, len, &mut out).is_some() {
             prop_assert_eq!(out.len(), len);
         }
-        prop_assert!(out.len() <= len + COPY_MAX);
+        prop_assert!(out.len() <= len + MAX_MATCH_LEN);
     }
 }

@@ -1,34 +1,36 @@
-//! Decodes the value of a collection into [pieces](Piece), a small step at a time and without I/O: the bytes may be a
-//! window of a file, or the payload of a RESTORE.
+//! Decodes a collection into [pieces](Piece), incrementally and without I/O. The input is a window of a file or a RESTORE
+//! payload.
 
 use bytes::Bytes;
 
 use super::kind::Layout;
 use super::listpack::Element;
-use super::packed::{DAMAGED, Packed, Packing};
+use super::packed::{INVALID_PACKED, PackedReader, Packing};
 use super::piece::{
-    ElementDeadline, Field, MAX_FIELD_DEADLINE_MS, PIECE_BYTES, PIECE_ELEMENTS, Piece, PieceSize,
+    ElementDeadline, Field, MAX_FIELD_DEADLINE_MS, MAX_PIECE_ELEMENTS, PIECE_BYTES, Piece,
+    PieceSize,
 };
-use super::scan::{Scan, Stop};
+use super::scan::{ParseError, Scan};
 use super::{ValueKind, stream};
 use crate::double;
 use trilith_store::sorted::SortedMap;
 
-/// The kinds of a list's nodes: one element as it is, or a listpack.
+/// Quicklist node types: a single plain element, or a listpack.
 const NODE_PLAIN: u64 = 1;
 const NODE_PACKED: u64 = 2;
-/// Valkey's deadline of a field that has none.
+/// Valkey's encoding for a hash field without a TTL.
 const NO_DEADLINE: i64 = -1;
 
-const NO_SCORE: Stop = Stop::Damage("sorted set score is not a number");
-pub(super) const NO_TEMPLATE: Stop = Stop::Damage("hash refers to a missing template");
+const INVALID_SCORE: ParseError = ParseError::Corrupt("sorted set score is not a number");
+pub(super) const MISSING_TEMPLATE: ParseError =
+    ParseError::Corrupt("hash refers to a missing template");
 
-/// The fields that hashes have in common, by the number of their template.
+/// The field names of each hash template, by template ID.
 pub(super) type Templates = SortedMap<u64, Vec<Bytes>>;
 
-/// Decodes one value.
+/// Incremental decoder of one collection.
 pub(super) enum Decoder {
-    Elements(Box<Elements>),
+    Elements(Box<ElementDecoder>),
     Stream(Box<stream::Decoder>),
 }
 
@@ -36,7 +38,7 @@ impl Decoder {
     pub(super) fn new(kind: ValueKind, layout: Layout, size: PieceSize) -> Self {
         match layout {
             Layout::Stream(version) => Self::Stream(Box::new(stream::Decoder::new(version, size))),
-            _ => Self::Elements(Box::new(Elements {
+            _ => Self::Elements(Box::new(ElementDecoder {
                 kind,
                 layout,
                 size,
@@ -60,12 +62,12 @@ impl Decoder {
         }
     }
 
-    /// Whether a set's member so far had a deadline of its own, which its piece lacks.
+    /// Whether any set member read so far has a TTL. Pieces do not carry member TTLs.
     pub(super) fn has_deadlines(&self) -> bool {
         matches!(self, Self::Elements(elements) if elements.has_deadlines)
     }
 
-    /// The members of the last piece that have deadlines.
+    /// The TTLs of the set members in the last piece.
     pub(super) fn deadlines(&self) -> &[ElementDeadline] {
         match self {
             Self::Elements(elements) => &elements.deadlines,
@@ -73,13 +75,13 @@ impl Decoder {
         }
     }
 
-    /// Reads the next unit, and returns a piece if that completes one. After [`Stop::Needs`] it is to be called with
-    /// the bytes that it has not [committed](Scan::commit), and more.
+    /// Reads the next unit, and returns a piece if one is complete. After [`ParseError::Incomplete`], call again with the
+    /// [uncommitted](Scan::commit) bytes and more input.
     pub(super) fn step(
         &mut self,
         scan: &mut Scan<'_>,
         templates: &Templates,
-    ) -> Result<Option<Piece>, Stop> {
+    ) -> Result<Option<Piece>, ParseError> {
         match self {
             Self::Elements(elements) => elements.step(scan, templates),
             Self::Stream(stream) => Ok(stream.step(scan)?.map(Piece::Stream)),
@@ -87,49 +89,53 @@ impl Decoder {
     }
 }
 
-/// Decodes a list, a set, a sorted set or a hash: a head, then units, each an element or a packed string of them.
-pub(super) struct Elements {
+/// Decoder for a list, set, sorted set or hash: a header, then units, each a single element or a packed string of elements.
+pub(super) struct ElementDecoder {
     kind: ValueKind,
     layout: Layout,
     size: PieceSize,
-    /// `None` before the head.
+    /// `None` until the header has been read.
     units_left: Option<u64>,
-    /// The unit that is being read, if it is a packed string.
+    /// The current unit, if it is a packed string.
     packed: Option<PackedUnit>,
     /// The strings of the next piece; fields and values alternate.
     strings: Vec<Bytes>,
     /// In a sorted set, the score of each string.
     scores: Vec<f64>,
-    /// In a hash with deadlines, that of each field.
+    /// In a hash with field TTLs, the deadline of each field.
     field_deadlines: Vec<u64>,
     bytes: usize,
     has_deadlines: bool,
-    /// The earliest deadline of an element, if the head states it.
+    /// The earliest element deadline, if the header stores it.
     earliest_ms: Option<u64>,
     /// The deadlines of members in `strings`, or in the last piece until the next unit is read.
     deadlines: Vec<ElementDeadline>,
 }
 
-/// A packed string, and the position in it.
+/// A partly read packed string.
 struct PackedUnit {
-    elements: Packed,
-    /// The first strings of the next element, which may be followed by a value, a score or a deadline.
+    elements: PackedReader,
+    /// The strings read so far of an incomplete element, which still lacks its value, score or deadline.
     strings: Vec<Element>,
-    /// In a hash by template: the number of the template, and how many values have been read.
+    /// In a template-encoded hash: the template ID and the number of values read.
     template: Option<(u64, usize)>,
 }
 
-impl Elements {
-    fn step(&mut self, scan: &mut Scan<'_>, templates: &Templates) -> Result<Option<Piece>, Stop> {
+impl ElementDecoder {
+    fn step(
+        &mut self,
+        scan: &mut Scan<'_>,
+        templates: &Templates,
+    ) -> Result<Option<Piece>, ParseError> {
         let Some(mut left) = self.units_left else {
-            self.units_left = Some(self.head(scan)?);
+            self.units_left = Some(self.read_header(scan)?);
             return Ok(None);
         };
         if self.strings.is_empty() {
             self.deadlines.clear();
         }
         if self.packed.is_none() {
-            self.unit(scan, templates)?;
+            self.read_unit(scan, templates)?;
         }
         if let Some(mut unit) = self.packed.take() {
             let has_ended = self.read_packed(&mut unit, scan, templates);
@@ -143,7 +149,7 @@ impl Elements {
     }
 
     fn is_full(&self) -> bool {
-        self.strings.len() >= PIECE_ELEMENTS || self.bytes >= PIECE_BYTES
+        self.strings.len() >= MAX_PIECE_ELEMENTS || self.bytes >= PIECE_BYTES
     }
 
     fn add(&mut self, strings: impl IntoIterator<Item = Bytes>) {
@@ -153,8 +159,8 @@ impl Elements {
         }
     }
 
-    /// Reads what stands before the units, and returns their number.
-    fn head(&mut self, scan: &mut Scan<'_>) -> Result<u64, Stop> {
+    /// Reads the collection's header, and returns the number of units.
+    fn read_header(&mut self, scan: &mut Scan<'_>) -> Result<u64, ParseError> {
         if self.layout.begins_with_deadline() {
             self.earliest_ms = Some(u64::from_le_bytes(scan.array()?));
         }
@@ -167,29 +173,30 @@ impl Elements {
         }
     }
 
-    /// Each arm reads all of its bytes before it adds anything, as it is repeated if some are missing.
-    fn unit(&mut self, scan: &mut Scan<'_>, templates: &Templates) -> Result<(), Stop> {
+    /// Reads one unit. Each arm parses all of its bytes before it changes any state, because the call is retried on
+    /// incomplete input.
+    fn read_unit(&mut self, scan: &mut Scan<'_>, templates: &Templates) -> Result<(), ParseError> {
         match self.layout {
             Layout::Strings(1) => self.add([scan.string()?]),
             Layout::Strings(2) => self.add([scan.string()?, scan.string()?]),
             Layout::Scores => self.add_scored(scan.string()?, f64::from_le_bytes(scan.array()?))?,
-            Layout::ScoresAsText => self.add_scored(scan.string()?, score_as_text(scan)?)?,
+            Layout::ScoresAsText => self.add_scored(scan.string()?, read_text_score(scan)?)?,
             Layout::Packed(packing) => self.open_packed(packing, scan)?,
             Layout::Ziplists => self.open_packed(Packing::Ziplist, scan)?,
-            Layout::Nodes => match scan.number()? {
+            Layout::Quicklist => match scan.number()? {
                 NODE_PLAIN => self.add([scan.string()?]),
                 NODE_PACKED => self.open_packed(Packing::Listpack, scan)?,
-                _ => return Err(Stop::Damage("unknown list node type")),
+                _ => return Err(ParseError::Corrupt("unknown list node type")),
             },
             Layout::FieldsWithDeadlines { .. } => {
-                let deadline_ms = self.deadline_of(scan.number()?);
+                let deadline_ms = self.decode_deadline(scan.number()?);
                 self.add_expiring(scan.string()?, Some(scan.string()?), deadline_ms);
             }
             Layout::MembersWithDeadlines => {
-                let deadline_ms = self.deadline_of(scan.number()?);
+                let deadline_ms = self.decode_deadline(scan.number()?);
                 self.add_expiring(scan.string()?, None, deadline_ms);
             }
-            Layout::FieldsAndDeadlines => {
+            Layout::ValkeyFields => {
                 let (field, value) = (scan.string()?, scan.string()?);
                 let stored = i64::from_le_bytes(scan.array()?);
                 let deadline_ms = (stored != NO_DEADLINE).then(|| stored.max(1).unsigned_abs());
@@ -199,37 +206,37 @@ impl Elements {
                 self.open_packed(Packing::Listpack, scan)?
             }
             Layout::ByTemplate { template, fields } => {
-                let place = (fields - self.units_left.unwrap_or(0)) as usize;
+                let index = (fields - self.units_left.unwrap_or(0)) as usize;
                 let field = templates
                     .get(&template)
-                    .and_then(|fields| fields.get(place));
-                self.add([field.ok_or(NO_TEMPLATE)?.clone(), scan.string()?]);
+                    .and_then(|fields| fields.get(index));
+                self.add([field.ok_or(MISSING_TEMPLATE)?.clone(), scan.string()?]);
             }
-            _ => return Err(Stop::Damage("value is not a collection")),
+            _ => return Err(ParseError::Corrupt("value is not a collection")),
         }
         Ok(())
     }
 
-    fn add_scored(&mut self, member: Bytes, score: f64) -> Result<(), Stop> {
+    fn add_scored(&mut self, member: Bytes, score: f64) -> Result<(), ParseError> {
         if score.is_nan() {
-            return Err(NO_SCORE);
+            return Err(INVALID_SCORE);
         }
         self.add([member]);
         self.scores.push(score);
         Ok(())
     }
 
-    /// Decodes a deadline in a hash table: 0 is none. If the head states the earliest deadline, the others are stored as
-    /// their distance from it, plus 1.
-    fn deadline_of(&self, stored: u64) -> Option<u64> {
-        let distance = stored.checked_sub(1)?;
-        Some(self.earliest_ms.unwrap_or(1).saturating_add(distance))
+    /// Decodes a deadline in the hash table encoding, where 0 means no TTL. If the header stores the earliest deadline, the
+    /// stored value is the delta from it, plus 1.
+    fn decode_deadline(&self, stored: u64) -> Option<u64> {
+        let delta = stored.checked_sub(1)?;
+        Some(self.earliest_ms.unwrap_or(1).saturating_add(delta))
     }
 
-    /// Adds a field and its value, or a member.
+    /// Adds a hash field and its value, or a set member, with an optional deadline.
     fn add_expiring(&mut self, name: Bytes, value: Option<Bytes>, deadline_ms: Option<u64>) {
         if self.kind == ValueKind::Hash {
-            // Valkey allows later ones, which Redis would not load from our files.
+            // Valkey allows later deadlines, which Redis would reject when loading our files.
             self.field_deadlines
                 .push(deadline_ms.map_or(0, |at_ms| at_ms.clamp(1, MAX_FIELD_DEADLINE_MS)));
         } else if let Some(deadline_ms) = deadline_ms {
@@ -242,9 +249,9 @@ impl Elements {
         self.add([name].into_iter().chain(value));
     }
 
-    fn open_packed(&mut self, packing: Packing, scan: &mut Scan<'_>) -> Result<(), Stop> {
+    fn open_packed(&mut self, packing: Packing, scan: &mut Scan<'_>) -> Result<(), ParseError> {
         self.packed = Some(PackedUnit {
-            elements: Packed::open(packing, scan)?,
+            elements: PackedReader::open(packing, scan)?,
             strings: Vec::new(),
             template: None,
         });
@@ -257,7 +264,7 @@ impl Elements {
         unit: &mut PackedUnit,
         scan: &mut Scan<'_>,
         templates: &Templates,
-    ) -> Result<bool, Stop> {
+    ) -> Result<bool, ParseError> {
         let is_templated = self.layout == Layout::PackedByTemplate;
         while !self.is_full() || self.size == PieceSize::WholePacks {
             match unit.elements.next(scan)? {
@@ -267,61 +274,68 @@ impl Elements {
                     }
                 }
                 Some(element) => self.add_packed(&mut unit.strings, element)?,
-                None => return unit.strings.is_empty().then_some(true).ok_or(DAMAGED),
+                None => {
+                    return unit
+                        .strings
+                        .is_empty()
+                        .then_some(true)
+                        .ok_or(INVALID_PACKED);
+                }
             }
         }
         Ok(false)
     }
 
-    /// Adds an element if `last` completes it, and otherwise keeps that string with those `before` it.
-    fn add_packed(&mut self, before: &mut Vec<Element>, last: Element) -> Result<(), Stop> {
+    /// Adds an element if `last` completes it. Otherwise appends `last` to the strings in `partial`.
+    fn add_packed(&mut self, partial: &mut Vec<Element>, last: Element) -> Result<(), ParseError> {
         let has_deadline = matches!(self.layout, Layout::PackedWithDeadlines { .. });
-        if before.len() + 1 < self.width() + usize::from(has_deadline) {
-            before.push(last);
+        if partial.len() + 1 < self.width() + usize::from(has_deadline) {
+            partial.push(last);
             return Ok(());
         }
-        let mut before = before.drain(..).map(Element::into_bytes);
-        match before.next() {
+        let mut partial = partial.drain(..).map(Element::into_bytes);
+        match partial.next() {
             // The deadline is absolute, or 0.
             Some(name) if has_deadline => {
-                let stored = last.integer().ok_or(DAMAGED)?;
+                let stored = last.integer().ok_or(INVALID_PACKED)?;
                 let deadline_ms = (stored != 0).then(|| stored.max(1).unsigned_abs());
-                self.add_expiring(name, before.next(), deadline_ms);
+                self.add_expiring(name, partial.next(), deadline_ms);
             }
             Some(member) if self.kind == ValueKind::SortedSet => {
                 let score = double::parse_lenient(&last.into_bytes());
-                self.add_scored(member, score.ok_or(NO_SCORE)?)?;
+                self.add_scored(member, score.ok_or(INVALID_SCORE)?)?;
             }
             field => self.add(field.into_iter().chain([last.into_bytes()])),
         }
         Ok(())
     }
 
-    /// Takes the number of a template, and then a value for each of its fields. Returns false at the end.
+    /// Consumes the next element of a template-encoded hash: first the template ID, then one value per field. Returns false
+    /// at the end.
     fn add_templated(
         &mut self,
         template: &mut Option<(u64, usize)>,
         element: Option<Element>,
         templates: &Templates,
-    ) -> Result<bool, Stop> {
-        let Some((number, place)) = template else {
-            let number = element.and_then(|first| u64::try_from(first.integer()?).ok());
-            *template = Some((number.ok_or(NO_TEMPLATE)?, 0));
+    ) -> Result<bool, ParseError> {
+        let Some((id, index)) = template else {
+            let id = element.and_then(|first| u64::try_from(first.integer()?).ok());
+            *template = Some((id.ok_or(MISSING_TEMPLATE)?, 0));
             return Ok(true);
         };
         match (
-            templates.get(number).ok_or(NO_TEMPLATE)?.get(*place),
+            templates.get(id).ok_or(MISSING_TEMPLATE)?.get(*index),
             element,
         ) {
             (Some(field), Some(value)) => self.add([field.clone(), value.into_bytes()]),
             (None, None) => return Ok(false),
-            _ => return Err(NO_TEMPLATE),
+            _ => return Err(MISSING_TEMPLATE),
         }
-        *place += 1;
+        *index += 1;
         Ok(true)
     }
 
-    /// How many packed strings make an element.
+    /// The number of packed strings per element.
     fn width(&self) -> usize {
         match self.kind {
             ValueKind::Hash | ValueKind::SortedSet => 2,
@@ -355,12 +369,12 @@ fn pairs(mut strings: impl Iterator<Item = Bytes>) -> impl Iterator<Item = (Byte
     std::iter::from_fn(move || strings.next().zip(strings.next()))
 }
 
-/// A score as Redis wrote it before version 4: the length of its text, or one of three values that have none.
-fn score_as_text(scan: &mut Scan<'_>) -> Result<f64, Stop> {
+/// Reads a score in the text format used before version 4: a length byte and the text, or a marker for NaN or an infinity.
+fn read_text_score(scan: &mut Scan<'_>) -> Result<f64, ParseError> {
     match scan.byte()? {
         253 => Ok(f64::NAN),
         254 => Ok(f64::INFINITY),
         255 => Ok(f64::NEG_INFINITY),
-        len => double::parse_lenient(scan.raw(len.into())?).ok_or(NO_SCORE),
+        len => double::parse_lenient(scan.raw(len.into())?).ok_or(INVALID_SCORE),
     }
 }

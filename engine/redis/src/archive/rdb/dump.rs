@@ -1,25 +1,25 @@
-//! A single value as DUMP returns it and RESTORE takes it: as in a file, with the version and a checksum behind it.
+//! DUMP and RESTORE payloads: one RDB-encoded value, followed by a footer with the version and a checksum.
 
 use std::fmt;
 
 use bytes::{Buf, Bytes};
 
 use super::decode::{Decoder, Templates};
-use super::encode::{Strings, value_type};
+use super::encode::{StringEncoder, value_type};
 use super::kind::{Layout, layout_of, module_name};
 use super::long_string::LongString;
-use super::scan::{MAX_ELEMENT_BYTES, Scan, Stop};
+use super::scan::{MAX_ELEMENT_BYTES, ParseError, Scan};
 use super::version::{Dialect, dialect_of};
 use super::{CHECKSUM_BYTES, ElementDeadline, Piece, PieceSize, ValueKind, stream};
 use crate::archive::crc64;
 
-/// The version that Redis 7.0 writes behind a value; those since read it.
+/// The payload version that Redis 7.0 writes and later releases accept.
 pub(super) const DUMP_VERSION: u16 = 10;
 const VERSION_BYTES: usize = 2;
 
-/// The version to write behind a value of this type: that of the first Redis that reads it.
-pub(crate) fn dump_version(of: u8) -> u16 {
-    if of == value_type::EXPIRING_HASH {
+/// Returns the footer version for a value type: that of the first Redis release that reads the type.
+pub(crate) fn dump_version(type_byte: u8) -> u16 {
+    if type_byte == value_type::EXPIRING_HASH {
         12
     } else {
         DUMP_VERSION
@@ -27,141 +27,149 @@ pub(crate) fn dump_version(of: u8) -> u16 {
 }
 
 /// Whether a dumped collection is a hash with deadlines, or comes from a server that writes the shortest back-lengths.
-pub(crate) fn may_have_newer_encoding(dumped: &[u8]) -> bool {
+pub(crate) fn may_have_newer_encoding(payload: &[u8]) -> bool {
     const REDIS_8_8: u8 = 14;
-    matches!(dumped, [22..=25, ..])
+    matches!(payload, [22..=25, ..])
         || matches!(
-            dumped.last_chunk::<{ VERSION_BYTES + CHECKSUM_BYTES }>(),
+            payload.last_chunk::<{ VERSION_BYTES + CHECKSUM_BYTES }>(),
             Some([REDIS_8_8..=u8::MAX, ..])
         )
 }
 
-/// A string as DUMP returns it.
+/// Returns the DUMP payload of a string.
 pub fn dump_string(value: &[u8]) -> Vec<u8> {
     let mut out = vec![value_type::STRING];
-    Strings::new(true).put(&mut out, value);
-    sealed(out, DUMP_VERSION)
+    StringEncoder::new(true).put(&mut out, value);
+    with_footer(out, DUMP_VERSION)
 }
 
-/// A value with its type before it, as DUMP returns it in a version of the format.
-pub fn sealed(mut value: Vec<u8>, version: u16) -> Vec<u8> {
+/// Appends the footer (version and checksum) to a type byte and encoded value, which yields a DUMP payload.
+pub fn with_footer(mut value: Vec<u8>, version: u16) -> Vec<u8> {
     value.extend_from_slice(&version.to_le_bytes());
     let checksum = crc64::update(0, &value);
     value.extend_from_slice(&checksum.to_le_bytes());
     value
 }
 
-/// The payload of a string with the version that every release reads. All versions encode strings alike.
-pub(crate) fn with_oldest_version(dumped: Bytes) -> Bytes {
-    match split(&dumped) {
+/// Lowers the version of a string's payload to one that every release accepts. All versions encode strings identically.
+pub(crate) fn with_oldest_version(payload: Bytes) -> Bytes {
+    match split_footer(&payload) {
         Some((value, version)) if version > DUMP_VERSION => {
-            sealed(value.to_vec(), DUMP_VERSION).into()
+            with_footer(value.to_vec(), DUMP_VERSION).into()
         }
-        _ => dumped,
+        _ => payload,
     }
 }
 
-/// Why a dumped value cannot be restored.
+/// The reason why a DUMP payload cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotRestored {
-    /// Its version is not known, or its checksum is wrong.
-    Damaged,
-    /// It is not a value.
-    Nonsense,
-    /// It is of a type that Trilith does not hold.
-    Other(ValueKind),
-    /// It is a set whose members have deadlines of their own.
-    Deadlines,
-    /// One of its elements would take more memory than is allowed.
-    LargeElement,
+pub enum DumpError {
+    /// The version is unknown, or the checksum does not match.
+    Corrupt,
+    /// The payload is not a valid encoded value.
+    BadFormat,
+    /// Trilith does not support the value's type.
+    UnsupportedType(ValueKind),
+    /// The value is a set with per-member TTLs.
+    MemberTtls,
+    /// An element exceeds the memory limit.
+    ElementTooLarge,
 }
 
-impl fmt::Display for NotRestored {
+impl fmt::Display for DumpError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Damaged => f.write_str("DUMP payload version or checksum are wrong"),
-            Self::Nonsense => f.write_str("Bad data format"),
-            Self::Other(kind) => write!(f, "Bad data format: type {kind} is not supported"),
-            Self::Deadlines => {
+            Self::Corrupt => f.write_str("DUMP payload version or checksum are wrong"),
+            Self::BadFormat => f.write_str("Bad data format"),
+            Self::UnsupportedType(kind) => {
+                write!(f, "Bad data format: type {kind} is not supported")
+            }
+            Self::MemberTtls => {
                 f.write_str("Bad data format: TTLs on set members are not supported")
             }
-            Self::LargeElement => f.write_str("an element of the value is too large"),
+            Self::ElementTooLarge => f.write_str("an element of the value is too large"),
         }
     }
 }
 
-/// A value that was dumped.
-pub enum Dumped {
-    /// A string.
+/// The value in a DUMP payload.
+pub enum DumpedValue {
+    /// A string that is short enough to be decoded at once.
     String(Bytes),
-    /// A long string, which is checked as its parts are read.
+    /// A long string, which is validated as its parts are read.
     LongString(DumpedString),
-    /// A collection, which is checked as its pieces are read.
+    /// A collection, which is validated as its pieces are read.
     Collection(DumpedPieces),
 }
 
-/// The content and the version of a payload.
-fn split(dumped: &[u8]) -> Option<(&[u8], u16)> {
-    let (rest, _checksum) = dumped.split_last_chunk::<CHECKSUM_BYTES>()?;
+/// Splits a payload into its content and version.
+fn split_footer(payload: &[u8]) -> Option<(&[u8], u16)> {
+    let (rest, _checksum) = payload.split_last_chunk::<CHECKSUM_BYTES>()?;
     let (value, version) = rest.split_last_chunk::<VERSION_BYTES>()?;
     Some((value, u16::from_le_bytes(*version)))
 }
 
-/// The content of a payload whose version and checksum are right.
-pub(super) fn unsealed(dumped: &[u8]) -> Result<(&[u8], Dialect), NotRestored> {
-    let (rest, checksum) = dumped.split_last_chunk().ok_or(NotRestored::Damaged)?;
+/// Verifies a payload's version and checksum, and returns its content and dialect.
+pub(super) fn verify_footer(payload: &[u8]) -> Result<(&[u8], Dialect), DumpError> {
+    let (rest, checksum) = payload.split_last_chunk().ok_or(DumpError::Corrupt)?;
     match crc64::update(0, rest) == u64::from_le_bytes(*checksum) {
-        true => content(dumped),
-        false => Err(NotRestored::Damaged),
+        true => strip_footer(payload),
+        false => Err(DumpError::Corrupt),
     }
 }
 
-fn content(dumped: &[u8]) -> Result<(&[u8], Dialect), NotRestored> {
-    let content = split(dumped).and_then(|(value, version)| Some((value, dialect_of(version)?)));
-    content.ok_or(NotRestored::Damaged)
+fn strip_footer(payload: &[u8]) -> Result<(&[u8], Dialect), DumpError> {
+    let content =
+        split_footer(payload).and_then(|(value, version)| Some((value, dialect_of(version)?)));
+    content.ok_or(DumpError::Corrupt)
 }
 
-/// Begins to read the payload of a DUMP.
+/// Verifies a DUMP payload and starts to decode it.
 ///
 /// # Errors
-/// Why it cannot be restored, as far as its beginning tells.
-pub fn read_dump(dumped: &Bytes) -> Result<Dumped, NotRestored> {
-    unsealed(dumped)?;
-    read_checked_dump(dumped, PieceSize::Bounded)
+/// Any error that the footer or the start of the value reveals. The rest is validated as it is read.
+pub fn read_dump(payload: &Bytes) -> Result<DumpedValue, DumpError> {
+    verify_footer(payload)?;
+    read_checked_dump(payload, PieceSize::Bounded)
 }
 
-/// As [`read_dump`], for a payload whose checksum has been verified.
-pub(crate) fn read_checked_dump(dumped: &Bytes, size: PieceSize) -> Result<Dumped, NotRestored> {
-    let (value, dialect) = content(dumped)?;
-    let (&number, value) = value.split_first().ok_or(NotRestored::Nonsense)?;
+/// Like [`read_dump`], for a payload whose checksum has already been verified.
+pub(crate) fn read_checked_dump(
+    payload: &Bytes,
+    size: PieceSize,
+) -> Result<DumpedValue, DumpError> {
+    let (value, dialect) = strip_footer(payload)?;
+    let (&type_byte, value) = value.split_first().ok_or(DumpError::BadFormat)?;
     let mut input = Input {
-        rest: dumped.slice_ref(value),
+        rest: payload.slice_ref(value),
         max_element_bytes: MAX_ELEMENT_BYTES,
     };
-    if number == value_type::STRING {
+    if type_byte == value_type::STRING {
         return match input.read(|scan| scan.long_string(LongString::is_long_value))? {
-            Some(string) => Ok(Dumped::LongString(DumpedString { input, string })),
+            Some(string) => Ok(DumpedValue::LongString(DumpedString { input, string })),
             None => {
                 let string = input.read(|scan| scan.string())?;
-                input.check_end().map(|()| Dumped::String(string))
+                input.check_end().map(|()| DumpedValue::String(string))
             }
         };
     }
-    match layout_of(number, dialect).ok_or(NotRestored::Nonsense)? {
-        (kind, layout) if kind.is_held() => Ok(Dumped::Collection(DumpedPieces {
+    match layout_of(type_byte, dialect).ok_or(DumpError::BadFormat)? {
+        (kind, layout) if kind.is_supported() => Ok(DumpedValue::Collection(DumpedPieces {
             input,
             kind,
             decoder: Decoder::new(kind, layout, size),
         })),
         (_, Layout::Module) => {
             let module = input.read(|scan| scan.number())?;
-            Err(NotRestored::Other(ValueKind::Module(module_name(module))))
+            Err(DumpError::UnsupportedType(ValueKind::Module(module_name(
+                module,
+            ))))
         }
-        (kind, _) => Err(NotRestored::Other(kind)),
+        (kind, _) => Err(DumpError::UnsupportedType(kind)),
     }
 }
 
-/// The unread rest of a payload's content.
+/// The unread part of a payload's content.
 #[derive(Clone)]
 struct Input {
     rest: Bytes,
@@ -171,43 +179,43 @@ struct Input {
 impl Input {
     fn read<T>(
         &mut self,
-        read: impl FnOnce(&mut Scan<'_>) -> Result<T, Stop>,
-    ) -> Result<T, NotRestored> {
+        read: impl FnOnce(&mut Scan<'_>) -> Result<T, ParseError>,
+    ) -> Result<T, DumpError> {
         let mut scan = Scan::new(&self.rest, self.rest.len() as u64)
             .with_max_element_bytes(self.max_element_bytes);
-        let found = read(&mut scan).map_err(|stop| match stop {
-            Stop::LargeElement => NotRestored::LargeElement,
-            _ => NotRestored::Nonsense,
+        let value = read(&mut scan).map_err(|error| match error {
+            ParseError::ElementTooLarge => DumpError::ElementTooLarge,
+            _ => DumpError::BadFormat,
         })?;
-        self.rest.advance(scan.at());
-        Ok(found)
+        self.rest.advance(scan.offset());
+        Ok(value)
     }
 
-    fn check_end(&self) -> Result<(), NotRestored> {
+    fn check_end(&self) -> Result<(), DumpError> {
         self.rest
             .is_empty()
             .then_some(())
-            .ok_or(NotRestored::Nonsense)
+            .ok_or(DumpError::BadFormat)
     }
 }
 
-/// The parts of a dumped string.
+/// Reads a long string from a DUMP payload in parts.
 pub struct DumpedString {
     input: Input,
     string: LongString,
 }
 
 impl DumpedString {
-    /// The length of the parts that are left.
-    pub(crate) fn left(&self) -> usize {
-        self.string.left()
+    /// The number of bytes not yet returned.
+    pub(crate) fn remaining(&self) -> usize {
+        self.string.remaining()
     }
 
-    /// The next part; `None` after the last.
+    /// Returns the next part, or `None` after the last.
     ///
     /// # Errors
-    /// `Nonsense`.
-    pub fn next_part(&mut self) -> Result<Option<Bytes>, NotRestored> {
+    /// `BadFormat` if the encoding is invalid.
+    pub fn next_part(&mut self) -> Result<Option<Bytes>, DumpError> {
         match self.input.read(|scan| self.string.next_part(scan))? {
             None => self.input.check_end().map(|()| None),
             part => Ok(part),
@@ -215,7 +223,7 @@ impl DumpedString {
     }
 }
 
-/// The pieces of a dumped collection.
+/// Reads a collection from a DUMP payload in pieces.
 pub struct DumpedPieces {
     input: Input,
     kind: ValueKind,
@@ -227,39 +235,41 @@ impl DumpedPieces {
         self.kind
     }
 
-    /// Makes it fail with `LargeElement` before it allocates more than `bytes` for one element.
+    /// Limits the allocation for one element to `bytes`. A larger element fails with `ElementTooLarge`.
     pub(crate) fn with_max_element_bytes(mut self, bytes: usize) -> Self {
         self.input.max_element_bytes = bytes;
         self
     }
 
-    /// The members of the last piece that have deadlines of their own.
+    /// The TTLs of the set members in the last piece.
     pub fn deadlines(&self) -> &[ElementDeadline] {
         self.decoder.deadlines()
     }
 
-    /// Adds [stand-ins](stream::StandIns) to the pieces of a stream, which it reads ahead for. Call it before the first piece.
+    /// Adds [stand-in entries](stream::StandIns) to a stream's pieces, which takes an extra pass over it. Call before
+    /// reading the first piece.
     ///
     /// # Errors
-    /// As [`Self::next_piece`].
-    pub fn add_stand_ins(&mut self) -> Result<(), NotRestored> {
+    /// The same as [`Self::next_piece`].
+    pub fn add_stand_ins(&mut self) -> Result<(), DumpError> {
         let Decoder::Stream(decoder) = &mut self.decoder else {
             return Ok(());
         };
-        let (mut input, mut ahead, mut ids) = (self.input.clone(), decoder.restarted(), Vec::new());
-        while !ahead.is_done() {
-            let piece = input.read(|scan| ahead.step(scan))?;
+        let (mut input, mut lookahead, mut ids) =
+            (self.input.clone(), decoder.restarted(), Vec::new());
+        while !lookahead.is_done() {
+            let piece = input.read(|scan| lookahead.step(scan))?;
             ids.extend(piece.iter().flat_map(stream::Piece::pending_ids));
         }
         decoder.add_stand_ins(ids);
         Ok(())
     }
 
-    /// The next piece; `None` after the last.
+    /// Returns the next piece, or `None` after the last.
     ///
     /// # Errors
-    /// `Nonsense` or `LargeElement`; and after the last piece `Deadlines`, if the pieces lack any.
-    pub fn next_piece(&mut self) -> Result<Option<Piece>, NotRestored> {
+    /// `BadFormat` or `ElementTooLarge`; after the last piece, `MemberTtls` if any set member had a TTL.
+    pub fn next_piece(&mut self) -> Result<Option<Piece>, DumpError> {
         let templates = Templates::new();
         while !self.decoder.is_done() {
             if let Some(piece) = self
@@ -270,7 +280,7 @@ impl DumpedPieces {
             }
         }
         if self.decoder.has_deadlines() {
-            return Err(NotRestored::Deadlines);
+            return Err(DumpError::MemberTtls);
         }
         self.input.check_end().map(|()| None)
     }

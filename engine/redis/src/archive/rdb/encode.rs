@@ -1,12 +1,13 @@
-//! Encodes an RDB file, piece by piece.
+//! Incremental encoding of an RDB file.
 
 use super::version::VALKEY_MAGIC;
-use super::{MAGIC, Sizes, VALKEY_9_VERSION, VERSIONS_WRITTEN, length, opcode};
+use super::{KeyCounts, MAGIC, VALKEY_9_VERSION, WRITABLE_VERSIONS, length, opcode};
 use crate::archive::crc64;
 use crate::archive::lzf::Compressor;
 use trilith_store::{Error, ErrorKind, Result};
 
-/// The numbers of the types that are written. Only streams are packed, so that a value is written element by element.
+/// The RDB type bytes that the encoder writes. Only streams use a packed encoding, so values can be written element by
+/// element.
 pub(crate) mod value_type {
     pub(crate) const STRING: u8 = 0;
     pub(crate) const LIST: u8 = 1;
@@ -14,52 +15,51 @@ pub(crate) mod value_type {
     pub(crate) const HASH: u8 = 4;
     pub(crate) const SORTED_SET: u8 = 5;
     pub(crate) const STREAM: u8 = 19;
-    /// A hash whose fields have deadlines. Redis reads it from 7.4 on, whatever version the file states.
+    /// A hash with field TTLs. Redis 7.4 and later read it regardless of the file's version.
     pub(crate) const EXPIRING_HASH: u8 = 24;
-    /// The same in Valkey 9.
+    /// A hash with field TTLs in Valkey 9's encoding.
     pub(crate) const VALKEY_EXPIRING_HASH: u8 = 22;
 }
 
-/// Shorter strings are not compressed.
-const COMPRESSED_MIN: usize = 21;
-/// Trying to compress tokens, images or compressed values takes most of the time of a snapshot. After this many
-/// failures in a row only a sample of the strings is tried, until one succeeds.
+const MIN_COMPRESS_BYTES: usize = 21;
+/// Trying to compress tokens, images or already compressed values dominates the time of a snapshot. After this many
+/// consecutive failures, only a sample of the strings is tried until one compresses.
 const MAX_FAILURES: usize = 64;
-/// A prime, so that the sample does not keep to the keys or to the values.
-const SAMPLE_EVERY: usize = 17;
-/// The longest number of 32 bits, with its sign.
-const NUMBER_BYTES_MAX: usize = 11;
+/// Prime, so that the sample does not consist of only keys or only values.
+const SAMPLE_INTERVAL: usize = 17;
+/// The longest decimal form of an `i32`, including the sign.
+const MAX_NUMBER_BYTES: usize = 11;
 
-/// The most memory that is kept for the next string to be compressed.
-const SCRATCH_BYTES: usize = 1 << 20;
+/// The capacity that the compression buffer retains between strings.
+const MAX_SCRATCH_BYTES: usize = 1 << 20;
 
-/// How a file is written.
+/// Options for encoding an RDB file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EncodeOptions {
-    /// One of [`VERSIONS_WRITTEN`]; the default is 9. A reader refuses versions above its own: Redis 5 and 6 read up to 9, Redis
-    /// 7.0 up to 10, Redis 7.2 up to 11. These three have the same content.
+    /// One of [`WRITABLE_VERSIONS`]; the default is 9. Redis rejects versions above its own: Redis 5 and 6 read up to 9,
+    /// Redis 7.0 up to 10, and Redis 7.2 up to 11. These three versions differ only in the header.
     pub version: u16,
-    /// Whether strings of more than 20 bytes are compressed where that saves bytes. The default is yes.
+    /// Whether to compress strings of more than 20 bytes when that saves space. On by default.
     pub compress: bool,
 }
 
 impl Default for EncodeOptions {
     fn default() -> Self {
         Self {
-            version: VERSIONS_WRITTEN[0],
+            version: WRITABLE_VERSIONS[0],
             compress: true,
         }
     }
 }
 
-/// Makes the bytes of one file: [`header`](Self::header) once, [`entry`](Self::entry) for each key,
-/// [`end`](Self::end) once. All append to a buffer, which the caller may empty in between.
+/// Encodes one RDB file. Call [`header`](Self::header) once, [`entry`](Self::entry) for each key, and [`end`](Self::end)
+/// once. Each appends to a buffer, which the caller may drain between calls.
 ///
 /// ```
-/// use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Sizes};
+/// use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 /// let mut encoder = Encoder::new(EncodeOptions { version: 10, compress: false })?;
 /// let mut out = Vec::new();
-/// encoder.header(&mut out, &[("redis-ver", b"7.0.15")], Sizes::default());
+/// encoder.header(&mut out, &[("redis-ver", b"7.0.15")], KeyCounts::default());
 /// encoder.entry(&mut out, b"key", b"value", 0);
 /// encoder.end(&mut out);
 /// assert!(out.starts_with(b"REDIS0010\xfa\x09redis-ver\x067.0.15"));
@@ -67,21 +67,21 @@ impl Default for EncodeOptions {
 /// ```
 pub struct Encoder {
     version: u16,
-    strings: Strings,
-    /// Over everything so far.
+    strings: StringEncoder,
+    /// The checksum of all output so far.
     crc: u64,
 }
 
 impl Encoder {
-    /// An encoder of one file.
+    /// Creates an encoder for one file.
     ///
     /// # Errors
-    /// `Invalid` if no such version is written.
+    /// `Invalid` if the version is not supported.
     pub fn new(options: EncodeOptions) -> Result<Self> {
         let EncodeOptions { version, compress } = options;
-        if !VERSIONS_WRITTEN.contains(&version) {
+        if !WRITABLE_VERSIONS.contains(&version) {
             let detail = format!(
-                "cannot write RDB version {version}; supported versions are {VERSIONS_WRITTEN:?}"
+                "cannot write RDB version {version}; supported versions are {WRITABLE_VERSIONS:?}"
             );
             return Err(Error::new(
                 ErrorKind::Invalid,
@@ -91,14 +91,13 @@ impl Encoder {
         }
         Ok(Self {
             version,
-            strings: Strings::new(compress),
+            strings: StringEncoder::new(compress),
             crc: 0,
         })
     }
 
-    /// Appends the part before the keys. `aux` are fields with information about the file; readers ignore those that
-    /// they do not know. `sizes` may be estimated.
-    pub fn header(&mut self, out: &mut Vec<u8>, aux: &[(&str, &[u8])], sizes: Sizes) {
+    /// Appends the file header. `aux` holds metadata fields, which readers ignore if unknown. `counts` may be an estimate.
+    pub fn header(&mut self, out: &mut Vec<u8>, aux: &[(&str, &[u8])], counts: KeyCounts) {
         let begin = out.len();
         let (magic, digits) = match self.version {
             VALKEY_9_VERSION => (VALKEY_MAGIC, 3),
@@ -112,14 +111,14 @@ impl Encoder {
             self.strings.put(out, value);
         }
         put_select(out, 0);
-        out.push(opcode::SIZES);
-        put_length(out, sizes.keys);
-        put_length(out, sizes.keys_with_deadline);
+        out.push(opcode::RESIZE_DB);
+        put_length(out, counts.keys);
+        put_length(out, counts.keys_with_deadline);
         self.crc = crc64::update(self.crc, &out[begin..]);
     }
 
-    /// Appends a key, its value and when it expires, in milliseconds since 1970; 0 is never. The encoder does not check
-    /// for duplicates: each key is to be given once.
+    /// Appends a string key and its value. `deadline_ms` is the expiry time in Unix milliseconds, or 0 for none. The caller
+    /// must pass each key only once: duplicates are not detected.
     pub fn entry(&mut self, out: &mut Vec<u8>, key: &[u8], value: &[u8], deadline_ms: u64) {
         let begin = out.len();
         self.strings
@@ -128,13 +127,13 @@ impl Encoder {
         self.crc = crc64::update(self.crc, &out[begin..]);
     }
 
-    /// Appends the next bytes of items that were encoded elsewhere.
+    /// Appends pre-encoded items, and includes them in the checksum.
     pub fn items(&mut self, out: &mut Vec<u8>, items: &[u8]) {
         out.extend_from_slice(items);
         self.crc = crc64::update(self.crc, items);
     }
 
-    /// Appends the end and the checksum over everything that this encoder made.
+    /// Appends the end-of-file opcode and the checksum of all output.
     pub fn end(&mut self, out: &mut Vec<u8>) {
         out.push(opcode::END);
         self.crc = crc64::update(self.crc, &[opcode::END]);
@@ -143,24 +142,23 @@ impl Encoder {
 }
 
 /// Encodes strings in their shortest form.
-pub(crate) struct Strings {
+pub(crate) struct StringEncoder {
     compress: bool,
-    /// Made for the first string that is long enough.
+    /// Created lazily, for the first string that is long enough to compress.
     compressor: Option<Compressor>,
-    /// A buffer for the compressed string.
     compressed: Vec<u8>,
-    /// How many strings in a row were not compressed, although they were long enough.
+    /// The number of consecutive strings that were long enough but were not compressed.
     failures: usize,
 }
 
-/// Appends what precedes the bytes of a compressed string.
-pub(crate) fn put_lzf_head(out: &mut Vec<u8>, compressed_len: usize, len: usize) {
+/// Appends the header of an LZF-compressed string.
+pub(crate) fn put_lzf_header(out: &mut Vec<u8>, compressed_len: usize, len: usize) {
     out.push(length::LZF);
     put_length(out, compressed_len as u64);
     put_length(out, len as u64);
 }
 
-impl Strings {
+impl StringEncoder {
     pub(crate) fn new(compress: bool) -> Self {
         Self {
             compress,
@@ -170,19 +168,25 @@ impl Strings {
         }
     }
 
-    /// Appends what stands before a value: the deadline unless it is 0, the [type](value_type) and the key.
-    pub(crate) fn put_key(&mut self, out: &mut Vec<u8>, of: u8, key: &[u8], deadline_ms: u64) {
+    /// Appends the prefix of a value: the deadline unless it is 0, the [type](value_type) and the key.
+    pub(crate) fn put_key(
+        &mut self,
+        out: &mut Vec<u8>,
+        type_byte: u8,
+        key: &[u8],
+        deadline_ms: u64,
+    ) {
         if deadline_ms != 0 {
-            // Readers take it as signed.
+            // Readers parse the deadline as a signed integer.
             let deadline_ms = deadline_ms.min(i64::MAX as u64);
             out.push(opcode::DEADLINE_MS);
             out.extend_from_slice(&deadline_ms.to_le_bytes());
         }
-        out.push(of);
+        out.push(type_byte);
         self.put(out, key);
     }
 
-    /// Appends one string.
+    /// Appends one string in its shortest encoding.
     pub(crate) fn put(&mut self, out: &mut Vec<u8>, bytes: &[u8]) {
         if let Some(number) = canonical_number(bytes) {
             put_number(out, number);
@@ -191,20 +195,20 @@ impl Strings {
         }
     }
 
-    /// Appends a part of a compressed string, which is the same each time.
+    /// Appends one block of an LZF-compressed string. The output is deterministic.
     pub(crate) fn put_lzf_block(&mut self, out: &mut Vec<u8>, bytes: &[u8]) {
         if !self.compress || !self.compressor.get_or_insert_default().compress(bytes, out) {
             crate::archive::lzf::put_uncompressed(bytes, out);
         }
     }
 
-    /// Appends the string compressed, if that is wanted and saves something.
+    /// Appends the string in compressed form if compression is enabled and saves space. Returns whether it did.
     fn put_compressed(&mut self, out: &mut Vec<u8>, bytes: &[u8]) -> bool {
-        if !self.compress || bytes.len() < COMPRESSED_MIN {
+        if !self.compress || bytes.len() < MIN_COMPRESS_BYTES {
             return false;
         }
         self.failures += 1;
-        if self.failures > MAX_FAILURES && !self.failures.is_multiple_of(SAMPLE_EVERY) {
+        if self.failures > MAX_FAILURES && !self.failures.is_multiple_of(SAMPLE_INTERVAL) {
             return false;
         }
         let compressor = self.compressor.get_or_insert_default();
@@ -213,26 +217,26 @@ impl Strings {
             return false;
         }
         self.failures = 0;
-        put_lzf_head(out, self.compressed.len(), bytes.len());
+        put_lzf_header(out, self.compressed.len(), bytes.len());
         out.extend_from_slice(&self.compressed);
-        self.compressed.shrink_to(SCRATCH_BYTES);
+        self.compressed.shrink_to(MAX_SCRATCH_BYTES);
         true
     }
 }
 
-/// Appends that the keys that follow are in `database`.
+/// Appends the opcode that selects `database` for the following keys.
 pub(crate) fn put_select(out: &mut Vec<u8>, database: u8) {
     out.push(opcode::SELECT);
     put_length(out, database.into());
 }
 
-/// Appends a string as it is.
+/// Appends a length-prefixed string, without compression or integer encoding.
 pub(crate) fn put_string(out: &mut Vec<u8>, bytes: &[u8]) {
     put_length(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// Appends a length, a count or a number.
+/// Appends an integer in RDB's length encoding.
 pub(crate) fn put_length(out: &mut Vec<u8>, len: u64) {
     match len {
         0..64 => out.push(length::BITS_6 << 6 | len as u8),
@@ -251,27 +255,27 @@ pub(crate) fn put_length(out: &mut Vec<u8>, len: u64) {
     }
 }
 
-/// The number whose only notation these bytes are.
+/// Parses `bytes` as an `i32` if they are its canonical decimal form.
 fn canonical_number(bytes: &[u8]) -> Option<i32> {
     let digits = match bytes {
-        // Most strings end here.
+        // Most strings are rejected by their first byte.
         [b'0'..=b'9', ..] => bytes,
         [b'-', b'1'..=b'9', ..] => &bytes[1..],
         _ => return None,
     };
-    let is_canonical = bytes.len() <= NUMBER_BYTES_MAX
+    let is_canonical = bytes.len() <= MAX_NUMBER_BYTES
         && (digits[0] != b'0' || bytes.len() == 1)
         && digits.iter().all(u8::is_ascii_digit);
     if !is_canonical {
         return None;
     }
-    let size = digits
-        .iter()
-        .fold(0i64, |size, digit| size * 10 + i64::from(digit - b'0'));
+    let magnitude = digits.iter().fold(0i64, |magnitude, digit| {
+        magnitude * 10 + i64::from(digit - b'0')
+    });
     let number = if digits.len() < bytes.len() {
-        -size
+        -magnitude
     } else {
-        size
+        magnitude
     };
     i32::try_from(number).ok()
 }

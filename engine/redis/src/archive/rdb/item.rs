@@ -1,102 +1,102 @@
-//! The items that a reader returns.
+//! The items that the RDB reader returns.
 
-use super::{Sizes, ValueKind};
+use super::{KeyCounts, ValueKind};
 
-/// An item of a file, in the file's order.
+/// An item of an RDB file. Items are returned in file order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item<'a> {
-    /// A field about the file.
+    /// An auxiliary field with metadata about the file.
     Aux {
-        /// Its name.
+        /// The field's name, such as `redis-ver`.
         name: &'a [u8],
-        /// Its value.
+        /// The field's value.
         value: &'a [u8],
     },
-    /// The items that follow belong to this database.
+    /// Selects the database of the following items.
     Select(u64),
-    /// How many keys follow in this database.
-    Sizes(Sizes),
-    /// A string.
+    /// The declared key counts of the current database.
+    KeyCounts(KeyCounts),
+    /// A key with a string value.
     Entry {
-        /// Where it begins in the file.
+        /// The item's offset in the file.
         offset: u64,
-        /// The database that it is in.
+        /// The key's database number.
         database: u64,
-        /// Its key.
+        /// The key.
         key: &'a [u8],
-        /// Its value.
+        /// The decoded value.
         value: &'a [u8],
-        /// When it expires, in milliseconds since 1970; 0 is never. It may have passed.
+        /// The expiry time in Unix milliseconds, or 0 for none. May be in the past.
         deadline_ms: u64,
     },
-    /// A string that is too long to be returned whole. [`Reader::next_part`](super::Reader::next_part) reads its
-    /// bytes; otherwise the next call checks and skips them.
+    /// A key whose string value is too long to return whole. Read the value with
+    /// [`Reader::next_part`](super::Reader::next_part); otherwise the reader validates and skips it when it advances.
     LongString {
-        /// Where it begins in the file.
+        /// The item's offset in the file.
         offset: u64,
-        /// The database that it is in.
+        /// The key's database number.
         database: u64,
-        /// Its key.
+        /// The key.
         key: &'a [u8],
-        /// When it expires, in milliseconds since 1970; 0 is never. It may have passed.
+        /// The expiry time in Unix milliseconds, or 0 for none. May be in the past.
         deadline_ms: u64,
     },
-    /// A list, a set, a sorted set, a hash or a stream. [`Reader::pieces`](super::Reader::pieces) reads its elements;
-    /// otherwise the next call skips them.
+    /// A list, set, sorted set, hash or stream. Read its elements with [`Reader::pieces`](super::Reader::pieces); otherwise
+    /// the reader skips them when it advances.
     Collection {
-        /// Where it begins in the file.
+        /// The item's offset in the file.
         offset: u64,
-        /// The database that it is in.
+        /// The key's database number.
         database: u64,
-        /// Its key.
+        /// The key.
         key: &'a [u8],
-        /// When it expires, in milliseconds since 1970; 0 is never. It may have passed.
+        /// The expiry time in Unix milliseconds, or 0 for none. May be in the past.
         deadline_ms: u64,
-        /// Its type.
+        /// The collection's type.
         kind: ValueKind,
     },
-    /// A value of a type that Trilith does not hold. The next call skips it.
+    /// A value of a type that Trilith does not support. The reader skips it when it advances.
     Unsupported {
-        /// Where it begins in the file.
+        /// The item's offset in the file.
         offset: u64,
-        /// The database that it is in.
+        /// The key's database number.
         database: u64,
-        /// Its key.
+        /// The key.
         key: &'a [u8],
-        /// Its type.
+        /// The value's type.
         kind: ValueKind,
     },
-    /// A library of functions.
+    /// A function library.
     Library {
-        /// Its code, whose first line has its name.
+        /// The source code, whose first line names the library.
         code: &'a [u8],
     },
-    /// A library of functions as Redis 7.0's release candidates wrote it, skipped.
-    Functions {
-        /// Where it begins in the file.
+    /// A function library in the format of Redis 7.0's release candidates. Its content is skipped.
+    LegacyFunctions {
+        /// The item's offset in the file.
         offset: u64,
     },
-    /// A module's own data, skipped.
+    /// A module's auxiliary data, which is skipped.
     Module {
-        /// Where it begins in the file.
+        /// The item's offset in the file.
         offset: u64,
-        /// The nine characters of the module type's name.
+        /// The module type's nine-character name.
         name: [u8; 9],
     },
-    /// Something else that is not a key, skipped.
+    /// Any other item that is not a key. Its content is skipped.
     Other {
-        /// Where it begins in the file.
+        /// The item's offset in the file.
         offset: u64,
-        /// What it is, in words.
-        what: &'static str,
+        /// A human-readable description of the item.
+        description: &'static str,
     },
 }
 
-/// How a file ended.
+/// The end offset and checksum status of a fully read RDB file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ending {
-    /// Where the file ends. An object may go on behind it: an old AOF begins with an RDB file.
+pub struct FileEnd {
+    /// The offset at which the RDB data ends. More data may follow, as in an old AOF with an RDB preamble.
     pub offset: u64,
-    /// Whether it had a checksum, and that was right. Redis writes none when told so, nor before version 5.
-    pub checked: bool,
+    /// Whether a checksum was present and verified. Redis writes none before version 5, or if checksums are disabled.
+    pub has_checksum: bool,
 }

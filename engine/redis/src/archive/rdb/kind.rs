@@ -1,11 +1,11 @@
-//! The types of values other than strings, and how each is laid out in a file.
+//! The non-string value types and their on-disk layouts.
 
 use std::fmt;
 
 use super::packed::Packing::{self, Intset, Listpack, Ziplist, Zipmap};
 use super::version::Dialect;
 
-/// The type of a value that is no string. Displayed by the name that Redis's TYPE answers.
+/// The type of a non-string value. Displays as the name that Redis's TYPE command returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ValueKind {
     /// A list.
@@ -22,15 +22,14 @@ pub enum ValueKind {
     Array,
     /// A compressed bitmap.
     Bitmap,
-    /// A hash by paths.
+    /// Valkey's path hash.
     PathHash,
-    /// A module's own type, by the nine characters of its name.
+    /// A module type, identified by its nine-character name.
     Module([u8; 9]),
 }
 
 impl ValueKind {
-    /// Whether Trilith holds values of this type.
-    pub(super) fn is_held(self) -> bool {
+    pub(super) fn is_supported(self) -> bool {
         matches!(
             self,
             Self::List | Self::Set | Self::SortedSet | Self::Hash | Self::Stream
@@ -54,56 +53,62 @@ impl fmt::Display for ValueKind {
     }
 }
 
-/// What follows the key of a value.
+/// The encoding of a value, which follows its key in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layout {
     /// One string that holds all elements.
     Packed(Packing),
-    /// A listpack with a deadline behind each element; eight bytes (the earliest deadline) before it if so.
-    PackedWithDeadlines { earliest_first: bool },
-    /// A listpack with the number of a template, and a value for each of its fields.
+    /// A listpack with a deadline after each element. With `earliest_first`, the earliest deadline (8 bytes) precedes it.
+    PackedWithDeadlines {
+        earliest_first: bool,
+    },
+    /// A listpack with a template ID, then one value per template field.
     PackedByTemplate,
-    /// A number, then one string.
-    Numbered,
-    /// A count, and so many times this many strings.
+    NumberAndString,
+    /// A count, then that many groups of the given number of strings.
     Strings(u64),
-    /// A count, and so many ziplists.
+    /// A count, then that many ziplists.
     Ziplists,
-    /// A count, and so many times a string and a number as text.
+    /// A count, then that many pairs of member and score as text.
     ScoresAsText,
-    /// A count, and so many times a string and eight bytes.
+    /// A count, then that many pairs of member and 8-byte score.
     Scores,
-    /// A count, and so many times a number and a string.
-    Nodes,
-    /// A count, and so many times a number and two strings; eight bytes before the count if so.
-    FieldsWithDeadlines { earliest_first: bool },
-    /// Eight bytes, a count, and so many times a number and a string.
+    /// A count, then that many quicklist nodes, each a node type and a string.
+    Quicklist,
+    /// A count, then that many (deadline, field, value) triples. With `earliest_first`, the earliest deadline (8 bytes)
+    /// precedes the count.
+    FieldsWithDeadlines {
+        earliest_first: bool,
+    },
+    /// The earliest deadline (8 bytes), a count, then that many pairs of deadline and member.
     MembersWithDeadlines,
-    /// A count, and so many times two strings and eight bytes.
-    FieldsAndDeadlines,
-    /// A count, and so many times a string and a hash.
+    /// Valkey: a count, then that many (field, value, 8-byte deadline) triples.
+    ValkeyFields,
+    /// A count, then that many pairs of string and hash.
     Hashes,
-    /// The number of a template, and a string for each of its fields. The reader takes the number, and fills
-    /// these in.
-    ByTemplate { template: u64, fields: u64 },
+    /// A template ID, then one string per template field. The reader consumes the ID and fills in `template` and `fields`.
+    ByTemplate {
+        template: u64,
+        fields: u64,
+    },
     /// A sparse array.
     Array,
-    /// A stream, as the first to the fifth version of that type has it.
+    /// A stream, in version 1 to 5 of the stream encoding.
     Stream(u8),
-    /// Data of a module, in parts that begin with their type.
+    /// Module data: a sequence of values, each preceded by its type.
     Module,
-    /// Two numbers, then the same.
+    /// Two numbers, then module data.
     ModuleAux,
-    /// So many times four bytes and the same.
+    /// The given number of entries, each 4 bytes followed by module data.
     KeyMeta(u64),
-    /// Two strings, a number, a string if that is not 0, and a string.
-    OldFunctions,
-    /// A string, a count, and so many times two numbers.
+    /// Two strings, a flag, a string if the flag is not 0, and a final string.
+    LegacyFunctions,
+    /// A string, a count, then that many pairs of numbers.
     SlotImport,
 }
 
 impl Layout {
-    /// Whether the earliest deadline of an element stands first, in eight bytes.
+    /// Whether the value starts with its earliest element deadline (8 bytes).
     pub(super) fn begins_with_deadline(self) -> bool {
         match self {
             Self::PackedWithDeadlines { earliest_first }
@@ -113,12 +118,12 @@ impl Layout {
     }
 }
 
-/// The type with this number in the file; `None` if no known version has it. Type 0, strings, is not among them; nor is
-/// 6, the first format of modules ([`SEALED`]).
-pub(super) fn layout_of(number: u8, dialect: Dialect) -> Option<(ValueKind, Layout)> {
-    use Layout::{Module, Nodes, Packed, Scores, ScoresAsText, Stream, Strings};
+/// Returns the value type and layout for an RDB type byte, or `None` if no known version defines it. Excludes type 0
+/// (strings) and type 6, the first module format ([`LEGACY_MODULE_TYPE`]).
+pub(super) fn layout_of(type_byte: u8, dialect: Dialect) -> Option<(ValueKind, Layout)> {
+    use Layout::{Module, Packed, Quicklist, Scores, ScoresAsText, Stream, Strings};
     use ValueKind::{Hash, List, Set, SortedSet};
-    Some(match number {
+    Some(match type_byte {
         1 => (List, Strings(1)),
         2 => (Set, Strings(1)),
         3 => (SortedSet, ScoresAsText),
@@ -134,26 +139,26 @@ pub(super) fn layout_of(number: u8, dialect: Dialect) -> Option<(ValueKind, Layo
         15 => (ValueKind::Stream, Stream(1)),
         16 => (Hash, Packed(Listpack)),
         17 => (SortedSet, Packed(Listpack)),
-        18 => (List, Nodes),
+        18 => (List, Quicklist),
         19 => (ValueKind::Stream, Stream(2)),
         20 => (Set, Packed(Listpack)),
         21 => (ValueKind::Stream, Stream(3)),
         _ => {
             return match dialect {
-                Dialect::Redis => layout_of_redis(number),
-                Dialect::Valkey => layout_of_valkey(number),
+                Dialect::Redis => layout_of_redis(type_byte),
+                Dialect::Valkey => layout_of_valkey(type_byte),
             };
         }
     })
 }
 
-/// The types that Redis has had since version 12. Hashes of the types 29 and 31 are in no file, only in DUMP's replies.
-fn layout_of_redis(number: u8) -> Option<(ValueKind, Layout)> {
+/// The types that Redis added from version 12 on. Hash types 29 and 31 occur only in DUMP payloads, never in files.
+fn layout_of_redis(type_byte: u8) -> Option<(ValueKind, Layout)> {
     use Layout::{FieldsWithDeadlines, PackedWithDeadlines, Stream};
     use ValueKind::{Hash, Set};
     let fields = |earliest_first| FieldsWithDeadlines { earliest_first };
     let packed = |earliest_first| PackedWithDeadlines { earliest_first };
-    Some(match number {
+    Some(match type_byte {
         22 => (Hash, fields(false)),
         23 => (Hash, packed(false)),
         24 => (Hash, fields(true)),
@@ -169,30 +174,31 @@ fn layout_of_redis(number: u8) -> Option<(ValueKind, Layout)> {
                 fields: 0,
             },
         ),
-        33 => (ValueKind::Bitmap, Layout::Numbered),
+        33 => (ValueKind::Bitmap, Layout::NumberAndString),
         34 => (Set, packed(true)),
         35 => (Set, Layout::MembersWithDeadlines),
         _ => return None,
     })
 }
 
-/// The types that Valkey has had since version 80.
-fn layout_of_valkey(number: u8) -> Option<(ValueKind, Layout)> {
-    Some(match number {
-        22 => (ValueKind::Hash, Layout::FieldsAndDeadlines),
+/// The types that Valkey added from version 80 on.
+fn layout_of_valkey(type_byte: u8) -> Option<(ValueKind, Layout)> {
+    Some(match type_byte {
+        22 => (ValueKind::Hash, Layout::ValkeyFields),
         23 => (ValueKind::PathHash, Layout::Hashes),
         _ => return None,
     })
 }
 
-/// The type of a module's value in Redis 4's release candidates: only the module itself can tell where it ends.
-pub(super) const SEALED: u8 = 6;
+/// The type byte of module values in Redis 4's release candidates. They cannot be skipped: only the module can determine
+/// their length.
+pub(super) const LEGACY_MODULE_TYPE: u8 = 6;
 
-/// The name in a module type's number: nine characters of six bits each, above ten bits for its version.
-pub(super) fn module_name(number: u64) -> [u8; 9] {
+/// Decodes the name from a module type ID: nine 6-bit characters, above a 10-bit version.
+pub(super) fn module_name(id: u64) -> [u8; 9] {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     std::array::from_fn(|i| {
-        let bits = number >> (10 + 6 * (8 - i));
+        let bits = id >> (10 + 6 * (8 - i));
         LETTERS[(bits & 0x3f) as usize]
     })
 }
@@ -202,29 +208,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_modules_type_has_its_name_in_its_number() {
+    fn module_name_is_decoded_from_the_type_id() {
         assert_eq!(module_name(0), *b"AAAAAAAAA");
         assert_eq!(module_name(u64::MAX), *b"_________");
         // ReJSON-RL, version 3.
-        let mut number = 0u64;
+        let mut id = 0u64;
         for letter in [17, 30, 9, 18, 14, 13, 62, 17, 11] {
-            number = number << 6 | letter;
+            id = id << 6 | letter;
         }
-        let kind = ValueKind::Module(module_name(number << 10 | 3));
+        let kind = ValueKind::Module(module_name(id << 10 | 3));
         assert_eq!(kind.to_string(), "ReJSON-RL");
     }
 
     #[test]
-    fn types_have_the_names_that_their_servers_give_them() {
-        let name = |number, dialect| layout_of(number, dialect).map(|(kind, _)| kind.to_string());
+    fn type_names_match_redis_and_valkey() {
+        let name =
+            |type_byte, dialect| layout_of(type_byte, dialect).map(|(kind, _)| kind.to_string());
         for dialect in [Dialect::Redis, Dialect::Valkey] {
-            let names = [1u8, 2, 3, 4, 21].map(|number| name(number, dialect).unwrap());
+            let names = [1u8, 2, 3, 4, 21].map(|type_byte| name(type_byte, dialect).unwrap());
             assert_eq!(names, ["list", "set", "zset", "hash", "stream"]);
             for unknown in [0, 6, 8, 36, 242, 255] {
                 assert_eq!(name(unknown, dialect), None);
             }
         }
-        // The same number is not the same type.
+        // A type byte can denote different types in the two dialects.
         assert_eq!(name(23, Dialect::Redis).unwrap(), "hash");
         assert_eq!(name(23, Dialect::Valkey).unwrap(), "pathhash");
         assert_eq!(name(27, Dialect::Valkey), None);

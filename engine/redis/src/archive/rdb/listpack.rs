@@ -1,4 +1,4 @@
-//! The listpack, in which Redis has kept small collections since version 7, and the entries of streams since 5.
+//! The listpack: Redis's encoding of small collections since version 7, and of stream entries since version 5.
 //!
 //! ```text
 //! listpack = bytes u32 | elements u16 (65,535: more) | element · its length, to be read backwards (each) | 255
@@ -8,19 +8,19 @@
 
 use bytes::Bytes;
 
-use super::packed::{Cursor, DAMAGED, END};
-use super::scan::Stop;
+use super::packed::{Cursor, END, INVALID_PACKED};
+use super::scan::ParseError;
 
 const HEADER_BYTES: usize = 6;
 
-/// The form of the length after an element of exactly 2^14 - 1, 2^21 - 1 or 2^28 - 1 bytes. A server accepts the other
-/// form when it loads a stream, and crashes when it reads the element. No encoding suits both.
+/// The encoding of the back-length after an element of exactly 2^14 - 1, 2^21 - 1 or 2^28 - 1 bytes. A server loads a
+/// stream with the wrong form, but crashes when it reads the element. No encoding suits all servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BackLength {
     /// With a leading zero byte, for Redis 7.0.
     #[default]
     Padded,
-    /// Without it, for Redis 8.8 and Valkey 9.1.
+    /// Without the zero byte, for Redis 8.8 and Valkey 9.1.
     Shortest,
 }
 
@@ -40,7 +40,7 @@ impl Element {
         }
     }
 
-    /// The bytes that a client sees.
+    /// Converts the element to a string, with integers in decimal.
     pub(super) fn into_bytes(self) -> Bytes {
         match self {
             Self::Integer(integer) => {
@@ -52,14 +52,14 @@ impl Element {
 }
 
 /// Reads an element and its back-length.
-pub(super) fn element(cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
-    let begin = cursor.at();
-    let element = content(cursor)?;
-    skip_back_length(cursor, cursor.at() - begin)?;
+pub(super) fn read_element(cursor: &mut Cursor<'_>) -> Result<Element, ParseError> {
+    let begin = cursor.offset();
+    let element = read_content(cursor)?;
+    skip_back_length(cursor, cursor.offset() - begin)?;
     Ok(element)
 }
 
-fn content(cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
+fn read_content(cursor: &mut Cursor<'_>) -> Result<Element, ParseError> {
     let first = cursor.byte()?;
     let len = match first {
         0x00..=0x7f => return Ok(Element::Integer(first.into())),
@@ -75,13 +75,13 @@ fn content(cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
         0xf2 => return cursor.integer::<3>(),
         0xf3 => return cursor.integer::<4>(),
         0xf4 => return cursor.integer::<8>(),
-        _ => return Err(DAMAGED),
+        _ => return Err(INVALID_PACKED),
     };
     cursor.string(len)
 }
 
 /// Checks the back-length of an element of `len` bytes, in either form. Only a padded one can begin with zero.
-fn skip_back_length(cursor: &mut Cursor<'_>, len: usize) -> Result<(), Stop> {
+fn skip_back_length(cursor: &mut Cursor<'_>, len: usize) -> Result<(), ParseError> {
     let first = cursor.byte()?;
     let form = match first {
         0 => BackLength::Padded,
@@ -89,27 +89,27 @@ fn skip_back_length(cursor: &mut Cursor<'_>, len: usize) -> Result<(), Stop> {
     };
     let mut expected = back_length(len, form);
     if expected.next() != Some(first) {
-        return Err(DAMAGED);
+        return Err(INVALID_PACKED);
     }
     for byte in expected {
         if cursor.byte()? != byte {
-            return Err(DAMAGED);
+            return Err(INVALID_PACKED);
         }
     }
     Ok(())
 }
 
-/// The bytes after an element of `len` bytes: seven bits each, and the eighth set in all but the first.
+/// Encodes the back-length of an element of `len` bytes: 7 bits per byte, with the top bit set in all bytes but the first.
 fn back_length(len: usize, form: BackLength) -> impl Iterator<Item = u8> {
     let is_padded = form == BackLength::Padded && len > 127;
     let width = (len + usize::from(is_padded)).max(1).ilog2() / 7 + 1;
-    (1..=width).map(move |place| {
-        let bits = (len >> (7 * (width - place))) as u8 & 0x7f;
-        if place == 1 { bits } else { bits | 0x80 }
+    (1..=width).map(move |position| {
+        let bits = (len >> (7 * (width - position))) as u8 & 0x7f;
+        if position == 1 { bits } else { bits | 0x80 }
     })
 }
 
-/// The size of a string of `len` bytes in a listpack.
+/// The encoded size of a string of `len` bytes in a listpack.
 pub(super) fn string_bytes(len: usize) -> usize {
     let element = match len {
         ..64 => 1 + len,
@@ -119,7 +119,7 @@ pub(super) fn string_bytes(len: usize) -> usize {
     element + back_length(element, BackLength::Shortest).count()
 }
 
-/// Makes a listpack of less than 4 GiB.
+/// Builds a listpack of less than 4 GiB.
 pub(crate) struct Builder {
     bytes: Vec<u8>,
     count: u16,
@@ -141,15 +141,15 @@ impl Builder {
         }
     }
 
-    /// Appends a string as it is.
+    /// Appends a string, without integer encoding.
     pub(crate) fn string(&mut self, string: &[u8]) {
         match string.len() {
             len @ ..64 => self.push(&[0x80 | len as u8], string),
             len @ ..4096 => self.push(&(0xe000 | len as u16).to_be_bytes(), string),
             len => {
-                let mut head = [0xf0; 5];
-                head[1..].copy_from_slice(&(len as u32).to_le_bytes());
-                self.push(&head, string);
+                let mut header = [0xf0; 5];
+                header[1..].copy_from_slice(&(len as u32).to_le_bytes());
+                self.push(&header, string);
             }
         }
     }
@@ -168,15 +168,14 @@ impl Builder {
         }
     }
 
-    fn push(&mut self, head: &[u8], body: &[u8]) {
-        self.bytes.extend_from_slice(head);
+    fn push(&mut self, header: &[u8], body: &[u8]) {
+        self.bytes.extend_from_slice(header);
         self.bytes.extend_from_slice(body);
         self.bytes
-            .extend(back_length(head.len() + body.len(), self.form));
+            .extend(back_length(header.len() + body.len(), self.form));
         self.count = self.count.saturating_add(1);
     }
 
-    /// The listpack.
     pub(crate) fn finish(mut self) -> Vec<u8> {
         self.bytes.push(END);
         let len = self.bytes.len() as u32;
@@ -188,21 +187,21 @@ impl Builder {
 
 #[cfg(test)]
 mod tests {
-    use super::super::packed::{Packed, Packing};
+    use super::super::packed::{PackedReader, Packing};
     use super::super::put_string;
     use super::super::scan::Scan;
     use super::*;
 
-    fn read(listpack: &Bytes) -> Result<Vec<Element>, Stop> {
+    fn read(listpack: &Bytes) -> Result<Vec<Element>, ParseError> {
         let mut string = Vec::new();
         put_string(&mut string, listpack);
         let mut scan = Scan::new(&string, string.len() as u64);
-        let mut packed = Packed::open(Packing::Listpack, &mut scan)?;
+        let mut packed = PackedReader::open(Packing::Listpack, &mut scan)?;
         std::iter::from_fn(|| packed.next(&mut scan).transpose()).collect()
     }
 
     #[test]
-    fn elements_of_every_width_are_read_as_they_were_written() {
+    fn elements_of_every_width_round_trip() {
         let (mut builder, mut expected) = (Builder::default(), Vec::new());
         for bits in 0..63 {
             for integer in [(1 << bits) - 1, 1 << bits, -(1 << bits), -(1 << bits) - 1] {

@@ -1,4 +1,4 @@
-//! The encodings in which Redis packs a collection into one string. Each is checked as it is read.
+//! The encodings in which Redis packs a collection into one string. Each is validated as it is read.
 //!
 //! ```text
 //! intset  = bytes of an integer u32 | count u32 | integer (each, ascending)
@@ -6,23 +6,24 @@
 //! zipmap  = count u8 | length · field · length · unused bytes u8 · value · unused (each) | 255
 //! ```
 //!
-//! Such a string is usually short, but nothing in the format limits it. A long one is never held whole.
+//! Packed strings are usually short, but the format does not limit them. A long one is never held in memory whole.
 
 use bytes::{Buf, Bytes};
 
 use super::listpack::{self, Element};
 use super::long_string::LongString;
-use super::scan::{Scan, Stop};
+use super::scan::{ParseError, Scan};
 use crate::archive::sparse::STRING_PART_BYTES;
 
 /// The last byte of a listpack, a ziplist and a zipmap.
 pub(super) const END: u8 = 255;
-/// In place of a length of one byte: four bytes follow.
-const LONG: u8 = 254;
-/// The most bytes that follow the content of an element.
+/// Marks a long length: four bytes follow instead of one.
+const LONG_LENGTH: u8 = 254;
+/// The maximum number of bytes after an element's content.
 const MAX_TRAILER_BYTES: usize = 255;
 
-pub(super) const DAMAGED: Stop = Stop::Damage("invalid listpack, ziplist, zipmap or intset");
+pub(super) const INVALID_PACKED: ParseError =
+    ParseError::Corrupt("invalid listpack, ziplist, zipmap or intset");
 
 /// A packed encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,21 +36,21 @@ pub(super) enum Packing {
 
 /// Reads the elements of one packed string.
 #[derive(Debug)]
-pub(super) struct Packed {
+pub(super) struct PackedReader {
     parser: Parser,
-    /// The next bytes of the string.
+    /// The buffered, unparsed bytes of the string.
     buffer: Bytes,
-    /// The bytes that are being collected for the next buffer, until there are `wanted` of them.
+    /// Accumulates the next buffer until it has `needed` bytes.
     collected: Vec<u8>,
-    wanted: usize,
-    /// The bytes after those.
+    needed: usize,
+    /// The part of the string that has not been buffered yet.
     rest: LongString,
 }
 
-impl Packed {
-    /// Begins to read the next string of `scan`.
-    pub(super) fn open(packing: Packing, scan: &mut Scan<'_>) -> Result<Self, Stop> {
-        let long = scan.long_string(|stored, len| stored.max(len) > STRING_PART_BYTES)?;
+impl PackedReader {
+    /// Starts to read the next string in `scan`.
+    pub(super) fn open(packing: Packing, scan: &mut Scan<'_>) -> Result<Self, ParseError> {
+        let long = scan.long_string(|stored_len, len| stored_len.max(len) > STRING_PART_BYTES)?;
         let (buffer, rest) = match long {
             Some(rest) => (Bytes::new(), rest),
             None => (scan.string()?, LongString::new(0, 0, false)),
@@ -59,60 +60,62 @@ impl Packed {
             parser: Parser::new(packing),
             buffer,
             collected: Vec::new(),
-            wanted: 0,
+            needed: 0,
             rest,
         })
     }
 
-    /// The next element; `None` after the last. It [commits](Scan::commit) what it reads, so after [`Stop::Needs`] the
-    /// call can be repeated.
-    pub(super) fn next(&mut self, scan: &mut Scan<'_>) -> Result<Option<Element>, Stop> {
+    /// Returns the next element, or `None` after the last. Consumed input is [committed](Scan::commit), so the call can be
+    /// retried after [`ParseError::Incomplete`].
+    pub(super) fn next(&mut self, scan: &mut Scan<'_>) -> Result<Option<Element>, ParseError> {
         loop {
-            if self.wanted > 0 {
+            if self.needed > 0 {
                 self.refill(scan)?;
             }
-            let left = self.buffer.len() + self.rest.left();
-            let (mut cursor, mut parser) = (Cursor::new(&self.buffer, left), self.parser);
+            let remaining = self.buffer.len() + self.rest.remaining();
+            let (mut cursor, mut parser) = (Cursor::new(&self.buffer, remaining), self.parser);
             match parser.next(&mut cursor) {
                 Ok(element) => {
-                    let len = cursor.at();
+                    let len = cursor.offset();
                     self.buffer.advance(len);
                     self.parser = parser;
                     return Ok(element);
                 }
-                Err(Stop::Needs(bytes)) if bytes > left => return Err(DAMAGED),
-                Err(Stop::Needs(bytes)) => {
+                Err(ParseError::Incomplete(bytes)) if bytes > remaining => {
+                    return Err(INVALID_PACKED);
+                }
+                Err(ParseError::Incomplete(bytes)) => {
                     scan.check_element(bytes)?;
-                    self.wanted = left.min(bytes + MAX_TRAILER_BYTES);
+                    self.needed = remaining.min(bytes + MAX_TRAILER_BYTES);
                     self.collected
-                        .reserve_exact(self.wanted + STRING_PART_BYTES);
+                        .reserve_exact(self.needed + STRING_PART_BYTES);
                     self.collected
                         .extend_from_slice(&std::mem::take(&mut self.buffer));
                 }
-                Err(stop) => return Err(stop),
+                Err(error) => return Err(error),
             }
         }
     }
 
-    fn refill(&mut self, scan: &mut Scan<'_>) -> Result<(), Stop> {
-        while self.collected.len() < self.wanted {
+    fn refill(&mut self, scan: &mut Scan<'_>) -> Result<(), ParseError> {
+        while self.collected.len() < self.needed {
             self.rest.read(scan, &mut self.collected)?;
             scan.commit();
         }
         self.buffer = std::mem::take(&mut self.collected).into();
-        self.wanted = 0;
+        self.needed = 0;
         Ok(())
     }
 }
 
-/// The position in a packed string.
+/// Parser state within a packed string.
 #[derive(Clone, Copy, Debug)]
 struct Parser {
     packing: Packing,
-    /// The number of elements that the header states; `None` before the header.
-    stated: Option<u32>,
+    /// The element count from the header; `None` until the header has been read.
+    declared: Option<u32>,
     count: u32,
-    /// The length of an intset's integers, or of the last element of a ziplist.
+    /// The width of an intset's integers, or the length of the previous ziplist entry.
     element_bytes: usize,
 }
 
@@ -120,19 +123,19 @@ impl Parser {
     fn new(packing: Packing) -> Self {
         Self {
             packing,
-            stated: None,
+            declared: None,
             count: 0,
             element_bytes: 0,
         }
     }
 
-    fn next(&mut self, cursor: &mut Cursor<'_>) -> Result<Option<Element>, Stop> {
-        let stated = match self.stated {
-            Some(stated) => stated,
-            None => self.header(cursor)?,
+    fn next(&mut self, cursor: &mut Cursor<'_>) -> Result<Option<Element>, ParseError> {
+        let declared = match self.declared {
+            Some(declared) => declared,
+            None => self.read_header(cursor)?,
         };
-        self.stated = Some(stated);
-        if self.is_at_end(cursor, stated)? {
+        self.declared = Some(declared);
+        if self.is_at_end(cursor, declared)? {
             return Ok(None);
         }
         self.count += 1;
@@ -140,24 +143,24 @@ impl Parser {
             Packing::Intset if self.element_bytes == 2 => cursor.integer::<2>()?,
             Packing::Intset if self.element_bytes == 4 => cursor.integer::<4>()?,
             Packing::Intset => cursor.integer::<8>()?,
-            Packing::Listpack => listpack::element(cursor)?,
+            Packing::Listpack => listpack::read_element(cursor)?,
             Packing::Ziplist => self.ziplist_entry(cursor)?,
             Packing::Zipmap => self.zipmap_string(cursor)?,
         }))
     }
 
-    /// Returns the number of elements.
-    fn header(&mut self, cursor: &mut Cursor<'_>) -> Result<u32, Stop> {
+    /// Reads the header, and returns the declared element count.
+    fn read_header(&mut self, cursor: &mut Cursor<'_>) -> Result<u32, ParseError> {
         match self.packing {
             Packing::Intset => {
                 self.element_bytes = match u32::from_le_bytes(cursor.array()?) {
                     bytes @ (2 | 4 | 8) => bytes as usize,
-                    _ => return Err(DAMAGED),
+                    _ => return Err(INVALID_PACKED),
                 };
                 cursor.array().map(u32::from_le_bytes)
             }
             Packing::Listpack | Packing::Ziplist => {
-                cursor.total_length()?;
+                cursor.check_total_length()?;
                 if self.packing == Packing::Ziplist {
                     let _last_offset = cursor.array::<4>()?;
                 }
@@ -167,29 +170,29 @@ impl Parser {
         }
     }
 
-    fn is_at_end(&self, cursor: &mut Cursor<'_>, stated: u32) -> Result<bool, Stop> {
+    fn is_at_end(&self, cursor: &mut Cursor<'_>, declared: u32) -> Result<bool, ParseError> {
         let is_valid = match self.packing {
-            Packing::Intset if self.count < stated => return Ok(false),
-            Packing::Intset => cursor.left() == 0,
-            _ if cursor.left() != 1 => return Ok(false),
+            Packing::Intset if self.count < declared => return Ok(false),
+            Packing::Intset => cursor.remaining() == 0,
+            _ if cursor.remaining() != 1 => return Ok(false),
             Packing::Zipmap => cursor.byte()? == END && self.count.is_multiple_of(2),
-            // The highest count stands for any.
-            _ => cursor.byte()? == END && (stated == self.count || stated == u16::MAX.into()),
+            // A count of `u16::MAX` means that the count is unknown.
+            _ => cursor.byte()? == END && (declared == self.count || declared == u16::MAX.into()),
         };
-        is_valid.then_some(true).ok_or(DAMAGED)
+        is_valid.then_some(true).ok_or(INVALID_PACKED)
     }
 
-    fn ziplist_entry(&mut self, cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
-        let begin = cursor.at();
+    fn ziplist_entry(&mut self, cursor: &mut Cursor<'_>) -> Result<Element, ParseError> {
+        let begin = cursor.offset();
         if cursor.length()? as usize != self.element_bytes {
-            return Err(DAMAGED);
+            return Err(INVALID_PACKED);
         }
         let element = ziplist_element(cursor)?;
-        self.element_bytes = cursor.at() - begin;
+        self.element_bytes = cursor.offset() - begin;
         Ok(element)
     }
 
-    fn zipmap_string(&self, cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
+    fn zipmap_string(&self, cursor: &mut Cursor<'_>) -> Result<Element, ParseError> {
         let (len, is_value) = (cursor.length()?, self.count.is_multiple_of(2));
         let unused_bytes = if is_value { cursor.byte()? } else { 0 };
         let string = cursor.string(len)?;
@@ -198,7 +201,7 @@ impl Parser {
     }
 }
 
-fn ziplist_element(cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
+fn ziplist_element(cursor: &mut Cursor<'_>) -> Result<Element, ParseError> {
     let first = cursor.byte()?;
     let len = match first {
         0x00..=0x3f => first.into(),
@@ -210,16 +213,16 @@ fn ziplist_element(cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
         0xf0 => return cursor.integer::<3>(),
         0xf1..=0xfd => return Ok(Element::Integer((first - 0xf1).into())),
         0xfe => return cursor.integer::<1>(),
-        _ => return Err(DAMAGED),
+        _ => return Err(INVALID_PACKED),
     };
     cursor.string(len)
 }
 
-/// Reads forward through the buffered bytes of a packed string. Beyond them it returns [`Stop::Needs`].
+/// A cursor over the buffered bytes of a packed string. Reading past them returns [`ParseError::Incomplete`].
 pub(super) struct Cursor<'a> {
     buffer: &'a Bytes,
     rest: &'a [u8],
-    /// The length of the string from the start of the buffer on.
+    /// The length of the string, measured from the start of the buffer.
     len: usize,
 }
 
@@ -232,52 +235,53 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The present offset.
-    pub(super) fn at(&self) -> usize {
+    pub(super) fn offset(&self) -> usize {
         self.buffer.len() - self.rest.len()
     }
 
-    fn left(&self) -> usize {
-        self.len - self.at()
+    fn remaining(&self) -> usize {
+        self.len - self.offset()
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Stop> {
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], ParseError> {
         let split = self.rest.split_first_chunk();
-        let (array, rest) = split.ok_or_else(|| Stop::Needs(self.at() + N))?;
+        let (array, rest) = split.ok_or_else(|| ParseError::Incomplete(self.offset() + N))?;
         self.rest = rest;
         Ok(*array)
     }
 
-    pub(super) fn byte(&mut self) -> Result<u8, Stop> {
+    pub(super) fn byte(&mut self) -> Result<u8, ParseError> {
         self.array().map(|[byte]| byte)
     }
 
-    /// Checks the length with which the string begins.
-    fn total_length(&mut self) -> Result<(), Stop> {
-        let stated = u32::from_le_bytes(self.array()?);
-        (stated as usize == self.len).then_some(()).ok_or(DAMAGED)
+    /// Reads the total length at the start of the string, and checks it against the actual length.
+    fn check_total_length(&mut self) -> Result<(), ParseError> {
+        let declared = u32::from_le_bytes(self.array()?);
+        (declared as usize == self.len)
+            .then_some(())
+            .ok_or(INVALID_PACKED)
     }
 
-    /// A length of one byte or of five.
-    fn length(&mut self) -> Result<u32, Stop> {
+    /// Reads a length encoded in one or five bytes.
+    fn length(&mut self) -> Result<u32, ParseError> {
         match self.byte()? {
-            END => Err(DAMAGED),
-            LONG => self.array().map(u32::from_le_bytes),
+            END => Err(INVALID_PACKED),
+            LONG_LENGTH => self.array().map(u32::from_le_bytes),
             short => Ok(short.into()),
         }
     }
 
-    /// A signed little-endian integer of `N` bytes.
-    pub(super) fn integer<const N: usize>(&mut self) -> Result<Element, Stop> {
+    /// Reads a signed little-endian integer of `N` bytes.
+    pub(super) fn integer<const N: usize>(&mut self) -> Result<Element, ParseError> {
         let mut wide = [0; 8];
         wide[8 - N..].copy_from_slice(&self.array::<N>()?);
         Ok(Element::Integer(i64::from_le_bytes(wide) >> (64 - 8 * N)))
     }
 
-    pub(super) fn string(&mut self, len: u32) -> Result<Element, Stop> {
-        let needed = self.at().saturating_add(len as usize);
+    pub(super) fn string(&mut self, len: u32) -> Result<Element, ParseError> {
+        let needed = self.offset().saturating_add(len as usize);
         let split = self.rest.split_at_checked(len as usize);
-        let (string, rest) = split.ok_or(Stop::Needs(needed))?;
+        let (string, rest) = split.ok_or(ParseError::Incomplete(needed))?;
         self.rest = rest;
         Ok(Element::String(self.buffer.slice_ref(string)))
     }

@@ -1,4 +1,4 @@
-//! A bounded part of a collection, whatever encoding it was read from.
+//! Pieces: bounded parts of a collection, independent of the source encoding.
 
 use bytes::Bytes;
 
@@ -6,22 +6,22 @@ use super::stream;
 use crate::double;
 use trilith_store::sorted::SortedSet;
 
-/// The most elements in a command and in a piece.
-pub(super) const PIECE_ELEMENTS: usize = 512;
-/// A piece ends once it has so many bytes.
+/// The maximum number of elements per command and per piece.
+pub(super) const MAX_PIECE_ELEMENTS: usize = 512;
+/// The size at which a piece is complete.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 
-/// Where pieces end.
+/// The policy for splitting a collection into pieces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PieceSize {
-    /// Wherever they reach their limits.
+    /// Split as soon as a piece reaches its size limits.
     #[default]
     Bounded,
-    /// Never within a packed string. The records that older RESTORE entries write depend on that.
+    /// Never split within a packed string. The records written by older RESTORE entries depend on this.
     WholePacks,
 }
 
-/// Some elements of a collection, in the order of the file.
+/// Consecutive elements of a collection, in file order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Piece {
     /// Elements of a list.
@@ -36,56 +36,56 @@ pub enum Piece {
     Stream(stream::Piece),
 }
 
-/// The latest deadline of a field that Redis accepts, in the year 4199.
+/// The latest hash field deadline that Redis accepts, in the year 4199.
 pub const MAX_FIELD_DEADLINE_MS: u64 = (1 << 46) - 1;
 
 /// A field of a hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Its name.
+    /// The field's name.
     pub name: Bytes,
-    /// Its value.
+    /// The field's value.
     pub value: Bytes,
-    /// When it expires, in milliseconds since 1970; 0 is never. It may have passed.
+    /// The expiry time in Unix milliseconds, or 0 for none. May be in the past.
     pub deadline_ms: u64,
 }
 
 impl Field {
-    /// The names of the fields that expire, in runs with the same deadline.
+    /// Groups the names of consecutive fields that share a deadline. Fields without a TTL are omitted.
     pub(crate) fn by_deadline(
         fields: &[Self],
     ) -> impl Iterator<Item = (u64, impl Iterator<Item = &Bytes>)> {
         fields
-            .chunk_by(|one, next| one.deadline_ms == next.deadline_ms)
+            .chunk_by(|first, next| first.deadline_ms == next.deadline_ms)
             .filter(|run| run[0].deadline_ms != 0)
             .map(|run| (run[0].deadline_ms, run.iter().map(|field| &field.name)))
     }
 }
 
-/// The words of the commands that give fields a deadline.
+/// Returns the HPEXPIREAT commands that set the deadline of the named fields.
 pub fn field_deadline_commands(
     key: &Bytes,
     deadline_ms: u64,
     names: &[Bytes],
 ) -> impl Iterator<Item = Vec<Bytes>> {
-    names.chunks(PIECE_ELEMENTS).map(move |names| {
-        let mut words = vec![
+    names.chunks(MAX_PIECE_ELEMENTS).map(move |names| {
+        let mut args = vec![
             "HPEXPIREAT".into(),
             key.clone(),
             deadline_ms.to_string().into(),
         ];
-        words.extend(["FIELDS".into(), names.len().to_string().into()]);
-        words.extend_from_slice(names);
-        words
+        args.extend(["FIELDS".into(), names.len().to_string().into()]);
+        args.extend_from_slice(names);
+        args
     })
 }
 
-/// When a member of a set expires. Trilith does not store that.
+/// The TTL of a set member. Trilith does not store member TTLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElementDeadline {
     /// The member.
     pub name: Bytes,
-    /// In milliseconds since 1970. It may have passed.
+    /// The expiry time in Unix milliseconds. May be in the past.
     pub deadline_ms: u64,
 }
 
@@ -103,17 +103,17 @@ impl Piece {
         self.retain(|name| !expired.contains(name));
     }
 
-    /// Keeps the fields or members that `keeps` selects.
-    pub(crate) fn retain(&mut self, mut keeps: impl FnMut(&Bytes) -> bool) {
+    /// Retains only the fields or members for which `keep` returns true.
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&Bytes) -> bool) {
         match self {
-            Self::Hash(fields) => fields.retain(|field| keeps(&field.name)),
-            Self::Set(members) => members.retain(keeps),
-            Self::SortedSet(members) => members.retain(|(member, _)| keeps(member)),
+            Self::Hash(fields) => fields.retain(|field| keep(&field.name)),
+            Self::Set(members) => members.retain(keep),
+            Self::SortedSet(members) => members.retain(|(member, _)| keep(member)),
             Self::List(_) | Self::Stream(_) => {}
         }
     }
 
-    /// The words of the commands that add it to `key`, which has the pieces before it.
+    /// Returns the commands that add this piece to `key`, which must already contain the preceding pieces.
     pub fn commands(&self, key: &Bytes) -> Vec<Vec<Bytes>> {
         match self {
             Self::List(elements) => commands("RPUSH", key, elements, |element| [element.clone()]),
@@ -143,13 +143,13 @@ fn commands<T, const N: usize>(
     name: &'static str,
     key: &Bytes,
     elements: &[T],
-    words: fn(&T) -> [Bytes; N],
+    to_args: fn(&T) -> [Bytes; N],
 ) -> Vec<Vec<Bytes>> {
-    let command = |some: &[T]| {
+    let command = |chunk: &[T]| {
         let head = [Bytes::from(name), key.clone()];
         head.into_iter()
-            .chain(some.iter().flat_map(words))
+            .chain(chunk.iter().flat_map(to_args))
             .collect()
     };
-    elements.chunks(PIECE_ELEMENTS).map(command).collect()
+    elements.chunks(MAX_PIECE_ELEMENTS).map(command).collect()
 }

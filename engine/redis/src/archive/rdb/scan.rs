@@ -1,4 +1,4 @@
-//! Parses the front of a file's bytes without copying them.
+//! Zero-copy parsing of RDB lengths and strings from a buffer that may be incomplete.
 
 use bytes::Bytes;
 
@@ -7,43 +7,42 @@ use super::long_string::LongString;
 use crate::archive::lzf;
 use trilith_store::record::MAX_VALUE_BYTES;
 
-/// The most memory that one element of a file may take. Only a stream's entry can exceed it.
+/// The memory limit for one element of a file. Only a stream entry can exceed it.
 pub(super) const MAX_ELEMENT_BYTES: usize = 2 * MAX_VALUE_BYTES;
 
-pub(super) const INVALID_LZF: Stop = Stop::Damage("invalid LZF-compressed string");
-const TRUNCATED: Stop = Stop::Damage("unexpected end of file in a string");
+pub(super) const INVALID_LZF: ParseError = ParseError::Corrupt("invalid LZF-compressed string");
+const TRUNCATED: ParseError = ParseError::Corrupt("unexpected end of file in a string");
 
-/// Why bytes could not be parsed.
+/// The reason why parsing stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stop {
-    /// So many bytes are needed, counted from the beginning or the last [commit](Scan::commit).
-    Needs(usize),
-    /// They are invalid.
-    Damage(&'static str),
-    /// A string is longer than a value may be.
-    TooLong(u64),
-    /// An element would take more memory than the reader allows.
-    LargeElement,
-    /// A value that cannot be skipped.
-    Sealed,
-    /// An item of a type that is not known.
-    Unknown(u8),
+pub(super) enum ParseError {
+    /// More input is needed: this many bytes in total, counted from the start or the last [commit](Scan::commit).
+    Incomplete(usize),
+    /// The input is invalid, for the given reason.
+    Corrupt(&'static str),
+    /// A string of this length exceeds the value size limit.
+    StringTooLong(u64),
+    /// An element exceeds the reader's memory limit.
+    ElementTooLarge,
+    /// A module value in the legacy format, which cannot be skipped.
+    LegacyModule,
+    UnknownType(u8),
 }
 
-/// Reads forward through bytes that may end in the middle of an item.
+/// A cursor over a buffer that may end in the middle of an item.
 pub(super) struct Scan<'a> {
     bytes: &'a [u8],
     at: usize,
-    /// Bytes of the file from the first byte on: there is nothing behind them.
-    left: u64,
-    /// The number of bytes before `bytes`.
+    /// The number of bytes from the start of `bytes` to the end of the file.
+    remaining: u64,
+    /// The number of bytes consumed before `bytes`.
     committed: usize,
     max_element_bytes: usize,
 }
 
-/// Where a string is, and its encoding.
+/// The location and encoding of a string in the buffer.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Text {
+pub(super) enum EncodedString {
     Plain {
         from: usize,
         len: usize,
@@ -51,25 +50,25 @@ pub(super) enum Text {
     Number(i32),
     Compressed {
         from: usize,
-        stored: usize,
+        stored_len: usize,
         len: usize,
     },
 }
 
-/// A length, or what stands in its place.
+/// A decoded length prefix: a length, or the marker of a special string encoding.
 enum Length {
     Plain(u64),
-    /// A number of so many bytes.
+    /// An integer of this many bytes follows.
     Number(usize),
     Compressed,
 }
 
 impl<'a> Scan<'a> {
-    pub(super) fn new(bytes: &'a [u8], left: u64) -> Self {
+    pub(super) fn new(bytes: &'a [u8], remaining: u64) -> Self {
         Self {
             bytes,
             at: 0,
-            left,
+            remaining,
             committed: 0,
             max_element_bytes: MAX_ELEMENT_BYTES,
         }
@@ -80,23 +79,23 @@ impl<'a> Scan<'a> {
         self
     }
 
-    /// Fails if an element may not take so much memory.
-    pub(super) fn check_element(&self, bytes: usize) -> Result<(), Stop> {
+    /// Fails if `bytes` exceeds the memory limit for one element.
+    pub(super) fn check_element(&self, bytes: usize) -> Result<(), ParseError> {
         match bytes > self.max_element_bytes {
-            true => Err(Stop::LargeElement),
+            true => Err(ParseError::ElementTooLarge),
             false => Ok(()),
         }
     }
 
-    /// The present offset.
-    pub(super) fn at(&self) -> usize {
+    /// The number of bytes consumed, including committed ones.
+    pub(super) fn offset(&self) -> usize {
         self.committed + self.at
     }
 
-    /// Marks the bytes so far as used: after [`Stop::Needs`], reading continues here.
+    /// Marks the bytes read so far as consumed. After [`ParseError::Incomplete`], parsing resumes here.
     pub(super) fn commit(&mut self) {
         self.bytes = &self.bytes[self.at..];
-        self.left -= self.at as u64;
+        self.remaining -= self.at as u64;
         self.committed += std::mem::take(&mut self.at);
     }
 
@@ -111,31 +110,31 @@ impl<'a> Scan<'a> {
     }
 
     #[inline]
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Stop> {
-        let found = self.bytes.get(self.at..).and_then(<[u8]>::first_chunk);
-        let Some(found) = found else {
-            return Err(Stop::Needs(self.at + N));
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], ParseError> {
+        let array = self.bytes.get(self.at..).and_then(<[u8]>::first_chunk);
+        let Some(array) = array else {
+            return Err(ParseError::Incomplete(self.at + N));
         };
         self.at += N;
-        Ok(*found)
+        Ok(*array)
     }
 
     #[inline]
-    pub(super) fn byte(&mut self) -> Result<u8, Stop> {
+    pub(super) fn byte(&mut self) -> Result<u8, ParseError> {
         self.array().map(|[byte]| byte)
     }
 
-    /// A length, a count or a number.
+    /// Reads an integer in RDB's length encoding.
     #[inline]
-    pub(super) fn number(&mut self) -> Result<u64, Stop> {
+    pub(super) fn number(&mut self) -> Result<u64, ParseError> {
         match self.length()? {
             Length::Plain(number) => Ok(number),
-            _ => Err(Stop::Damage("expected a number, found a string")),
+            _ => Err(ParseError::Corrupt("expected a number, found a string")),
         }
     }
 
     #[inline]
-    fn length(&mut self) -> Result<Length, Stop> {
+    fn length(&mut self) -> Result<Length, ParseError> {
         let first = self.byte()?;
         Ok(match first >> 6 {
             length::BITS_6 => Length::Plain(u64::from(first)),
@@ -147,7 +146,7 @@ impl<'a> Scan<'a> {
         })
     }
 
-    fn long_length(&mut self, first: u8) -> Result<Length, Stop> {
+    fn long_length(&mut self, first: u8) -> Result<Length, ParseError> {
         Ok(match first {
             length::BITS_32 => Length::Plain(u64::from(u32::from_be_bytes(self.array()?))),
             length::BITS_64 => Length::Plain(u64::from_be_bytes(self.array()?)),
@@ -155,44 +154,45 @@ impl<'a> Scan<'a> {
             length::INT_16 => Length::Number(2),
             length::INT_32 => Length::Number(4),
             length::LZF => Length::Compressed,
-            _ => return Err(Stop::Damage("unknown length encoding")),
+            _ => return Err(ParseError::Corrupt("unknown length encoding")),
         })
     }
 
-    /// A string; its bytes are all there.
+    /// Locates the next string, which must be completely buffered.
     #[inline]
-    pub(super) fn text(&mut self) -> Result<Text, Stop> {
+    pub(super) fn encoded_string(&mut self) -> Result<EncodedString, ParseError> {
         match self.length()? {
             Length::Plain(len) => {
                 let from = self.at;
-                let len = self.stretch(len)?;
-                Ok(Text::Plain { from, len })
+                let len = self.skip_bytes(len)?;
+                Ok(EncodedString::Plain { from, len })
             }
-            Length::Number(bytes) => self.number_text(bytes),
-            Length::Compressed => self.compressed_text(),
+            Length::Number(width) => self.integer_string(width),
+            Length::Compressed => self.compressed_string(),
         }
     }
 
-    /// A string, unpacked into memory of its own.
-    pub(super) fn string(&mut self) -> Result<Bytes, Stop> {
-        let text = self.text()?;
-        if let Text::Plain { from, len } = text {
+    /// Reads the next string and decodes it into an owned buffer.
+    pub(super) fn string(&mut self) -> Result<Bytes, ParseError> {
+        let encoded = self.encoded_string()?;
+        if let EncodedString::Plain { from, len } = encoded {
             return Ok(Bytes::copy_from_slice(&self.bytes[from..from + len]));
         }
-        if let Text::Compressed { len, .. } = text {
+        if let EncodedString::Compressed { len, .. } = encoded {
             self.check_element(len)?;
         }
-        let mut unpacked = Vec::new();
-        text.unpack(self.bytes, &mut unpacked)?;
-        Ok(unpacked.into())
+        let mut decoded = Vec::new();
+        encoded.decode(self.bytes, &mut decoded)?;
+        Ok(decoded.into())
     }
 
-    /// Begins the next string if `is_long` holds for its stored and its real length. Otherwise it reads nothing.
+    /// Starts to read the next string in parts if `is_long` holds for its stored and uncompressed lengths. Otherwise
+    /// consumes nothing.
     #[inline]
     pub(super) fn long_string(
         &mut self,
         is_long: impl FnOnce(usize, usize) -> bool,
-    ) -> Result<Option<LongString>, Stop> {
+    ) -> Result<Option<LongString>, ParseError> {
         let begin = self.at;
         let (stored, len, is_compressed) = match self.length()? {
             Length::Plain(len) => (len, len, false),
@@ -203,10 +203,10 @@ impl<'a> Scan<'a> {
         if !is_long(stored_bytes, bytes) {
             self.at = begin;
             Ok(None)
-        } else if (self.at as u64).saturating_add(stored) > self.left {
+        } else if (self.at as u64).saturating_add(stored) > self.remaining {
             Err(TRUNCATED)
         } else if bytes > MAX_VALUE_BYTES {
-            Err(Stop::TooLong(len))
+            Err(ParseError::StringTooLong(len))
         } else if bytes > lzf::max_output_bytes(stored_bytes) {
             Err(INVALID_LZF)
         } else {
@@ -214,59 +214,65 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// The next `len` bytes, which stay unread.
-    pub(super) fn peek(&self, len: usize) -> Result<&'a [u8], Stop> {
+    /// Returns the next `len` bytes without consuming them.
+    pub(super) fn peek(&self, len: usize) -> Result<&'a [u8], ParseError> {
         let end = self.at + len;
-        self.bytes.get(self.at..end).ok_or(Stop::Needs(end))
+        self.bytes
+            .get(self.at..end)
+            .ok_or(ParseError::Incomplete(end))
     }
 
-    /// The next `len` bytes as they are.
-    pub(super) fn raw(&mut self, len: u64) -> Result<&'a [u8], Stop> {
-        let len = self.stretch(len)?;
+    /// Consumes and returns the next `len` bytes, undecoded.
+    pub(super) fn raw(&mut self, len: u64) -> Result<&'a [u8], ParseError> {
+        let len = self.skip_bytes(len)?;
         Ok(&self.bytes[self.at - len..self.at])
     }
 
     #[cold]
-    fn number_text(&mut self, bytes: usize) -> Result<Text, Stop> {
-        Ok(Text::Number(match bytes {
+    fn integer_string(&mut self, width: usize) -> Result<EncodedString, ParseError> {
+        Ok(EncodedString::Number(match width {
             1 => i8::from_le_bytes(self.array()?).into(),
             2 => i16::from_le_bytes(self.array()?).into(),
             _ => i32::from_le_bytes(self.array()?),
         }))
     }
 
-    fn compressed_text(&mut self) -> Result<Text, Stop> {
-        let (stored, len) = (self.number()?, self.number()?);
+    fn compressed_string(&mut self) -> Result<EncodedString, ParseError> {
+        let (stored_len, len) = (self.number()?, self.number()?);
         let from = self.at;
-        let stored = self.stretch(stored)?;
+        let stored_len = self.skip_bytes(stored_len)?;
         if len > MAX_VALUE_BYTES as u64 {
-            return Err(Stop::TooLong(len));
+            return Err(ParseError::StringTooLong(len));
         }
         // At most VALUE_BYTES_MAX, so it fits.
         let len = len as usize;
-        Ok(Text::Compressed { from, stored, len })
+        Ok(EncodedString::Compressed {
+            from,
+            stored_len,
+            len,
+        })
     }
 
-    /// Skips the bytes of a string, which have to be there.
+    /// Skips `len` bytes of a string, which must be buffered.
     #[inline]
-    fn stretch(&mut self, len: u64) -> Result<usize, Stop> {
+    fn skip_bytes(&mut self, len: u64) -> Result<usize, ParseError> {
         let end = (self.at as u64).saturating_add(len);
         if end <= self.bytes.len() as u64 {
             self.at = end as usize;
             return Ok(len as usize);
         }
-        if end > self.left {
+        if end > self.remaining {
             return Err(TRUNCATED);
         }
         if len > MAX_VALUE_BYTES as u64 {
-            return Err(Stop::TooLong(len));
+            return Err(ParseError::StringTooLong(len));
         }
-        // No more than the file has, and not much longer than a string may be.
-        Err(Stop::Needs(end as usize))
+        // `end` is within the file and not far above the string size limit, so it fits.
+        Err(ParseError::Incomplete(end as usize))
     }
 
-    /// How many bytes of a string follow, for skipping it.
-    pub(super) fn text_len(&mut self) -> Result<u64, Stop> {
+    /// Reads a string's header, and returns the number of bytes to skip after it.
+    pub(super) fn stored_string_len(&mut self) -> Result<u64, ParseError> {
         Ok(match self.length()? {
             Length::Plain(len) => len,
             Length::Number(bytes) => bytes as u64,
@@ -279,25 +285,30 @@ impl<'a> Scan<'a> {
     }
 }
 
-impl Text {
-    /// The string's bytes, in `bytes` (those that were parsed) or unpacked in `scratch`.
+impl EncodedString {
+    /// Decodes an integer or compressed string from the parsed `bytes` into `scratch`. A plain string needs no copy.
     #[inline]
-    pub(super) fn unpack(&self, bytes: &[u8], scratch: &mut Vec<u8>) -> Result<(), Stop> {
+    pub(super) fn decode(&self, bytes: &[u8], scratch: &mut Vec<u8>) -> Result<(), ParseError> {
         match *self {
             Self::Plain { .. } => {}
             Self::Number(number) => {
                 scratch.clear();
                 scratch.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
             }
-            Self::Compressed { from, stored, len } => {
+            Self::Compressed {
+                from,
+                stored_len,
+                len,
+            } => {
                 scratch.clear();
-                lzf::decompress(&bytes[from..from + stored], len, scratch).ok_or(INVALID_LZF)?;
+                lzf::decompress(&bytes[from..from + stored_len], len, scratch)
+                    .ok_or(INVALID_LZF)?;
             }
         }
         Ok(())
     }
 
-    /// The string's bytes, after it was unpacked.
+    /// Returns the string's content. Call [`decode`](Self::decode) first.
     #[inline]
     pub(super) fn bytes<'a>(&self, bytes: &'a [u8], scratch: &'a [u8]) -> &'a [u8] {
         match *self {

@@ -1,132 +1,132 @@
-//! Skips a value by its structure, without keeping any of it: one that Trilith does not hold, or that is not wanted.
+//! Skips a value of an unsupported type, or one that the caller does not read, by parsing only its structure.
 
 use super::CHECKSUM_BYTES;
 use super::kind::Layout;
-use super::scan::{MAX_ELEMENT_BYTES, Scan, Stop};
+use super::scan::{MAX_ELEMENT_BYTES, ParseError, Scan};
 use super::window::Window;
 use trilith_store::record::MAX_VALUE_BYTES;
 use trilith_store::storage::Reader;
 use trilith_store::{ErrorKind, Result};
 
-/// Bytes of an id in a stream, where it is not two numbers.
+/// The size of a stream ID in its raw form, as opposed to two encoded numbers.
 const RAW_ID_BYTES: u64 = 16;
-/// Bytes of a time or of a floating-point number.
+/// The size of a timestamp or a double.
 const WORD_BYTES: u64 = 8;
-/// Bytes of the name of data that a module keeps with a key.
+/// The size of the name of a module's key metadata.
 const META_NAME_BYTES: u64 = 4;
 
-/// Skips the value behind a key.
+/// Skips the value that follows a key.
 pub(super) async fn value<R: Reader>(window: &mut Window<R>, layout: Layout) -> Result<()> {
     if layout.begins_with_deadline() {
         window.skip(WORD_BYTES).await?;
     }
     match layout {
         Layout::Packed(_) | Layout::PackedWithDeadlines { .. } | Layout::PackedByTemplate => {
-            text(window).await
+            skip_string(window).await
         }
-        Layout::Numbered => {
-            numbers(window, 1).await?;
-            text(window).await
+        Layout::NumberAndString => {
+            skip_numbers(window, 1).await?;
+            skip_string(window).await
         }
-        Layout::ByTemplate { fields, .. } => texts(window, fields).await,
-        Layout::Stream(version) => stream(window, version).await,
-        Layout::Module => module(window).await,
-        Layout::Array => array(window).await,
+        Layout::ByTemplate { fields, .. } => skip_strings(window, fields).await,
+        Layout::Stream(version) => skip_stream(window, version).await,
+        Layout::Module => skip_module_data(window).await,
+        Layout::Array => skip_array(window).await,
         Layout::KeyMeta(classes) => {
             for _ in 0..classes {
                 window.skip(META_NAME_BYTES).await?;
-                module(window).await?;
+                skip_module_data(window).await?;
             }
             Ok(())
         }
-        Layout::OldFunctions => {
-            // The library's name and its engine, a description if there is one, the code.
-            texts(window, 2).await?;
-            let has_description = number(window).await? != 0;
-            texts(window, 1 + u64::from(has_description)).await
+        Layout::LegacyFunctions => {
+            // The library name, the engine, an optional description, and the code.
+            skip_strings(window, 2).await?;
+            let has_description = read_number(window).await? != 0;
+            skip_strings(window, 1 + u64::from(has_description)).await
         }
         Layout::SlotImport => {
-            text(window).await?;
-            for _ in 0..number(window).await? {
-                numbers(window, 2).await?;
+            skip_string(window).await?;
+            for _ in 0..read_number(window).await? {
+                skip_numbers(window, 2).await?;
             }
             Ok(())
         }
         Layout::ModuleAux => {
-            // When the module is to get it: what kind of number, and the number.
-            numbers(window, 2).await?;
-            module(window).await
+            // When to load the data: the number's type, then the number.
+            skip_numbers(window, 2).await?;
+            skip_module_data(window).await
         }
         Layout::Strings(_)
         | Layout::Ziplists
         | Layout::MembersWithDeadlines
         | Layout::ScoresAsText
         | Layout::Scores
-        | Layout::Nodes
-        | Layout::FieldsAndDeadlines
+        | Layout::Quicklist
+        | Layout::ValkeyFields
         | Layout::Hashes
-        | Layout::FieldsWithDeadlines { .. } => counted(window, layout).await,
+        | Layout::FieldsWithDeadlines { .. } => skip_elements(window, layout).await,
     }
 }
 
-/// A count, and so many parts.
-async fn counted<R: Reader>(window: &mut Window<R>, layout: Layout) -> Result<()> {
-    for _ in 0..number(window).await? {
+/// Skips a count and that many elements.
+async fn skip_elements<R: Reader>(window: &mut Window<R>, layout: Layout) -> Result<()> {
+    for _ in 0..read_number(window).await? {
         match layout {
-            Layout::Strings(count) => texts(window, count).await?,
-            Layout::Ziplists => text(window).await?,
+            Layout::Strings(count) => skip_strings(window, count).await?,
+            Layout::Ziplists => skip_string(window).await?,
             Layout::Scores => {
-                text(window).await?;
+                skip_string(window).await?;
                 window.skip(WORD_BYTES).await?;
             }
             Layout::ScoresAsText => {
-                text(window).await?;
-                score_as_text(window).await?;
+                skip_string(window).await?;
+                skip_text_score(window).await?;
             }
             Layout::FieldsWithDeadlines { .. } => {
-                numbers(window, 1).await?;
-                texts(window, 2).await?;
+                skip_numbers(window, 1).await?;
+                skip_strings(window, 2).await?;
             }
-            Layout::FieldsAndDeadlines => {
-                texts(window, 2).await?;
+            Layout::ValkeyFields => {
+                skip_strings(window, 2).await?;
                 window.skip(WORD_BYTES).await?;
             }
             Layout::Hashes => {
-                text(window).await?;
-                for _ in 0..number(window).await? {
-                    texts(window, 2).await?;
+                skip_string(window).await?;
+                for _ in 0..read_number(window).await? {
+                    skip_strings(window, 2).await?;
                 }
             }
-            // Nodes of a list, members with their deadlines.
+            // Quicklist nodes, or set members with deadlines.
             _ => {
-                numbers(window, 1).await?;
-                text(window).await?;
+                skip_numbers(window, 1).await?;
+                skip_string(window).await?;
             }
         }
     }
     Ok(())
 }
 
-/// The length of the number as text; those from 253 on are not a number and the two infinities, without any.
-async fn score_as_text<R: Reader>(window: &mut Window<R>) -> Result<()> {
-    match taken(window, |scan| scan.byte()).await? {
+/// Skips a score in text form: a length byte and the text. Lengths from 253 on denote NaN and the infinities, without text.
+async fn skip_text_score<R: Reader>(window: &mut Window<R>) -> Result<()> {
+    match parse_with_refill(window, |scan| scan.byte()).await? {
         253..=255 => Ok(()),
         len => window.skip(len.into()).await,
     }
 }
 
-async fn array<R: Reader>(window: &mut Window<R>) -> Result<()> {
-    let count = number(window).await?;
-    if number(window).await? != 0 {
-        // Where the next element goes.
-        numbers(window, 1).await?;
+async fn skip_array<R: Reader>(window: &mut Window<R>) -> Result<()> {
+    let count = read_number(window).await?;
+    if read_number(window).await? != 0 {
+        // The insert position.
+        skip_numbers(window, 1).await?;
     }
     for _ in 0..count {
-        numbers(window, 1).await?;
-        match number(window).await? {
-            // A string, short or not.
-            0 | 3 => text(window).await?,
-            // A whole number, a fraction.
+        skip_numbers(window, 1).await?;
+        match read_number(window).await? {
+            // A string or a short string.
+            0 | 3 => skip_string(window).await?,
+            // An integer or a float.
             1 | 2 => window.skip(WORD_BYTES).await?,
             _ => return Err(window.corrupt("unknown array element type")),
         }
@@ -134,162 +134,168 @@ async fn array<R: Reader>(window: &mut Window<R>) -> Result<()> {
     Ok(())
 }
 
-async fn stream<R: Reader>(window: &mut Window<R>, version: u8) -> Result<()> {
-    // Entries: an id and a listpack each.
-    for _ in 0..number(window).await? {
-        texts(window, 2).await?;
+async fn skip_stream<R: Reader>(window: &mut Window<R>, version: u8) -> Result<()> {
+    // Listpacks of entries, each preceded by its base ID.
+    for _ in 0..read_number(window).await? {
+        skip_strings(window, 2).await?;
     }
-    // Length and last id; then the first id, the highest deleted one, and how many were ever added.
-    numbers(window, if version >= 2 { 8 } else { 3 }).await?;
-    for _ in 0..number(window).await? {
-        group(window, version).await?;
+    // The length and last ID; from version 2 on also the first ID, the highest deleted ID and the count of added entries.
+    skip_numbers(window, if version >= 2 { 8 } else { 3 }).await?;
+    for _ in 0..read_number(window).await? {
+        skip_group(window, version).await?;
     }
     if version >= 4 {
-        producers(window).await?;
+        skip_producers(window).await?;
     }
     Ok(())
 }
 
-/// What a stream records to recognise messages that are sent twice.
-async fn producers<R: Reader>(window: &mut Window<R>) -> Result<()> {
-    // For how long and how many are known.
-    numbers(window, 2).await?;
-    for _ in 0..number(window).await? {
-        text(window).await?;
-        // A message's name, and the id that it got.
-        for _ in 0..number(window).await? {
-            text(window).await?;
-            numbers(window, 2).await?;
+/// Skips the state of idempotent producers, which a stream uses to detect duplicate messages.
+async fn skip_producers<R: Reader>(window: &mut Window<R>) -> Result<()> {
+    // The deduplication window's duration and capacity.
+    skip_numbers(window, 2).await?;
+    for _ in 0..read_number(window).await? {
+        skip_string(window).await?;
+        // A message's idempotency key, and its entry ID.
+        for _ in 0..read_number(window).await? {
+            skip_string(window).await?;
+            skip_numbers(window, 2).await?;
         }
     }
-    // How many there were, and how many of them twice.
-    numbers(window, 2).await
+    // The counts of messages and of duplicates.
+    skip_numbers(window, 2).await
 }
 
-/// A group of consumers.
-async fn group<R: Reader>(window: &mut Window<R>, version: u8) -> Result<()> {
-    text(window).await?;
-    // The last id, and how many entries were read.
-    numbers(window, if version >= 2 { 3 } else { 2 }).await?;
-    // Entries that were delivered and not yet acknowledged: an id, when, how often.
-    for _ in 0..number(window).await? {
+/// Skips a consumer group.
+async fn skip_group<R: Reader>(window: &mut Window<R>, version: u8) -> Result<()> {
+    skip_string(window).await?;
+    // The last delivered ID; from version 2 on also the count of entries read.
+    skip_numbers(window, if version >= 2 { 3 } else { 2 }).await?;
+    // Pending entries: the ID, the delivery time and the delivery count.
+    for _ in 0..read_number(window).await? {
         window.skip(RAW_ID_BYTES + WORD_BYTES).await?;
-        numbers(window, 1).await?;
+        skip_numbers(window, 1).await?;
     }
-    for _ in 0..number(window).await? {
-        text(window).await?;
-        // When it was seen, and when it last did anything.
+    for _ in 0..read_number(window).await? {
+        skip_string(window).await?;
+        // The consumer's last seen time; from version 3 on also its last active time.
         let times = if version >= 3 { 2 } else { 1 };
         window.skip(times * WORD_BYTES).await?;
-        for _ in 0..number(window).await? {
+        for _ in 0..read_number(window).await? {
             window.skip(RAW_ID_BYTES).await?;
         }
     }
     if version >= 5 {
-        // Entries that were returned, and belong to no consumer.
-        for _ in 0..number(window).await? {
+        // Pending entries that were released and have no owner.
+        for _ in 0..read_number(window).await? {
             window.skip(RAW_ID_BYTES).await?;
         }
     }
     Ok(())
 }
 
-/// Parts that begin with their type.
-async fn module<R: Reader>(window: &mut Window<R>) -> Result<()> {
+/// Skips module data: a sequence of values, each preceded by its type.
+async fn skip_module_data<R: Reader>(window: &mut Window<R>) -> Result<()> {
     loop {
-        match number(window).await? {
+        match read_number(window).await? {
             0 => return Ok(()),
-            1 | 2 => numbers(window, 1).await?,
+            1 | 2 => skip_numbers(window, 1).await?,
             3 => window.skip(4).await?,
             4 => window.skip(WORD_BYTES).await?,
-            5 => text(window).await?,
+            5 => skip_string(window).await?,
             _ => return Err(window.corrupt("unknown opcode in a module value")),
         }
     }
 }
 
-async fn texts<R: Reader>(window: &mut Window<R>, count: u64) -> Result<()> {
+async fn skip_strings<R: Reader>(window: &mut Window<R>, count: u64) -> Result<()> {
     for _ in 0..count {
-        text(window).await?;
+        skip_string(window).await?;
     }
     Ok(())
 }
 
-async fn text<R: Reader>(window: &mut Window<R>) -> Result<()> {
-    let len = taken(window, |scan| scan.text_len()).await?;
+async fn skip_string<R: Reader>(window: &mut Window<R>) -> Result<()> {
+    let len = parse_with_refill(window, |scan| scan.stored_string_len()).await?;
     window.skip(len).await
 }
 
-async fn numbers<R: Reader>(window: &mut Window<R>, count: u64) -> Result<()> {
+async fn skip_numbers<R: Reader>(window: &mut Window<R>, count: u64) -> Result<()> {
     for _ in 0..count {
-        number(window).await?;
+        read_number(window).await?;
     }
     Ok(())
 }
 
-async fn number<R: Reader>(window: &mut Window<R>) -> Result<u64> {
-    taken(window, |scan| scan.number()).await
+async fn read_number<R: Reader>(window: &mut Window<R>) -> Result<u64> {
+    parse_with_refill(window, |scan| scan.number()).await
 }
 
-/// Takes the result of `read`, once its bytes are in memory.
-pub(super) async fn taken<R: Reader, T>(
+/// Runs `read` on the window, refilling and retrying until it has enough input, and consumes the bytes that it parsed.
+pub(super) async fn parse_with_refill<R: Reader, T>(
     window: &mut Window<R>,
-    mut read: impl FnMut(&mut Scan<'_>) -> Result<T, Stop>,
+    mut read: impl FnMut(&mut Scan<'_>) -> Result<T, ParseError>,
 ) -> Result<T> {
     loop {
-        let mut scan = Scan::new(window.rest(), window.left());
+        let mut scan = Scan::new(window.buffered(), window.remaining());
         match read(&mut scan) {
-            Ok(found) => {
-                let bytes = scan.at();
-                window.take(bytes);
-                return Ok(found);
+            Ok(value) => {
+                let bytes = scan.offset();
+                window.consume(bytes);
+                return Ok(value);
             }
-            Err(stop) => {
+            Err(error) => {
                 let bytes = scan.committed();
-                window.take(bytes);
-                resolve(window, stop).await?;
+                window.consume(bytes);
+                refill_or_fail(window, error).await?;
             }
         }
     }
 }
 
-/// Reads on if only bytes are missing; else returns the error.
-pub(super) async fn resolve<R: Reader>(window: &mut Window<R>, stop: Stop) -> Result<()> {
-    match stop {
-        Stop::Needs(bytes) => window.fill(bytes).await,
-        Stop::Damage(detail) => Err(window.corrupt(detail)),
-        Stop::TooLong(len) => {
+/// Refills the window if the input was merely incomplete. Otherwise returns the corresponding error.
+pub(super) async fn refill_or_fail<R: Reader>(
+    window: &mut Window<R>,
+    error: ParseError,
+) -> Result<()> {
+    match error {
+        ParseError::Incomplete(bytes) => window.fill(bytes).await,
+        ParseError::Corrupt(detail) => Err(window.corrupt(detail)),
+        ParseError::StringTooLong(len) => {
             let detail =
                 format!("string of {len} bytes exceeds the limit of {MAX_VALUE_BYTES} bytes");
             Err(window.error(ErrorKind::Invalid, detail))
         }
-        Stop::LargeElement => {
+        ParseError::ElementTooLarge => {
             let detail = format!("stream entry exceeds the limit of {MAX_ELEMENT_BYTES} bytes");
             Err(window.error(ErrorKind::Invalid, detail))
         }
-        Stop::Unknown(number) => Err(unknown(window, number).await?),
-        Stop::Sealed => {
+        ParseError::UnknownType(type_byte) => Err(unknown_type_error(window, type_byte).await?),
+        ParseError::LegacyModule => {
             let detail = "module value in the pre-4.0 Redis format cannot be read or skipped without the module";
             Err(window.error(ErrorKind::Invalid, detail))
         }
     }
 }
 
-/// The error for an item of unknown type. If the checksum at the end of the file is right, that is no damage, but the
-/// file of another server or of a newer one.
-async fn unknown<R: Reader>(window: &mut Window<R>, number: u8) -> Result<trilith_store::Error> {
-    let damaged = window.corrupt(format!("invalid item type {number}"));
-    let foreign = window.error(
+/// Builds the error for an unknown item type. If the file's checksum is valid, the file is not corrupt but was written by a
+/// different or newer server.
+async fn unknown_type_error<R: Reader>(
+    window: &mut Window<R>,
+    type_byte: u8,
+) -> Result<trilith_store::Error> {
+    let corrupt = window.corrupt(format!("invalid item type {type_byte}"));
+    let unsupported = window.error(
         ErrorKind::Newer,
-        format!("unsupported item type {number}; the file is intact but was written by a newer or different server"),
+        format!("unsupported item type {type_byte}; the file is intact but was written by a newer or different server"),
     );
-    let Some(rest) = window.left().checked_sub(CHECKSUM_BYTES as u64) else {
-        return Ok(damaged);
+    let Some(rest) = window.remaining().checked_sub(CHECKSUM_BYTES as u64) else {
+        return Ok(corrupt);
     };
     window.skip(rest).await?;
-    let made = window.checksum();
+    let computed = window.checksum();
     window.fill(CHECKSUM_BYTES).await?;
-    let said = window.rest().first_chunk().copied().unwrap_or_default();
-    let is_sound = made != 0 && made == u64::from_le_bytes(said);
-    Ok(if is_sound { foreign } else { damaged })
+    let stored = window.buffered().first_chunk().copied().unwrap_or_default();
+    let is_intact = computed != 0 && computed == u64::from_le_bytes(stored);
+    Ok(if is_intact { unsupported } else { corrupt })
 }

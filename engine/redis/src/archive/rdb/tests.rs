@@ -1,32 +1,32 @@
-//! The codec's output and input, byte by byte, and the files it refuses.
+//! Byte-level tests of the RDB codec, including the files that it rejects.
 
 mod collections;
+mod invalid_files;
 mod long_values;
 mod other_servers;
 mod other_types;
-mod refusals;
 mod round_trip;
 mod writer;
 
 use futures_lite::future::block_on;
 
 use super::window::{READ_BYTES, Window};
-use super::{EncodeOptions, Encoder, Ending, Item, Reader, Sizes};
+use super::{EncodeOptions, Encoder, FileEnd, Item, KeyCounts, Reader};
 use trilith_store::storage::{MemoryStorage, Object, Storage, Writer as _};
 use trilith_store::{Durability, Error, Result};
 
-/// A key, its value, its deadline.
+/// A key, value and deadline.
 type Entry = (Vec<u8>, Vec<u8>, u64);
 
-fn dump() -> Object {
+fn dump_object() -> Object {
     Object::Archive("dump.rdb".into())
 }
 
-/// A file of these entries.
+/// Encodes an RDB file with these entries.
 fn encoded(options: EncodeOptions, entries: &[Entry]) -> Vec<u8> {
     let mut encoder = Encoder::new(options).unwrap();
     let mut out = Vec::new();
-    encoder.header(&mut out, &[], Sizes::default());
+    encoder.header(&mut out, &[], KeyCounts::default());
     for (key, value, deadline_ms) in entries {
         encoder.entry(&mut out, key, value, *deadline_ms);
     }
@@ -34,8 +34,8 @@ fn encoded(options: EncodeOptions, entries: &[Entry]) -> Vec<u8> {
     out
 }
 
-/// A file of this version whose items are these bytes, without a checksum.
-fn file_of(version: u16, items: &[u8]) -> Vec<u8> {
+/// Builds an RDB file of the given version around raw `items`, without a checksum.
+fn raw_file(version: u16, items: &[u8]) -> Vec<u8> {
     let mut file = format!("REDIS{version:04}").into_bytes();
     file.extend_from_slice(items);
     file.push(255);
@@ -45,12 +45,12 @@ fn file_of(version: u16, items: &[u8]) -> Vec<u8> {
     file
 }
 
-/// The content of a file: its items as they are displayed, its entries, how it ended.
+/// A decoded file: the debug form of each item, the string entries, and the end of the file.
 #[derive(Debug, PartialEq, Eq)]
 struct Content {
     items: Vec<String>,
     entries: Vec<Entry>,
-    ending: Ending,
+    file_end: FileEnd,
 }
 
 async fn open(
@@ -58,15 +58,19 @@ async fn open(
     read_bytes: usize,
 ) -> Result<Reader<<MemoryStorage as Storage>::Reader>> {
     let storage = MemoryStorage::new();
-    let mut writer = storage.create(dump()).await?;
+    let mut writer = storage.create(dump_object()).await?;
     let len = writer.append(bytes)?;
     writer.settle(len, Durability::Written).await?;
-    let window = Window::new(storage.open(dump()).await?, dump(), read_bytes);
-    Reader::begin(window).await
+    let window = Window::new(
+        storage.open(dump_object()).await?,
+        dump_object(),
+        read_bytes,
+    );
+    Reader::from_window(window).await
 }
 
-/// Reads a file in pieces of this many bytes.
-fn read_in(bytes: &[u8], read_bytes: usize) -> Result<Content> {
+/// Decodes a file, reading `read_bytes` at a time.
+fn read_with_size(bytes: &[u8], read_bytes: usize) -> Result<Content> {
     block_on(async {
         let mut file = open(bytes, read_bytes).await?.with_whole_strings();
         let (mut items, mut entries) = (Vec::new(), Vec::new());
@@ -86,27 +90,27 @@ fn read_in(bytes: &[u8], read_bytes: usize) -> Result<Content> {
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    let again = file.next().await.unwrap_err();
-                    assert_eq!(error.to_string(), again.to_string());
+                    let repeated = file.next().await.unwrap_err();
+                    assert_eq!(error.to_string(), repeated.to_string());
                     return Err(error);
                 }
             }
         }
         assert_eq!(file.next().await?, None);
-        let ending = file.ending().unwrap();
+        let file_end = file.file_end().unwrap();
         Ok(Content {
             items,
             entries,
-            ending,
+            file_end,
         })
     })
 }
 
-/// Reads a file in pieces of several sizes, which must not make a difference.
+/// Decodes a file with several read sizes, and asserts that the results match.
 fn read(bytes: &[u8]) -> Result<Content> {
-    let content = read_in(bytes, READ_BYTES);
+    let content = read_with_size(bytes, READ_BYTES);
     for read_bytes in [1, 7] {
-        match (&content, read_in(bytes, read_bytes)) {
+        match (&content, read_with_size(bytes, read_bytes)) {
             (Ok(content), Ok(other)) => assert_eq!(*content, other),
             (Err(error), Err(other)) => assert_eq!(error.to_string(), other.to_string()),
             (content, other) => panic!("{content:?}, but {other:?}"),
@@ -115,11 +119,11 @@ fn read(bytes: &[u8]) -> Result<Content> {
     content
 }
 
-/// The error that a file is refused with.
+/// Asserts that a file is rejected with its object and an offset, and returns the error.
 #[track_caller]
-fn refused(bytes: &[u8]) -> Error {
+fn expect_rejected(bytes: &[u8]) -> Error {
     let error = read(bytes).unwrap_err();
-    assert_eq!(error.object(), Some(&dump()));
+    assert_eq!(error.object(), Some(&dump_object()));
     assert!(error.offset().is_some(), "{error}");
     error
 }

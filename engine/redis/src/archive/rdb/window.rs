@@ -1,44 +1,44 @@
-//! A part of the file in memory, which moves forward.
+//! A sliding read buffer over an RDB file.
 
-use super::read::READING;
+use super::read::READ_OPERATION;
 use crate::archive::crc64;
 use trilith_store::storage::{Object, Reader};
 use trilith_store::{Error, ErrorKind, Result};
 
-/// How much is read at once.
+/// The default size of one read.
 pub(super) const READ_BYTES: usize = 256 << 10;
 
-/// The part of the file in memory. Bytes before it are in the checksum and forgotten.
+/// The buffered part of a file. Earlier bytes have been added to the checksum and discarded.
 pub(super) struct Window<R> {
     reader: R,
     object: Object,
     buffer: Vec<u8>,
-    /// Bytes of the buffer that have been taken.
-    taken: usize,
-    /// Bytes of the buffer that are in the checksum.
-    summed: usize,
+    /// The number of buffered bytes that have been consumed.
+    consumed: usize,
+    /// The number of buffered bytes that the checksum covers.
+    checksummed: usize,
     crc: u64,
-    /// Where the buffer begins in the file.
+    /// The file offset of the buffer's first byte.
     base: u64,
     read_bytes: usize,
 }
 
 impl<R: Reader> Window<R> {
-    /// A window at the beginning of the file, which reads so many bytes at once.
+    /// Creates a window at the start of the file, which reads `read_bytes` at a time.
     pub(super) fn new(reader: R, object: Object, read_bytes: usize) -> Self {
         Self {
             reader,
             object,
             buffer: Vec::new(),
-            taken: 0,
-            summed: 0,
+            consumed: 0,
+            checksummed: 0,
             crc: 0,
             base: 0,
             read_bytes,
         }
     }
 
-    /// Another window at this offset, for reading ahead. Its checksum is of no use.
+    /// Creates a second window at the current offset, for reading ahead. Its checksum is meaningless.
     pub(super) fn fork(&self) -> Self {
         Self {
             base: self.offset(),
@@ -47,48 +47,47 @@ impl<R: Reader> Window<R> {
         }
     }
 
-    /// The bytes that are in memory and not taken.
+    /// The buffered bytes that have not been consumed.
     #[inline]
-    pub(super) fn rest(&self) -> &[u8] {
-        &self.buffer[self.taken..]
+    pub(super) fn buffered(&self) -> &[u8] {
+        &self.buffer[self.consumed..]
     }
 
-    /// Bytes of `buffer`, by where they are in [`rest`](Self::rest) before the last [`take`](Self::take) of `taken`
-    /// bytes.
+    /// The last `len` bytes that were [consumed](Self::consume).
     #[inline]
-    pub(super) fn before(&self, taken: usize) -> &[u8] {
-        &self.buffer[self.taken - taken..self.taken]
+    pub(super) fn last_consumed(&self, len: usize) -> &[u8] {
+        &self.buffer[self.consumed - len..self.consumed]
     }
 
-    /// Takes bytes that are in memory.
+    /// Advances past buffered bytes.
     #[inline]
-    pub(super) fn take(&mut self, bytes: usize) {
-        debug_assert!(bytes <= self.rest().len());
-        self.taken += bytes;
+    pub(super) fn consume(&mut self, bytes: usize) {
+        debug_assert!(bytes <= self.buffered().len());
+        self.consumed += bytes;
     }
 
-    /// Where in the file the next byte is.
+    /// The file offset of the next byte.
     pub(super) fn offset(&self) -> u64 {
-        self.base + self.taken as u64
+        self.base + self.consumed as u64
     }
 
-    /// Bytes from here to the end of the file.
-    pub(super) fn left(&self) -> u64 {
+    /// The number of bytes up to the end of the file.
+    pub(super) fn remaining(&self) -> u64 {
         self.reader.len() - self.offset()
     }
 
-    /// Reads on until this many bytes are in memory. They have to be in the file.
+    /// Reads until at least `bytes` are buffered. Fails if the file is too short.
     pub(super) async fn fill(&mut self, bytes: usize) -> Result<()> {
-        if bytes as u64 > self.left() {
+        if bytes as u64 > self.remaining() {
             return Err(self.corrupt("unexpected end of file"));
         }
-        self.forget();
+        self.discard_consumed();
         while self.buffer.len() < bytes {
             let offset = self.base + self.buffer.len() as u64;
-            let piece = (self.reader.len() - offset).min(self.read_bytes as u64) as u32;
-            let read = match self.reader.read_now(offset, piece) {
+            let len = (self.reader.len() - offset).min(self.read_bytes as u64) as u32;
+            let read = match self.reader.read_now(offset, len) {
                 Some(read) => read?,
-                None => self.reader.read_at(offset, piece).await?,
+                None => self.reader.read_at(offset, len).await?,
             };
             if read.is_empty() {
                 return Err(self.corrupt("unexpected end of file"));
@@ -98,15 +97,15 @@ impl<R: Reader> Window<R> {
         Ok(())
     }
 
-    /// Skips bytes, in memory or not.
+    /// Skips `bytes`, reading more of the file as needed.
     pub(super) async fn skip(&mut self, mut bytes: u64) -> Result<()> {
-        if bytes > self.left() {
+        if bytes > self.remaining() {
             return Err(self.corrupt("unexpected end of file"));
         }
         loop {
-            let here = (self.rest().len() as u64).min(bytes);
-            self.take(here as usize);
-            bytes -= here;
+            let available = (self.buffered().len() as u64).min(bytes);
+            self.consume(available as usize);
+            bytes -= available;
             if bytes == 0 {
                 return Ok(());
             }
@@ -114,33 +113,33 @@ impl<R: Reader> Window<R> {
         }
     }
 
-    /// The checksum over all bytes that were taken.
+    /// The checksum of all consumed bytes.
     pub(super) fn checksum(&mut self) -> u64 {
-        self.crc = crc64::update(self.crc, &self.buffer[self.summed..self.taken]);
-        self.summed = self.taken;
+        self.crc = crc64::update(self.crc, &self.buffer[self.checksummed..self.consumed]);
+        self.checksummed = self.consumed;
         self.crc
     }
 
-    /// Frees the memory of taken bytes for new ones.
-    fn forget(&mut self) {
+    /// Drops the consumed bytes from the buffer, after adding them to the checksum.
+    fn discard_consumed(&mut self) {
         self.checksum();
-        self.base += self.taken as u64;
-        self.buffer.drain(..self.taken);
+        self.base += self.consumed as u64;
+        self.buffer.drain(..self.consumed);
         // Releases the memory of a long string.
         self.buffer.shrink_to(4 * self.read_bytes);
-        (self.taken, self.summed) = (0, 0);
+        (self.consumed, self.checksummed) = (0, 0);
     }
 
-    /// The error for invalid bytes at this place.
+    /// Returns a corruption error at the current offset.
     #[cold]
     pub(super) fn corrupt(&self, detail: impl Into<String>) -> Error {
         self.error(ErrorKind::Corrupt, detail)
     }
 
-    /// An error at this place.
+    /// Returns an error at the current offset.
     #[cold]
     pub(super) fn error(&self, kind: ErrorKind, detail: impl Into<String>) -> Error {
-        Error::new(kind, READING, detail)
+        Error::new(kind, READ_OPERATION, detail)
             .on(self.object.clone())
             .at(self.offset())
     }

@@ -1,27 +1,27 @@
-//! Writes an RDB file to a storage, with bounded memory.
+//! Writes an RDB file to storage, with bounded memory.
 
-use super::{EncodeOptions, Encoder, Sizes};
+use super::{EncodeOptions, Encoder, KeyCounts};
 use crate::archive::draft_of;
 use trilith_store::Result;
 use trilith_store::storage::{Durability, Object, Storage, Writer as _};
 
-/// How much goes to the storage at once.
-const PIECE_BYTES: usize = 1 << 20;
+/// The maximum size of one append to storage.
+const WRITE_BYTES: usize = 1 << 20;
 
-/// After so many bytes the file is synced, so that a long sync at the end does not delay everything else on the disk.
-const SYNC_BYTES: u64 = 16 << 20;
+/// Syncing at this interval avoids one long final sync, which would delay all other I/O on the disk.
+const SYNC_INTERVAL_BYTES: u64 = 16 << 20;
 
-/// The size of a written file.
+/// The size and key count of a completed RDB file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct WriteSummary {
     /// Length of the file in bytes.
     pub bytes: u64,
-    /// How many keys it holds.
+    /// The number of keys in the file.
     pub keys: u64,
 }
 
-/// Writes one file: to a draft, which gets the file's name once it is complete and synced. Until then the file that had
-/// the name before stays. Holds about a megabyte, or the longest entry if that is more.
+/// Writes one RDB file as a draft, which is renamed into place once it is complete and synced. Any existing file of that
+/// name is kept until then. Buffers about 1 MiB, or the longest entry if that is larger.
 pub struct Writer<S: Storage> {
     storage: S,
     writer: S::Writer,
@@ -34,20 +34,20 @@ pub struct Writer<S: Storage> {
 }
 
 impl<S: Storage> Writer<S> {
-    /// Begins the file `name` of the archive. A draft that was left behind is replaced.
+    /// Creates the draft of the archive file `name`, replacing any leftover draft.
     ///
     /// # Errors
-    /// `Invalid` for a version that is not written; those of the storage.
+    /// `Invalid` for an unsupported version, and any storage error.
     pub async fn create(
         storage: S,
         name: &str,
         options: EncodeOptions,
         aux: &[(&str, &[u8])],
-        sizes: Sizes,
+        counts: KeyCounts,
     ) -> Result<Self> {
         let mut encoder = Encoder::new(options)?;
         let mut buffer = Vec::new();
-        encoder.header(&mut buffer, aux, sizes);
+        encoder.header(&mut buffer, aux, counts);
         let writer = storage.create(draft_of(name)).await?;
         Ok(Self {
             storage,
@@ -61,60 +61,60 @@ impl<S: Storage> Writer<S> {
         })
     }
 
-    /// Adds a key; see [`Encoder::entry`]. Waits for the storage when a piece is full.
+    /// Adds a key; see [`Encoder::entry`]. Waits for storage when the buffer is full.
     pub async fn entry(&mut self, key: &[u8], value: &[u8], deadline_ms: u64) -> Result<()> {
         self.encoder
             .entry(&mut self.buffer, key, value, deadline_ms);
-        self.note_added(1).await
+        self.on_added(1).await
     }
 
-    /// Adds the next bytes of items that were encoded elsewhere, in which so many `keys` begin.
+    /// Adds pre-encoded items. `keys` is the number of keys that start in them.
     pub async fn items(&mut self, items: &[u8], keys: u64) -> Result<()> {
         self.encoder.items(&mut self.buffer, items);
-        self.note_added(keys).await
+        self.on_added(keys).await
     }
 
-    async fn note_added(&mut self, keys: u64) -> Result<()> {
+    async fn on_added(&mut self, keys: u64) -> Result<()> {
         self.keys += keys;
-        if self.buffer.len() < PIECE_BYTES {
+        if self.buffer.len() < WRITE_BYTES {
             return Ok(());
         }
-        self.drain().await
+        self.flush().await
     }
 
-    /// Bytes made so far, including those that are not yet in the storage.
+    /// The number of bytes encoded so far, including buffered ones.
     pub fn bytes(&self) -> u64 {
         self.appended + self.buffer.len() as u64
     }
 
-    /// Completes and syncs the file and gives it its name.
-    pub async fn finish(mut self) -> Result<Written> {
+    /// Completes and syncs the file, and renames it into place.
+    pub async fn finish(mut self) -> Result<WriteSummary> {
         self.encoder.end(&mut self.buffer);
-        self.drain().await?;
+        self.flush().await?;
         self.writer
             .settle(self.appended, Durability::Synced)
             .await?;
-        let written = Written {
+        let summary = WriteSummary {
             bytes: self.appended,
             keys: self.keys,
         };
         drop(self.writer);
         let to = Object::Archive(self.name.clone());
         self.storage.replace(draft_of(&self.name), to).await?;
-        Ok(written)
+        Ok(summary)
     }
 
-    /// Abandons the file: removes the draft.
+    /// Abandons the file and removes its draft.
     pub async fn abandon(self) -> Result<()> {
         drop(self.writer);
         self.storage.remove(vec![draft_of(&self.name)]).await
     }
 
-    /// Hands the buffer to the storage, piece by piece, so that the storage holds no more than one either.
-    async fn drain(&mut self) -> Result<()> {
-        for piece in self.buffer.chunks(PIECE_BYTES) {
-            self.appended = self.writer.append(piece)?;
-            let durability = if self.appended - self.synced >= SYNC_BYTES {
+    /// Writes the buffer in bounded appends, so that the storage layer also buffers at most one.
+    async fn flush(&mut self) -> Result<()> {
+        for bytes in self.buffer.chunks(WRITE_BYTES) {
+            self.appended = self.writer.append(bytes)?;
+            let durability = if self.appended - self.synced >= SYNC_INTERVAL_BYTES {
                 self.synced = self.appended;
                 Durability::Synced
             } else {
@@ -123,7 +123,7 @@ impl<S: Storage> Writer<S> {
             self.writer.settle(self.appended, durability).await?;
         }
         self.buffer.clear();
-        self.buffer.shrink_to(2 * PIECE_BYTES);
+        self.buffer.shrink_to(2 * WRITE_BYTES);
         Ok(())
     }
 }

@@ -1,38 +1,38 @@
-//! Commands that are too many to buffer, and that each subscription generates from a pinned state as it reads.
+//! Deferred commands: too many to buffer, so each subscription generates them from a pinned state as it reads.
 
 use std::sync::OnceLock;
 
 use crate::archiver::KeyWalk;
 use crate::archiver::clear::put_deletes;
 use crate::archiver::value_commands::ValueCommands;
-use crate::command::{Commands, Placeholder};
+use crate::command::{CommandMachine, Placeholder};
 use trilith_store::db::{Pin, Range};
 use trilith_store::ranges::RangeDb;
 use trilith_store::{Result, Runtime, Storage};
 
-/// What the commands do.
+/// The change that deferred commands make.
 pub(super) enum Effect {
-    /// Create a value that was built in steps.
+    /// Creates a large value that was built incrementally.
     Create(Placeholder),
-    /// Delete the keys in a span.
+    /// Deletes the keys in a span.
     Delete(Range),
 }
 
-/// See the module. The bytes are the same each time, so offsets agree among replicas.
-pub(super) struct Deferred<S: Storage, R: Runtime> {
+/// Commands that are generated on demand from a pinned state. Generation is deterministic, so offsets agree among replicas.
+pub(super) struct DeferredCommands<S: Storage, R: Runtime> {
     pub pin: Pin<S, R>,
     pub effect: Effect,
     /// The length of the commands, once they have been generated.
     pub bytes: OnceLock<u64>,
 }
 
-/// Generates the commands of a [`Deferred`].
+/// Generates the bytes of [`DeferredCommands`].
 pub(super) enum Generator<S: Storage, R: Runtime> {
     Create(Box<ValueCommands<S, R>>),
     Delete(Box<KeyWalk<S, R>>),
 }
 
-impl<S: Storage, R: Runtime> Deferred<S, R> {
+impl<S: Storage, R: Runtime> DeferredCommands<S, R> {
     pub fn generator(&self) -> Result<Generator<S, R>> {
         let pin = self.pin.clone();
         Ok(match &self.effect {
@@ -43,8 +43,8 @@ impl<S: Storage, R: Runtime> Deferred<S, R> {
         })
     }
 
-    /// The length of the commands. Generates them if no subscription has.
-    pub async fn measure(&self, db: &RangeDb<S, R, Commands>) -> Result<u64> {
+    /// Returns the length of the commands, generating them unless a subscription already has.
+    pub async fn measure(&self, db: &RangeDb<S, R, CommandMachine>) -> Result<u64> {
         let (mut generator, mut part, mut bytes) = (self.generator()?, Vec::new(), 0);
         while self.bytes.get().is_none() && generator.put_next(db, &mut part).await? {
             bytes += part.len() as u64;
@@ -56,17 +56,17 @@ impl<S: Storage, R: Runtime> Deferred<S, R> {
 }
 
 impl<S: Storage, R: Runtime> Generator<S, R> {
-    /// Appends the next commands. False if none are left.
+    /// Appends the next commands. Returns false if none are left.
     pub async fn put_next(
         &mut self,
-        db: &RangeDb<S, R, Commands>,
+        db: &RangeDb<S, R, CommandMachine>,
         out: &mut Vec<u8>,
     ) -> Result<bool> {
         match self {
             Self::Create(value) => value.put_next(db, out).await,
             Self::Delete(walk) => {
                 let keys = put_deletes(walk, out).await?;
-                // The replica may take long to read these, and writers need the memtables back.
+                // The replica may be slow to read these commands, so release the memtables for writers.
                 walk.pause();
                 Ok(keys > 0)
             }

@@ -1,12 +1,12 @@
-//! Encodes a pinned state as an RDB file for a replica, a part at a time and without a file on disk.
+//! Incrementally encodes a pinned state as an RDB file for a replica, without writing to disk.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::archive::LIBRARIES_FIELD;
-use crate::archive::rdb::{EncodeOptions, Encoder, Sizes, library_items};
-use crate::archiver::base::Start;
+use crate::archive::rdb::{EncodeOptions, Encoder, KeyCounts, library_items};
+use crate::archiver::base::PinnedState;
 use crate::archiver::{Archiver, KeyWalk, RdbItems, RdbPart};
 use trilith_store::db::Range;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
@@ -14,7 +14,7 @@ use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 /// The keys and function libraries at the start of a subscription.
 pub struct ReplicaSnapshot<S: Storage, R: Runtime> {
     archiver: Arc<Archiver<S, R>>,
-    start: Start<S, R>,
+    state: PinnedState<S, R>,
     libraries: Vec<Bytes>,
     gaps: u64,
 }
@@ -22,51 +22,51 @@ pub struct ReplicaSnapshot<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> ReplicaSnapshot<S, R> {
     pub(super) fn new(
         archiver: Arc<Archiver<S, R>>,
-        start: Start<S, R>,
+        state: PinnedState<S, R>,
         libraries: Vec<Bytes>,
     ) -> Self {
         let gaps = archiver.stream_gaps();
         Self {
             archiver,
-            start,
+            state,
             libraries,
             gaps,
         }
     }
 
-    /// Starts to encode the file. Readers with the same arguments return the same bytes.
+    /// Starts to encode the file. Readers created with the same arguments return identical bytes.
     pub fn reader(
         &self,
         version: u16,
         with_keys: bool,
         with_libraries: bool,
     ) -> Result<SnapshotReader<'_, S, R>> {
-        let time_s = self.start.time_s().to_string();
+        let time_s = self.state.time_s().to_string();
         let mut aux = vec![
             ("ctime", time_s.as_bytes()),
             ("trilith-ver", env!("CARGO_PKG_VERSION").as_bytes()),
         ];
         aux.extend(with_libraries.then_some((LIBRARIES_FIELD, &b"1"[..])));
-        let sizes = if with_keys {
-            self.start.sizes()
+        let key_counts = if with_keys {
+            self.state.key_counts()
         } else {
-            Sizes::default()
+            KeyCounts::default()
         };
         let options = EncodeOptions {
             version,
             ..EncodeOptions::default()
         };
-        let (mut encoder, mut head) = (Encoder::new(options)?, Vec::new());
-        encoder.header(&mut head, &aux, sizes);
+        let (mut encoder, mut header) = (Encoder::new(options)?, Vec::new());
+        encoder.header(&mut header, &aux, key_counts);
         if with_libraries {
-            encoder.items(&mut head, &library_items(&self.libraries));
+            encoder.items(&mut header, &library_items(&self.libraries));
         }
-        let walk = KeyWalk::new(self.start.pin.clone(), Range::all());
+        let walk = KeyWalk::new(self.state.pin.clone(), Range::all());
         // Expired keys are included: a replica keeps them until the stream deletes them.
         let items = RdbItems::new(self.archiver.db.upgrade()?, walk, 0).with_options(options);
         Ok(SnapshotReader {
             snapshot: self,
-            head,
+            header,
             encoder: Some(encoder),
             items: with_keys.then_some(items),
             part: RdbPart::default(),
@@ -77,7 +77,7 @@ impl<S: Storage, R: Runtime> ReplicaSnapshot<S, R> {
 /// One pass over a [`ReplicaSnapshot`].
 pub struct SnapshotReader<'a, S: Storage, R: Runtime> {
     snapshot: &'a ReplicaSnapshot<S, R>,
-    head: Vec<u8>,
+    header: Vec<u8>,
     /// `None` after the end of the file.
     encoder: Option<Encoder>,
     items: Option<RdbItems<S, R>>,
@@ -85,21 +85,21 @@ pub struct SnapshotReader<'a, S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> SnapshotReader<'_, S, R> {
-    /// Whether a hash that was read so far has a field with a deadline.
+    /// Whether any hash read so far has a field with a TTL.
     pub fn has_field_deadlines(&self) -> bool {
         (self.items.as_ref()).is_some_and(|items| items.has_field_deadlines)
     }
 
-    /// Appends about `bytes` of the file. False if nothing was left.
+    /// Appends about `bytes` of the file. Returns false if nothing was left.
     pub async fn read(&mut self, out: &mut Vec<u8>, bytes: usize) -> Result<bool> {
         let Some(mut encoder) = self.encoder.take() else {
             return Ok(false);
         };
-        out.append(&mut self.head);
+        out.append(&mut self.header);
         if let Some(items) = &mut self.items
             && items.next(&mut self.part, bytes).await?
         {
-            // The replica may take long to read this part, and writers need the memtables back.
+            // The replica may be slow to read this part, so release the memtables for writers.
             items.walk.pause();
             encoder.items(out, &self.part.bytes);
             self.encoder = Some(encoder);

@@ -1,7 +1,7 @@
 //! Turns applied entries into the replication stream, and queues it for each subscription.
 //!
-//! A *unit* is an entry, or the entries of an atomic batch. One with several commands is enclosed in MULTI and EXEC, and
-//! none is queued before it is complete. Every unit starts and ends in database 0.
+//! A *unit* is an entry, or the entries of an atomic batch. A unit with several commands is enclosed in MULTI and EXEC, and
+//! is queued only once it is complete. Every unit starts and ends in database 0.
 
 use std::mem::take;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -10,11 +10,11 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::deferred::{Deferred, Effect};
-use super::subscription::{Backlog, Ended, Item};
+use super::deferred::{DeferredCommands, Effect};
+use super::subscription::{Backlog, EndReason, Item};
 use crate::archive::aof::encode;
-use crate::archiver::clear::flushes_of;
-use crate::command::{Commands, Placeholder};
+use crate::archiver::clear::flush_commands;
+use crate::command::{CommandMachine, Placeholder};
 use trilith_store::db::{Pin, Range};
 use trilith_store::ranges::{AppliedEntry, Changes, RangeDb};
 use trilith_store::{Result, Runtime, Storage};
@@ -25,22 +25,22 @@ const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 /// A position in the replication stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamPosition {
-    /// Grows when the last subscription ends, as entries are not recorded from then on.
+    /// Identifies the replication history. Incremented when the last subscription ends, because recording then stops.
     pub history: u64,
-    /// The bytes before the position. Only those of the same history can be compared.
+    /// The byte offset in the stream. Only offsets in the same history are comparable.
     pub offset: u64,
 }
 
-/// A position that may follow commands of unknown length.
+/// A stream position that may follow deferred commands of unknown length.
 #[derive(Clone)]
-pub(super) struct Mark<S: Storage, R: Runtime> {
-    /// The position without those commands.
+pub(super) struct LazyPosition<S: Storage, R: Runtime> {
+    /// The position without the unmeasured commands.
     pub known: StreamPosition,
-    unmeasured: Vec<Arc<Deferred<S, R>>>,
+    unmeasured: Vec<Arc<DeferredCommands<S, R>>>,
 }
 
-impl<S: Storage, R: Runtime> Mark<S, R> {
-    pub async fn resolve(&mut self, db: &RangeDb<S, R, Commands>) -> Result<StreamPosition> {
+impl<S: Storage, R: Runtime> LazyPosition<S, R> {
+    pub async fn resolve(&mut self, db: &RangeDb<S, R, CommandMachine>) -> Result<StreamPosition> {
         for deferred in &self.unmeasured {
             deferred.measure(db).await?;
         }
@@ -57,35 +57,34 @@ impl<S: Storage, R: Runtime> Mark<S, R> {
     }
 }
 
-/// See the module.
+/// The producer side of the replication stream, which appends commands to every subscription's backlog.
 pub(in crate::archiver) struct Stream<S: Storage, R: Runtime> {
-    /// Whether there is a subscription. It becomes true only between units.
-    is_on: AtomicBool,
+    /// Whether any subscription exists. Becomes true only between units.
+    is_active: AtomicBool,
     state: Mutex<State<S, R>>,
 }
 
 struct State<S: Storage, R: Runtime> {
     backlogs: Vec<Arc<Backlog<S, R>>>,
-    end: Mark<S, R>,
+    end: LazyPosition<S, R>,
     gaps: u64,
-    draft: Draft<S, R>,
+    staged: StagedCommands<S, R>,
 }
 
-/// Commands that are not queued yet: those of one step, or of one atomic batch.
-struct Draft<S: Storage, R: Runtime> {
+/// Commands that are not queued yet: those of one apply batch or one atomic batch.
+struct StagedCommands<S: Storage, R: Runtime> {
     items: Vec<Item<S, R>>,
     /// The commands after `items`.
     tail: Vec<u8>,
     is_in_multi: bool,
-    /// Whether any of the items deletes a span of keys.
-    deletes: bool,
-    /// The state that has the values of the next entry's placeholders.
-    values: Option<Pin<S, R>>,
+    has_span_deletes: bool,
+    /// The pinned state that contains the values of the next entry's placeholders.
+    placeholder_pin: Option<Pin<S, R>>,
 }
 
 impl<S: Storage, R: Runtime> Stream<S, R> {
     pub fn new() -> Self {
-        let end = Mark {
+        let end = LazyPosition {
             known: StreamPosition::default(),
             unmeasured: Vec::new(),
         };
@@ -93,28 +92,28 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
             backlogs: Vec::new(),
             end,
             gaps: 0,
-            draft: Draft::new(),
+            staged: StagedCommands::new(),
         };
         Self {
-            is_on: AtomicBool::new(false),
+            is_active: AtomicBool::new(false),
             state: Mutex::new(state),
         }
     }
 
     #[inline]
-    pub fn is_on(&self) -> bool {
-        self.is_on.load(Relaxed)
+    pub fn is_active(&self) -> bool {
+        self.is_active.load(Relaxed)
     }
 
-    /// Starts to fill a backlog, from the position that is returned. The caller holds the right to apply.
-    pub(super) fn attach(&self, backlog: Arc<Backlog<S, R>>) -> Mark<S, R> {
+    /// Registers a backlog, and returns the position at which it starts. The caller must hold the apply lock.
+    pub(super) fn attach(&self, backlog: Arc<Backlog<S, R>>) -> LazyPosition<S, R> {
         let mut state = self.state.lock();
         state.backlogs.push(backlog);
-        self.is_on.store(true, Relaxed);
+        self.is_active.store(true, Relaxed);
         state.end.clone()
     }
 
-    pub(super) fn end(&self) -> Mark<S, R> {
+    pub(super) fn end(&self) -> LazyPosition<S, R> {
         let mut state = self.state.lock();
         state.end.add_measured();
         state.end.clone()
@@ -124,72 +123,72 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
         self.state.lock().gaps
     }
 
-    /// Releases backlogs that have ended, and the pins of commands whose length has become known.
+    /// Drops the backlogs that have ended, and the pins of deferred commands whose length is now known.
     pub(super) fn prune(&self) {
         self.update(|state| state.end.add_measured());
     }
 
-    /// Ends all subscriptions, because keys change by no entry.
+    /// Ends all subscriptions, because keys are changing without a log entry.
     pub fn gap(&self) {
         self.state.lock().gaps += 1;
         self.update(|state| {
             state
                 .backlogs
                 .iter()
-                .for_each(|backlog| backlog.end(Ended::Gap))
+                .for_each(|backlog| backlog.end(EndReason::Gap))
         });
     }
 
-    /// Opens the unit of the next entry with the removal of the keys that it does not name.
-    pub fn before_clear(&self, db: &RangeDb<S, R, Commands>, changes: &Changes) {
+    /// Starts the next entry's unit with commands that remove the keys that the entry clears.
+    pub fn before_clear(&self, db: &RangeDb<S, R, CommandMachine>, changes: &Changes) {
         let pin = db.pin();
-        self.update(|State { draft, .. }| {
-            draft.begin_multi();
+        self.update(|State { staged, .. }| {
+            staged.begin_multi();
             if db.has_single_range() {
-                return draft.tail.extend(flushes_of(changes));
+                return staged.tail.extend(flush_commands(changes));
             }
-            draft.deletes = true;
+            staged.has_span_deletes = true;
             for (start, end) in changes.deleted_ranges() {
-                draft.defer(&pin, Effect::Delete(Range::between(start, end)));
+                staged.defer(&pin, Effect::Delete(Range::between(start, end)));
             }
         });
     }
 
-    /// Keeps the state that has the values of the next entry's placeholders.
+    /// Stores the pinned state that contains the values of the next entry's placeholders.
     pub fn before_placeholders(&self, pin: Pin<S, R>) {
-        self.update(|state| state.draft.values = Some(pin));
+        self.update(|state| state.staged.placeholder_pin = Some(pin));
     }
 
-    /// Adds the entries of a step. Those of an atomic batch wait for [`Self::end_batch`].
+    /// Adds the entries of an apply batch. Entries of an atomic batch are staged until [`Self::end_batch`].
     pub fn add(&self, entries: &[AppliedEntry], journal: &[u8], is_in_batch: bool) {
         self.update(|state| {
             for commands in entries.iter().filter_map(|entry| entry.commands.clone()) {
-                state.draft.add(&journal[commands], is_in_batch);
+                state.staged.add(&journal[commands], is_in_batch);
             }
             if !is_in_batch {
-                state.queue_draft();
+                state.queue_staged();
             }
         });
     }
 
-    /// Queues an atomic batch, after which the store may be empty.
+    /// Queues an atomic batch. If it cleared keys and left the store empty, it is replaced by one FLUSHALL.
     pub fn end_batch(&self, is_store_empty: bool) {
         self.update(|state| {
-            if state.draft.deletes && is_store_empty {
-                state.draft = Draft::new();
-                encode::flush_all(&mut state.draft.tail);
+            if state.staged.has_span_deletes && is_store_empty {
+                state.staged = StagedCommands::new();
+                encode::flush_all(&mut state.staged.tail);
             }
-            state.draft.end_multi();
-            state.queue_draft();
+            state.staged.end_multi();
+            state.queue_staged();
         });
     }
 
-    /// Adds a unit that belongs to no entry.
+    /// Adds a unit of commands that do not come from a log entry.
     pub fn add_commands(&self, commands: &[u8]) {
         self.update(|state| {
-            let mut draft = Draft::new();
-            draft.add(commands, false);
-            state.queue(draft);
+            let mut staged = StagedCommands::new();
+            staged.add(commands, false);
+            state.queue(staged);
         });
     }
 
@@ -202,8 +201,8 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
         change(&mut state);
         state.backlogs.retain(|backlog| !backlog.has_ended());
         if state.backlogs.is_empty() {
-            self.is_on.store(false, Relaxed);
-            state.draft = Draft::new();
+            self.is_active.store(false, Relaxed);
+            state.staged = StagedCommands::new();
             state.end.unmeasured.clear();
             state.end.known.history += 1;
         }
@@ -211,56 +210,57 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
 }
 
 impl<S: Storage, R: Runtime> State<S, R> {
-    fn queue_draft(&mut self) {
-        let draft = std::mem::replace(&mut self.draft, Draft::new());
-        self.queue(draft);
+    fn queue_staged(&mut self) {
+        let staged = std::mem::replace(&mut self.staged, StagedCommands::new());
+        self.queue(staged);
     }
 
-    fn queue(&mut self, mut draft: Draft<S, R>) {
-        draft.seal_tail();
-        if draft.items.is_empty() {
+    fn queue(&mut self, mut staged: StagedCommands<S, R>) {
+        staged.seal_tail();
+        if staged.items.is_empty() {
             return;
         }
-        for item in &draft.items {
+        for item in &staged.items {
             match item {
                 Item::Commands(bytes) => self.end.known.offset += bytes.len() as u64,
                 Item::Deferred(deferred) => self.end.unmeasured.push(Arc::clone(deferred)),
             }
         }
         for backlog in &self.backlogs {
-            backlog.push(&draft.items);
+            backlog.push(&staged.items);
         }
     }
 }
 
-impl<S: Storage, R: Runtime> Draft<S, R> {
+impl<S: Storage, R: Runtime> StagedCommands<S, R> {
     fn new() -> Self {
         Self {
             items: Vec::new(),
             tail: Vec::new(),
             is_in_multi: false,
-            deletes: false,
-            values: None,
+            has_span_deletes: false,
+            placeholder_pin: None,
         }
     }
 
-    /// Adds the commands of an entry, and ends its unit unless that `continues`.
-    fn add(&mut self, commands: &[u8], continues: bool) {
+    /// Adds an entry's commands, and ends the unit unless `is_in_batch`.
+    fn add(&mut self, commands: &[u8], is_in_batch: bool) {
         if let Some((first, _)) = encode::commands_in(commands).next()
-            && (continues || first.end < commands.len() || self.values.is_some())
+            && (is_in_batch || first.end < commands.len() || self.placeholder_pin.is_some())
         {
             self.begin_multi();
         }
-        let mut done = 0;
-        if let Some(pin) = self.values.take() {
-            for (position, placeholder) in Placeholder::all_in(commands) {
-                self.tail.extend_from_slice(&commands[done..position.start]);
+        let mut copied = 0;
+        if let Some(pin) = self.placeholder_pin.take() {
+            for (position, placeholder) in Placeholder::find_all(commands) {
+                self.tail
+                    .extend_from_slice(&commands[copied..position.start]);
                 self.defer(&pin, Effect::Create(placeholder));
-                done = position.end;
+                copied = position.end;
             }
         }
-        self.tail.extend_from_slice(&commands[done..]);
-        if !continues {
+        self.tail.extend_from_slice(&commands[copied..]);
+        if !is_in_batch {
             self.end_multi();
         }
     }
@@ -279,7 +279,7 @@ impl<S: Storage, R: Runtime> Draft<S, R> {
 
     fn defer(&mut self, pin: &Pin<S, R>, effect: Effect) {
         self.seal_tail();
-        let deferred = Deferred {
+        let deferred = DeferredCommands {
             pin: pin.clone(),
             effect,
             bytes: OnceLock::new(),
@@ -289,7 +289,7 @@ impl<S: Storage, R: Runtime> Draft<S, R> {
 
     fn seal_tail(&mut self) {
         if !self.tail.is_empty() {
-            // Without spare capacity, which the limit on a backlog would not count.
+            // Drop spare capacity, which the backlog limit would not account for.
             let commands = take(&mut self.tail).into_boxed_slice();
             self.items.push(Item::Commands(Bytes::from(commands)));
         }

@@ -1,4 +1,4 @@
-//! One replica's share of the replication stream. The bytes are shared among replicas.
+//! One replica's subscription to the replication stream. The command bytes are shared among replicas.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,41 +6,41 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::deferred::{Deferred, Generator};
-use super::stream::{Mark, StreamPosition};
+use super::deferred::{DeferredCommands, Generator};
+use super::stream::{LazyPosition, StreamPosition};
 use crate::archiver::Archiver;
 use trilith_store::signal::Signal;
 use trilith_store::{Result, Runtime, Storage};
 
-/// The memory that an item takes besides its commands.
-const ITEM_BYTES: usize = 96;
-/// What deferred commands count for: their description and their pin.
+/// The memory overhead of an item, besides its commands.
+const ITEM_OVERHEAD_BYTES: usize = 96;
+/// The memory charged for deferred commands: their description and their pin.
 const DEFERRED_BYTES: usize = 1024;
 
 /// A part of the stream.
 #[derive(Clone)]
 pub(super) enum Item<S: Storage, R: Runtime> {
     Commands(Bytes),
-    Deferred(Arc<Deferred<S, R>>),
+    Deferred(Arc<DeferredCommands<S, R>>),
 }
 
 impl<S: Storage, R: Runtime> Item<S, R> {
     fn memory_bytes(&self) -> usize {
         match self {
-            Self::Commands(bytes) => ITEM_BYTES + bytes.len(),
+            Self::Commands(bytes) => ITEM_OVERHEAD_BYTES + bytes.len(),
             Self::Deferred(_) => DEFERRED_BYTES,
         }
     }
 }
 
-/// Why a subscription gets no more commands.
+/// The reason why a subscription ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
-    /// Its backlog has exceeded the limit.
+pub enum EndReason {
+    /// The backlog exceeded its limit.
     Overflow,
-    /// A range was replaced or removed as a whole, which commands do not describe.
+    /// A whole range was replaced or removed, which commands cannot express.
     Gap,
-    /// It was dropped.
+    /// The subscription was dropped.
     Closed,
 }
 
@@ -55,37 +55,37 @@ struct Queue<S: Storage, R: Runtime> {
     items: VecDeque<Item<S, R>>,
     bytes: usize,
     max_bytes: usize,
-    ended: Option<Ended>,
+    end_reason: Option<EndReason>,
 }
 
 impl<S: Storage, R: Runtime> Backlog<S, R> {
-    /// The memory that it takes.
+    /// The memory used by the queued items.
     pub fn bytes(&self) -> usize {
         self.queue.lock().bytes
     }
 
-    /// Changes the limit, from the next write on.
+    /// Changes the size limit, which takes effect at the next write.
     pub fn set_max_bytes(&self, max_bytes: usize) {
         self.queue.lock().max_bytes = max_bytes;
     }
 
     /// Waits until the subscription has ended.
-    pub async fn ended(&self) -> Ended {
-        self.closed.wait(|| self.queue.lock().ended).await
+    pub async fn ended(&self) -> EndReason {
+        self.closed.wait(|| self.queue.lock().end_reason).await
     }
 
-    /// Waits until it is not empty.
+    /// Waits until the backlog is not empty.
     pub async fn filled(&self) {
         self.filled.wait(|| (self.bytes() > 0).then_some(())).await;
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.queue.lock().ended.is_some()
+        self.queue.lock().end_reason.is_some()
     }
 
-    /// The items stay until the subscription is dropped, so that the task that applies does not have to free them.
-    pub(super) fn end(&self, why: Ended) {
-        self.queue.lock().ended.get_or_insert(why);
+    /// Ends the subscription. The items stay until it is dropped, so that the apply task does not have to free them.
+    pub(super) fn end(&self, reason: EndReason) {
+        self.queue.lock().end_reason.get_or_insert(reason);
         self.closed.notify();
     }
 
@@ -94,7 +94,7 @@ impl<S: Storage, R: Runtime> Backlog<S, R> {
         let bytes = queue.bytes + items.iter().map(Item::memory_bytes).sum::<usize>();
         if bytes > queue.max_bytes {
             drop(queue);
-            return self.end(Ended::Overflow);
+            return self.end(EndReason::Overflow);
         }
         queue.bytes = bytes;
         queue.items.extend(items.iter().cloned());
@@ -102,10 +102,10 @@ impl<S: Storage, R: Runtime> Backlog<S, R> {
         self.filled.notify();
     }
 
-    /// Takes the first item, or the first `max_bytes` of its commands.
+    /// Removes the first item, or only the first `max_bytes` of its commands.
     fn pop(&self, max_bytes: usize) -> Option<Item<S, R>> {
         let queue = &mut *self.queue.lock();
-        if queue.ended.is_some() {
+        if queue.end_reason.is_some() {
             return None;
         }
         if let Item::Commands(bytes) = queue.items.front_mut()?
@@ -120,28 +120,28 @@ impl<S: Storage, R: Runtime> Backlog<S, R> {
     }
 }
 
-/// Reads the replication stream from the moment of a snapshot on.
+/// Reads the replication stream, starting at a snapshot.
 pub struct Subscription<S: Storage, R: Runtime> {
     archiver: Arc<Archiver<S, R>>,
     backlog: Arc<Backlog<S, R>>,
-    start: Mark<S, R>,
-    generating: Option<Generating<S, R>>,
+    start: LazyPosition<S, R>,
+    generating: Option<ActiveGenerator<S, R>>,
 }
 
-struct Generating<S: Storage, R: Runtime> {
-    deferred: Arc<Deferred<S, R>>,
+struct ActiveGenerator<S: Storage, R: Runtime> {
+    deferred: Arc<DeferredCommands<S, R>>,
     generator: Generator<S, R>,
     bytes: u64,
 }
 
 impl<S: Storage, R: Runtime> Subscription<S, R> {
-    /// The caller holds the right to apply.
+    /// Subscribes at the current end of the stream. The caller must hold the apply lock.
     pub(super) fn new(archiver: Arc<Archiver<S, R>>, max_bytes: usize) -> Self {
         let queue = Queue {
             items: VecDeque::new(),
             bytes: 0,
             max_bytes,
-            ended: None,
+            end_reason: None,
         };
         let backlog = Arc::new(Backlog {
             queue: Mutex::new(queue),
@@ -157,17 +157,17 @@ impl<S: Storage, R: Runtime> Subscription<S, R> {
         }
     }
 
-    /// What it has yet to read.
+    /// The queue of unread commands.
     pub fn backlog(&self) -> Arc<Backlog<S, R>> {
         Arc::clone(&self.backlog)
     }
 
-    /// The position of its first byte.
+    /// Returns the stream position of the subscription's first byte.
     pub async fn start(&mut self) -> Result<StreamPosition> {
         self.start.resolve(&self.archiver.db.upgrade()?).await
     }
 
-    /// Fills `out` up to about `bytes` with what is available. After an error or a cancellation, drop the subscription.
+    /// Fills `out` with available commands, up to about `bytes`. Drop the subscription after an error or a cancellation.
     pub async fn read(&mut self, out: &mut Vec<u8>, bytes: usize) -> Result<()> {
         while out.len() < bytes {
             if let Some(generating) = &mut self.generating {
@@ -185,7 +185,7 @@ impl<S: Storage, R: Runtime> Subscription<S, R> {
                 Some(Item::Commands(commands)) => out.extend_from_slice(&commands),
                 Some(Item::Deferred(deferred)) => {
                     let generator = deferred.generator()?;
-                    self.generating = Some(Generating {
+                    self.generating = Some(ActiveGenerator {
                         deferred,
                         generator,
                         bytes: 0,
@@ -199,7 +199,7 @@ impl<S: Storage, R: Runtime> Subscription<S, R> {
 
 impl<S: Storage, R: Runtime> Drop for Subscription<S, R> {
     fn drop(&mut self) {
-        self.backlog.end(Ended::Closed);
+        self.backlog.end(EndReason::Closed);
         self.archiver.stream.prune();
     }
 }

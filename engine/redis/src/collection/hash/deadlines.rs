@@ -1,5 +1,5 @@
-//! The deadlines of a hash's fields. They lie beside the fields, so the first one does not rewrite a large hash, and a hash
-//! without any keeps the format that it had before there were deadlines.
+//! The expiry deadlines of a hash's fields. They are stored separately from the fields, so setting the first deadline does
+//! not rewrite a large hash, and a hash without deadlines keeps its original format.
 //!
 //! ```text
 //! packed record = 0 · earliest u64 · (run of field, deadline) bytes · run of field, value
@@ -20,13 +20,13 @@ use crate::collection::map::{Layout, Map, find};
 use crate::collection::run::{Part, Run};
 use crate::collection::table::Table;
 use crate::collection::tree::Tree;
-use crate::collection::{Damaged, End, NoNodes, Nodes};
+use crate::collection::{Chunks, Corrupt, End, NoChunks};
 
 const PACKED_MARK: u8 = 0;
 const HEADER_MARK: u8 = u8::MAX;
 pub(in crate::collection) const DEADLINE_BYTES: usize = size_of::<u64>();
 
-/// The earliest deadline of a field, given the record of a hash; 0 if no field has one.
+/// Returns the earliest field deadline in a hash's record; 0 if no field has one.
 #[inline]
 pub fn first_field_deadline(record: &[u8], is_large: bool) -> u64 {
     let bytes = match (record, is_large) {
@@ -37,7 +37,7 @@ pub fn first_field_deadline(record: &[u8], is_large: bool) -> u64 {
     bytes.copied().map_or(0, u64::from_le_bytes)
 }
 
-/// The deadlines of at least one field.
+/// The field deadlines of a hash, indexed by field and by time. Exists only while at least one field has a deadline.
 #[derive(Clone, Debug)]
 pub(in crate::collection) struct Deadlines {
     pub first_ms: u64,
@@ -47,12 +47,12 @@ pub(in crate::collection) struct Deadlines {
 }
 
 /// Reads the deadline at the start of `bytes`.
-pub(in crate::collection) fn deadline_in(bytes: &[u8]) -> Result<u64, Damaged> {
+pub(in crate::collection) fn decode_deadline(bytes: &[u8]) -> Result<u64, Corrupt> {
     bytes
         .first_chunk()
         .copied()
         .map(u64::from_be_bytes)
-        .ok_or(Damaged)
+        .ok_or(Corrupt)
 }
 
 fn time_key(deadline_ms: u64, field: &[u8]) -> Vec<u8> {
@@ -60,7 +60,7 @@ fn time_key(deadline_ms: u64, field: &[u8]) -> Vec<u8> {
 }
 
 impl Deadlines {
-    /// An empty set of deadlines in the layout of `fields`.
+    /// Creates an empty set of deadlines with the same layout as `fields`.
     pub(super) fn new(fields: &mut Map) -> Self {
         Self {
             first_ms: u64::MAX,
@@ -72,11 +72,11 @@ impl Deadlines {
         }
     }
 
-    /// Takes the deadlines off the front of a packed record.
-    pub(super) fn split_packed(record: &mut Bytes) -> Result<Self, Damaged> {
+    /// Splits the deadlines off the front of a packed record.
+    pub(super) fn split_packed(record: &mut Bytes) -> Result<Self, Corrupt> {
         let mut decoder = Decoder::new(record);
-        let first_ms = decoder.u8().and(decoder.u64()).ok_or(Damaged)?;
-        let run = Run::decode(record.slice_ref(decoder.bytes().ok_or(Damaged)?))?;
+        let first_ms = decoder.u8().and(decoder.u64()).ok_or(Corrupt)?;
+        let run = Run::decode(record.slice_ref(decoder.bytes().ok_or(Corrupt)?))?;
         *record = record.slice_ref(decoder.rest());
         Ok(Self {
             first_ms,
@@ -85,15 +85,15 @@ impl Deadlines {
         })
     }
 
-    pub(super) fn decode_large(decoder: &mut Decoder<'_>) -> Result<Self, Damaged> {
+    pub(super) fn decode_large(decoder: &mut Decoder<'_>) -> Result<Self, Corrupt> {
         Ok(Self {
             by_field: Layout::Large(Table::decode(decoder)?.into_second()),
             by_time: Tree::decode(decoder)?,
-            first_ms: decoder.u64().ok_or(Damaged)?,
+            first_ms: decoder.u64().ok_or(Corrupt)?,
         })
     }
 
-    /// Appends the start of a packed record, or the end of a header.
+    /// Encodes the deadlines as the prefix of a packed record, or the suffix of a header.
     pub(in crate::collection) fn encode(&self, out: &mut Vec<u8>) {
         match &self.by_field {
             Layout::Packed(run) => {
@@ -118,7 +118,7 @@ impl Deadlines {
         }
     }
 
-    /// An upper bound of what they add to a packed record.
+    /// An upper bound on the bytes that the deadlines add to a packed record.
     pub(super) fn packed_bytes(&self) -> usize {
         match &self.by_field {
             Layout::Packed(run) => run.size() + DEADLINE_BYTES + 4,
@@ -126,11 +126,11 @@ impl Deadlines {
         }
     }
 
-    /// Moves packed deadlines into nodes, after `fields` have become large.
+    /// Moves packed deadlines into chunks, after `fields` has been converted to the large layout.
     pub(super) fn unpack(&mut self, fields: &mut Map) -> Result<(), Abort> {
         if let Layout::Packed(run) = std::mem::replace(self, Self::new(fields)).by_field {
-            for (deadline_ms, field) in sorted(&run)? {
-                self.insert(&NoNodes, &mut fields.buffer, &field, deadline_ms)?;
+            for (deadline_ms, field) in sorted_deadlines(&run)? {
+                self.insert(&NoChunks, &mut fields.buffer, &field, deadline_ms)?;
             }
         }
         Ok(())
@@ -139,13 +139,18 @@ impl Deadlines {
     /// The deadline of `field`; 0 if it has none.
     pub(super) fn get(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         field: &[u8],
     ) -> Result<u64, Abort> {
         let deadline = match &self.by_field {
-            Layout::Packed(run) => find(run, field)?.map(|entry| deadline_in(entry.value.bytes)),
-            Layout::Large(table) => table.get(nodes, buffer, field)?.as_deref().map(deadline_in),
+            Layout::Packed(run) => {
+                find(run, field)?.map(|entry| decode_deadline(entry.value.bytes))
+            }
+            Layout::Large(table) => table
+                .get(chunks, buffer, field)?
+                .as_deref()
+                .map(decode_deadline),
         };
         Ok(deadline.unwrap_or(Ok(0))?)
     }
@@ -153,7 +158,7 @@ impl Deadlines {
     /// Adds the deadline of a field that has none.
     pub(super) fn insert(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         field: &[u8],
         deadline_ms: u64,
@@ -167,57 +172,57 @@ impl Deadlines {
                 )
             }
             Layout::Large(table) => {
-                table.insert(nodes, buffer, field, &value)?;
+                table.insert(chunks, buffer, field, &value)?;
                 self.by_time
-                    .insert(nodes, buffer, &time_key(deadline_ms, field), &[])?;
+                    .insert(chunks, buffer, &time_key(deadline_ms, field), &[])?;
             }
         }
         self.first_ms = self.first_ms.min(deadline_ms);
         Ok(())
     }
 
-    /// Removes the deadline that `field` has. Returns whether any are left; if not, their nodes are gone too.
+    /// Removes the existing deadline of `field`. Returns whether any deadlines remain; if not, their chunks are freed too.
     pub(super) fn remove(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         field: &[u8],
         deadline_ms: u64,
     ) -> Result<bool, Abort> {
         match &mut self.by_field {
-            Layout::Packed(run) => *run = run.splice(find(run, field)?.ok_or(Damaged)?.span, &[]),
+            Layout::Packed(run) => *run = run.splice(find(run, field)?.ok_or(Corrupt)?.span, &[]),
             Layout::Large(table) => {
-                table.remove(nodes, buffer, field)?;
+                table.remove(chunks, buffer, field)?;
                 self.by_time
-                    .remove(nodes, buffer, &time_key(deadline_ms, field))?;
+                    .remove(chunks, buffer, &time_key(deadline_ms, field))?;
                 if table.len() == 0 {
-                    table.destroy(nodes, buffer)?;
+                    table.destroy(chunks, buffer)?;
                 }
             }
         }
         if deadline_ms == self.first_ms {
-            self.first_ms = self.split_at(nodes, buffer, 0)?.1.unwrap_or(0);
+            self.first_ms = self.split_at(chunks, buffer, 0)?.1.unwrap_or(0);
         }
         Ok(self.first_ms != 0)
     }
 
-    /// The number of deadlines up to `now_ms`, and the first one after it.
+    /// Returns the number of deadlines at or before `now_ms`, and the first later deadline.
     pub(super) fn split_at(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         now_ms: u64,
     ) -> Result<(u64, Option<u64>), Abort> {
         let Layout::Packed(run) = &self.by_field else {
             let (count, _) =
                 self.by_time
-                    .rank(nodes, buffer, &now_ms.saturating_add(1).to_be_bytes())?;
-            let next = self.in_order(nodes, buffer, count..count + 1)?.pop();
+                    .rank(chunks, buffer, &now_ms.saturating_add(1).to_be_bytes())?;
+            let next = self.range(chunks, buffer, count..count + 1)?.pop();
             return Ok((count, next.map(|(deadline_ms, _)| deadline_ms)));
         };
         let (mut count, mut next_ms) = (0, None);
         for entry in run.entries() {
-            match deadline_in(entry?.value.bytes)? {
+            match decode_deadline(entry?.value.bytes)? {
                 at_ms if at_ms <= now_ms => count += 1,
                 at_ms => next_ms = Some(at_ms.min(next_ms.unwrap_or(u64::MAX))),
             }
@@ -225,15 +230,16 @@ impl Deadlines {
         Ok((count, next_ms))
     }
 
-    /// The deadlines at `ranks` with their fields, or only the first of them if the fields are long.
-    pub(super) fn in_order(
+    /// Returns the deadlines at `ranks` in time order, with their fields. May return only a prefix if the field names are
+    /// long.
+    pub(super) fn range(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: Range<u64>,
     ) -> Result<Vec<(u64, Bytes)>, Abort> {
         if let Layout::Packed(run) = &self.by_field {
-            let all = sorted(run)?.into_iter();
+            let all = sorted_deadlines(run)?.into_iter();
             return Ok(all
                 .take(ranks.end as usize)
                 .skip(ranks.start as usize)
@@ -241,49 +247,49 @@ impl Deadlines {
         }
         let page = self
             .by_time
-            .contents(nodes, buffer, ranks)?
+            .contents(chunks, buffer, ranks)?
             .page(buffer, End::Front);
-        let keys = page.finish(nodes, buffer)?.into_iter();
-        keys.map(|(key, _)| Ok((deadline_in(&key)?, key.slice(DEADLINE_BYTES..))))
+        let keys = page.finish(chunks, buffer)?.into_iter();
+        keys.map(|(key, _)| Ok((decode_deadline(&key)?, key.slice(DEADLINE_BYTES..))))
             .collect()
     }
 
-    /// Loads the deadlines of these fields.
+    /// Prefetches the deadlines of `fields`.
     pub(super) fn prefetch(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         fields: impl Iterator<Item = impl AsRef<[u8]>>,
     ) -> Result<(), Abort> {
         match &self.by_field {
             Layout::Packed(_) => Ok(()),
-            Layout::Large(table) => table.prefetch(nodes, buffer, fields),
+            Layout::Large(table) => table.prefetch(chunks, buffer, fields),
         }
     }
 
-    /// Loads what it takes to remove them, once they are loaded themselves.
+    /// Prefetches the chunks needed to remove the deadlines of `fields`. Call it after [`Self::prefetch`].
     pub(super) fn prefetch_removals(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         fields: impl Iterator<Item = impl AsRef<[u8]>>,
     ) -> Result<(), Abort> {
         let mut keys = Vec::new();
         for field in fields.take_while(|_| !self.by_time.is_empty()) {
-            if let deadline_ms @ 1.. = self.get(nodes, buffer, field.as_ref())? {
+            if let deadline_ms @ 1.. = self.get(chunks, buffer, field.as_ref())? {
                 keys.push(time_key(deadline_ms, field.as_ref()));
             }
         }
-        self.by_time.prefetch(nodes, buffer, &keys)
+        self.by_time.prefetch(chunks, buffer, &keys)
     }
 }
 
-fn sorted(run: &Run) -> Result<Vec<(u64, Bytes)>, Damaged> {
+fn sorted_deadlines(run: &Run) -> Result<Vec<(u64, Bytes)>, Corrupt> {
     let mut all = Vec::with_capacity(run.len());
     for entry in run.entries() {
         let entry = entry?;
         all.push((
-            deadline_in(entry.value.bytes)?,
+            decode_deadline(entry.value.bytes)?,
             run.bytes().slice_ref(entry.key.bytes),
         ));
     }

@@ -1,7 +1,7 @@
-//! Reads many fields of a hash at a cost that depends on the live fields only.
+//! Reads many fields of a hash at a cost that depends only on the live (unexpired) fields.
 //!
-//! Each read first finds the names of live fields, through [transient](Transient) nodes, and then loads their values. The
-//! value of an expired field is never loaded, and nothing of it is charged.
+//! Each read first finds the names of live fields, with [transient](Transient) chunk reads, and then loads their values.
+//! The value of an expired field is never loaded or charged to the quota.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -11,40 +11,41 @@ use bytes::Bytes;
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
-use super::{Hash, MAX_DRAWS_PER_PICK, PersistentFields};
+use super::{Hash, MAX_DRAWS_PER_FIELD, PersistentFields};
 use crate::archive::rdb::Field;
-use crate::collection::overflow::{Contents, ELEMENT_BYTES};
-use crate::collection::{Collection, Damaged, End, Nodes, Pager, Picks, Transient, page_len};
+use crate::collection::overflow::{Contents, ELEMENT_OVERHEAD_BYTES};
+use crate::collection::{Chunks, Collection, Corrupt, End, Pager, Sampling, Transient, page_len};
 
-/// The most stored fields that one scan, or one round of random draws, examines.
+/// The maximum number of stored fields that one scan, or one round of random sampling, examines.
 const MAX_EXAMINED_FIELDS: usize = 8192;
-/// The size of a page for a reader that keeps all pages. It starts again after each halt, so the pages are large.
+/// The page size for a reader that retains all pages. It restarts after each cache miss, so the pages are large.
 const BULK_PAGE_FIELDS: u64 = 1 << 16;
-/// A round of draws finds nothing about every other time at worst. This many in a row mean that the counts are wrong.
+/// At worst, about half of all sampling rounds find no live field. This many empty rounds in a row mean that the counts are
+/// corrupt.
 const MAX_EMPTY_ROUNDS: u32 = 200;
 
 type Pairs = Vec<(Bytes, Bytes)>;
 
-/// The live fields of a hash that does not change.
+/// A read-only view of the unexpired fields of a hash.
 pub struct LiveFields {
     hash: Hash,
-    access: Access,
+    access: AccessPath,
 }
 
-/// How the live fields are found.
-enum Access {
-    /// By the hash's own methods.
+/// The access path to the live fields.
+enum AccessPath {
+    /// Use the methods of [`Hash`](struct@Hash) directly.
     Direct,
-    /// By a walk of the hash table, which passes over the expired ones.
+    /// Walk the hash table, skipping expired fields.
     Walk,
-    /// By rank: first these persistent fields, and then the others in the order of their deadlines.
+    /// Read by rank: first these persistent fields, then the other live fields in deadline order.
     Ranked(Arc<[Bytes]>),
 }
 
 impl Hash {
-    /// Whether a walk of the hash table would pass over many expired fields for each live one.
+    /// Whether a walk of the hash table would skip many expired fields for each live field.
     fn is_mostly_expired(&self) -> bool {
-        let min_expired = 4 * self.map.buffer.limits().node_bytes as u64;
+        let min_expired = 4 * self.map.buffer.limits().chunk_bytes as u64;
         self.map.is_large() && self.expired > min_expired.max(2 * self.len())
     }
 
@@ -55,22 +56,22 @@ impl Hash {
 }
 
 impl LiveFields {
-    /// The live fields of a hash. If `persistent` is given, it must hold for this state of the hash.
+    /// Creates a view of the live fields. `persistent`, if given, must be valid for the current state of the hash.
     pub fn new(hash: Hash, persistent: Option<PersistentFields>) -> Self {
         let access = match persistent {
-            _ if hash.expired == 0 || !hash.map.is_large() => Access::Direct,
-            Some(PersistentFields::Listed(names)) => Access::Ranked(names),
+            _ if hash.expired == 0 || !hash.map.is_large() => AccessPath::Direct,
+            Some(PersistentFields::Listed(names)) => AccessPath::Ranked(names),
             _ if hash.is_mostly_expired() && hash.persistent_len() == 0 => {
-                Access::Ranked(Arc::default())
+                AccessPath::Ranked(Arc::default())
             }
-            _ => Access::Walk,
+            _ => AccessPath::Walk,
         };
         Self { hash, access }
     }
 
-    /// The live fields for an entry from before semantics 5, which is charged for the expired ones too.
+    /// Creates a view for a log entry from before semantics 5, which is charged for expired fields too.
     pub fn legacy(hash: Hash) -> Self {
-        let access = Access::Direct;
+        let access = AccessPath::Direct;
         Self { hash, access }
     }
 
@@ -79,7 +80,7 @@ impl LiveFields {
         &self.hash
     }
 
-    /// The size of the live fields, as far as the header tells. It tells nothing if some fields have expired.
+    /// The size of the live fields according to the header, or 0 (unknown) if reads skip expired fields.
     pub fn known_bytes(&self) -> u64 {
         if self.skips_expired() {
             0
@@ -88,29 +89,29 @@ impl LiveFields {
         }
     }
 
-    /// Whether reads avoid expired fields. Otherwise they equal those of the hash.
+    /// Whether reads avoid loading expired fields. If not, they delegate to the hash.
     pub fn skips_expired(&self) -> bool {
-        !matches!(self.access, Access::Direct)
+        !matches!(self.access, AccessPath::Direct)
     }
 
-    /// The next page of fields and values, which is empty at the end. A page that halts can be read again.
-    pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Pairs, Abort> {
-        self.page_of(nodes, pager, false)
+    /// Returns the next page of fields and values, which is empty at the end. An aborted read can be retried.
+    pub fn page(&self, chunks: &dyn Chunks, pager: &mut Pager) -> Result<Pairs, Abort> {
+        self.read_page(chunks, pager, false)
     }
 
-    /// As [`Self::page`], with deadlines. The pages are larger for a reader that `keeps_all` of them.
-    pub fn page_of_fields(
+    /// Like [`Self::page`], with deadlines. Pages are larger if the reader retains all of them (`retains_all`).
+    pub fn page_with_deadlines(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         pager: &mut Pager,
-        keeps_all: bool,
+        retains_all: bool,
     ) -> Result<Vec<Field>, Abort> {
         let mut next = *pager;
-        let pairs = self.page_of(nodes, &mut next, keeps_all)?;
+        let pairs = self.read_page(chunks, &mut next, retains_all)?;
         let fields = match &self.access {
             // Looking the deadlines up by name would take another random read for each field.
-            Access::Ranked(persistent) => {
-                let ranked = self.ranked(nodes, persistent, pager.bucket..next.bucket)?;
+            AccessPath::Ranked(persistent) => {
+                let ranked = self.fields_at(chunks, persistent, pager.bucket..next.bucket)?;
                 let field = |((deadline_ms, _), (name, value))| Field {
                     name,
                     value,
@@ -118,64 +119,64 @@ impl LiveFields {
                 };
                 ranked.into_iter().zip(pairs).map(field).collect()
             }
-            _ => self.hash.with_deadlines(&Transient(nodes), pairs)?,
+            _ => self.hash.with_deadlines(&Transient(chunks), pairs)?,
         };
         *pager = next;
         Ok(fields)
     }
 
-    /// As [`Hash::scan`]. It may return fewer than `count` fields, or none, before the end.
+    /// Like [`Hash::scan`], but may return fewer than `count` fields, or none, before the end.
     pub fn scan(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         cursor: u64,
         count: usize,
     ) -> Result<(u64, Pairs), Abort> {
-        let (hash, transient) = (&self.hash, Transient(nodes));
+        let (hash, transient) = (&self.hash, Transient(chunks));
         if !self.skips_expired() {
-            return hash.scan(nodes, cursor, count);
+            return hash.scan(chunks, cursor, count);
         }
         let (table, count) = (hash.large_table()?, count.min(MAX_EXAMINED_FIELDS));
         let (cursor, stored) =
             (table.without_long_values()).scan(&transient, &hash.map.buffer, cursor, count)?;
-        let names = self.live_among(nodes, stored)?;
-        Ok((cursor, self.pairs_of(nodes, &names)?))
+        let names = self.filter_live(chunks, stored)?;
+        Ok((cursor, self.read_pairs(chunks, &names)?))
     }
 
-    /// As [`Hash::random`].
+    /// Samples `count` live fields uniformly, like [`Hash::random`].
     pub fn random(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         random: &mut Random,
         count: usize,
-        picks: Picks,
+        sampling: Sampling,
     ) -> Result<Pairs, Abort> {
         let len = self.hash.len();
         let names = match &self.access {
-            Access::Direct => return self.hash.random(nodes, random, count, picks),
+            AccessPath::Direct => return self.hash.random(chunks, random, count, sampling),
             _ if count as u64 > len / 3 => {
-                return picks.among(nodes, self.all(nodes)?, random, count);
+                return sampling.sample(chunks, self.all(chunks)?, random, count);
             }
-            Access::Ranked(persistent) => {
-                nodes.charge(count as u64 * ELEMENT_BYTES)?;
-                let read = |ranks| self.names_at(nodes, persistent, ranks);
-                picks.by_rank(nodes, len, random, count, read)?
+            AccessPath::Ranked(persistent) => {
+                chunks.charge(count as u64 * ELEMENT_OVERHEAD_BYTES)?;
+                let read = |ranks| self.names_at(chunks, persistent, ranks);
+                sampling.sample_by_rank(chunks, len, random, count, read)?
             }
-            Access::Walk if self.hash.expired / len.max(1) > MAX_DRAWS_PER_PICK as u64 => {
-                return picks.among(nodes, self.all(nodes)?, random, count);
+            AccessPath::Walk if self.hash.expired / len.max(1) > MAX_DRAWS_PER_FIELD as u64 => {
+                return sampling.sample(chunks, self.all(chunks)?, random, count);
             }
-            Access::Walk => self.draw_names(nodes, random, count, picks)?,
+            AccessPath::Walk => self.sample_names(chunks, random, count, sampling)?,
         };
-        self.pairs_of(nodes, &names)
+        self.read_pairs(chunks, &names)
     }
 
     /// All fields and values.
-    pub fn all(&self, nodes: &dyn Nodes) -> Result<Pairs, Abort> {
+    pub fn all(&self, chunks: &dyn Chunks) -> Result<Pairs, Abort> {
         if !self.skips_expired() {
-            return self.hash.all(nodes);
+            return self.hash.all(chunks);
         }
         let (mut all, mut pager) = (Vec::new(), Pager::default());
-        while let page = self.page_of(nodes, &mut pager, true)?
+        while let page = self.read_page(chunks, &mut pager, true)?
             && !page.is_empty()
         {
             all.extend(page);
@@ -183,42 +184,43 @@ impl LiveFields {
         Ok(all)
     }
 
-    fn page_of(
+    fn read_page(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         pager: &mut Pager,
-        keeps_all: bool,
+        retains_all: bool,
     ) -> Result<Pairs, Abort> {
-        let len = match keeps_all {
+        let len = match retains_all {
             true => BULK_PAGE_FIELDS,
             false => page_len(self.hash.bytes(), self.hash.map.len()),
         };
         match &self.access {
-            Access::Direct => self.hash.page(nodes, pager),
-            Access::Walk => self.walk(nodes, pager, len),
-            Access::Ranked(persistent) => {
+            AccessPath::Direct => self.hash.page(chunks, pager),
+            AccessPath::Walk => self.walk(chunks, pager, len),
+            AccessPath::Ranked(persistent) => {
                 let ranks = pager.bucket..self.hash.len().min(pager.bucket + len);
                 let mut entries =
-                    self.entries_of(nodes, &self.names_at(nodes, persistent, ranks)?)?;
-                if !keeps_all {
+                    self.find_entries(chunks, &self.names_at(chunks, persistent, ranks)?)?;
+                if !retains_all {
                     // The live values may be much longer than the mean.
                     entries = entries.page(&self.hash.map.buffer, End::Front);
                 }
-                let page = self.finish(nodes, entries)?;
+                let page = self.finish(chunks, entries)?;
                 pager.bucket += page.len() as u64;
                 Ok(page)
             }
         }
     }
 
-    /// The live fields among the next `len` stored ones, or among later ones if there are none.
-    fn walk(&self, nodes: &dyn Nodes, pager: &mut Pager, len: u64) -> Result<Pairs, Abort> {
+    /// Returns the live fields among the next `len` stored fields, continuing until there is at least one or the table
+    /// ends.
+    fn walk(&self, chunks: &dyn Chunks, pager: &mut Pager, len: u64) -> Result<Pairs, Abort> {
         let table = self.hash.large_table()?.without_long_values();
         loop {
             let mut next = *pager;
-            let stored = table.page(&Transient(nodes), &self.hash.map.buffer, &mut next, len)?;
+            let stored = table.page(&Transient(chunks), &self.hash.map.buffer, &mut next, len)?;
             let is_last = stored.is_empty();
-            let page = self.pairs_of(nodes, &self.live_among(nodes, stored)?)?;
+            let page = self.read_pairs(chunks, &self.filter_live(chunks, stored)?)?;
             *pager = next;
             if is_last || !page.is_empty() {
                 return Ok(page);
@@ -226,10 +228,10 @@ impl LiveFields {
         }
     }
 
-    /// The deadlines and names of the fields at `ranks`, or only of the first of them.
-    fn ranked(
+    /// Returns the deadlines and names of the fields at `ranks`, or of a prefix of those ranks.
+    fn fields_at(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         persistent: &[Bytes],
         ranks: Range<u64>,
     ) -> Result<Vec<(u64, Bytes)>, Abort> {
@@ -239,74 +241,76 @@ impl LiveFields {
             return Ok(names.iter().map(|name| (0, name.clone())).collect());
         }
         let ranks = hash.expired + (ranks.start - listed)..hash.expired + (ranks.end - listed);
-        let deadlines = hash.deadlines.as_ref().ok_or(Damaged)?;
-        deadlines.in_order(&Transient(nodes), &hash.map.buffer, ranks)
+        let deadlines = hash.deadlines.as_ref().ok_or(Corrupt)?;
+        deadlines.range(&Transient(chunks), &hash.map.buffer, ranks)
     }
 
     fn names_at(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         persistent: &[Bytes],
         ranks: Range<u64>,
     ) -> Result<Vec<Bytes>, Abort> {
-        let fields = self.ranked(nodes, persistent, ranks)?;
+        let fields = self.fields_at(chunks, persistent, ranks)?;
         Ok(fields.into_iter().map(|(_, name)| name).collect())
     }
 
-    /// Picks by rejection: draws among the stored fields, and drops the expired ones.
-    fn draw_names(
+    /// Samples field names by rejection sampling: draws from all stored fields, and discards the expired ones.
+    fn sample_names(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         random: &mut Random,
         count: usize,
-        picks: Picks,
+        sampling: Sampling,
     ) -> Result<Vec<Bytes>, Abort> {
-        nodes.charge(count as u64 * ELEMENT_BYTES)?;
-        let (hash, transient) = (&self.hash, Transient(nodes));
+        chunks.charge(count as u64 * ELEMENT_OVERHEAD_BYTES)?;
+        let (hash, transient) = (&self.hash, Transient(chunks));
         let table = hash.large_table()?.without_long_values();
-        let draws_per_pick = hash.map.len().div_ceil(hash.len().max(1)) as usize;
-        let (mut names, mut taken, mut empty_rounds) = (Vec::new(), BTreeSet::new(), 0);
+        let draws_per_field = hash.map.len().div_ceil(hash.len().max(1)) as usize;
+        let (mut names, mut seen, mut empty_rounds) = (Vec::new(), BTreeSet::new(), 0);
         while names.len() < count {
-            let draws = (count - names.len()).saturating_mul(draws_per_pick);
+            let draws = (count - names.len()).saturating_mul(draws_per_field);
             let draws = draws.min(MAX_EXAMINED_FIELDS);
             let stored = table.random(
                 &transient,
                 &hash.map.buffer,
                 random,
                 draws,
-                Picks::Repeating,
+                Sampling::Repeating,
             )?;
             empty_rounds += 1;
-            for name in self.live_among(nodes, stored)? {
+            for name in self.filter_live(chunks, stored)? {
                 let name = Bytes::copy_from_slice(&name);
-                if picks == Picks::Repeating || taken.insert(name.clone()) {
+                if sampling == Sampling::Repeating || seen.insert(name.clone()) {
                     names.push(name);
                     empty_rounds = 0;
                 }
             }
             if empty_rounds == MAX_EMPTY_ROUNDS {
-                return Err(Damaged.into());
+                return Err(Corrupt.into());
             }
         }
         names.truncate(count);
         Ok(names)
     }
 
-    fn live_among(&self, nodes: &dyn Nodes, stored: Pairs) -> Result<Vec<Bytes>, Abort> {
-        let live = self.hash.without_hidden(&Transient(nodes), stored)?;
+    fn filter_live(&self, chunks: &dyn Chunks, stored: Pairs) -> Result<Vec<Bytes>, Abort> {
+        let live = self.hash.without_hidden(&Transient(chunks), stored)?;
         Ok(live.into_iter().map(|(name, _)| name).collect())
     }
 
-    fn pairs_of(&self, nodes: &dyn Nodes, names: &[Bytes]) -> Result<Pairs, Abort> {
-        self.finish(nodes, self.entries_of(nodes, names)?)
+    fn read_pairs(&self, chunks: &dyn Chunks, names: &[Bytes]) -> Result<Pairs, Abort> {
+        self.finish(chunks, self.find_entries(chunks, names)?)
     }
 
-    fn entries_of(&self, nodes: &dyn Nodes, names: &[Bytes]) -> Result<Contents, Abort> {
-        (self.hash.large_table()?).entries_of(&Transient(nodes), &self.hash.map.buffer, names)
+    fn find_entries(&self, chunks: &dyn Chunks, names: &[Bytes]) -> Result<Contents, Abort> {
+        (self.hash.large_table()?).find_entries(&Transient(chunks), &self.hash.map.buffer, names)
     }
 
-    fn finish(&self, nodes: &dyn Nodes, entries: Contents) -> Result<Pairs, Abort> {
-        nodes.charge(entries.len() as u64 * ELEMENT_BYTES)?;
-        entries.copied(nodes)?.finish(nodes, &self.hash.map.buffer)
+    fn finish(&self, chunks: &dyn Chunks, entries: Contents) -> Result<Pairs, Abort> {
+        chunks.charge(entries.len() as u64 * ELEMENT_OVERHEAD_BYTES)?;
+        entries
+            .copied(chunks)?
+            .finish(chunks, &self.hash.map.buffer)
     }
 }

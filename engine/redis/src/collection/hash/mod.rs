@@ -1,4 +1,4 @@
-//! A hash: fields with their values.
+//! The Redis hash type.
 
 mod deadlines;
 mod expiry;
@@ -8,32 +8,35 @@ mod search;
 use bytes::Bytes;
 
 pub use self::deadlines::first_field_deadline;
-pub(super) use self::deadlines::{DEADLINE_BYTES, Deadlines, deadline_in};
+pub(super) use self::deadlines::{DEADLINE_BYTES, Deadlines, decode_deadline};
 pub use self::live::LiveFields;
 pub use self::search::{FieldSearch, PersistentFields};
 
 use super::map::{Layout, Map, find};
-use super::overflow::ELEMENT_BYTES;
+use super::overflow::ELEMENT_OVERHEAD_BYTES;
 use super::run::Part;
 use super::{
-    Collection, Context, End, Expiring, Nodes, PageByPage, Pager, Picks, Saved, Stored, Type,
+    Chunks, Collection, Context, ElementExpiry, End, PagedChunks, Pager, Sampling, SavedChanges,
+    StoredValue, Type,
 };
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
-/// Where random picks mostly find hidden fields, they are made among all visible ones instead.
-const MAX_DRAWS_PER_PICK: usize = 256;
+/// The limit on random draws per requested field. If most draws hit hidden fields, sampling falls back to reading all
+/// visible fields.
+const MAX_DRAWS_PER_FIELD: usize = 256;
 
-/// Fields with their values. A packed hash keeps them in the order of insertion, as a small one does in Redis.
+/// A handle for a hash. A packed hash keeps its fields in insertion order, like a small hash in Redis.
 ///
-/// Its reads of many fields also load the hidden ones, and charge for them. Commands use [`LiveFields`] to avoid that.
+/// Reads of many fields also load hidden (expired) fields, and charge them to the quota. Commands avoid that with
+/// [`LiveFields`].
 #[derive(Clone, Debug)]
 pub struct Hash {
     map: Map,
     deadlines: Option<Box<Deadlines>>,
-    /// Fields with a deadline up to this time are hidden.
+    /// Fields whose deadline is at or before this time are hidden.
     now_ms: u64,
-    /// The number of hidden fields.
+    /// The number of fields that are hidden because they have expired.
     expired: u64,
 }
 
@@ -41,10 +44,10 @@ impl Collection for Hash {
     const TYPE: Type = Type::Hash;
 
     fn new(context: Context) -> Self {
-        Self::of(Map::new(context), None)
+        Self::from_parts(Map::new(context), None)
     }
 
-    fn open(context: Context, mut stored: Stored) -> Result<Self, Abort> {
+    fn open(context: Context, mut stored: StoredValue) -> Result<Self, Abort> {
         let has_deadlines = first_field_deadline(&stored.bytes, stored.is_large) != 0;
         let mut deadlines = None;
         if has_deadlines && !stored.is_large {
@@ -56,19 +59,19 @@ impl Collection for Hash {
             }
             Ok(())
         })?;
-        Ok(Self::of(map, deadlines))
+        Ok(Self::from_parts(map, deadlines))
     }
 
     #[inline]
-    fn hide_expired(&mut self, nodes: &dyn Nodes, now_ms: u64) -> Result<Expiring, Abort> {
+    fn hide_expired(&mut self, chunks: &dyn Chunks, now_ms: u64) -> Result<ElementExpiry, Abort> {
         let (expired, next_ms) = match &self.deadlines {
             Some(deadlines) if deadlines.first_ms <= now_ms => {
-                deadlines.split_at(nodes, &self.map.buffer, now_ms)?
+                deadlines.split_at(chunks, &self.map.buffer, now_ms)?
             }
             _ => (0, self.first_deadline_ms()),
         };
         (self.now_ms, self.expired) = (now_ms, expired);
-        Ok(Expiring {
+        Ok(ElementExpiry {
             expired,
             first_ms: self.first_deadline_ms().unwrap_or(0),
             next_ms,
@@ -87,7 +90,7 @@ impl Collection for Hash {
         self.map.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<SavedChanges, Abort> {
         let Some(deadlines) = self.deadlines else {
             return self.map.save(new_id, |_| {});
         };
@@ -103,7 +106,7 @@ impl Collection for Hash {
 }
 
 impl Hash {
-    fn of(map: Map, deadlines: Option<Box<Deadlines>>) -> Self {
+    fn from_parts(map: Map, deadlines: Option<Box<Deadlines>>) -> Self {
         Self {
             map,
             deadlines,
@@ -112,26 +115,31 @@ impl Hash {
         }
     }
 
-    /// The value of `field`.
-    pub fn get(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<Option<Bytes>, Abort> {
-        match self.is_hidden(nodes, field)? {
+    /// Returns the value of `field`.
+    pub fn get(&self, chunks: &dyn Chunks, field: &[u8]) -> Result<Option<Bytes>, Abort> {
+        match self.is_hidden(chunks, field)? {
             true => Ok(None),
-            false => self.map.get(nodes, field),
+            false => self.map.get(chunks, field),
         }
     }
 
-    /// Whether `field` is there.
-    pub fn contains(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<bool, Abort> {
-        Ok(!self.is_hidden(nodes, field)? && self.map.contains(nodes, field)?)
+    /// Whether `field` exists.
+    pub fn contains(&self, chunks: &dyn Chunks, field: &[u8]) -> Result<bool, Abort> {
+        Ok(!self.is_hidden(chunks, field)? && self.map.contains(chunks, field)?)
     }
 
     /// Sets the value of `field`, and removes its deadline. Returns whether the field is new.
-    pub fn insert(&mut self, nodes: &dyn Nodes, field: &[u8], value: &[u8]) -> Result<bool, Abort> {
-        let was_hidden = self.clear_deadline(nodes, field)?;
-        Ok(self.put(nodes, field, value)? || was_hidden)
+    pub fn insert(
+        &mut self,
+        chunks: &dyn Chunks,
+        field: &[u8],
+        value: &[u8],
+    ) -> Result<bool, Abort> {
+        let was_hidden = self.clear_deadline(chunks, field)?;
+        Ok(self.put(chunks, field, value)? || was_hidden)
     }
 
-    fn put(&mut self, nodes: &dyn Nodes, field: &[u8], value: &[u8]) -> Result<bool, Abort> {
+    fn put(&mut self, chunks: &dyn Chunks, field: &[u8], value: &[u8]) -> Result<bool, Abort> {
         let is_new = match &mut self.map.layout {
             Layout::Packed(run) => {
                 let span = find(run, field)?.map_or(run.end(End::Back), |old| old.span);
@@ -139,11 +147,11 @@ impl Hash {
                 self.unpack_if_full()?;
                 span.len == 0
             }
-            Layout::Large(table) => table.insert(nodes, &mut self.map.buffer, field, value)?,
+            Layout::Large(table) => table.insert(chunks, &mut self.map.buffer, field, value)?,
         };
         self.map
             .buffer
-            .journal_variadic(nodes, "HSET", &[field, value])?;
+            .journal_variadic(chunks, "HSET", &[field, value])?;
         Ok(is_new)
     }
 
@@ -153,7 +161,7 @@ impl Hash {
 
     fn unpack_if_full(&mut self) -> Result<(), Abort> {
         match (
-            self.map.unpack_unless_room(self.packed_deadline_bytes())?,
+            self.map.unpack_if_full_with(self.packed_deadline_bytes())?,
             &mut self.deadlines,
         ) {
             (Some(_), Some(deadlines)) => deadlines.unpack(&mut self.map),
@@ -161,63 +169,67 @@ impl Hash {
         }
     }
 
-    /// Removes `field`. Returns whether it was there.
-    pub fn remove(&mut self, nodes: &dyn Nodes, field: &[u8]) -> Result<bool, Abort> {
-        if self.is_hidden(nodes, field)? {
+    /// Removes `field`, and returns whether it existed.
+    pub fn remove(&mut self, chunks: &dyn Chunks, field: &[u8]) -> Result<bool, Abort> {
+        if self.is_hidden(chunks, field)? {
             return Ok(false);
         }
-        self.clear_deadline(nodes, field)?;
-        self.map.remove(nodes, "HDEL", field)
+        self.clear_deadline(chunks, field)?;
+        self.map.remove(chunks, "HDEL", field)
     }
 
-    /// Loads what reads of these fields need, so that they do not halt one by one.
+    /// Prefetches the chunks needed to read `fields`, to avoid a cache miss per field.
     pub fn prefetch(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         fields: impl IntoIterator<Item = impl AsRef<[u8]>> + Clone,
     ) -> Result<(), Abort> {
         if let Some(deadlines) = &self.deadlines {
-            deadlines.prefetch(nodes, &self.map.buffer, fields.clone().into_iter())?;
+            deadlines.prefetch(chunks, &self.map.buffer, fields.clone().into_iter())?;
         }
-        self.map.prefetch(nodes, fields)
+        self.map.prefetch(chunks, fields)
     }
 
-    /// The same for writes.
+    /// Prefetches the chunks needed to write `fields`.
     pub fn prefetch_writes(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         fields: impl IntoIterator<Item = impl AsRef<[u8]>> + Clone,
     ) -> Result<(), Abort> {
-        self.prefetch(nodes, fields.clone())?;
+        self.prefetch(chunks, fields.clone())?;
         match &self.deadlines {
             Some(deadlines) => {
-                deadlines.prefetch_removals(nodes, &self.map.buffer, fields.into_iter())
+                deadlines.prefetch_removals(chunks, &self.map.buffer, fields.into_iter())
             }
             None => Ok(()),
         }
     }
 
-    /// The next cursor (0 at the end) and about `count` fields with their values; all of them if the hash is packed.
+    /// Returns the next cursor (0 at the end) and about `count` fields with their values; all fields if the hash is packed.
     ///
-    /// A scan from 0 to 0 returns every field that is there all the time, perhaps more than once.
+    /// A full scan returns every field that exists throughout the scan, possibly more than once.
     pub fn scan(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         cursor: u64,
         count: usize,
     ) -> Result<(u64, Vec<(Bytes, Bytes)>), Abort> {
-        let (cursor, pairs) = self.map.scan(nodes, cursor, count)?;
-        Ok((cursor, self.without_hidden(nodes, pairs)?))
+        let (cursor, pairs) = self.map.scan(chunks, cursor, count)?;
+        Ok((cursor, self.without_hidden(chunks, pairs)?))
     }
 
-    /// The next page of fields and values, which is empty at the end. After a halt, `pager` has passed only hidden
-    /// fields.
-    pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    /// Returns the next page of fields and values, which is empty at the end. After an abort, `pager` has skipped only
+    /// hidden fields.
+    pub fn page(
+        &self,
+        chunks: &dyn Chunks,
+        pager: &mut Pager,
+    ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         loop {
             let mut next = *pager;
-            let stored = self.map.page(nodes, &mut next)?;
+            let stored = self.map.page(chunks, &mut next)?;
             let is_last = stored.is_empty() || self.is_empty();
-            let page = self.without_hidden(nodes, stored)?;
+            let page = self.without_hidden(chunks, stored)?;
             *pager = next;
             if is_last || !page.is_empty() {
                 return Ok(page);
@@ -225,21 +237,21 @@ impl Hash {
         }
     }
 
-    /// Visits the fields and values if the hash is packed and hides none. Returns whether it did.
+    /// Visits the fields and values if the hash is packed and has no hidden fields. Returns false otherwise.
     pub fn visit_packed(&self, visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Abort> {
         Ok(self.expired == 0 && self.map.visit_packed(visit)?)
     }
 
     /// All fields and values.
-    pub fn all(&self, nodes: &dyn Nodes) -> Result<Vec<(Bytes, Bytes)>, Abort> {
+    pub fn all(&self, chunks: &dyn Chunks) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         if self.expired == 0 {
-            return self.map.all(nodes);
+            return self.map.all(chunks);
         }
         // Only the visible fields stay in memory, however many are hidden.
         let (mut all, mut pager) = (Vec::new(), Pager::default());
-        nodes.charge(self.len() * ELEMENT_BYTES)?;
+        chunks.charge(self.len() * ELEMENT_OVERHEAD_BYTES)?;
         while (all.len() as u64) < self.len()
-            && let page = self.page(&PageByPage(nodes), &mut pager)?
+            && let page = self.page(&PagedChunks(chunks), &mut pager)?
             && !page.is_empty()
         {
             all.extend(page);
@@ -247,23 +259,24 @@ impl Hash {
         Ok(all)
     }
 
-    /// `count` fields with their values, each equally likely.
+    /// Samples `count` fields uniformly, with their values.
     pub fn random(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         random: &mut Random,
         count: usize,
-        picks: Picks,
+        sampling: Sampling,
     ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         if self.expired == 0 {
-            return self.map.random(nodes, random, count, picks);
+            return self.map.random(chunks, random, count, sampling);
         }
         let (mut picked, mut draws) = (Vec::new(), count);
         while picked.len() < count && !self.is_empty() {
-            if draws as u64 >= self.map.len() || draws / count > MAX_DRAWS_PER_PICK {
-                return picks.among(nodes, self.all(nodes)?, random, count);
+            if draws as u64 >= self.map.len() || draws / count > MAX_DRAWS_PER_FIELD {
+                return sampling.sample(chunks, self.all(chunks)?, random, count);
             }
-            picked = self.without_hidden(nodes, self.map.random(nodes, random, draws, picks)?)?;
+            picked =
+                self.without_hidden(chunks, self.map.random(chunks, random, draws, sampling)?)?;
             draws = draws.saturating_mul(2);
         }
         picked.truncate(count);

@@ -1,7 +1,7 @@
 //! Finds the *persistent* fields of a large hash, those without a deadline, among many expired ones.
 //!
-//! No index lists them, so that takes a walk of the hash table. The walk has bounded steps, and its result stays useful
-//! while the hash changes: a list of names is complete whenever as many of them are persistent as the header counts.
+//! No index lists them, so the search walks the hash table in bounded steps. Its result can be reused after the hash
+//! changes: a list of names is complete if the number that are still persistent equals the count in the header.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,28 +12,27 @@ use trilith_store::abort::Abort;
 use super::Hash;
 use crate::collection::map::Layout;
 use crate::collection::table::Table;
-use crate::collection::{Damaged, Nodes, Pager, Transient};
+use crate::collection::{Chunks, Corrupt, Pager, Transient};
 
-/// The number of fields that one step examines.
-const STEP_FIELDS: usize = 256;
-/// The most memory that a list of names takes.
+const FIELDS_PER_STEP: usize = 256;
+/// The memory limit for a list of field names.
 const MAX_LIST_BYTES: usize = 4 << 20;
-/// The memory of a name in a list besides its bytes.
-const NAME_BYTES: usize = 48;
+/// The memory overhead of each listed name.
+const NAME_OVERHEAD_BYTES: usize = 48;
 
 /// The result of a [`FieldSearch`].
 #[derive(Clone, Debug)]
 pub enum PersistentFields {
-    /// Their names.
+    /// The names of all persistent fields.
     Listed(Arc<[Bytes]>),
-    /// They are too many to list, and therefore dense enough for a walk to find some in each step.
+    /// Too many fields to list, and therefore dense enough for each step of a walk to find some.
     TooMany,
 }
 
-/// A search in progress.
+/// An incremental search for the persistent fields of a hash.
 pub struct FieldSearch {
     hash: Hash,
-    /// Names from an earlier search that are yet to be checked. They often make the walk unnecessary.
+    /// Unverified names from an earlier search. They often make the walk unnecessary.
     candidates: Vec<Bytes>,
     pager: Pager,
     found: BTreeSet<Bytes>,
@@ -52,15 +51,15 @@ impl FieldSearch {
         }
     }
 
-    /// Makes the search begin with the result of one in an earlier state of the hash.
+    /// Seeds the search with the result for an earlier state of the hash.
     pub fn start_from(&mut self, earlier: &PersistentFields) {
         if let PersistentFields::Listed(names) = earlier {
             self.candidates = names.to_vec();
         }
     }
 
-    /// Takes one step, and returns the result after the last. A step that halts can be repeated.
-    pub fn step(&mut self, nodes: &dyn Nodes) -> Result<Option<PersistentFields>, Abort> {
+    /// Runs one step, and returns the result once the search is complete. An aborted step can be retried.
+    pub fn step(&mut self, chunks: &dyn Chunks) -> Result<Option<PersistentFields>, Abort> {
         if self.found.len() as u64 >= self.hash.persistent_len() {
             let names = std::mem::take(&mut self.found).into_iter();
             return Ok(Some(PersistentFields::Listed(names.collect())));
@@ -69,35 +68,35 @@ impl FieldSearch {
             return Ok(Some(PersistentFields::TooMany));
         }
         let names = match self.candidates.is_empty() {
-            true => self.walk(nodes)?,
-            false => self.check_candidates(nodes)?,
+            true => self.walk(chunks)?,
+            false => self.check_candidates(chunks)?,
         };
         for name in names {
             if self.found.insert(Bytes::copy_from_slice(&name)) {
-                self.found_bytes += NAME_BYTES + name.len();
+                self.found_bytes += NAME_OVERHEAD_BYTES + name.len();
             }
         }
         Ok(None)
     }
 
-    fn check_candidates(&mut self, nodes: &dyn Nodes) -> Result<Vec<Bytes>, Abort> {
-        let from = self.candidates.len().saturating_sub(STEP_FIELDS);
+    fn check_candidates(&mut self, chunks: &dyn Chunks) -> Result<Vec<Bytes>, Abort> {
+        let from = self.candidates.len().saturating_sub(FIELDS_PER_STEP);
         let names = self
             .hash
-            .persistent_among(nodes, &self.candidates[from..])?;
+            .filter_persistent(chunks, &self.candidates[from..])?;
         self.candidates.truncate(from);
         Ok(names)
     }
 
-    fn walk(&mut self, nodes: &dyn Nodes) -> Result<Vec<Bytes>, Abort> {
+    fn walk(&mut self, chunks: &dyn Chunks) -> Result<Vec<Bytes>, Abort> {
         let (hash, mut next) = (&self.hash, self.pager);
         let table = hash.large_table()?.without_long_values();
-        let stored = table.page(nodes, &hash.map.buffer, &mut next, STEP_FIELDS as u64)?;
+        let stored = table.page(chunks, &hash.map.buffer, &mut next, FIELDS_PER_STEP as u64)?;
         if stored.is_empty() {
-            // The header counts more persistent fields than there are.
-            return Err(Damaged.into());
+            // The header's count of persistent fields is too high.
+            return Err(Corrupt.into());
         }
-        let fields = hash.with_deadlines(nodes, stored)?.into_iter();
+        let fields = hash.with_deadlines(chunks, stored)?.into_iter();
         self.pager = next;
         let persistent = fields.filter(|field| field.deadline_ms == 0);
         Ok(persistent.map(|field| field.name).collect())
@@ -105,10 +104,11 @@ impl FieldSearch {
 }
 
 impl Hash {
-    /// The persistent fields now, given those of another state of this hash. `None` if some are not among them.
+    /// Revalidates a search result from another state of this hash. Returns `None` if it lacks a field that is now
+    /// persistent.
     pub fn revalidate(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         earlier: &PersistentFields,
     ) -> Result<Option<PersistentFields>, Abort> {
         let PersistentFields::Listed(names) = earlier else {
@@ -117,34 +117,34 @@ impl Hash {
         if (names.len() as u64) < self.persistent_len() {
             return Ok(None);
         }
-        let names = self.persistent_among(&Transient(nodes), names)?;
+        let names = self.filter_persistent(&Transient(chunks), names)?;
         let is_complete = names.len() as u64 == self.persistent_len();
         Ok(is_complete.then(|| PersistentFields::Listed(names.into())))
     }
 
     pub(super) fn may_list_persistent(&self) -> bool {
-        self.persistent_len() <= (MAX_LIST_BYTES / NAME_BYTES) as u64
+        self.persistent_len() <= (MAX_LIST_BYTES / NAME_OVERHEAD_BYTES) as u64
     }
 
-    fn persistent_among(&self, nodes: &dyn Nodes, names: &[Bytes]) -> Result<Vec<Bytes>, Abort> {
+    fn filter_persistent(&self, chunks: &dyn Chunks, names: &[Bytes]) -> Result<Vec<Bytes>, Abort> {
         self.large_table()?
-            .prefetch_keys(nodes, &self.map.buffer, names)?;
+            .prefetch_keys(chunks, &self.map.buffer, names)?;
         if let Some(deadlines) = &self.deadlines {
-            deadlines.prefetch(nodes, &self.map.buffer, names.iter())?;
+            deadlines.prefetch(chunks, &self.map.buffer, names.iter())?;
         }
         let mut persistent = Vec::new();
         for name in names {
-            if self.deadline(nodes, name)? == Some(0) {
+            if self.deadline(chunks, name)? == Some(0) {
                 persistent.push(name.clone());
             }
         }
         Ok(persistent)
     }
 
-    pub(super) fn large_table(&self) -> Result<Table, Damaged> {
+    pub(super) fn large_table(&self) -> Result<Table, Corrupt> {
         match self.map.layout {
             Layout::Large(table) => Ok(table),
-            Layout::Packed(_) => Err(Damaged),
+            Layout::Packed(_) => Err(Corrupt),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! A sorted set: members in the order of their scores, and of their bytes where scores are equal.
+//! The Redis sorted set type: members ordered by score, and then bytewise.
 //!
-//! It is a map from member to score. Packed, the map's entries are in that order. A large one also has a tree whose
-//! keys are `score · member`.
+//! A sorted set is a map from member to score. A packed map keeps its entries in that order. A large sorted set also has a
+//! tree whose keys are `score · member`.
 
 mod remove;
 
@@ -12,19 +12,19 @@ use bytes::{Buf, Bytes};
 use super::buffer::at_most_one;
 use super::map::{Layout, Map, find};
 use super::overflow::Contents;
-use super::paging::within;
-use super::run::{Part, Run, Span, order};
+use super::paging::relative_range;
+use super::run::{Part, Run, Span, compare_keys};
 use super::score::Score;
 use super::tree::Tree;
 use super::{
-    Collection, Context, Damaged, End, NoNodes, Nodes, Picks, Saved, Stored, Type, page_len,
-    take_page,
+    Chunks, Collection, Context, Corrupt, End, NoChunks, Sampling, SavedChanges, StoredValue, Type,
+    page_len, take_page,
 };
 use crate::double;
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
-/// Members in the order of their scores. A score must not be NaN, and -0 is stored as 0.
+/// A handle for a sorted set. A score must not be NaN, and -0 is stored as 0.
 #[derive(Clone, Debug)]
 pub struct SortedSet {
     map: Map,
@@ -42,20 +42,20 @@ impl Collection for SortedSet {
         }
     }
 
-    fn open(context: Context, stored: Stored) -> Result<Self, Abort> {
+    fn open(context: Context, stored: StoredValue) -> Result<Self, Abort> {
         let mut tree = Tree::default();
         let map = Map::open(context, stored, |rest| {
-            Tree::decode(rest).map(|read| tree = read)
+            Tree::decode(rest).map(|decoded| tree = decoded)
         })?;
         let has_stale = map.buffer.detached != 0 && map.len() > tree.len();
         if map.is_large() && map.len() != tree.len() && !has_stale {
-            return Err(Damaged.into());
+            return Err(Corrupt.into());
         }
         Ok(Self { map, tree })
     }
 
     fn len(&self) -> u64 {
-        match self.has_stale() {
+        match self.has_stale_entries() {
             true => self.tree.len(),
             false => self.map.len(),
         }
@@ -69,7 +69,7 @@ impl Collection for SortedSet {
         self.map.buffer.is_changed()
     }
 
-    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<Saved, Abort> {
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Abort>) -> Result<SavedChanges, Abort> {
         if self.is_empty() {
             return Ok(self.map.buffer.save_packed(Run::default()));
         }
@@ -79,22 +79,22 @@ impl Collection for SortedSet {
 
 impl SortedSet {
     /// The score of `member`.
-    pub fn score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<f64>, Abort> {
-        Ok(self.stored_score(nodes, member)?.map(Score::get))
+    pub fn score(&self, chunks: &dyn Chunks, member: &[u8]) -> Result<Option<f64>, Abort> {
+        Ok(self.stored_score(chunks, member)?.map(Score::get))
     }
 
-    /// The number of members before `member`, if it is there.
-    pub fn rank(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<u64>, Abort> {
-        let score = self.stored_score(nodes, member)?;
+    /// The number of members before `member`, or `None` if it is not in the set.
+    pub fn rank(&self, chunks: &dyn Chunks, member: &[u8]) -> Result<Option<u64>, Abort> {
+        let score = self.stored_score(chunks, member)?;
         score
-            .map(|score| self.count_below(nodes, score, member))
+            .map(|score| self.count_below(chunks, score, member))
             .transpose()
     }
 
-    /// The number of members whose score is below `score`, or equal to it.
+    /// Counts the members whose score is below `score`, or also equal to it if `or_equal`.
     pub fn count_below_score(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         score: f64,
         or_equal: bool,
     ) -> Result<u64, Abort> {
@@ -102,15 +102,16 @@ impl SortedSet {
         match or_equal {
             true if score == f64::INFINITY => Ok(self.len()),
             false if score == f64::NEG_INFINITY => Ok(0),
-            true => self.count_below(nodes, bound.successor(), &[]),
-            false => self.count_below(nodes, bound, &[]),
+            true => self.count_below(chunks, bound.successor(), &[]),
+            false => self.count_below(chunks, bound, &[]),
         }
     }
 
-    /// The number of members below `member`, or equal to it. As in Redis, members are taken to ascend with rank.
+    /// Counts the members below `member`, or also equal to it if `or_equal`. As in Redis, assumes that members ascend with
+    /// rank.
     pub fn count_below_member(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         member: &[u8],
         or_equal: bool,
     ) -> Result<u64, Abort> {
@@ -120,20 +121,20 @@ impl SortedSet {
             let next = run.find(|entry| *entry.key.bytes >= *bound)?;
             return Ok(next.map_or(run.len(), |entry| entry.span.index) as u64);
         }
-        let at = |rank| -> Result<_, Abort> {
-            Ok(self.range(nodes, rank..rank + 1)?.pop().ok_or(Damaged)?)
+        let element_at = |rank| -> Result<_, Abort> {
+            Ok(self.range(chunks, rank..rank + 1)?.pop().ok_or(Corrupt)?)
         };
         let (mut low, mut high) = (0, self.len());
         if high > 0 {
-            let score = at(0)?.1;
-            if score == at(high - 1)?.1 {
-                return self.count_below(nodes, Score::new(score), &bound);
+            let score = element_at(0)?.1;
+            if score == element_at(high - 1)?.1 {
+                return self.count_below(chunks, Score::new(score), &bound);
             }
         }
-        // The tree's keys begin with the score, so with several scores only a bisection of the ranks finds a member.
+        // Tree keys begin with the score, so if the scores differ, finding a member takes a binary search over the ranks.
         while low < high {
             let middle = low.midpoint(high);
-            match at(middle)?.0 < bound {
+            match element_at(middle)?.0 < bound {
                 true => low = middle + 1,
                 false => high = middle,
             }
@@ -141,119 +142,128 @@ impl SortedSet {
         Ok(low)
     }
 
-    /// The members and scores at those of `ranks` that the set has.
-    pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<(Bytes, f64)>, Abort> {
-        self.elements(nodes, self.contents(nodes, ranks)?)
+    /// Returns the members and scores at `ranks`, clamped to the set's length.
+    pub fn range(
+        &self,
+        chunks: &dyn Chunks,
+        ranks: Range<u64>,
+    ) -> Result<Vec<(Bytes, f64)>, Abort> {
+        self.elements(chunks, self.contents(chunks, ranks)?)
     }
 
-    /// About the size of the elements at `ranks`.
-    pub fn bytes_at(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<u64, Abort> {
+    /// Estimates the size of the elements at `ranks`.
+    pub fn bytes_at(&self, chunks: &dyn Chunks, ranks: &Range<u64>) -> Result<u64, Abort> {
         self.map
             .buffer
             .estimate_bytes(self, ranks.end - ranks.start, || {
-                self.contents(nodes, ranks.clone())
+                self.contents(chunks, ranks.clone())
             })
     }
 
-    fn contents(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Contents, Abort> {
+    fn contents(&self, chunks: &dyn Chunks, ranks: Range<u64>) -> Result<Contents, Abort> {
         let Layout::Packed(run) = &self.map.layout else {
-            return self.tree.contents(nodes, &self.map.buffer, ranks);
+            return self.tree.contents(chunks, &self.map.buffer, ranks);
         };
-        let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
+        let mut contents = Contents::for_ranks(chunks, &ranks, self.len())?;
         run.visit(ranks, &mut |run, entry| contents.push(run, entry))?;
         Ok(contents)
     }
 
-    fn elements(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<(Bytes, f64)>, Abort> {
-        let pairs = contents.finish(nodes, &self.map.buffer)?;
+    fn elements(
+        &self,
+        chunks: &dyn Chunks,
+        contents: Contents,
+    ) -> Result<Vec<(Bytes, f64)>, Abort> {
+        let pairs = contents.finish(chunks, &self.map.buffer)?;
         if let Layout::Packed(_) = self.map.layout {
-            return scored(pairs);
+            return decode_scores(pairs);
         }
         let element = |(mut key, _): (Bytes, Bytes)| {
-            let score = Score::decode(key.get(..size_of::<Score>()).ok_or(Damaged)?)?;
+            let score = Score::decode(key.get(..size_of::<Score>()).ok_or(Corrupt)?)?;
             key.advance(size_of::<Score>());
             Ok((key, score.get()))
         };
         pairs.into_iter().map(element).collect()
     }
 
-    /// Takes a page off one end of the ranks `left`, in order from that end. It is empty once they are used up.
+    /// Reads a page from one end of `remaining`, in order from that end, and shrinks `remaining`. The page is empty at the
+    /// end.
     pub fn page(
         &self,
-        nodes: &dyn Nodes,
-        left: &mut Range<u64>,
+        chunks: &dyn Chunks,
+        remaining: &mut Range<u64>,
         from: End,
     ) -> Result<Vec<(Bytes, f64)>, Abort> {
-        *left = within(left, 0, self.len());
+        *remaining = relative_range(remaining, 0, self.len());
         let len = page_len(self.bytes(), self.len());
-        take_page(left, from, len, |ranks| {
+        take_page(remaining, from, len, |ranks| {
             self.elements(
-                nodes,
-                self.contents(nodes, ranks)?.page(&self.map.buffer, from),
+                chunks,
+                self.contents(chunks, ranks)?.page(&self.map.buffer, from),
             )
         })
     }
 
-    /// The next cursor and about `count` members with their scores, as [`Hash::scan`](super::Hash::scan).
+    /// Returns the next cursor and about `count` members with their scores, like [`Hash::scan`](super::Hash::scan).
     pub fn scan(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         cursor: u64,
         count: usize,
     ) -> Result<(u64, Vec<(Bytes, f64)>), Abort> {
-        let (cursor, pairs) = self.map.scan(nodes, cursor, count)?;
-        if !self.has_stale() {
-            return Ok((cursor, scored(pairs)?));
+        let (cursor, pairs) = self.map.scan(chunks, cursor, count)?;
+        if !self.has_stale_entries() {
+            return Ok((cursor, decode_scores(pairs)?));
         }
-        self.prefetch(nodes, pairs.iter().map(|(member, _)| member))?;
+        self.prefetch(chunks, pairs.iter().map(|(member, _)| member))?;
         let mut elements = Vec::new();
         for (member, _) in pairs {
-            elements.extend(self.score(nodes, &member)?.map(|score| (member, score)));
+            elements.extend(self.score(chunks, &member)?.map(|score| (member, score)));
         }
         Ok((cursor, elements))
     }
 
-    /// `count` members with their scores, each equally likely.
+    /// Samples `count` members uniformly, with their scores.
     pub fn random(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         random: &mut Random,
         count: usize,
-        picks: Picks,
+        sampling: Sampling,
     ) -> Result<Vec<(Bytes, f64)>, Abort> {
-        match self.has_stale() {
-            true => picks.by_rank(nodes, self.len(), random, count, |ranks| {
-                self.range(nodes, ranks)
+        match self.has_stale_entries() {
+            true => sampling.sample_by_rank(chunks, self.len(), random, count, |ranks| {
+                self.range(chunks, ranks)
             }),
-            false => scored(self.map.random(nodes, random, count, picks)?),
+            false => decode_scores(self.map.random(chunks, random, count, sampling)?),
         }
     }
 
-    /// Loads the scores of these members, so that their reads do not halt one by one.
+    /// Prefetches the scores of `members`, to avoid a cache miss per member.
     pub fn prefetch(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         members: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<(), Abort> {
-        if !self.has_stale() {
-            return self.map.prefetch(nodes, members);
+        if !self.has_stale_entries() {
+            return self.map.prefetch(chunks, members);
         }
         let members: Vec<_> = members.into_iter().collect();
-        self.map.prefetch(nodes, &members)?;
+        self.map.prefetch(chunks, &members)?;
         let mut keys = Vec::new();
         for member in members.iter().map(AsRef::as_ref) {
             keys.extend(
-                self.listed_score(nodes, member)?
+                self.map_score(chunks, member)?
                     .map(|score| score.key(member)),
             );
         }
-        self.tree.prefetch(nodes, &self.map.buffer, &keys)
+        self.tree.prefetch(chunks, &self.map.buffer, &keys)
     }
 
-    /// Loads what these writes need. Each is a member with its new score, or with `None` for its removal.
+    /// Prefetches the chunks needed for `writes`. Each write is a member with its new score, or `None` for a removal.
     pub fn prefetch_writes(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         writes: impl IntoIterator<Item = (impl AsRef<[u8]>, Option<f64>)>,
     ) -> Result<(), Abort> {
         let writes = writes.into_iter();
@@ -261,58 +271,58 @@ impl SortedSet {
             return Ok(());
         }
         let writes: Vec<_> = writes.collect();
-        self.prefetch(nodes, writes.iter().map(|(member, _)| member))?;
+        self.prefetch(chunks, writes.iter().map(|(member, _)| member))?;
         let mut keys = Vec::new();
         for (member, new) in &writes {
-            let old = self.stored_score(nodes, member.as_ref())?;
+            let old = self.stored_score(chunks, member.as_ref())?;
             let scores = old.into_iter().chain(new.map(Score::new));
             keys.extend(scores.map(|score| score.key(member.as_ref())));
         }
-        self.tree.prefetch(nodes, &self.map.buffer, &keys)
+        self.tree.prefetch(chunks, &self.map.buffer, &keys)
     }
 
-    /// Sets the score of `member` and returns the old one. Setting the same score is no change.
+    /// Sets the score of `member`, and returns the old score. Setting the same score does not count as a change.
     pub fn insert(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         member: &[u8],
         score: f64,
     ) -> Result<Option<f64>, Abort> {
         let score = Score::new(score);
-        let old = self.put(nodes, member, score)?;
+        let old = self.put(chunks, member, score)?;
         if old != Some(score) {
             let arguments = [&double::text(score.get()), member];
             self.map
                 .buffer
-                .journal_variadic(nodes, "ZADD", &arguments)?;
+                .journal_variadic(chunks, "ZADD", &arguments)?;
         }
         Ok(old.map(Score::get))
     }
 
-    fn stored_score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<Score>, Abort> {
-        self.unless_stale(nodes, member, self.listed_score(nodes, member)?)
+    fn stored_score(&self, chunks: &dyn Chunks, member: &[u8]) -> Result<Option<Score>, Abort> {
+        self.filter_stale(chunks, member, self.map_score(chunks, member)?)
     }
 
-    /// The score in the map, which may be stale.
-    fn listed_score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<Score>, Abort> {
-        let stored = self.map.get(nodes, member)?;
+    /// The score of `member` according to the map, which may be stale.
+    fn map_score(&self, chunks: &dyn Chunks, member: &[u8]) -> Result<Option<Score>, Abort> {
+        let stored = self.map.get(chunks, member)?;
         Ok(stored.map(|bytes| Score::decode(&bytes)).transpose()?)
     }
 
-    fn count_below(&self, nodes: &dyn Nodes, score: Score, member: &[u8]) -> Result<u64, Abort> {
+    fn count_below(&self, chunks: &dyn Chunks, score: Score, member: &[u8]) -> Result<u64, Abort> {
         match &self.map.layout {
             Layout::Packed(run) => Ok(position(run, score, member)?.index as u64),
             Layout::Large(_) => Ok(self
                 .tree
-                .rank(nodes, &self.map.buffer, &score.key(member))?
+                .rank(chunks, &self.map.buffer, &score.key(member))?
                 .0),
         }
     }
 
-    /// [`Self::insert`] without the journal.
+    /// Like [`Self::insert`], but without journalling.
     fn put(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         member: &[u8],
         score: Score,
     ) -> Result<Option<Score>, Abort> {
@@ -327,18 +337,18 @@ impl SortedSet {
                 return Ok(old);
             }
         };
-        let old = table.replace(nodes, buffer, member, score.short(), |buffer, run, old| {
+        let old = table.replace(chunks, buffer, member, score.short(), |buffer, run, old| {
             Ok(match old.overflows {
-                true => Score::decode(&buffer.content(nodes, run, old)?)?,
+                true => Score::decode(&buffer.content(chunks, run, old)?)?,
                 false => Score::decode(old.bytes)?,
             })
         })?;
-        let old = self.unless_stale(nodes, member, old)?;
+        let old = self.filter_stale(chunks, member, old)?;
         let buffer = &mut self.map.buffer;
         match old {
             Some(old) if old == score => {}
-            Some(old) => (self.tree).rekey(nodes, buffer, &old.key(member), &score.key(member))?,
-            None => _ = self.tree.insert(nodes, buffer, &score.key(member), &[])?,
+            Some(old) => (self.tree).rekey(chunks, buffer, &old.key(member), &score.key(member))?,
+            None => _ = self.tree.insert(chunks, buffer, &score.key(member), &[])?,
         }
         Ok(old)
     }
@@ -349,25 +359,25 @@ impl SortedSet {
                 let entry = entry?;
                 let key = Score::decode(entry.value.bytes)?.key(entry.key.bytes);
                 self.tree
-                    .insert(&NoNodes, &mut self.map.buffer, &key, &[])?;
+                    .insert(&NoChunks, &mut self.map.buffer, &key, &[])?;
             }
         }
         Ok(())
     }
 }
 
-/// The position in a packed set before the first entry that is not below `score` and `member`.
-fn position(run: &Run, score: Score, member: &[u8]) -> Result<Span, Damaged> {
+/// The insertion position for `score` and `member` in a packed set: before the first entry that does not sort below them.
+fn position(run: &Run, score: Score, member: &[u8]) -> Result<Span, Corrupt> {
     let score = score.short();
     let next = run.find(|entry| {
-        order(entry.value.bytes, score)
+        compare_keys(entry.value.bytes, score)
             .then_with(|| entry.key.bytes.cmp(member))
             .is_ge()
     })?;
     Ok(next.map_or(run.end(End::Back), |entry| entry.span.before()))
 }
 
-fn put_packed(run: &mut Run, member: &[u8], score: Score) -> Result<Option<Score>, Damaged> {
+fn put_packed(run: &mut Run, member: &[u8], score: Score) -> Result<Option<Score>, Corrupt> {
     let pair = (Part::inline(member), Part::inline(score.short()));
     let Some(entry) = find(run, member)? else {
         *run = run.splice(position(run, score, member)?, &[pair]);
@@ -380,7 +390,7 @@ fn put_packed(run: &mut Run, member: &[u8], score: Score) -> Result<Option<Score
     Ok(Some(old))
 }
 
-pub(super) fn scored(pairs: Vec<(Bytes, Bytes)>) -> Result<Vec<(Bytes, f64)>, Abort> {
+pub(super) fn decode_scores(pairs: Vec<(Bytes, Bytes)>) -> Result<Vec<(Bytes, f64)>, Abort> {
     pairs
         .into_iter()
         .map(|(member, score)| Ok((member, Score::decode(&score)?.get())))

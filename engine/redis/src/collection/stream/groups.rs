@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::super::tree::Tree;
-use super::super::{Collection, Nodes};
+use super::super::{Chunks, Collection};
 use super::records::decode_all;
 use super::{Consumer, Group, Id, Position, Stream, commands, keys_of};
 use trilith_store::abort::Abort;
@@ -17,69 +17,69 @@ impl Stream {
     }
 
     /// The group with this name.
-    pub fn group(&self, nodes: &dyn Nodes, name: &Bytes) -> Result<Option<Group>, Abort> {
-        let value = self.groups.get(nodes, &self.buffer, name)?;
+    pub fn group(&self, chunks: &dyn Chunks, name: &Bytes) -> Result<Option<Group>, Abort> {
+        let value = self.groups.get(chunks, &self.buffer, name)?;
         Ok(value.map(|value| Group::decode(name, &value)).transpose()?)
     }
 
-    /// The groups with these ranks in the order of names.
-    pub fn groups(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Group>, Abort> {
+    /// The groups at `ranks`, in name order.
+    pub fn groups(&self, chunks: &dyn Chunks, ranks: Range<u64>) -> Result<Vec<Group>, Abort> {
         decode_all(
-            nodes,
-            self.groups.range(nodes, &self.buffer, ranks)?,
+            chunks,
+            self.groups.range(chunks, &self.buffer, ranks)?,
             Group::decode,
         )
     }
 
-    /// Creates a group, unless the name is taken. Returns whether it did.
+    /// Creates a group. Returns false if the name already exists.
     pub fn create_group(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         name: &Bytes,
         position: Position,
     ) -> Result<bool, Abort> {
-        if self.group(nodes, name)?.is_some() {
+        if self.group(chunks, name)?.is_some() {
             return Ok(false);
         }
         self.put_group(
-            nodes,
+            chunks,
             &Group {
                 name: name.clone(),
                 position,
                 ..Group::default()
             },
         )?;
-        self.journal(nodes, |key| [commands::create_group(key, name, position)])?;
+        self.journal(chunks, |key| [commands::create_group(key, name, position)])?;
         Ok(true)
     }
 
     /// Removes a group with its consumers and pending entries.
-    pub fn remove_group(&mut self, nodes: &dyn Nodes, group: Group) -> Result<(), Abort> {
-        for consumer in self.consumers(nodes, &group, 0..group.consumers_len())? {
-            self.free(nodes, consumer.owned)?;
+    pub fn remove_group(&mut self, chunks: &dyn Chunks, group: Group) -> Result<(), Abort> {
+        for consumer in self.consumers(chunks, &group, 0..group.consumers_len())? {
+            self.free(chunks, consumer.owned)?;
         }
-        self.free(nodes, group.consumers)?;
-        self.free(nodes, group.pending)?;
-        self.free(nodes, group.idle.tree)?;
-        self.groups.remove(nodes, &mut self.buffer, &group.name)?;
-        self.journal(nodes, |key| {
+        self.free(chunks, group.consumers)?;
+        self.free(chunks, group.pending)?;
+        self.free(chunks, group.idle.tree)?;
+        self.groups.remove(chunks, &mut self.buffer, &group.name)?;
+        self.journal(chunks, |key| {
             [commands::xgroup("DESTROY", key, &group.name, [])]
         })?;
         Ok(())
     }
 
-    /// Sets how far a group has read.
+    /// Sets a group's read position.
     pub fn set_position(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &mut Group,
         position: Position,
     ) -> Result<(), Abort> {
         group.position = position;
-        self.journal(nodes, |key| {
+        self.journal(chunks, |key| {
             [commands::set_position(key, &group.name, position)]
         })?;
-        self.put_group(nodes, group)
+        self.put_group(chunks, group)
     }
 
     /// The position of a group after it has read `id`, the first entry after `position`.
@@ -98,7 +98,7 @@ impl Stream {
         }
     }
 
-    /// The number of entries after a position, where Redis can tell it from the counters.
+    /// The number of entries after `position`, in the cases where Redis can derive it from the counters.
     pub fn lag(&self, position: Position) -> Option<i64> {
         if self.is_empty() || position.last_id.max(self.counters.max_deleted_id) < self.first_id {
             return self.len().try_into().ok();
@@ -125,26 +125,26 @@ impl Stream {
     /// A group's consumer with this name.
     pub fn consumer(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &Group,
         name: &Bytes,
     ) -> Result<Option<Consumer>, Abort> {
-        let value = group.consumers.get(nodes, &self.buffer, name)?;
+        let value = group.consumers.get(chunks, &self.buffer, name)?;
         Ok(value
             .map(|value| Consumer::decode(name, &value))
             .transpose()?)
     }
 
-    /// A group's consumers with these ranks in the order of names.
+    /// A group's consumers at `ranks`, in name order.
     pub fn consumers(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &Group,
         ranks: Range<u64>,
     ) -> Result<Vec<Consumer>, Abort> {
         decode_all(
-            nodes,
-            group.consumers.range(nodes, &self.buffer, ranks)?,
+            chunks,
+            group.consumers.range(chunks, &self.buffer, ranks)?,
             Consumer::decode,
         )
     }
@@ -152,27 +152,27 @@ impl Stream {
     /// Removes a consumer with its pending entries.
     pub fn remove_consumer(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &mut Group,
         consumer: Consumer,
     ) -> Result<(), Abort> {
         if consumer.pending_len() == group.pending_len() && !self.buffer.is_legacy() {
-            self.free(nodes, std::mem::take(&mut group.pending))?;
-            self.drop_idle_index(nodes, group)?;
+            self.free(chunks, std::mem::take(&mut group.pending))?;
+            self.drop_idle_index(chunks, group)?;
         } else {
-            let ids = self.owned(nodes, &consumer, 0..consumer.pending_len())?;
+            let ids = self.owned_ids(chunks, &consumer, 0..consumer.pending_len())?;
             if group.idle.is_used() {
-                let owned = self.pending_among(nodes, group, &ids)?;
-                self.unindex(nodes, group, &owned)?;
+                let owned = self.find_pending(chunks, group, &ids)?;
+                self.remove_from_idle_index(chunks, group, &owned)?;
             }
             let keys = keys_of(&ids);
-            group.pending.remove_all(nodes, &mut self.buffer, &keys)?;
+            group.pending.remove_all(chunks, &mut self.buffer, &keys)?;
         }
-        self.free(nodes, consumer.owned)?;
+        self.free(chunks, consumer.owned)?;
         group
             .consumers
-            .remove(nodes, &mut self.buffer, &consumer.name)?;
-        self.journal(nodes, |key| {
+            .remove(chunks, &mut self.buffer, &consumer.name)?;
+        self.journal(chunks, |key| {
             [commands::xgroup(
                 "DELCONSUMER",
                 key,
@@ -180,28 +180,28 @@ impl Stream {
                 [consumer.name],
             )]
         })?;
-        self.put_group(nodes, group)
+        self.put_group(chunks, group)
     }
 
-    pub(super) fn put_group(&mut self, nodes: &dyn Nodes, group: &Group) -> Result<(), Abort> {
+    pub(super) fn put_group(&mut self, chunks: &dyn Chunks, group: &Group) -> Result<(), Abort> {
         self.groups
-            .insert(nodes, &mut self.buffer, &group.name, &group.encode())?;
+            .insert(chunks, &mut self.buffer, &group.name, &group.encode())?;
         Ok(())
     }
 
     /// Writes a consumer, and returns whether it is new. The caller has to write the group.
     pub(super) fn put_consumer(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &mut Group,
         consumer: &Consumer,
     ) -> Result<bool, Abort> {
         group
             .consumers
-            .insert(nodes, &mut self.buffer, &consumer.name, &consumer.encode())
+            .insert(chunks, &mut self.buffer, &consumer.name, &consumer.encode())
     }
 
-    pub(super) fn free(&mut self, nodes: &dyn Nodes, mut tree: Tree) -> Result<(), Abort> {
-        tree.remove_range(nodes, &mut self.buffer, 0..tree.len())
+    pub(super) fn free(&mut self, chunks: &dyn Chunks, mut tree: Tree) -> Result<(), Abort> {
+        tree.remove_range(chunks, &mut self.buffer, 0..tree.len())
     }
 }

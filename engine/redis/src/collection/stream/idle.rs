@@ -1,140 +1,154 @@
-//! A group's pending entries in the order of their delivery times, for XREADGROUP with CLAIM.
+//! An index of a group's pending entries by delivery time, for XREADGROUP with CLAIM.
 //!
-//! Only a group that uses CLAIM pays for this index. Its claims build it in bounded steps, from the lowest ID up, and find
-//! only what it covers so far. Deleted entries can never be claimed, so they leave the index when a claim meets them.
+//! Only a group that uses CLAIM pays for this index. Each claim extends it by a bounded amount, from the lowest ID up, and
+//! finds only the entries indexed so far. Deleted entries can never be claimed, so a claim removes those it encounters from
+//! the index.
 
 use std::collections::BTreeMap;
 
 use super::super::tree::Tree;
-use super::super::{Damaged, Nodes};
+use super::super::{Chunks, Corrupt};
 use super::records::{decode_all, decode_key};
-use super::{Delivery, Group, Id, Pending, Stream};
+use super::{Delivery, Group, Id, PendingEntry, Stream};
 use trilith_store::abort::Abort;
 
-/// How many pending entries a claim indexes, and how many deleted ones it skips, beyond those that it returns.
-const STEP_ENTRIES: u64 = 2048;
+/// The number of pending entries that a claim indexes, and of deleted entries that it skips, in addition to those it
+/// returns.
+const INCREMENT_ENTRIES: u64 = 2048;
 
-/// See the module.
+/// A group's pending entries by delivery time, built incrementally in ID order.
 #[derive(Clone, Copy, Default)]
 pub(super) struct IdleIndex {
-    /// The highest ID that it covers.
-    pub(super) through: Id,
+    /// The highest ID that the index covers.
+    pub(super) max_indexed_id: Id,
     pub(super) tree: Tree,
 }
 
 impl IdleIndex {
     pub(super) fn is_used(&self) -> bool {
-        self.through != Id::MIN
+        self.max_indexed_id != Id::MIN
     }
 }
 
 impl Stream {
-    /// Up to `count` pending entries that exist and were last delivered before `before_ms`, the longest idle first.
+    /// Finds up to `count` pending entries that still exist and were last delivered before `before_ms`, longest idle first.
     pub fn find_idle(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &mut Group,
         before_ms: u64,
         count: u64,
     ) -> Result<Vec<Delivery>, Abort> {
-        self.extend_index(nodes, group, before_ms, count)?;
-        let end = self.idle_len(nodes, group, before_ms)?;
+        self.extend_index(chunks, group, before_ms, count)?;
+        let end = self.idle_len(chunks, group, before_ms)?;
         let (mut found, mut deleted, mut rank) = (Vec::new(), Vec::new(), 0);
-        while rank < end && (found.len() as u64) < count && (deleted.len() as u64) < STEP_ENTRIES {
-            // A cold page restarts the command, so pages grow while they yield deleted entries.
+        while rank < end
+            && (found.len() as u64) < count
+            && (deleted.len() as u64) < INCREMENT_ENTRIES
+        {
+            // A cache miss restarts the command, so the page size grows with the number of deleted entries found.
             let len = (count - found.len() as u64).max(deleted.len() as u64);
-            let page = rank..end.min(rank + len.min(STEP_ENTRIES));
+            let page = rank..end.min(rank + len.min(INCREMENT_ENTRIES));
             rank = page.end;
-            let keys = group.idle.tree.range(nodes, &self.buffer, page)?;
-            let ids = decode_all(nodes, keys, |key, _| {
-                decode_key(key.get(size_of::<u64>()..).ok_or(Damaged)?)
+            let keys = group.idle.tree.range(chunks, &self.buffer, page)?;
+            let ids = decode_all(chunks, keys, |key, _| {
+                decode_key(key.get(size_of::<u64>()..).ok_or(Corrupt)?)
             })?;
-            self.prefetch(nodes, &ids)?;
-            for pending in self.pending_among(nodes, group, &ids)? {
-                if !self.contains(nodes, pending.delivery.id)? {
+            self.prefetch(chunks, &ids)?;
+            for pending in self.find_pending(chunks, group, &ids)? {
+                if !self.contains(chunks, pending.delivery.id)? {
                     deleted.push(pending);
                 } else if (found.len() as u64) < count {
                     found.push(pending.delivery);
                 }
             }
         }
-        self.unindex(nodes, group, &deleted)?;
+        self.remove_from_idle_index(chunks, group, &deleted)?;
         self.buffer.mark_changed();
-        self.put_group(nodes, group)?;
+        self.put_group(chunks, group)?;
         Ok(found)
     }
 
     /// Whether [`Self::find_idle`] would find an entry, or make progress towards one.
     pub fn may_have_idle(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &Group,
         before_ms: u64,
     ) -> Result<bool, Abort> {
-        Ok(group.idle.through != Id::MAX || self.idle_len(nodes, group, before_ms)? > 0)
+        Ok(group.idle.max_indexed_id != Id::MAX || self.idle_len(chunks, group, before_ms)? > 0)
     }
 
-    fn idle_len(&self, nodes: &dyn Nodes, group: &Group, before_ms: u64) -> Result<u64, Abort> {
+    fn idle_len(&self, chunks: &dyn Chunks, group: &Group, before_ms: u64) -> Result<u64, Abort> {
         Ok(group
             .idle
             .tree
-            .rank(nodes, &self.buffer, &key(before_ms, Id::MIN))?
+            .rank(chunks, &self.buffer, &idle_key(before_ms, Id::MIN))?
             .0)
     }
 
-    /// Indexes one step of entries, and more as long as all of them are going to be claimed.
+    /// Indexes one increment of pending entries, and continues as long as all of them will be claimed.
     fn extend_index(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &mut Group,
         before_ms: u64,
         mut count: u64,
     ) -> Result<(), Abort> {
-        while let Some(next) = group.idle.through.successor() {
-            let left = self.pending_ranks(nodes, group, None, next.max(self.first_id)..=Id::MAX)?;
-            let end = left.start + STEP_ENTRIES;
-            let step = self.pending_range(nodes, group, None, left.start..end)?;
-            let step: Vec<_> = step.iter().map(|pending| pending.delivery).collect();
-            let last = step.last().filter(|_| end < left.end);
-            group.idle.through = last.map_or(Id::MAX, |last| last.id);
-            self.index(nodes, group, &step)?;
-            count = count.saturating_sub(STEP_ENTRIES);
-            let entries = self.ranks(nodes, next..=group.idle.through)?;
-            let are_idle = step.iter().all(|delivery| delivery.time_ms < before_ms);
-            if count == 0 || !are_idle || entries.end - entries.start < STEP_ENTRIES {
+        while let Some(next) = group.idle.max_indexed_id.successor() {
+            let remaining =
+                self.pending_ranks(chunks, group, None, next.max(self.first_id)..=Id::MAX)?;
+            let end = remaining.start + INCREMENT_ENTRIES;
+            let increment = self.pending_range(chunks, group, None, remaining.start..end)?;
+            let increment: Vec<_> = increment.iter().map(|pending| pending.delivery).collect();
+            let last = increment.last().filter(|_| end < remaining.end);
+            group.idle.max_indexed_id = last.map_or(Id::MAX, |last| last.id);
+            self.add_to_idle_index(chunks, group, &increment)?;
+            count = count.saturating_sub(INCREMENT_ENTRIES);
+            let entries = self.ranks(chunks, next..=group.idle.max_indexed_id)?;
+            let all_idle = increment
+                .iter()
+                .all(|delivery| delivery.time_ms < before_ms);
+            if count == 0 || !all_idle || entries.end - entries.start < INCREMENT_ENTRIES {
                 break;
             }
         }
         Ok(())
     }
 
-    /// Adds the deliveries that the index covers. The caller has to write the group.
-    pub(super) fn index(
+    /// Adds to the idle index the deliveries within the ID range that it covers. The caller must write the group.
+    pub(super) fn add_to_idle_index(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &mut Group,
         deliveries: &[Delivery],
     ) -> Result<(), Abort> {
         if !group.idle.is_used() {
             return Ok(());
         }
-        // Of two deliveries of one entry, the later replaces the earlier.
+        // If an entry is delivered twice, the later delivery wins.
         let mut times = BTreeMap::new();
-        times.extend(deliveries.iter().map(|one| (one.id, one.time_ms)));
-        let covered = times.range(..=group.idle.through);
-        let keys: Vec<_> = covered.map(|(&id, &time_ms)| key(time_ms, id)).collect();
+        times.extend(
+            deliveries
+                .iter()
+                .map(|delivery| (delivery.id, delivery.time_ms)),
+        );
+        let covered = times.range(..=group.idle.max_indexed_id);
+        let keys: Vec<_> = covered
+            .map(|(&id, &time_ms)| idle_key(time_ms, id))
+            .collect();
         group
             .idle
             .tree
-            .insert_all(nodes, &mut self.buffer, &keys, &|_| Vec::new())
+            .insert_all(chunks, &mut self.buffer, &keys, &|_| Vec::new())
     }
 
-    /// Removes those of `entries` that are in the index. The caller has to write the group.
-    pub(super) fn unindex(
+    /// Removes `entries` from the idle index, if present. The caller must write the group.
+    pub(super) fn remove_from_idle_index(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &mut Group,
-        entries: &[Pending],
+        entries: &[PendingEntry],
     ) -> Result<(), Abort> {
         let tree = &mut group.idle.tree;
         if tree.is_empty() {
@@ -142,27 +156,27 @@ impl Stream {
         }
         let keys: Vec<_> = entries
             .iter()
-            .map(|one| key(one.delivery.time_ms, one.delivery.id))
+            .map(|pending| idle_key(pending.delivery.time_ms, pending.delivery.id))
             .collect();
-        tree.prefetch(nodes, &self.buffer, &keys)?;
+        tree.prefetch(chunks, &self.buffer, &keys)?;
         for key in keys {
-            tree.remove(nodes, &mut self.buffer, &key)?;
-            self.buffer.charge(nodes)?;
+            tree.remove(chunks, &mut self.buffer, &key)?;
+            self.buffer.charge(chunks)?;
         }
         Ok(())
     }
 
-    /// Leaves the index to be built again by the next claims. The caller has to write the group.
+    /// Drops the idle index; later claims rebuild it. The caller must write the group.
     pub(super) fn drop_idle_index(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         group: &mut Group,
     ) -> Result<(), Abort> {
-        self.free(nodes, std::mem::take(&mut group.idle).tree)
+        self.free(chunks, std::mem::take(&mut group.idle).tree)
     }
 }
 
-fn key(time_ms: u64, id: Id) -> [u8; 24] {
+fn idle_key(time_ms: u64, id: Id) -> [u8; 24] {
     let mut key = [0; 24];
     key[..8].copy_from_slice(&time_ms.to_be_bytes());
     key[8..].copy_from_slice(&id.to_bytes());

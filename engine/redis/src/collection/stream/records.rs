@@ -1,58 +1,58 @@
-//! The values in a stream's trees, and their bytes. Numbers are varints; an ID as a key has 16 bytes.
+//! The values stored in a stream's trees, and their encodings. Numbers are varints; an ID used as a key has 16 bytes.
 
 use bytes::Bytes;
 
-use super::super::Damaged;
+use super::super::Corrupt;
 use super::super::tree::Tree;
 use super::idle::IdleIndex;
 use super::{Activity, Counters, Delivery, Entry, Id, Position};
-use crate::collection::Nodes;
+use crate::collection::Chunks;
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_bytes, put_varint};
 
-/// What a decoded entry, group, consumer or pending entry takes in memory, with the nested reply that it becomes.
-const ITEM_BYTES: u64 = 160;
-/// What a field or a value of an entry takes besides its bytes.
-const FIELD_BYTES: u64 = 48;
+/// The memory overhead of a decoded entry, group, consumer or pending entry, including its nested reply.
+const ITEM_OVERHEAD_BYTES: u64 = 160;
+/// The memory overhead of each field or value of an entry.
+const FIELD_OVERHEAD_BYTES: u64 = 48;
 
-/// A consumer group. A method that changes the group updates the value that it is given; other copies become stale.
+/// A consumer group. Methods that modify a group update the instance passed to them; other instances become stale.
 #[derive(Clone, Default)]
 pub struct Group {
-    /// Its name.
+    /// The group's name.
     pub name: Bytes,
-    /// How far it has read.
+    /// The group's read position.
     pub position: Position,
     pub(super) pending: Tree,
     pub(super) consumers: Tree,
     pub(super) idle: IdleIndex,
 }
 
-/// A consumer of a group. It becomes stale when the group changes.
+/// A consumer in a group. An instance becomes stale when the group changes.
 #[derive(Clone, Default)]
 pub struct Consumer {
-    /// Its name.
+    /// The consumer's name.
     pub name: Bytes,
-    /// When it was last seen and active.
+    /// The consumer's last-seen and last-active times.
     pub activity: Activity,
     pub(super) owned: Tree,
 }
 
-/// A pending entry with its owner.
+/// A delivered but unacknowledged entry, with its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pending {
-    /// Which entry was delivered, when and how often.
+pub struct PendingEntry {
+    /// The entry's ID, last delivery time and delivery count.
     pub delivery: Delivery,
-    /// The name of the consumer that owns it.
+    /// The name of the owning consumer.
     pub consumer: Bytes,
 }
 
 impl Group {
-    /// The number of its pending entries.
+    /// The number of pending entries in the group.
     pub fn pending_len(&self) -> u64 {
         self.pending.len()
     }
 
-    /// The number of its consumers.
+    /// The number of consumers in the group.
     pub fn consumers_len(&self) -> u64 {
         self.consumers.len()
     }
@@ -64,13 +64,13 @@ impl Group {
         self.pending.encode(&mut out);
         self.consumers.encode(&mut out);
         if self.idle.is_used() {
-            put_id(&mut out, self.idle.through);
+            put_id(&mut out, self.idle.max_indexed_id);
             self.idle.tree.encode(&mut out);
         }
         out
     }
 
-    pub(super) fn decode(name: &Bytes, value: &Bytes) -> Result<Self, Damaged> {
+    pub(super) fn decode(name: &Bytes, value: &Bytes) -> Result<Self, Corrupt> {
         let decoder = &mut Decoder::new(value);
         Ok(Self {
             name: name.clone(),
@@ -83,7 +83,7 @@ impl Group {
             idle: match decoder.is_empty() {
                 true => IdleIndex::default(),
                 false => IdleIndex {
-                    through: take_id(decoder)?,
+                    max_indexed_id: take_id(decoder)?,
                     tree: Tree::decode(decoder)?,
                 },
             },
@@ -92,7 +92,7 @@ impl Group {
 }
 
 impl Consumer {
-    /// The number of pending entries that it owns.
+    /// The number of pending entries that the consumer owns.
     pub fn pending_len(&self) -> u64 {
         self.owned.len()
     }
@@ -108,7 +108,7 @@ impl Consumer {
         out
     }
 
-    pub(super) fn decode(name: &Bytes, value: &Bytes) -> Result<Self, Damaged> {
+    pub(super) fn decode(name: &Bytes, value: &Bytes) -> Result<Self, Corrupt> {
         let decoder = &mut Decoder::new(value);
         let (seen_ms, owned) = (take_number(decoder)?, Tree::decode(decoder)?);
         let active_ms = match decoder.is_empty() {
@@ -123,7 +123,7 @@ impl Consumer {
     }
 }
 
-impl Pending {
+impl PendingEntry {
     pub(super) fn encode(delivery: &Delivery, consumer: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(8 + consumer.len());
         put_varint(&mut out, delivery.time_ms);
@@ -132,7 +132,7 @@ impl Pending {
         out
     }
 
-    pub(super) fn decode(id: Id, value: &Bytes) -> Result<Self, Damaged> {
+    pub(super) fn decode(id: Id, value: &Bytes) -> Result<Self, Corrupt> {
         let decoder = &mut Decoder::new(value);
         let (time_ms, count) = (take_number(decoder)?, take_count(decoder)?);
         Ok(Self {
@@ -143,40 +143,44 @@ impl Pending {
 }
 
 pub(super) fn encode_fields(fields: &[Bytes]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(fields.iter().map(|word| word.len() + 2).sum());
-    for word in fields {
-        put_bytes(&mut out, word);
+    let mut out = Vec::with_capacity(fields.iter().map(|field| field.len() + 2).sum());
+    for field in fields {
+        put_bytes(&mut out, field);
     }
     out
 }
 
-pub(super) fn decode_entry(nodes: &dyn Nodes, key: &Bytes, value: &Bytes) -> Result<Entry, Abort> {
+pub(super) fn decode_entry(
+    chunks: &dyn Chunks,
+    key: &Bytes,
+    value: &Bytes,
+) -> Result<Entry, Abort> {
     let mut decoder = Decoder::new(value);
     let mut fields = Vec::new();
     while !decoder.is_empty() {
-        fields.push(value.slice_ref(decoder.bytes().ok_or(Damaged)?));
+        fields.push(value.slice_ref(decoder.bytes().ok_or(Corrupt)?));
     }
-    nodes.charge(fields.len() as u64 * FIELD_BYTES)?;
+    chunks.charge(fields.len() as u64 * FIELD_OVERHEAD_BYTES)?;
     Ok(Entry {
         id: decode_key(key)?,
         fields,
     })
 }
 
-pub(super) fn decode_key(key: &[u8]) -> Result<Id, Damaged> {
-    key.try_into().map(Id::from_bytes).map_err(|_| Damaged)
+pub(super) fn decode_key(key: &[u8]) -> Result<Id, Corrupt> {
+    key.try_into().map(Id::from_bytes).map_err(|_| Corrupt)
 }
 
 /// Decodes the keys and values that a tree has returned.
 pub(super) fn decode_all<T, E>(
-    nodes: &dyn Nodes,
+    chunks: &dyn Chunks,
     items: Vec<(Bytes, Bytes)>,
     decode: impl Fn(&Bytes, &Bytes) -> Result<T, E>,
 ) -> Result<Vec<T>, Abort>
 where
     Abort: From<E>,
 {
-    nodes.charge(items.len() as u64 * ITEM_BYTES)?;
+    chunks.charge(items.len() as u64 * ITEM_OVERHEAD_BYTES)?;
     items
         .iter()
         .map(|(key, value)| Ok(decode(key, value)?))
@@ -189,7 +193,7 @@ pub(super) fn put_counters(out: &mut Vec<u8>, counters: Counters) {
     put_varint(out, counters.entries_added as u64);
 }
 
-pub(super) fn take_counters(decoder: &mut Decoder<'_>) -> Result<Counters, Damaged> {
+pub(super) fn take_counters(decoder: &mut Decoder<'_>) -> Result<Counters, Corrupt> {
     Ok(Counters {
         last_id: take_id(decoder)?,
         max_deleted_id: take_id(decoder)?,
@@ -202,14 +206,14 @@ pub(super) fn put_id(out: &mut Vec<u8>, id: Id) {
     put_varint(out, id.sequence);
 }
 
-pub(super) fn take_id(decoder: &mut Decoder<'_>) -> Result<Id, Damaged> {
+pub(super) fn take_id(decoder: &mut Decoder<'_>) -> Result<Id, Corrupt> {
     Ok(Id::new(take_number(decoder)?, take_number(decoder)?))
 }
 
-fn take_count(decoder: &mut Decoder<'_>) -> Result<i64, Damaged> {
-    i64::try_from(take_number(decoder)?).map_err(|_| Damaged)
+fn take_count(decoder: &mut Decoder<'_>) -> Result<i64, Corrupt> {
+    i64::try_from(take_number(decoder)?).map_err(|_| Corrupt)
 }
 
-fn take_number(decoder: &mut Decoder<'_>) -> Result<u64, Damaged> {
-    decoder.varint().ok_or(Damaged)
+fn take_number(decoder: &mut Decoder<'_>) -> Result<u64, Corrupt> {
+    decoder.varint().ok_or(Corrupt)
 }

@@ -1,15 +1,15 @@
 //! Fills a new stream from the pieces of an RDB value, or from another stream.
 
-use super::super::{Collection, Damaged, Nodes};
+use super::super::{Chunks, Collection, Corrupt};
 use super::{Group, Stream, commands};
 use crate::archive::rdb::stream::{Id, Piece, StandIns};
 use crate::collection::End;
 use trilith_store::abort::Abort;
 
-/// How many pending entries are looked up at a time.
-const PAGE_PENDING: u64 = 256;
+/// The number of pending entries to look up at a time.
+const PENDING_PER_PAGE: u64 = 256;
 
-/// The piece of a stream that is read next. The numbers are ranks.
+/// A cursor for reading a stream piece by piece. The numbers are ranks.
 #[derive(Clone, Copy)]
 pub(in crate::collection) enum NextPiece {
     Entries(u64),
@@ -29,21 +29,21 @@ impl Default for NextPiece {
 
 impl Stream {
     /// Adds the next piece to a new stream.
-    pub fn restore(&mut self, nodes: &dyn Nodes, piece: Piece) -> Result<(), Abort> {
+    pub fn restore(&mut self, chunks: &dyn Chunks, piece: Piece) -> Result<(), Abort> {
         match piece {
             Piece::Entries(entries) => {
                 for entry in entries {
-                    self.append(nodes, entry.id, &entry.fields)?;
+                    self.append(chunks, entry.id, &entry.fields)?;
                 }
             }
             Piece::Counters { counters, is_empty } => {
                 if is_empty {
-                    self.journal(nodes, |key| [commands::create_empty(key)])?;
+                    self.journal(chunks, |key| [commands::create_empty(key)])?;
                 }
-                self.set_counters(nodes, counters)?;
+                self.set_counters(chunks, counters)?;
             }
             Piece::Group { name, position } => {
-                self.create_group(nodes, &name, position)?;
+                self.create_group(chunks, &name, position)?;
             }
             Piece::Consumer {
                 group,
@@ -51,60 +51,62 @@ impl Stream {
                 activity,
                 pending,
             } => {
-                let mut group = self.group(nodes, &group)?.ok_or(Damaged)?;
-                self.deliver(nodes, &mut group, &name, activity, &pending)?;
+                let mut group = self.group(chunks, &group)?.ok_or(Corrupt)?;
+                self.deliver(chunks, &mut group, &name, activity, &pending)?;
             }
             Piece::Delete { ids, counters } => {
                 for id in ids {
-                    self.remove(nodes, id)?;
+                    self.remove(chunks, id)?;
                 }
                 self.counters = counters;
-                self.journal(nodes, |key| commands::reset_max_deleted_id(key, counters))?;
+                self.journal(chunks, |key| commands::reset_max_deleted_id(key, counters))?;
             }
             Piece::Trim { len, counters } => {
-                self.trim(nodes, self.len().saturating_sub(len))?;
-                self.set_counters(nodes, counters)?;
+                self.trim(chunks, self.len().saturating_sub(len))?;
+                self.set_counters(chunks, counters)?;
             }
         }
         Ok(())
     }
 
-    /// Makes the new stream `copy` equal to this one.
+    /// Copies this stream into `copy`, which must be new.
     pub(in super::super) fn copy_to(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         copy: &mut Self,
     ) -> Result<(), Abort> {
-        // All is read before anything is built, so that a halt wastes little.
+        // Read everything before building anything, so that a cache miss wastes little work.
         let (mut pieces, mut next) = (Vec::new(), NextPiece::default());
-        while let Some(piece) = self.piece(nodes, &mut next, u32::MAX.into())? {
+        while let Some(piece) = self.read_piece(chunks, &mut next, u32::MAX.into())? {
             pieces.push(piece);
         }
         if copy.buffer.has_stand_ins() {
-            let mut stand_ins = StandIns::new(pieces.iter().flat_map(Piece::pending_ids).collect());
-            pieces.drain(..).for_each(|piece| stand_ins.push(piece));
-            stand_ins.finish();
-            pieces.extend(std::iter::from_fn(|| stand_ins.pop()));
+            let mut placeholders =
+                StandIns::new(pieces.iter().flat_map(Piece::pending_ids).collect());
+            pieces.drain(..).for_each(|piece| placeholders.push(piece));
+            placeholders.finish();
+            pieces.extend(std::iter::from_fn(|| placeholders.pop()));
         }
         pieces
             .into_iter()
-            .try_for_each(|piece| copy.restore(nodes, piece))
+            .try_for_each(|piece| copy.restore(chunks, piece))
     }
 
-    /// A reader of the IDs that are pending and whose entries are deleted, some at a time. If it halts, the same are read again.
+    /// Returns a paged reader of the pending IDs whose entries have been deleted. After an abort, it reads the same page
+    /// again.
     pub(crate) fn deleted_pending(
         self,
-    ) -> impl FnMut(&dyn Nodes) -> Result<Option<Vec<Id>>, Abort> + Send + Sync {
+    ) -> impl FnMut(&dyn Chunks) -> Result<Option<Vec<Id>>, Abort> + Send + Sync {
         let mut position = NextPiece::Group(0);
-        move |nodes| {
+        move |chunks| {
             let mut next = position;
-            let Some(piece) = self.piece(nodes, &mut next, PAGE_PENDING)? else {
+            let Some(piece) = self.read_piece(chunks, &mut next, PENDING_PER_PAGE)? else {
                 return Ok(None);
             };
             let (pending, mut deleted) = (Vec::from_iter(piece.pending_ids()), Vec::new());
-            self.prefetch(nodes, &pending)?;
+            self.prefetch(chunks, &pending)?;
             for id in pending {
-                if !self.contains(nodes, id)? {
+                if !self.contains(chunks, id)? {
                     deleted.push(id);
                 }
             }
@@ -114,19 +116,19 @@ impl Stream {
     }
 
     /// Reads a piece of up to `len` elements. `next` advances only on success.
-    pub(in crate::collection) fn piece(
+    pub(in crate::collection) fn read_piece(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         next: &mut NextPiece,
         len: u64,
     ) -> Result<Option<Piece>, Abort> {
         let piece;
         (piece, *next) = match *next {
             NextPiece::Entries(rank) if rank < self.len() => {
-                let mut left = rank..self.len().min(rank + len);
+                let mut remaining = rank..self.len().min(rank + len);
                 (
-                    Piece::Entries(self.page(nodes, &mut left, End::Front)?),
-                    NextPiece::Entries(left.start),
+                    Piece::Entries(self.page(chunks, &mut remaining, End::Front)?),
+                    NextPiece::Entries(remaining.start),
                 )
             }
             NextPiece::Entries(_) => {
@@ -134,13 +136,13 @@ impl Stream {
                 (Piece::Counters { counters, is_empty }, NextPiece::Group(0))
             }
             NextPiece::Group(rank) => {
-                let Some(group) = self.groups(nodes, rank..rank + 1)?.pop() else {
+                let Some(group) = self.groups(chunks, rank..rank + 1)?.pop() else {
                     return Ok(None);
                 };
                 let (name, position) = (group.name.clone(), group.position);
                 (
                     Piece::Group { name, position },
-                    NextPiece::within(&group, rank, 0, 0),
+                    NextPiece::in_group(&group, rank, 0, 0),
                 )
             }
             NextPiece::Consumer {
@@ -148,16 +150,16 @@ impl Stream {
                 consumer,
                 pending,
             } => {
-                let group = self.groups(nodes, rank..rank + 1)?.pop().ok_or(Damaged)?;
+                let group = self.groups(chunks, rank..rank + 1)?.pop().ok_or(Corrupt)?;
                 let owner = self
-                    .consumers(nodes, &group, consumer..consumer + 1)?
+                    .consumers(chunks, &group, consumer..consumer + 1)?
                     .pop()
-                    .ok_or(Damaged)?;
+                    .ok_or(Corrupt)?;
                 let owned =
-                    self.pending_range(nodes, &group, Some(&owner), pending..pending + len)?;
+                    self.pending_range(chunks, &group, Some(&owner), pending..pending + len)?;
                 let next = match pending + len < owner.pending_len() {
-                    true => NextPiece::within(&group, rank, consumer, pending + len),
-                    false => NextPiece::within(&group, rank, consumer + 1, 0),
+                    true => NextPiece::in_group(&group, rank, consumer, pending + len),
+                    false => NextPiece::in_group(&group, rank, consumer + 1, 0),
                 };
                 let piece = Piece::Consumer {
                     group: group.name,
@@ -173,8 +175,8 @@ impl Stream {
 }
 
 impl NextPiece {
-    /// A position in the group of this rank, or the next group if there is no such consumer.
-    fn within(group: &Group, rank: u64, consumer: u64, pending: u64) -> Self {
+    /// A position in the group at `rank`, or the next group if there is no such consumer.
+    fn in_group(group: &Group, rank: u64, consumer: u64, pending: u64) -> Self {
         match consumer < group.consumers_len() {
             true => Self::Consumer {
                 group: rank,

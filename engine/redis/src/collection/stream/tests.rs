@@ -1,9 +1,9 @@
-//! What a stream writes and frees, and dumps that halt.
+//! Tests of a stream's write sizes, freeing of chunks, and resuming of aborted dumps.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::{Damaged, NodeKey};
+use super::super::{ChunkKey, Corrupt};
 use super::*;
 
 const GROUP: Bytes = Bytes::from_static(b"group");
@@ -11,37 +11,37 @@ const GROUP: Bytes = Bytes::from_static(b"group");
 /// One stream's records.
 #[derive(Default)]
 struct Records {
-    header: Option<Stored>,
-    nodes: BTreeMap<u64, Bytes>,
-    /// The nodes whose next read halts.
+    header: Option<StoredValue>,
+    chunks: BTreeMap<u64, Bytes>,
+    /// The chunks whose next read fails.
     failing: RefCell<BTreeSet<u64>>,
 }
 
-impl Nodes for Records {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
-        match self.failing.borrow_mut().remove(&key.node) {
-            true => Err(Damaged.into()),
-            false => Ok(Some(self.nodes[&key.node].clone())),
+impl Chunks for Records {
+    fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
+        match self.failing.borrow_mut().remove(&key.chunk) {
+            true => Err(Corrupt.into()),
+            false => Ok(Some(self.chunks[&key.chunk].clone())),
         }
     }
 
-    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Abort> {
+    fn prefetch(&self, _: &[ChunkKey]) -> Result<(), Abort> {
         Ok(())
     }
 }
 
 impl Records {
-    /// `len` entries, groups and consumers. Two entries of three are pending, all for consumer 0.
-    fn of(len: u64) -> Self {
+    /// Creates `len` entries, groups and consumers. Two of every three entries are pending, all for consumer 0.
+    fn with_len(len: u64) -> Self {
         let mut records = Self::default();
-        records.change(|stream, nodes, group| {
+        records.change(|stream, chunks, group| {
             for number in 1..=len {
-                stream.append(nodes, Id::new(number, 0), &[name(0), name(number)])?;
-                stream.create_group(nodes, &name(number), Position::default())?;
-                stream.deliver(nodes, group, &name(number), Activity::at(5, true), &[])?;
+                stream.append(chunks, Id::new(number, 0), &[name(0), name(number)])?;
+                stream.create_group(chunks, &name(number), Position::default())?;
+                stream.deliver(chunks, group, &name(number), Activity::at(5, true), &[])?;
             }
             let deliveries: Vec<_> = (1..=len).filter(|ms| ms % 3 > 0).map(delivery).collect();
-            stream.deliver(nodes, group, &name(0), Activity::at(5, true), &deliveries)
+            stream.deliver(chunks, group, &name(0), Activity::at(5, true), &deliveries)
         });
         records
     }
@@ -66,11 +66,11 @@ impl Records {
         change(&mut stream, self, &mut group).unwrap();
         let saved = stream.save(&mut || Ok(1)).unwrap();
         let mut written = self.header.insert(saved.record.unwrap()).bytes.len();
-        for (number, node) in saved.nodes {
-            written += node.as_ref().map_or(0, Bytes::len);
-            match node {
-                Some(node) => self.nodes.insert(number, node),
-                None => self.nodes.remove(&number),
+        for (number, chunk) in saved.chunks {
+            written += chunk.as_ref().map_or(0, Bytes::len);
+            match chunk {
+                Some(chunk) => self.chunks.insert(number, chunk),
+                None => self.chunks.remove(&number),
             };
         }
         written
@@ -97,63 +97,64 @@ fn delivery(ms: u64) -> Delivery {
 
 #[test]
 fn a_write_is_small_among_thousands_of_entries_groups_and_consumers() {
-    let mut records = Records::of(5000);
+    let mut records = Records::with_len(5000);
     let written = [
-        records.change(|stream, nodes, _| stream.append(nodes, Id::MAX, &[name(1), name(2)])),
-        records.change(|stream, nodes, _| stream.remove(nodes, Id::new(2000, 0))),
-        records.change(|stream, nodes, group| {
+        records.change(|stream, chunks, _| stream.append(chunks, Id::MAX, &[name(1), name(2)])),
+        records.change(|stream, chunks, _| stream.remove(chunks, Id::new(2000, 0))),
+        records.change(|stream, chunks, group| {
             stream.deliver(
-                nodes,
+                chunks,
                 group,
                 &name(7),
                 Activity::at(6, true),
                 &[delivery(100)],
             )
         }),
-        records.change(|stream, nodes, group| stream.acknowledge(nodes, group, &[Id::new(200, 0)])),
+        records
+            .change(|stream, chunks, group| stream.acknowledge(chunks, group, &[Id::new(200, 0)])),
     ];
     assert!(written.iter().all(|&bytes| bytes < 10_000), "{written:?}");
     assert!(records.header.unwrap().bytes.len() < 1000);
 }
 
 #[test]
-fn removing_everything_frees_every_node() {
-    let mut records = Records::of(500);
-    records.change(|stream, nodes, group| {
+fn removing_everything_frees_every_chunk() {
+    let mut records = Records::with_len(500);
+    records.change(|stream, chunks, group| {
         stream.deliver(
-            nodes,
+            chunks,
             group,
             &name(7),
             Activity::at(6, true),
             &[delivery(3), delivery(4)],
         )?;
-        assert_eq!(stream.find_idle(nodes, group, 6, 1)?, [delivery(1)]);
-        let consumer = stream.consumer(nodes, group, &name(0))?.unwrap();
-        stream.remove_consumer(nodes, group, consumer)?;
+        assert_eq!(stream.find_idle(chunks, group, 6, 1)?, [delivery(1)]);
+        let consumer = stream.consumer(chunks, group, &name(0))?.unwrap();
+        stream.remove_consumer(chunks, group, consumer)?;
         assert_eq!(group.pending_len(), 2);
-        for group in stream.groups(nodes, 0..u64::MAX)? {
-            stream.remove_group(nodes, group)?;
+        for group in stream.groups(chunks, 0..u64::MAX)? {
+            stream.remove_group(chunks, group)?;
         }
-        stream.trim(nodes, 500)
+        stream.trim(chunks, 500)
     });
-    assert_eq!(records.nodes.len(), 0);
+    assert_eq!(records.chunks.len(), 0);
 }
 
 #[test]
-fn a_dump_goes_on_after_a_halt_at_any_node() {
-    let records = Records::of(1600);
-    let whole = records.dump();
-    records.failing.borrow_mut().extend(records.nodes.keys());
-    assert!(records.dump() == whole);
+fn a_dump_resumes_after_an_abort_at_any_chunk() {
+    let records = Records::with_len(1600);
+    let expected = records.dump();
+    records.failing.borrow_mut().extend(records.chunks.keys());
+    assert!(records.dump() == expected);
     assert!(records.failing.borrow().is_empty());
 }
 
 #[test]
-fn batches_of_deliveries_and_acknowledgements_agree_with_a_map() {
+fn batched_deliveries_and_acknowledgements_match_a_model() {
     let mut random = trilith_store::random::Random::new(1);
     let (mut records, mut owners) = (Records::default(), BTreeMap::new());
-    for step in 0..400 {
-        let (first, stride) = (10 * step + 1 + random.below(200), 1 + random.below(2));
+    for iteration in 0..400 {
+        let (first, stride) = (10 * iteration + 1 + random.below(200), 1 + random.below(2));
         let mut batch: Vec<_> = (0..random.below(90))
             .map(|at| delivery(first + at * stride))
             .collect();
@@ -162,26 +163,26 @@ fn batches_of_deliveries_and_acknowledgements_agree_with_a_map() {
         }
         let ids: Vec<Id> = batch.iter().map(|delivery| delivery.id).collect();
         let owner = name(random.below(2));
-        records.change(|stream, nodes, group| {
+        records.change(|stream, chunks, group| {
             if random.coin_flip() {
-                stream.deliver(nodes, group, &owner, Activity::at(5, true), &batch)?;
+                stream.deliver(chunks, group, &owner, Activity::at(5, true), &batch)?;
                 owners.extend(ids.iter().map(|&id| (id, owner.clone())));
             } else {
                 let removed = ids.iter().filter_map(|id| owners.remove(id)).count();
-                assert_eq!(stream.acknowledge(nodes, group, &ids)?, removed as u64);
+                assert_eq!(stream.acknowledge(chunks, group, &ids)?, removed as u64);
             }
-            let pending = stream.pending_range(nodes, group, None, 0..u64::MAX)?;
+            let pending = stream.pending_range(chunks, group, None, 0..u64::MAX)?;
             assert!(
                 pending
                     .iter()
-                    .map(|one| (&one.delivery.id, &one.consumer))
+                    .map(|entry| (&entry.delivery.id, &entry.consumer))
                     .eq(&owners)
             );
-            let consumer = stream.consumer(nodes, group, &owner)?.unwrap_or_default();
+            let consumer = stream.consumer(chunks, group, &owner)?.unwrap_or_default();
             let owned = owners.keys().filter(|id| owners[*id] == owner);
             assert!(
                 stream
-                    .owned(nodes, &consumer, 0..u64::MAX)?
+                    .owned_ids(chunks, &consumer, 0..u64::MAX)?
                     .iter()
                     .eq(owned)
             );
@@ -191,8 +192,8 @@ fn batches_of_deliveries_and_acknowledgements_agree_with_a_map() {
 }
 
 #[test]
-fn a_legacy_entry_keeps_its_records_and_its_count_of_entries_read() {
-    let records = Records::of(9);
+fn legacy_semantics_keep_the_consumer_encoding_and_entries_read() {
+    let records = Records::with_len(9);
     for (is_legacy, consumer_bytes, entries_read) in [(true, 4, 3), (false, 5, 8)] {
         let context = Context {
             is_legacy,

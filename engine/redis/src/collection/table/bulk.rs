@@ -1,4 +1,4 @@
-//! Fills a table of a known size bucket by bucket, so that each is written once.
+//! Bulk-loads a table of known size bucket by bucket, so that each bucket is written once.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -7,25 +7,26 @@ use crate::collection::buffer::{Buffer, FIRST_BUCKET};
 use crate::collection::run::Run;
 use crate::collection::{End, Limits};
 
-/// A table that gets its entries in the order of [`TableFiller::position`].
+/// Builds a table from entries that are sorted by [`TableBuilder::position`].
 #[derive(Clone)]
-pub(in crate::collection) struct TableFiller {
+pub(in crate::collection) struct TableBuilder {
     table: Table,
     /// The bucket that is being filled, and its entries so far.
     bucket: u64,
     run: Run,
 }
 
-impl TableFiller {
-    /// The reversed hash of a key. In this order every bucket is an interval, whatever the number of buckets.
+impl TableBuilder {
+    /// The bit-reversed hash of a key. In this order, every bucket is a contiguous interval, whatever the number of
+    /// buckets.
     pub fn position(salt: u64, key: &[u8]) -> [u8; 8] {
         xxh3_64_with_seed(key, salt).reverse_bits().to_be_bytes()
     }
 
-    /// About what an entry takes in its bucket.
+    /// The approximate size of an entry in its bucket.
     pub fn entry_bytes(limits: Limits, key: &[u8], value: &[u8]) -> u64 {
         let size = |part: &[u8]| {
-            if part.len() > limits.node_bytes / 4 {
+            if part.len() > limits.chunk_bytes / 4 {
                 12
             } else {
                 1 + part.len() as u64
@@ -34,27 +35,27 @@ impl TableFiller {
         size(key) + size(value)
     }
 
-    /// A table for `len` entries that take `bytes` in their buckets.
+    /// Creates a builder for `len` entries whose total size in buckets is `bytes`.
     pub fn new(buffer: &Buffer, len: u64, bytes: u64) -> Self {
-        let buckets = bytes.div_ceil((buffer.limits().node_bytes as u64 / 4).max(2) - 1);
+        let buckets = bytes.div_ceil((buffer.limits().chunk_bytes as u64 / 4).max(2) - 1);
         let table = Table {
-            first_node: FIRST_BUCKET,
+            first_chunk: FIRST_BUCKET,
             salt: buffer.seed(),
             len,
             buckets: buckets.min(len / 2).max(1),
             bucket_bytes: 0,
-            longest: 0,
+            max_bucket_len: 0,
             overflows: false,
             skips_long_values: false,
         };
         Self {
             table,
             bucket: 0,
-            run: Run::of(&[]),
+            run: Run::from_pairs(&[]),
         }
     }
 
-    /// Makes it fill the second table of its collection.
+    /// Makes this the builder of the collection's second table.
     pub fn into_second(self) -> Self {
         Self {
             table: self.table.into_second(),
@@ -63,7 +64,7 @@ impl TableFiller {
     }
 
     pub fn add(&mut self, buffer: &mut Buffer, key: &[u8], value: &[u8]) {
-        let (hash, max_inline) = (self.table.hash(key), buffer.limits().node_bytes / 4);
+        let (hash, max_inline) = (self.table.hash(key), buffer.limits().chunk_bytes / 4);
         while self.bucket != self.table.bucket(hash) {
             self.end_bucket(buffer);
         }
@@ -90,7 +91,7 @@ impl TableFiller {
             buffer,
             self.bucket,
             0,
-            std::mem::replace(&mut self.run, Run::of(&[])),
+            std::mem::replace(&mut self.run, Run::from_pairs(&[])),
         );
         self.bucket = self.table.next_cursor(self.bucket);
     }

@@ -1,4 +1,4 @@
-//! Reads of many buckets: scans, pages and random picks.
+//! Reads that span many buckets: scans, pages and random sampling.
 
 use std::collections::BTreeSet;
 
@@ -7,32 +7,33 @@ use bytes::Bytes;
 use super::{Table, find};
 use crate::collection::buffer::Buffer;
 use crate::collection::overflow::Contents;
-use crate::collection::{Damaged, End, Nodes, Pager, Picks};
+use crate::collection::{Chunks, Corrupt, End, Pager, Sampling};
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
-/// The most buckets that one halt asks for.
-const BATCH_MAX: u64 = 1 << 16;
+/// The maximum number of buckets to load per cache miss.
+const MAX_PREFETCH_BUCKETS: u64 = 1 << 16;
 
-/// A round of draws finds nothing about every other time at worst. This many in a row mean that the counts are wrong.
-const EMPTY_ROUNDS_MAX: u32 = 200;
+/// At worst, about half of all sampling rounds find no entry. This many empty rounds in a row mean that the counts are
+/// corrupt.
+const MAX_EMPTY_ROUNDS: u32 = 200;
 
 impl Table {
-    /// The number of buckets that have about `entries` entries.
+    /// The number of buckets expected to contain about `entries` entries.
     fn buckets_for(&self, entries: u64) -> u64 {
         entries
             .saturating_mul(self.buckets)
             .div_ceil(self.len.max(1))
-            .clamp(1, BATCH_MAX)
+            .clamp(1, MAX_PREFETCH_BUCKETS)
     }
 
-    /// About `count` entries from `cursor` on, and the next cursor, which is 0 at the end.
+    /// Returns the next cursor (0 at the end) and about `count` entries, starting at `cursor`.
     ///
-    /// The scan goes through the hashes in the order of their reversed bits. In that order every bucket is an interval,
-    /// which a split halves, so no split or merge between two calls moves an entry behind the cursor.
+    /// The scan visits hashes in bit-reversed order. In that order every bucket is an interval, which a split halves, so no
+    /// split or merge between two calls moves an entry behind the cursor.
     pub(in crate::collection) fn scan(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         mut cursor: u64,
         count: usize,
@@ -45,78 +46,86 @@ impl Table {
                 break;
             }
         }
-        let mut contents = Contents::for_len(nodes, 0)?;
-        self.collect(nodes, buffer, buckets.iter().copied(), &mut contents)?;
-        Ok((cursor, self.finish(nodes, buffer, contents)?))
+        let mut contents = Contents::for_len(chunks, 0)?;
+        self.collect(chunks, buffer, buckets.iter().copied(), &mut contents)?;
+        Ok((cursor, self.finish(chunks, buffer, contents)?))
     }
 
-    /// The next `len` entries or a few more, in the order in which the buckets are stored.
+    /// Returns the next `len` entries, or slightly more, in bucket storage order.
     pub(in crate::collection) fn page(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         pager: &mut Pager,
         len: u64,
     ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
-        let mut contents = Contents::for_len(nodes, 0)?;
+        let mut contents = Contents::for_len(chunks, 0)?;
         let mut next = pager.bucket;
         while next < self.buckets && (contents.len() as u64) < len {
             let end = self
                 .buckets
                 .min(next + self.buckets_for(len - contents.len() as u64));
-            self.collect(nodes, buffer, next..end, &mut contents)?;
+            self.collect(chunks, buffer, next..end, &mut contents)?;
             next = end;
         }
         let mut after = Pager {
             bucket: next,
             ..*pager
         };
-        if let Some(taken) = pager.taken {
-            // The same buckets are collected again until all of their entries are taken.
-            let all = contents.len();
-            contents = contents.only(taken.min(all)..all).page(buffer, End::Front);
-            match taken + contents.len() {
-                taken if taken < all => {
+        if let Some(offset) = pager.offset {
+            // The same buckets are read again until all their entries have been returned.
+            let total = contents.len();
+            contents = contents
+                .retain_range(offset.min(total)..total)
+                .page(buffer, End::Front);
+            match offset + contents.len() {
+                offset if offset < total => {
                     after = Pager {
-                        taken: Some(taken),
+                        offset: Some(offset),
                         ..*pager
                     }
                 }
-                _ => after.taken = Some(0),
+                _ => after.offset = Some(0),
             }
         }
-        let page = self.finish(nodes, buffer, contents)?;
+        let page = self.finish(chunks, buffer, contents)?;
         *pager = after;
         Ok(page)
     }
 
-    /// Uniform picks, by rejection: a draw is a bucket and an index below `longest`, and counts if an entry is there.
+    /// Samples uniformly by rejection: draws a bucket and an index below `max_bucket_len`, and accepts if an entry exists
+    /// there.
     pub(in crate::collection) fn random(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         random: &mut Random,
         count: usize,
-        picks: Picks,
+        sampling: Sampling,
     ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         if count as u64 > self.len / 3 {
-            let all = self.page(nodes, buffer, &mut Pager::default(), u64::MAX)?;
-            return picks.among(nodes, all, random, count);
+            let all = self.page(chunks, buffer, &mut Pager::default(), u64::MAX)?;
+            return sampling.sample(chunks, all, random, count);
         }
-        let mut contents = Contents::for_len(nodes, count as u64)?;
-        let mut taken = BTreeSet::new();
+        let mut contents = Contents::for_len(chunks, count as u64)?;
+        let mut seen = BTreeSet::new();
         let mut empty_rounds = 0;
         while contents.len() < count {
             let missing = (count - contents.len()) as u64;
-            let draws: Vec<_> = (0..self.buckets_for(missing.saturating_mul(self.longest)))
-                .map(|_| (random.below(self.buckets), random.below(self.longest)))
+            let draws: Vec<_> = (0..self.buckets_for(missing.saturating_mul(self.max_bucket_len)))
+                .map(|_| {
+                    (
+                        random.below(self.buckets),
+                        random.below(self.max_bucket_len),
+                    )
+                })
                 .collect();
-            self.prefetch_buckets(nodes, buffer, draws.iter().map(|&(bucket, _)| bucket))?;
+            self.prefetch_buckets(chunks, buffer, draws.iter().map(|&(bucket, _)| bucket))?;
             empty_rounds += 1;
             for (bucket, index) in draws {
-                let run = self.read(nodes, buffer, bucket)?;
+                let run = self.read(chunks, buffer, bucket)?;
                 if index < run.len() as u64
-                    && (picks == Picks::Repeating || taken.insert((bucket, index)))
+                    && (sampling == Sampling::Repeating || seen.insert((bucket, index)))
                 {
                     contents.push(&run, run.entry(index as usize)?)?;
                     empty_rounds = 0;
@@ -125,51 +134,51 @@ impl Table {
                     break;
                 }
             }
-            if empty_rounds == EMPTY_ROUNDS_MAX {
-                return Err(Damaged.into());
+            if empty_rounds == MAX_EMPTY_ROUNDS {
+                return Err(Corrupt.into());
             }
         }
-        self.finish(nodes, buffer, contents)
+        self.finish(chunks, buffer, contents)
     }
 
-    /// The entries of keys that are known to exist, before their overflow nodes are read.
-    pub(in crate::collection) fn entries_of(
+    /// Returns the entries for `keys`, which must exist, without reading their overflow chunks yet.
+    pub(in crate::collection) fn find_entries(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         keys: &[Bytes],
     ) -> Result<Contents, Abort> {
-        self.prefetch_keys(nodes, buffer, keys)?;
-        let mut contents = Contents::for_len(nodes, keys.len() as u64)?;
+        self.prefetch_keys(chunks, buffer, keys)?;
+        let mut contents = Contents::for_len(chunks, keys.len() as u64)?;
         for key in keys {
-            let (hash, run) = self.look_up(nodes, buffer, key)?;
-            contents.push(&run, find(nodes, buffer, &run, key, hash)?.ok_or(Damaged)?)?;
+            let (hash, run) = self.lookup(chunks, buffer, key)?;
+            contents.push(&run, find(chunks, buffer, &run, key, hash)?.ok_or(Corrupt)?)?;
         }
         Ok(contents)
     }
 
     fn finish(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         contents: Contents,
     ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
         match self.skips_long_values {
-            true => contents.without_long_values().finish(nodes, buffer),
-            false => contents.finish(nodes, buffer),
+            true => contents.without_long_values().finish(chunks, buffer),
+            false => contents.finish(chunks, buffer),
         }
     }
 
     fn collect(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         buckets: impl Iterator<Item = u64> + Clone,
         contents: &mut Contents,
     ) -> Result<(), Abort> {
-        self.prefetch_buckets(nodes, buffer, buckets.clone())?;
+        self.prefetch_buckets(chunks, buffer, buckets.clone())?;
         for bucket in buckets {
-            contents.push_all(nodes, &self.read(nodes, buffer, bucket)?)?;
+            contents.push_all(chunks, &self.read(chunks, buffer, bucket)?)?;
         }
         Ok(())
     }

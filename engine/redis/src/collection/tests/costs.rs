@@ -1,4 +1,4 @@
-//! What operations cost: bytes and records written, and halts. `--nocapture` shows the figures.
+//! The cost of operations in bytes and records written, and in cache misses. `--nocapture` prints the measurements.
 
 use super::*;
 
@@ -8,36 +8,41 @@ fn name(number: u64) -> Vec<u8> {
     format!("element:{number:012}").into()
 }
 
-/// Checks the mean bytes and records that a command writes.
+/// Asserts upper bounds on the mean bytes and records that a command writes.
 fn assert_writes<C: Collection, T>(
-    what: &str,
-    key: &mut Key<C>,
-    (bytes_max, records_max): (usize, f64),
-    command: impl Fn(&mut C, &dyn Nodes, u64) -> Result<T, Abort>,
+    label: &str,
+    key: &mut TestKey<C>,
+    (max_bytes, max_records): (usize, f64),
+    command: impl Fn(&mut C, &dyn Chunks, u64) -> Result<T, Abort>,
 ) {
     (key.written_bytes, key.written_records) = (0, 0);
     for number in LEN..LEN + 2000 {
-        key.run(|handle, nodes| command(handle, nodes, number));
+        key.run(|handle, chunks| command(handle, chunks, number));
     }
     let (bytes, records) = (
         key.written_bytes / 2000,
         key.written_records as f64 / 2000.0,
     );
-    println!("{what}: {bytes} bytes in {records:.2} records");
-    assert!(bytes <= bytes_max && records <= records_max, "{what}");
+    println!("{label}: {bytes} bytes in {records:.2} records");
+    assert!(bytes <= max_bytes && records <= max_records, "{label}");
 }
 
 #[test]
 fn a_write_changes_few_bytes() {
-    let set = |hash: &mut Hash, n: &dyn Nodes, number| hash.insert(n, &name(number), b"value");
+    let set =
+        |hash: &mut Hash, disk: &dyn Chunks, number| hash.insert(disk, &name(number), b"value");
     assert_writes(
         "HSET",
         &mut filled(Limits::default(), LEN, set),
         (450, 2.3),
         set,
     );
-    let add = |set: &mut SortedSet, n: &dyn Nodes, number| {
-        set.insert(n, &name(number), Random::new(number).below(1 << 30) as f64)
+    let add = |set: &mut SortedSet, disk: &dyn Chunks, number| {
+        set.insert(
+            disk,
+            &name(number),
+            Random::new(number).below(1 << 30) as f64,
+        )
     };
     assert_writes(
         "ZADD",
@@ -48,87 +53,93 @@ fn a_write_changes_few_bytes() {
 }
 
 #[test]
-fn a_new_score_rewrites_no_node_above_the_fork_of_its_two_paths() {
+fn a_score_update_rewrites_no_chunk_above_the_common_ancestor() {
     let score = |number| Random::new(number).below(1 << 30) as f64;
-    let mut key = filled(Limits::default(), LEN, |set: &mut SortedSet, n, number| {
-        set.insert(n, &name(number), score(number))
-    });
+    let mut key = filled(
+        Limits::default(),
+        LEN,
+        |set: &mut SortedSet, disk, number| set.insert(disk, &name(number), score(number)),
+    );
     // The header, a bucket and a leaf.
-    assert_writes("ZINCRBY", &mut key, (1000, 3.05), |set, n, number| {
-        set.insert(n, &name(number - LEN), score(number - LEN) + 1.0)
+    assert_writes("ZINCRBY", &mut key, (1000, 3.05), |set, disk, number| {
+        set.insert(disk, &name(number - LEN), score(number - LEN) + 1.0)
     });
 }
 
 #[test]
-fn a_queue_stays_cheap_however_long_it_is_used() {
-    for (is_legacy, len, job_bytes, most) in [
+fn queue_write_cost_stays_bounded_over_time() {
+    for (is_legacy, len, job_bytes, max_cost) in [
         (true, 40, 100, (750, 2.0)),
         (true, 3000, 20, (500, 1.3)),
         (true, 3000, 1000, (950, 2.2)),
-        // Longer ends are overwritten in place, so records cost more than bytes.
+        // The larger head and tail are overwritten in place, so the record count matters more than the bytes.
         (false, 40, 100, (1600, 1.2)),
         (false, 3000, 20, (1200, 1.1)),
         (false, 3000, 1000, (950, 2.2)),
     ] {
         let job = vec![b'j'; job_bytes];
-        let mut key = Key::<List>::new(Limits::default());
+        let mut key = TestKey::<List>::new(Limits::default());
         key.context.is_legacy = is_legacy;
-        key.run(|list, n| (0..len).try_for_each(|_| list.push(n, End::Front, &job).map(drop)));
-        let nodes = key.disk.nodes.len();
+        key.run(|list, disk| {
+            (0..len).try_for_each(|_| list.push(disk, End::Front, &job).map(drop))
+        });
+        let chunks = key.disk.chunks.len();
         for _ in 0..8 {
             assert_writes(
                 &format!("{len} jobs of {job_bytes}"),
                 &mut key,
-                most,
-                |list, n, number| match number % 2 {
-                    0 => list.push(n, End::Front, &job),
-                    _ => list.pop(n, End::Back, 1).map(drop),
+                max_cost,
+                |list, disk, number| match number % 2 {
+                    0 => list.push(disk, End::Front, &job),
+                    _ => list.pop(disk, End::Back, 1).map(drop),
                 },
             );
         }
-        assert!(key.disk.nodes.len() <= nodes + 4);
+        assert!(key.disk.chunks.len() <= chunks + 4);
     }
 }
 
 #[test]
 fn a_hash_that_has_shrunk_has_few_buckets() {
     let mut key = filled(Limits::default(), 5000, add_field);
-    key.run(|hash, n| (1..5000).try_for_each(|number| hash.remove(n, &element(number)).map(drop)));
-    assert_eq!(key.disk.nodes.len(), 1);
+    key.run(|hash, disk| {
+        (1..5000).try_for_each(|number| hash.remove(disk, &element(number)).map(drop))
+    });
+    assert_eq!(key.disk.chunks.len(), 1);
 }
 
 #[test]
-fn long_commands_on_cold_nodes_halt_a_few_times() {
+fn large_commands_on_uncached_chunks_have_few_cache_misses() {
     let mut key = filled(Limits::default(), LEN, add_scored);
     key.evict();
-    key.run(|set, n| {
+    key.run(|set, disk| {
         let writes = (0..300).map(|number| (name(number), number as f64 * 3000.5));
         set.prefetch_writes(
-            n,
+            disk,
             writes.clone().map(|(member, score)| (member, Some(score))),
         )?;
         writes
             .into_iter()
-            .try_for_each(|(member, score)| set.insert(n, &member, score).map(drop))
+            .try_for_each(|(member, score)| set.insert(disk, &member, score).map(drop))
     });
-    assert!(key.halts < 15, "{}", key.halts);
+    assert!(key.cache_misses < 15, "{}", key.cache_misses);
     key.evict();
-    key.run(|set, n| set.remove_range(n, 100..2000));
-    assert!(key.halts < 15, "{}", key.halts);
+    key.run(|set, disk| set.remove_range(disk, 100..2000));
+    assert!(key.cache_misses < 15, "{}", key.cache_misses);
     key.evict();
     key.written_records = 0;
-    key.run(|set, n| set.remove_range(n, 5..u64::MAX));
-    assert!(key.halts < 8 && key.written_records == 1);
+    key.run(|set, disk| set.remove_range(disk, 5..u64::MAX));
+    assert!(key.cache_misses < 8 && key.written_records == 1);
 }
 
 fn long_element(number: u64) -> Vec<u8> {
     [name(number), vec![b'v'; 600_000]].concat()
 }
 
-/// Runs a command without the step of pruning that [`Key::run`] adds.
+/// Runs a command without the pruning that [`TestKey::run`] does afterwards.
 fn run_unpruned<T>(
-    key: &mut Key<SortedSet>,
-    command: impl FnOnce(&mut SortedSet, &dyn Nodes) -> Result<T, Abort>,
+    key: &mut TestKey<SortedSet>,
+    command: impl FnOnce(&mut SortedSet, &dyn Chunks) -> Result<T, Abort>,
 ) {
     let mut set = key.open().unwrap();
     command(&mut set, &key.disk).unwrap();
@@ -136,24 +147,26 @@ fn run_unpruned<T>(
 }
 
 #[test]
-fn long_members_are_pruned_a_few_at_a_time_and_small_pops_add_no_backlog() {
-    let mut key = filled(Limits::default(), 11, |set: &mut SortedSet, n, number| {
-        set.insert(n, &long_element(number), number as f64)
-    });
-    run_unpruned(&mut key, |set, n| set.remove_range(n, 0..10));
-    let bytes = |key: &Key<SortedSet>| key.open().unwrap().bytes();
+fn long_members_are_pruned_incrementally_and_small_pops_add_no_backlog() {
+    let mut key = filled(
+        Limits::default(),
+        11,
+        |set: &mut SortedSet, disk, number| set.insert(disk, &long_element(number), number as f64),
+    );
+    run_unpruned(&mut key, |set, disk| set.remove_range(disk, 0..10));
+    let bytes = |key: &TestKey<SortedSet>| key.open().unwrap().bytes();
     let before = bytes(&key);
     for number in 0..100 {
-        run_unpruned(&mut key, |set, n| {
-            set.insert(n, &name(2 * number), 0.0)?;
-            set.insert(n, &name(2 * number + 1), 0.0)?;
-            set.pop(n, End::Front, 2)
+        run_unpruned(&mut key, |set, disk| {
+            set.insert(disk, &name(2 * number), 0.0)?;
+            set.insert(disk, &name(2 * number + 1), 0.0)?;
+            set.pop(disk, End::Front, 2)
         });
     }
     assert!(bytes(&key) < before + 500);
     assert!(key.prune());
     assert!((before / 2..before).contains(&bytes(&key)));
-    key.assert_no_leak(|set, n| drop(set.pop(n, End::Front, 1)));
+    key.assert_no_leak(|set, disk| drop(set.pop(disk, End::Front, 1)));
 }
 
 #[test]
@@ -165,14 +178,16 @@ fn a_trim_does_not_rewrite_the_long_elements_that_it_keeps() {
             name(number)
         }
     };
-    let mut set = filled(Limits::default(), 2000, |set: &mut SortedSet, n, number| {
-        set.insert(n, &element(number), number as f64)
-    });
-    let mut list = filled(Limits::default(), 2000, |list: &mut List, n, number| {
-        list.push(n, End::Back, &element(number))
+    let mut set = filled(
+        Limits::default(),
+        2000,
+        |set: &mut SortedSet, disk, number| set.insert(disk, &element(number), number as f64),
+    );
+    let mut list = filled(Limits::default(), 2000, |list: &mut List, disk, number| {
+        list.push(disk, End::Back, &element(number))
     });
     (set.written_bytes, list.written_bytes) = (0, 0);
-    set.run(|set, n| set.remove_range(n, 2..2000));
-    list.run(|list, n| list.trim(n, 0..2));
+    set.run(|set, disk| set.remove_range(disk, 2..2000));
+    list.run(|list, disk| list.trim(disk, 0..2));
     assert!(set.written_bytes + list.written_bytes < 600_000);
 }

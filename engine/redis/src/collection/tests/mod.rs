@@ -1,7 +1,7 @@
-//! Tests of the handles over nodes in a map.
+//! Tests of the collection handles, with chunks stored in an in-memory map.
 
+mod corruption;
 mod costs;
-mod damage;
 mod models;
 mod reads;
 
@@ -13,35 +13,35 @@ use super::*;
 use trilith_store::abort::CacheMiss;
 use trilith_store::random::Random;
 
-/// Every collection is large, and trees are deep.
+/// Limits that make every collection large and every tree deep.
 const TINY: Limits = Limits {
     packed_bytes: 0,
-    node_bytes: 64,
+    chunk_bytes: 64,
 };
 
 #[derive(Clone, Default)]
 struct Disk {
-    nodes: BTreeMap<u64, Bytes>,
-    /// The nodes in memory; `None` if all are.
+    chunks: BTreeMap<u64, Bytes>,
+    /// The cached chunks; `None` if all are cached.
     loaded: Option<BTreeSet<u64>>,
 }
 
-impl Nodes for Disk {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
+impl Chunks for Disk {
+    fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         self.prefetch(&[key])?;
-        Ok(Some(self.nodes[&key.node].clone()))
+        Ok(Some(self.chunks[&key.chunk].clone()))
     }
 
-    fn prefetch(&self, wanted: &[NodeKey]) -> Result<(), Abort> {
+    fn prefetch(&self, requested: &[ChunkKey]) -> Result<(), Abort> {
         let mut keys = Vec::new();
-        for key in wanted {
-            self.nodes.get(&key.node).ok_or(Damaged)?;
+        for key in requested {
+            self.chunks.get(&key.chunk).ok_or(Corrupt)?;
             if self
                 .loaded
                 .as_ref()
-                .is_some_and(|loaded| !loaded.contains(&key.node))
+                .is_some_and(|loaded| !loaded.contains(&key.chunk))
             {
-                keys.push(Bytes::copy_from_slice(&key.node.to_le_bytes()));
+                keys.push(Bytes::copy_from_slice(&key.chunk.to_le_bytes()));
             }
         }
         match keys.is_empty() {
@@ -54,21 +54,21 @@ impl Nodes for Disk {
     }
 }
 
-/// One key, and the host that runs commands on it.
+/// A single key, with a minimal host that runs commands on it.
 #[derive(Clone)]
-struct Key<C> {
+struct TestKey<C> {
     context: Context,
-    record: Option<Stored>,
+    record: Option<StoredValue>,
     disk: Disk,
     last_id: u64,
-    halts: usize,
+    cache_misses: usize,
     written_bytes: usize,
     written_records: usize,
     journal: Vec<u8>,
-    of: PhantomData<C>,
+    marker: PhantomData<C>,
 }
 
-impl<C: Collection> Key<C> {
+impl<C: Collection> TestKey<C> {
     fn new(limits: Limits) -> Self {
         Self {
             context: Context {
@@ -79,11 +79,11 @@ impl<C: Collection> Key<C> {
             record: None,
             disk: Disk::default(),
             last_id: 0,
-            halts: 0,
+            cache_misses: 0,
             written_bytes: 0,
             written_records: 0,
             journal: Vec::new(),
-            of: PhantomData,
+            marker: PhantomData,
         }
     }
 
@@ -96,10 +96,10 @@ impl<C: Collection> Key<C> {
 
     fn evict(&mut self) {
         self.disk.loaded = Some(BTreeSet::new());
-        self.halts = 0;
+        self.cache_misses = 0;
     }
 
-    fn run<T>(&mut self, mut command: impl FnMut(&mut C, &dyn Nodes) -> Result<T, Abort>) -> T {
+    fn run<T>(&mut self, mut command: impl FnMut(&mut C, &dyn Chunks) -> Result<T, Abort>) -> T {
         loop {
             let mut handle = self.open().unwrap();
             match command(&mut handle, &self.disk) {
@@ -108,18 +108,18 @@ impl<C: Collection> Key<C> {
                     self.prune();
                     return result;
                 }
-                Err(halt) => self.load(halt),
+                Err(abort) => self.load(abort),
             }
         }
     }
 
-    fn load(&mut self, halt: Abort) {
-        let Abort::CacheMiss(cold) = halt else {
-            panic!("{halt:?}")
+    fn load(&mut self, abort: Abort) {
+        let Abort::CacheMiss(miss) = abort else {
+            panic!("{abort:?}")
         };
-        let numbers = cold.keys.iter().map(|key| Decoder::new(key).u64().unwrap());
+        let numbers = miss.keys.iter().map(|key| Decoder::new(key).u64().unwrap());
         self.disk.loaded.as_mut().unwrap().extend(numbers);
-        self.halts += 1;
+        self.cache_misses += 1;
     }
 
     fn save(&mut self, handle: C) {
@@ -131,12 +131,12 @@ impl<C: Collection> Key<C> {
         self.store(saved);
     }
 
-    /// Prunes by one step, and returns whether there was anything to prune.
+    /// Runs one increment of pruning, and returns whether there was anything to prune.
     fn prune(&mut self) -> bool {
-        let is_due = |record: &Stored| {
-            record.is_large && matches!(detached_in(&record.bytes), Some((_, true)))
+        let needs_pruning = |record: &StoredValue| {
+            record.is_large && matches!(parse_detached(&record.bytes), Some((_, true)))
         };
-        let Some(record) = self.record.clone().filter(is_due) else {
+        let Some(record) = self.record.clone().filter(needs_pruning) else {
             return false;
         };
         let loaded = self.disk.loaded.take();
@@ -145,32 +145,35 @@ impl<C: Collection> Key<C> {
         true
     }
 
-    fn store(&mut self, saved: Saved) {
-        if saved.record.as_ref().and_then(Stored::id) != self.record.as_ref().and_then(Stored::id) {
-            self.disk.nodes.clear();
+    fn store(&mut self, saved: SavedChanges) {
+        if saved.record.as_ref().and_then(StoredValue::id)
+            != self.record.as_ref().and_then(StoredValue::id)
+        {
+            self.disk.chunks.clear();
         }
         self.record = saved.record;
         self.journal.extend(saved.journal);
-        self.written_records += 1 + saved.nodes.len();
+        self.written_records += 1 + saved.chunks.len();
         self.written_bytes += self.record.as_ref().map_or(0, |record| record.bytes.len());
-        for (number, bytes) in saved.nodes {
+        for (number, bytes) in saved.chunks {
             self.written_bytes += bytes.as_ref().map_or(0, Bytes::len);
             match bytes {
-                Some(bytes) => self.disk.nodes.insert(number, bytes),
-                None => self.disk.nodes.remove(&number),
+                Some(bytes) => self.disk.chunks.insert(number, bytes),
+                None => self.disk.chunks.remove(&number),
             };
         }
     }
 
-    /// Checks the header's count of bytes, and that `remove_one` leaves no node behind but an empty bucket.
-    fn assert_no_leak(&mut self, remove_one: impl Fn(&mut C, &dyn Nodes)) {
+    /// Checks the header's byte count, and that emptying the collection with `remove_one` leaks no chunk except an empty
+    /// bucket.
+    fn assert_no_leak(&mut self, remove_one: impl Fn(&mut C, &dyn Chunks)) {
         self.disk.loaded = None;
         while self.prune() {}
         if let Some(header) = self.record.as_ref().filter(|record| record.is_large) {
             let (buffer, _) = Buffer::open(self.context.clone(), &header.bytes).unwrap();
             assert_eq!(
-                buffer.node_bytes() as usize,
-                self.disk.nodes.values().map(Bytes::len).sum::<usize>()
+                buffer.chunk_bytes() as usize,
+                self.disk.chunks.values().map(Bytes::len).sum::<usize>()
             );
         }
         let mut handle = self.open().unwrap();
@@ -181,7 +184,7 @@ impl<C: Collection> Key<C> {
     }
 }
 
-/// The element with this number. Some are empty or long, and the long ones differ only at their start or their end.
+/// Generates the element for a number. Some elements are empty or long, and long ones differ only at their start or end.
 fn element(number: u64) -> Bytes {
     match number % 16 {
         _ if number == 0 => Bytes::new(),
@@ -193,33 +196,33 @@ fn element(number: u64) -> Bytes {
     }
 }
 
-/// A collection to which `add` has added the numbers below `len`.
+/// Builds a collection by calling `add` for each number below `len`.
 fn filled<C: Collection, T>(
     limits: Limits,
     len: u64,
-    add: impl Fn(&mut C, &dyn Nodes, u64) -> Result<T, Abort>,
-) -> Key<C> {
-    let mut key = Key::new(limits);
-    key.run(|handle, nodes| (0..len).try_for_each(|number| add(handle, nodes, number).map(drop)));
+    add: impl Fn(&mut C, &dyn Chunks, u64) -> Result<T, Abort>,
+) -> TestKey<C> {
+    let mut key = TestKey::new(limits);
+    key.run(|handle, chunks| (0..len).try_for_each(|number| add(handle, chunks, number).map(drop)));
     key
 }
 
-fn add_field(hash: &mut Hash, nodes: &dyn Nodes, number: u64) -> Result<bool, Abort> {
-    hash.insert(nodes, &element(number), &element(number / 2))
+fn add_field(hash: &mut Hash, chunks: &dyn Chunks, number: u64) -> Result<bool, Abort> {
+    hash.insert(chunks, &element(number), &element(number / 2))
 }
 
-fn add_member(set: &mut Set, nodes: &dyn Nodes, number: u64) -> Result<bool, Abort> {
-    set.insert(nodes, &element(number))
+fn add_member(set: &mut Set, chunks: &dyn Chunks, number: u64) -> Result<bool, Abort> {
+    set.insert(chunks, &element(number))
 }
 
-fn add_scored(set: &mut SortedSet, nodes: &dyn Nodes, number: u64) -> Result<Option<f64>, Abort> {
+fn add_scored(set: &mut SortedSet, chunks: &dyn Chunks, number: u64) -> Result<Option<f64>, Abort> {
     set.insert(
-        nodes,
+        chunks,
         &element(number),
         Random::new(number).below(1 << 20) as f64,
     )
 }
 
-fn add_last(list: &mut List, nodes: &dyn Nodes, number: u64) -> Result<(), Abort> {
-    list.push(nodes, End::Back, &element(number))
+fn push_back(list: &mut List, chunks: &dyn Chunks, number: u64) -> Result<(), Abort> {
+    list.push(chunks, End::Back, &element(number))
 }

@@ -1,10 +1,10 @@
 //! Removes any number of adjacent entries in logarithmic time, by detaching whole subtrees.
 //!
 //! ```text
-//! detached = next node varint (0: none) · tree descriptor*
+//! detached = next chunk varint (0: none) · tree descriptor*
 //! ```
 //!
-//! Detached subtrees are listed in a chain of nodes that starts in the header. The range's leader then has them
+//! Detached subtrees are listed in a chain of chunks that starts in the header. The range's leader then has them
 //! [pruned](super::super::prune) in the background.
 
 use std::ops::Range;
@@ -13,24 +13,24 @@ use bytes::Bytes;
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
 
-use super::write::Outcome;
-use super::{Child, Node, Path, Target, Tree, choose};
+use super::write::ChildUpdate;
+use super::{Child, LoadedChunk, Path, Target, Tree, choose_child};
 use crate::collection::buffer::Buffer;
 use crate::collection::run::{Run, Span};
-use crate::collection::{Damaged, Nodes};
+use crate::collection::{Chunks, Corrupt};
 
-/// One node of the chain.
-struct Detached {
+/// One chunk in the chain of detached subtrees.
+struct DetachedList {
     next: u64,
     trees: Vec<Tree>,
 }
 
-impl Detached {
-    fn pop(nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<Self, Abort> {
-        let bytes = buffer.read(nodes, buffer.detached)?;
+impl DetachedList {
+    fn pop(chunks: &dyn Chunks, buffer: &mut Buffer) -> Result<Self, Abort> {
+        let bytes = buffer.read(chunks, buffer.detached)?;
         buffer.remove(buffer.detached, bytes.len());
         let mut decoder = Decoder::new(&bytes);
-        let (next, mut trees) = (decoder.varint().ok_or(Damaged)?, Vec::new());
+        let (next, mut trees) = (decoder.varint().ok_or(Corrupt)?, Vec::new());
         while !decoder.is_empty() {
             trees.push(Tree::decode(&mut decoder)?);
         }
@@ -49,61 +49,62 @@ impl Detached {
 }
 
 impl Tree {
-    /// If `ranks` are many, detaches the leaves that lie wholly within them. Returns the ranks that those had.
+    /// If `ranks` is long enough, detaches the leaves that are entirely within it. Returns the ranks of the detached
+    /// entries.
     pub(in crate::collection) fn detach(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         ranks: &Range<u64>,
     ) -> Result<Range<u64>, Abort> {
-        if ranks.end - ranks.start <= buffer.limits().node_bytes.max(16) as u64 / 2
+        if ranks.end - ranks.start <= buffer.limits().chunk_bytes.max(16) as u64 / 2
             || buffer.is_legacy()
         {
             return Ok(0..0);
         }
-        self.detach_leaves(nodes, buffer, ranks)
+        self.detach_leaves(chunks, buffer, ranks)
     }
 
-    /// Detaches entries that share their leaves with others, by moving them to leaves of their own.
+    /// Detaches entries that share a leaf with retained entries, by moving them to separate leaves.
     pub(in crate::collection) fn detach_entries(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         ranks: &Range<u64>,
     ) -> Result<(), Abort> {
-        let mut left = ranks.end - ranks.start;
+        let mut remaining = ranks.end - ranks.start;
         let mut trees = Vec::new();
-        while left > 0 {
+        while remaining > 0 {
             let Path {
                 inner,
                 leaf,
                 before,
                 ..
-            } = self.descend(nodes, buffer, Target::Rank(ranks.start))?;
-            let span = leaf.run.span(ranks.start - before, left)?;
+            } = self.descend(chunks, buffer, Target::Rank(ranks.start))?;
+            let span = leaf.run.span(ranks.start - before, remaining)?;
             if span.len == 0 {
-                return Err(Damaged.into());
+                return Err(Corrupt.into());
             }
             let (len, kept) = (span.len as u64, leaf.run.splice(span, &[]));
-            trees.push(Self::of_leaf(buffer, leaf.run.slice(span)));
+            trees.push(Self::from_leaf(buffer, leaf.run.slice(span)));
             let kept_len = kept.len() as u64;
             let outcome = leaf.rewrite(buffer, kept, kept_len);
-            self.ascend(nodes, buffer, inner, outcome, -(len as i64), None)?;
-            left -= len;
+            self.propagate(chunks, buffer, inner, outcome, -(len as i64), None)?;
+            remaining -= len;
         }
         let next = buffer.detached;
-        Detached { next, trees }.push(buffer);
+        DetachedList { next, trees }.push(buffer);
         Ok(())
     }
 
-    /// As [`Self::detach`], however few the entries are.
+    /// Like [`Self::detach`], but for any number of entries.
     pub(in crate::collection) fn detach_leaves(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         ranks: &Range<u64>,
     ) -> Result<Range<u64>, Abort> {
-        let first = self.descend(nodes, buffer, Target::Rank(ranks.start))?;
+        let first = self.descend(chunks, buffer, Target::Rank(ranks.start))?;
         let start = match first.before == ranks.start {
             true => ranks.start,
             false => first.before + first.leaf.child.len,
@@ -112,15 +113,22 @@ impl Tree {
         while end < ranks.end {
             let mut path = Vec::new();
             let Some(tree @ Self { root, .. }) =
-                self.subtree_at(nodes, buffer, start, ranks.end - end, &mut path)?
+                self.subtree_at(chunks, buffer, start, ranks.end - end, &mut path)?
             else {
                 break;
             };
             trees.push(tree);
-            self.ascend(nodes, buffer, path, Outcome::Gone, -(root.len as i64), None)?;
+            self.propagate(
+                chunks,
+                buffer,
+                path,
+                ChildUpdate::Removed,
+                -(root.len as i64),
+                None,
+            )?;
             end += root.len;
         }
-        Detached {
+        DetachedList {
             next: buffer.detached,
             trees,
         }
@@ -128,83 +136,83 @@ impl Tree {
         Ok(start..end)
     }
 
-    fn of_leaf(buffer: &mut Buffer, run: Run) -> Self {
+    fn from_leaf(buffer: &mut Buffer, run: Run) -> Self {
         let root = Child {
             len: run.len() as u64,
-            node: buffer.add(run.into_bytes()),
+            chunk: buffer.add(run.into_bytes()),
         };
         Self { root, height: 0 }
     }
 
-    /// The largest subtree that begins at `rank` and has at most `max_len` entries. Reads only the `path` above it.
+    /// Finds the largest subtree that begins at `rank` and has at most `max_len` entries. Reads only the `path` above it.
     fn subtree_at(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         rank: u64,
         max_len: u64,
-        path: &mut Vec<(Node, Span)>,
+        path: &mut Vec<(LoadedChunk, Span)>,
     ) -> Result<Option<Self>, Abort> {
         let (mut tree, mut before) = (*self, 0);
         while before != rank || !(1..=max_len).contains(&tree.len()) {
             let Some(height) = tree.height.checked_sub(1) else {
                 return Ok(None);
             };
-            let (child, run) = (tree.root, buffer.read_run(nodes, tree.root.node)?);
-            let entry = choose(nodes, buffer, &run, Target::Rank(rank), &mut before)?;
-            let (root, span) = (Child::of(&entry)?, entry.span);
-            path.push((Node { child, run }, span));
+            let (child, run) = (tree.root, buffer.read_run(chunks, tree.root.chunk)?);
+            let entry = choose_child(chunks, buffer, &run, Target::Rank(rank), &mut before)?;
+            let (root, span) = (Child::from_entry(&entry)?, entry.span);
+            path.push((LoadedChunk { child, run }, span));
             tree = Self { root, height };
         }
         Ok(Some(tree))
     }
 
-    /// Frees a bounded part of the subtrees that were detached last. Returns the keys of their entries.
+    /// Frees a bounded part of the most recently detached subtrees. Returns the keys of the freed entries.
     pub(in crate::collection) fn prune(
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
     ) -> Result<Vec<Bytes>, Abort> {
         buffer.is_pruning = true;
-        let mut detached = Detached::pop(nodes, buffer)?;
+        let mut detached = DetachedList::pop(chunks, buffer)?;
         let (mut keys, mut key_bytes) = (Vec::new(), 0);
-        let (max_nodes, max_bytes) = (
-            4 + buffer.limits().node_bytes / 16,
-            buffer.limits().step_bytes(),
+        let (max_chunks, max_bytes) = (
+            4 + buffer.limits().chunk_bytes / 16,
+            buffer.limits().increment_bytes(),
         );
-        for left in (1..=max_nodes).rev() {
-            // Otherwise frequent small removals would outrun the pruning.
+        for remaining in (1..=max_chunks).rev() {
+            // Continue with the next list in the chain; otherwise frequent small removals would outrun the pruning.
             if detached.trees.is_empty() && detached.next != 0 {
                 buffer.detached = detached.next;
-                detached = Detached::pop(nodes, buffer)?;
+                detached = DetachedList::pop(chunks, buffer)?;
             }
-            let upcoming = detached.trees.iter().rev().take(left);
-            buffer.prefetch(nodes, upcoming.map(|tree| tree.root.node))?;
+            let upcoming = detached.trees.iter().rev().take(remaining);
+            buffer.prefetch(chunks, upcoming.map(|tree| tree.root.chunk))?;
             let Some(Self { root, height }) = detached.trees.pop_if(|_| key_bytes <= max_bytes)
             else {
                 break;
             };
-            let run = buffer.read_run(nodes, root.node)?;
+            let run = buffer.read_run(chunks, root.chunk)?;
             for entry in run.entries() {
                 let entry = entry?;
                 if height > 0 {
                     detached.trees.push(Self {
-                        root: Child::of(&entry)?,
+                        root: Child::from_entry(&entry)?,
                         height: height - 1,
                     });
                 } else if key_bytes > max_bytes {
                     detached
                         .trees
-                        .push(Self::of_leaf(buffer, run.split(entry.span).1));
+                        .push(Self::from_leaf(buffer, run.split(entry.span).1));
                     break;
                 } else {
-                    let key = buffer.content(nodes, &run, entry.key)?;
+                    let key = buffer.content(chunks, &run, entry.key)?;
                     key_bytes += key.len() as u64;
                     keys.push(key);
                 }
                 buffer.free(entry.key)?;
                 buffer.free(entry.value)?;
             }
-            buffer.remove(root.node, run.size());
+            buffer.remove(root.chunk, run.size());
         }
         detached.push(buffer);
         Ok(keys)

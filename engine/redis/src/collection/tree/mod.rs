@@ -1,13 +1,13 @@
 //! A B+ tree with a count per child, which finds an entry by key or by rank in O(log n).
 //!
 //! ```text
-//! descriptor = entries varint · root varint · height varint      height 0: the root is a leaf
-//! leaf       = run of key, value
-//! inner node = run of separator, (entries below the child varint · child varint)
+//! descriptor  = entries varint · root varint · height varint      height 0: the root is a leaf
+//! leaf        = run of key, value
+//! inner chunk = run of separator, (entries below the child varint · child varint)
 //! ```
 //!
-//! A child has the keys from its separator up to the next. The first separator of a node is ignored. A list's keys are
-//! all empty: it uses ranks only. Empty nodes are dropped, and none are merged.
+//! A child contains the keys from its separator up to the next separator. A chunk's first separator is ignored. A list's
+//! keys are all empty, so it uses only ranks. Empty chunks are removed, but underfull chunks are never merged.
 
 mod batch;
 mod detach;
@@ -21,110 +21,110 @@ use bytes::Bytes;
 
 use super::buffer::{Buffer, read_count};
 use super::overflow::Contents;
-use super::paging::within;
-use super::run::{Entry, Part, Run, Span, Visitor, order};
-use super::{Damaged, End, Nodes};
+use super::paging::relative_range;
+use super::run::{Entry, Part, Run, Span, Visitor, compare_keys};
+use super::{Chunks, Corrupt, End};
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
 
 pub(super) use write::new_key;
 
-/// No real tree is this high. The bound ends a descent through damaged nodes that form a cycle.
-const HEIGHT_MAX: u64 = 128;
+/// A height that no valid tree reaches. It bounds a descent through corrupt chunks that form a cycle.
+const MAX_HEIGHT: u64 = 128;
 
-/// See the module. An empty tree has no nodes.
+/// The descriptor of a counted B+ tree. An empty tree has no chunks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tree {
     root: Child,
     height: u64,
 }
 
-/// A node, and the number of entries in the leaves below it.
+/// A reference to a subtree: its root chunk and its number of leaf entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Child {
-    node: u64,
+    chunk: u64,
     len: u64,
 }
 
 impl Child {
     #[inline]
-    fn of(entry: &Entry<'_>) -> Result<Self, Damaged> {
+    fn from_entry(entry: &Entry<'_>) -> Result<Self, Corrupt> {
         Self::decode(&mut Decoder::new(entry.value.bytes))
     }
 
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Damaged> {
+    fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Corrupt> {
         Ok(Self {
             len: read_count(decoder)?,
-            node: decoder.varint().ok_or(Damaged)?,
+            chunk: decoder.varint().ok_or(Corrupt)?,
         })
     }
 
-    /// The `len` alone, which is all that a descent needs of the children that it passes.
+    /// Decodes only `len`, which is all that a descent needs for the children it skips.
     #[inline]
-    fn len_of(entry: &Entry<'_>) -> Result<u64, Damaged> {
+    fn decode_len(entry: &Entry<'_>) -> Result<u64, Corrupt> {
         read_count(&mut Decoder::new(entry.value.bytes))
     }
 
     #[inline]
-    fn read_leaf(self, nodes: &dyn Nodes, buffer: &Buffer) -> Result<Run, Abort> {
-        let run = buffer.read_run(nodes, self.node)?;
+    fn read_leaf(self, chunks: &dyn Chunks, buffer: &Buffer) -> Result<Run, Abort> {
+        let run = buffer.read_run(chunks, self.chunk)?;
         if run.is_empty() || run.len() as u64 != self.len {
-            return Err(Damaged.into());
+            return Err(Corrupt.into());
         }
         Ok(run)
     }
 
     fn encode(self, out: &mut Vec<u8>) {
         put_varint(out, self.len);
-        put_varint(out, self.node);
+        put_varint(out, self.chunk);
     }
 }
 
-/// What a descent looks for.
+/// The search target of a descent.
 #[derive(Clone, Copy)]
 enum Target<'a> {
     Key(&'a [u8]),
-    /// A key and its rank, for which the counts of all earlier children have to be added up.
+    /// A key whose rank is also needed, which requires summing the counts of all earlier children.
     RankedKey(&'a [u8]),
     Rank(u64),
     Last,
 }
 
-/// A node as it was read.
-struct Node {
+/// A tree chunk with its content, as read during a descent.
+struct LoadedChunk {
     child: Child,
     run: Run,
 }
 
-/// The way from the root to a leaf.
+/// The path from the root to a leaf.
 struct Path {
-    /// The inner nodes, each with the entry that was followed.
-    inner: Vec<(Node, Span)>,
-    leaf: Node,
+    /// The inner chunks, each with the entry that was followed.
+    inner: Vec<(LoadedChunk, Span)>,
+    leaf: LoadedChunk,
     /// The number of entries in the leaves before this one; 0 for [`Target::Key`] and [`Target::Last`].
     before: u64,
 }
 
 impl Path {
-    /// The end of the tree at which a position in the leaf lies, if it does.
+    /// Returns the end of the tree that a position in the leaf coincides with, if any.
     fn end_at(&self, position: Span) -> Option<End> {
         let mut inner = self.inner.iter();
         if position.index == 0 {
             return inner.all(|(_, span)| span.index == 0).then_some(End::Front);
         }
-        let is_last = |(node, span): &(Node, Span)| span.index + 1 == node.run.len();
+        let is_last = |(chunk, span): &(LoadedChunk, Span)| span.index + 1 == chunk.run.len();
         (position.index == self.leaf.run.len() && inner.all(is_last)).then_some(End::Back)
     }
 }
 
 impl Tree {
-    pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Damaged> {
+    pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Corrupt> {
         let root = Child::decode(decoder)?;
-        let height = decoder.varint().filter(|&height| height <= HEIGHT_MAX);
+        let height = decoder.varint().filter(|&height| height <= MAX_HEIGHT);
         Ok(Self {
             root,
-            height: height.ok_or(Damaged)?,
+            height: height.ok_or(Corrupt)?,
         })
     }
 
@@ -141,129 +141,131 @@ impl Tree {
         self.len() == 0
     }
 
-    /// The tree must not be empty.
+    /// Descends from the root to the leaf for `target`. The tree must not be empty.
     fn descend(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         target: Target<'_>,
     ) -> Result<Path, Abort> {
         let mut inner = Vec::with_capacity(self.height as usize);
         let (mut child, mut before) = (self.root, 0);
         for _ in 0..self.height {
-            let run = buffer.read_run(nodes, child.node)?;
-            let entry = choose(nodes, buffer, &run, target, &mut before)?;
-            let (next, span) = (Child::of(&entry)?, entry.span);
-            inner.push((Node { child, run }, span));
+            let run = buffer.read_run(chunks, child.chunk)?;
+            let entry = choose_child(chunks, buffer, &run, target, &mut before)?;
+            let (next, span) = (Child::from_entry(&entry)?, entry.span);
+            inner.push((LoadedChunk { child, run }, span));
             child = next;
         }
-        let run = child.read_leaf(nodes, buffer)?;
+        let run = child.read_leaf(chunks, buffer)?;
         if before.saturating_add(child.len) > self.len() {
-            return Err(Damaged.into());
+            return Err(Corrupt.into());
         }
         Ok(Path {
             inner,
-            leaf: Node { child, run },
+            leaf: LoadedChunk { child, run },
             before,
         })
     }
 
-    /// The leaf for `key`, and in it the key's entry or the position for one. `None` if the tree is empty.
+    /// Returns the path to the leaf for `key`, and the key's entry or insertion position in it. `None` if the tree is
+    /// empty.
     fn seek(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         key: &[u8],
     ) -> Result<Option<(Path, Span)>, Abort> {
         if self.is_empty() {
             return Ok(None);
         }
-        let path = self.descend(nodes, buffer, Target::Key(key))?;
-        let span = search(nodes, buffer, &path.leaf.run, key)?;
+        let path = self.descend(chunks, buffer, Target::Key(key))?;
+        let span = search(chunks, buffer, &path.leaf.run, key)?;
         Ok(Some((path, span)))
     }
 
     pub(super) fn get(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         key: &[u8],
     ) -> Result<Option<Bytes>, Abort> {
-        match self.seek(nodes, buffer, key)? {
+        match self.seek(chunks, buffer, key)? {
             Some((Path { leaf, .. }, span)) if span.len == 1 => buffer
-                .content(nodes, &leaf.run, leaf.run.entry_at(span)?.value)
+                .content(chunks, &leaf.run, leaf.run.entry_at(span)?.value)
                 .map(Some),
             _ => Ok(None),
         }
     }
 
-    /// The number of keys below `key`, and whether it is there itself.
+    /// Returns the number of keys below `key`, and whether `key` exists.
     pub(super) fn rank(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         key: &[u8],
     ) -> Result<(u64, bool), Abort> {
         if self.is_empty() {
             return Ok((0, false));
         }
-        let path = self.descend(nodes, buffer, Target::RankedKey(key))?;
-        let span = search(nodes, buffer, &path.leaf.run, key)?;
+        let path = self.descend(chunks, buffer, Target::RankedKey(key))?;
+        let span = search(chunks, buffer, &path.leaf.run, key)?;
         Ok((path.before + span.index as u64, span.len == 1))
     }
 
-    /// Loads the paths to these keys, with one halt a level.
+    /// Prefetches the paths to `keys`, with one cache miss per level.
     pub(super) fn prefetch(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         keys: &[impl AsRef<[u8]>],
     ) -> Result<(), Abort> {
         if keys.len() < 2 {
             return Ok(());
         }
-        let mut level = vec![self.root.node; keys.len()];
+        let mut level = vec![self.root.chunk; keys.len()];
         for _ in 0..self.height {
-            for (node, key) in level.iter_mut().zip(keys) {
-                let run = buffer.read_run(nodes, *node)?;
-                let entry = choose(nodes, buffer, &run, Target::Key(key.as_ref()), &mut 0)?;
-                *node = Child::of(&entry)?.node;
+            for (chunk, key) in level.iter_mut().zip(keys) {
+                let run = buffer.read_run(chunks, *chunk)?;
+                let entry = choose_child(chunks, buffer, &run, Target::Key(key.as_ref()), &mut 0)?;
+                *chunk = Child::from_entry(&entry)?.chunk;
             }
-            buffer.prefetch(nodes, level.iter().copied())?;
+            buffer.prefetch(chunks, level.iter().copied())?;
         }
         Ok(())
     }
 
-    /// Loads the leaves that have `ranks`, with one halt a level. Returns each with the rank of its first entry.
+    /// Loads the leaves that cover `ranks`, with one cache miss per level. Returns each leaf with the rank of its first
+    /// entry.
     fn leaves(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: &Range<u64>,
     ) -> Result<Vec<(u64, Child)>, Abort> {
-        if within(ranks, 0, self.len()).is_empty() {
+        if relative_range(ranks, 0, self.len()).is_empty() {
             return Ok(Vec::new());
         }
-        let (mut level, mut below) = (vec![(0, self.root)], Vec::new());
+        let (mut level, mut next_level) = (vec![(0, self.root)], Vec::new());
         for _ in 0..self.height {
             for (mut rank, parent) in level.drain(..) {
                 let end = rank + parent.len;
-                let run = buffer.read_run(nodes, parent.node)?;
+                let run = buffer.read_run(chunks, parent.chunk)?;
                 let mut entries = run.entries();
                 while rank < end.min(ranks.end) {
-                    let entry = entries.next().ok_or(Damaged)??;
-                    let next = rank + Child::len_of(&entry)?;
+                    let entry = entries.next().ok_or(Corrupt)??;
+                    let next = rank + Child::decode_len(&entry)?;
                     if next > end {
-                        return Err(Damaged.into());
+                        return Err(Corrupt.into());
                     }
                     if next > ranks.start {
-                        below.push((rank, Child::of(&entry)?));
+                        next_level.push((rank, Child::from_entry(&entry)?));
                     }
                     rank = next;
                 }
             }
-            std::mem::swap(&mut level, &mut below);
-            buffer.prefetch(nodes, level.iter().map(|(_, child)| child.node))?;
+            std::mem::swap(&mut level, &mut next_level);
+            buffer.prefetch(chunks, level.iter().map(|(_, child)| child.chunk))?;
         }
         Ok(level)
     }
@@ -271,17 +273,17 @@ impl Tree {
     /// Visits the entries at `ranks`, in order.
     pub(super) fn visit(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: Range<u64>,
         visitor: &mut Visitor<'_>,
     ) -> Result<(), Abort> {
-        for (rank, leaf) in self.leaves(nodes, buffer, &ranks)? {
-            let run = buffer.read_run(nodes, leaf.node)?;
+        for (rank, leaf) in self.leaves(chunks, buffer, &ranks)? {
+            let run = buffer.read_run(chunks, leaf.chunk)?;
             if run.len() as u64 != leaf.len {
-                return Err(Damaged.into());
+                return Err(Corrupt.into());
             }
-            run.visit(within(&ranks, rank, leaf.len), visitor)?;
+            run.visit(relative_range(&ranks, rank, leaf.len), visitor)?;
         }
         Ok(())
     }
@@ -289,33 +291,33 @@ impl Tree {
     /// The keys and values at `ranks`.
     pub(super) fn range(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: Range<u64>,
     ) -> Result<Vec<(Bytes, Bytes)>, Abort> {
-        self.contents(nodes, buffer, ranks)?.finish(nodes, buffer)
+        self.contents(chunks, buffer, ranks)?.finish(chunks, buffer)
     }
 
-    /// The same, before overflow nodes are read.
+    /// Like [`Self::range`], but without reading overflow chunks yet.
     pub(super) fn contents(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: Range<u64>,
     ) -> Result<Contents, Abort> {
-        let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
-        self.visit(nodes, buffer, ranks, &mut |run, entry| {
+        let mut contents = Contents::for_ranks(chunks, &ranks, self.len())?;
+        self.visit(chunks, buffer, ranks, &mut |run, entry| {
             contents.push(run, entry)
         })?;
         Ok(contents)
     }
 }
 
-/// The entry of an inner node that leads to `target`. Adds the counts of the entries before it to `before`, unless the
-/// target has no use for them.
+/// Selects the entry of an inner chunk that leads to `target`. If the target needs a rank, adds the counts of the skipped
+/// entries to `before`.
 #[cfg_attr(not(target_family = "wasm"), inline(always))]
-fn choose<'a>(
-    nodes: &dyn Nodes,
+fn choose_child<'a>(
+    chunks: &dyn Chunks,
     buffer: &Buffer,
     run: &'a Run,
     target: Target<'_>,
@@ -323,20 +325,20 @@ fn choose<'a>(
 ) -> Result<Entry<'a>, Abort> {
     let first = match target {
         Target::Last => return Ok(run.entry(run.len().wrapping_sub(1))?),
-        // Every child before the last separator that is certainly lower can be passed unseen.
+        // All children before the last separator that is certainly below the key can be skipped without a full comparison.
         Target::Key(key) => run.skip_below(1, key)?.0,
         Target::RankedKey(_) | Target::Rank(_) => run.end(End::Front),
     };
-    let mut chosen = run.entry_after(first)?.ok_or(Damaged)?;
+    let mut chosen = run.entry_after(first)?.ok_or(Corrupt)?;
     while let Some(next) = run.entry_after(chosen.span.after())? {
-        let passed = match target {
+        let skipped = match target {
             Target::Key(_) | Target::Last => 0,
-            Target::RankedKey(_) | Target::Rank(_) => Child::len_of(&chosen)?,
+            Target::RankedKey(_) | Target::Rank(_) => Child::decode_len(&chosen)?,
         };
-        let next_rank = before.saturating_add(passed);
+        let next_rank = before.saturating_add(skipped);
         let is_beyond = match target {
             Target::Key(key) | Target::RankedKey(key) => {
-                compare(nodes, buffer, next.key, key)?.is_gt()
+                compare(chunks, buffer, next.key, key)?.is_gt()
             }
             Target::Rank(rank) => next_rank > rank,
             Target::Last => false,
@@ -349,16 +351,16 @@ fn choose<'a>(
     Ok(chosen)
 }
 
-/// The entry of `key` in a leaf, or the position for one.
+/// Finds the entry for `key` in a leaf, or its insertion position.
 pub(super) fn search(
-    nodes: &dyn Nodes,
+    chunks: &dyn Chunks,
     buffer: &Buffer,
     leaf: &Run,
     key: &[u8],
 ) -> Result<Span, Abort> {
     let (_, mut position) = leaf.skip_below(0, key)?;
     while let Some(entry) = leaf.entry_after(position)? {
-        match compare(nodes, buffer, entry.key, key)? {
+        match compare(chunks, buffer, entry.key, key)? {
             Ordering::Less => position = entry.span.after(),
             Ordering::Equal => return Ok(entry.span),
             Ordering::Greater => break,
@@ -369,15 +371,15 @@ pub(super) fn search(
 
 #[inline(always)]
 fn compare(
-    nodes: &dyn Nodes,
+    chunks: &dyn Chunks,
     buffer: &Buffer,
     stored: Part<'_>,
     key: &[u8],
 ) -> Result<Ordering, Abort> {
     Ok(match stored.overflow()? {
-        None => order(stored.bytes, key),
+        None => compare_keys(stored.bytes, key),
         Some(overflow) if key.starts_with(overflow.hint) => {
-            buffer.read(nodes, overflow.node)?[..].cmp(key)
+            buffer.read(chunks, overflow.chunk)?[..].cmp(key)
         }
         Some(overflow) => overflow.hint.cmp(key),
     })

@@ -1,36 +1,37 @@
-//! Replaces one key of a tree by another, which is how a member of a sorted set changes its score.
+//! Replaces one key of a tree with another, for changing the score of a sorted set's member.
 //!
-//! An insertion and a removal would each rewrite a whole path. Here both paths are walked together: the nodes above
-//! their fork keep their counts and are not written, and the cache misses of the two leaves overlap.
+//! An insertion and a removal would each rewrite a whole path. Instead, both paths are walked together: the chunks above
+//! the point where they diverge keep their counts and are not rewritten, and the CPU cache misses of the two leaves
+//! overlap.
 
 use bytes::Bytes;
 
-use super::write::{inline_max, is_overfull};
-use super::{Child, Target, Tree, choose, search};
-use crate::collection::Nodes;
+use super::write::{is_overfull, max_inline_bytes};
+use super::{Child, Target, Tree, choose_child, search};
+use crate::collection::Chunks;
 use crate::collection::buffer::Buffer;
 use crate::collection::run::Part;
 use trilith_store::abort::Abort;
 
-/// New content for a node.
+/// New content for a chunk.
 struct Rewrite {
-    node: u64,
+    chunk: u64,
     old_size: usize,
     bytes: Bytes,
 }
 
-/// The way to one of the two keys.
+/// The position of the descent towards one of the two keys.
 struct Cursor<'a> {
     key: &'a [u8],
-    /// The node to read next.
+    /// The chunk to read next.
     child: Child,
     /// The change in the number of entries on this side of the fork.
-    growth: i8,
+    delta: i8,
 }
 
-/// Collects the changed nodes without writing any, so that it can be abandoned.
-struct Plan<'a> {
-    nodes: &'a dyn Nodes,
+/// Collects the chunk rewrites without applying them, so that the plan can be abandoned.
+struct RekeyPlan<'a> {
+    chunks: &'a dyn Chunks,
     buffer: &'a Buffer,
     rewrites: Vec<Rewrite>,
 }
@@ -39,45 +40,45 @@ impl Tree {
     /// Removes the key `old` and adds the key `new`, of the same length. Neither has a value.
     pub(in crate::collection) fn rekey(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         old: &[u8],
         new: &[u8],
     ) -> Result<(), Abort> {
-        let Some(rewrites) = self.plan_rekey(nodes, buffer, old, new)? else {
-            self.insert(nodes, buffer, new, &[])?;
-            return self.remove(nodes, buffer, old).map(drop);
+        let Some(rewrites) = self.plan_rekey(chunks, buffer, old, new)? else {
+            self.insert(chunks, buffer, new, &[])?;
+            return self.remove(chunks, buffer, old).map(drop);
         };
         for rewrite in rewrites {
-            buffer.replace(rewrite.node, rewrite.old_size, rewrite.bytes);
+            buffer.replace(rewrite.chunk, rewrite.old_size, rewrite.bytes);
         }
         Ok(())
     }
 
-    /// The nodes to write; `None` if the tree might have to change its shape.
+    /// Returns the chunks to rewrite, or `None` if the tree's structure might have to change.
     fn plan_rekey(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &Buffer,
         old: &[u8],
         new: &[u8],
     ) -> Result<Option<Vec<Rewrite>>, Abort> {
-        // Entries of earlier versions have to produce the same nodes as they did there.
-        if buffer.is_legacy() || self.is_empty() || new.len() > inline_max(buffer) {
+        // Log entries from earlier versions must produce the same chunks as they originally did.
+        if buffer.is_legacy() || self.is_empty() || new.len() > max_inline_bytes(buffer) {
             return Ok(None);
         }
-        let mut plan = Plan {
-            nodes,
+        let mut plan = RekeyPlan {
+            chunks,
             buffer,
             rewrites: Vec::with_capacity(2 * self.height as usize + 1),
         };
         let child = self.root;
-        let mut cursors = [(old, -1), (new, 1)].map(|(key, growth)| Cursor { key, child, growth });
+        let mut cursors = [(old, -1), (new, 1)].map(|(key, delta)| Cursor { key, child, delta });
         for _ in 0..self.height {
             let [from, to] = &mut cursors;
-            let fits = match from.child.node == to.child.node {
-                true => plan.pass_inner([from, to])?,
-                false => plan.pass_inner([from])? && plan.pass_inner([to])?,
+            let fits = match from.child.chunk == to.child.chunk {
+                true => plan.descend_inner([from, to])?,
+                false => plan.descend_inner([from])? && plan.descend_inner([to])?,
             };
             if !fits {
                 return Ok(None);
@@ -87,75 +88,81 @@ impl Tree {
     }
 }
 
-impl Plan<'_> {
-    /// Moves the cursors that are at one inner node to its children, and corrects their counts. False if a count
-    /// cannot be changed in place.
+impl RekeyPlan<'_> {
+    /// Advances cursors that share an inner chunk to its children, and adjusts the children's counts. Returns false if a
+    /// count cannot be changed in place.
     #[inline]
-    fn pass_inner<const N: usize>(
+    fn descend_inner<const N: usize>(
         &mut self,
         mut cursors: [&mut Cursor<'_>; N],
     ) -> Result<bool, Abort> {
-        let node = cursors[0].child.node;
-        let run = self.buffer.read_run(self.nodes, node)?;
+        let chunk = cursors[0].child.chunk;
+        let run = self.buffer.read_run(self.chunks, chunk)?;
         let mut offsets = [0; N];
         for (cursor, offset) in cursors.iter_mut().zip(&mut offsets) {
             let target = Target::Key(cursor.key);
-            let entry = choose(self.nodes, self.buffer, &run, target, &mut 0)?;
-            (cursor.child, *offset) = (Child::of(&entry)?, entry.value_offset());
+            let entry = choose_child(self.chunks, self.buffer, &run, target, &mut 0)?;
+            (cursor.child, *offset) = (Child::from_entry(&entry)?, entry.value_offset());
         }
-        if matches!(offsets[..], [one, other] if one == other) {
+        if matches!(offsets[..], [a, b] if a == b) {
             return Ok(true);
         }
-        // This copies only a node that is shared.
+        // This copies the bytes only if they are shared.
         let mut bytes = Vec::from(run.into_bytes());
         for (cursor, offset) in cursors.iter().zip(offsets) {
-            if !add_to_varint(&mut bytes[offset], cursor.growth) {
+            if !add_to_varint(&mut bytes[offset], cursor.delta) {
                 return Ok(false);
             }
         }
-        self.push(node, bytes.len(), bytes.into());
+        self.push(chunk, bytes.len(), bytes.into());
         Ok(true)
     }
 
-    /// Moves the entry. False if a leaf would have to be dropped or split.
+    /// Moves the entry to its new position. Returns false if a leaf would have to be removed or split.
     fn change_leaves(&mut self, [from, to]: &[Cursor<'_>; 2]) -> Result<bool, Abort> {
-        let (nodes, buffer) = (self.nodes, self.buffer);
-        buffer.hint(nodes, [from.child.node, to.child.node]);
-        let source = from.child.read_leaf(nodes, buffer)?;
-        let other = (from.child.node != to.child.node).then(|| to.child.read_leaf(nodes, buffer));
-        let other = other.transpose()?;
-        let old = search(nodes, buffer, &source, from.key)?;
-        let new = search(nodes, buffer, other.as_ref().unwrap_or(&source), to.key)?;
+        let (chunks, buffer) = (self.chunks, self.buffer);
+        buffer.hint(chunks, [from.child.chunk, to.child.chunk]);
+        let source = from.child.read_leaf(chunks, buffer)?;
+        let target_leaf =
+            (from.child.chunk != to.child.chunk).then(|| to.child.read_leaf(chunks, buffer));
+        let target_leaf = target_leaf.transpose()?;
+        let old = search(chunks, buffer, &source, from.key)?;
+        let new = search(
+            chunks,
+            buffer,
+            target_leaf.as_ref().unwrap_or(&source),
+            to.key,
+        )?;
         if (old.len, new.len) != (1, 0) || source.entry_at(old)?.key.overflows {
             return Ok(false);
         }
         let pair = (Part::inline(to.key), Part::EMPTY);
-        let changed = match other {
+        let changed = match target_leaf {
             None => source.relocate(old, new, pair),
             Some(target) => {
                 let grown = target.splice(new, &[pair]);
                 if source.len() == 1 || is_overfull(buffer, &grown, &[pair], None) {
                     return Ok(false);
                 }
-                self.push(to.child.node, target.size(), grown.into_bytes());
+                self.push(to.child.chunk, target.size(), grown.into_bytes());
                 source.splice(old, &[])
             }
         };
-        self.push(from.child.node, source.size(), changed.into_bytes());
+        self.push(from.child.chunk, source.size(), changed.into_bytes());
         Ok(true)
     }
 
-    fn push(&mut self, node: u64, old_size: usize, bytes: Bytes) {
+    fn push(&mut self, chunk: u64, old_size: usize, bytes: Bytes) {
         self.rewrites.push(Rewrite {
-            node,
+            chunk,
             old_size,
             bytes,
         });
     }
 }
 
-/// Adds to a varint, given its first byte. False if that would carry into the next byte.
-fn add_to_varint(first: &mut u8, growth: i8) -> bool {
-    let before = std::mem::replace(first, first.wrapping_add_signed(growth));
+/// Adds `delta` to a varint, given its first byte. Returns false if that would carry into the next byte.
+fn add_to_varint(first: &mut u8, delta: i8) -> bool {
+    let before = std::mem::replace(first, first.wrapping_add_signed(delta));
     (before ^ *first) & 0x80 == 0
 }

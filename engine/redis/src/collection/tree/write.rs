@@ -1,42 +1,43 @@
-//! Changes of a tree. Each changes one leaf, and then the nodes on its path from the bottom up.
+//! Tree modifications. Each changes one leaf, and then the chunks on its path from the bottom up.
 
 use std::ops::Range;
 
-use super::{Child, Node, Path, Target, Tree};
+use super::{Child, LoadedChunk, Path, Target, Tree};
 use crate::collection::buffer::Buffer;
 use crate::collection::overflow::NewPart;
-use crate::collection::paging::within;
+use crate::collection::paging::relative_range;
 use crate::collection::run::{Pair, Part, Run, Span};
-use crate::collection::{Damaged, End, Nodes};
+use crate::collection::{Chunks, Corrupt, End};
 use trilith_store::abort::Abort;
 
-/// What a node has become.
-pub(super) enum Outcome {
-    Gone,
-    One(Child),
-    /// Two nodes, and the separator between them.
-    Two(Child, NewPart<'static>, Child),
+/// The result of rewriting a chunk, which its parent has to reflect.
+pub(super) enum ChildUpdate {
+    Removed,
+    Replaced(Child),
+    /// The two halves, and the separator between them.
+    Split(Child, NewPart<'static>, Child),
 }
 
-pub(super) fn inline_max(buffer: &Buffer) -> usize {
-    buffer.limits().node_bytes / 4
+pub(super) fn max_inline_bytes(buffer: &Buffer) -> usize {
+    buffer.limits().chunk_bytes / 4
 }
 
-/// Inner nodes are smaller than leaves: every insertion rewrites one of each level, for its count.
-fn inner_bytes_max(buffer: &Buffer) -> usize {
-    buffer.limits().node_bytes / 8 * 3
+/// Inner chunks are smaller than leaves, because every insertion rewrites one per level to update its count.
+fn max_inner_bytes(buffer: &Buffer) -> usize {
+    buffer.limits().chunk_bytes / 8 * 3
 }
 
-/// Whether a leaf has to be split after `added` were put into it.
+/// Whether a leaf must be split after the insertion of `added`.
 ///
-/// Keys that arrive out of order, as a sorted set's do, each rewrite another leaf. Those leaves are split at half the size.
+/// Keys inserted out of order, as in a sorted set, each rewrite a different leaf, so such leaves are split at half the
+/// size.
 pub(super) fn is_overfull(
     buffer: &Buffer,
     leaf: &Run,
     added: &[Pair<'_>],
     grows_at: Option<End>,
 ) -> bool {
-    let max_bytes = buffer.limits().node_bytes;
+    let max_bytes = buffer.limits().chunk_bytes;
     let is_member = |(key, value): &Pair<'_>| !key.bytes.is_empty() && value.bytes.is_empty();
     let splits_early = grows_at.is_none()
         && added.iter().any(is_member)
@@ -45,100 +46,100 @@ pub(super) fn is_overfull(
     leaf.len() >= 2 && leaf.size() > max_bytes >> u8::from(splits_early)
 }
 
-/// The part for a key of a tree.
+/// Encodes a tree key, writing an overflow chunk if it is long.
 pub(in crate::collection) fn new_key<'a>(buffer: &mut Buffer, key: &'a [u8]) -> NewPart<'a> {
-    let inline_max = inline_max(buffer);
-    buffer.new_part(key, inline_max, &key[..key.len().min(inline_max / 4)])
+    let max_inline = max_inline_bytes(buffer);
+    buffer.new_part(key, max_inline, &key[..key.len().min(max_inline / 4)])
 }
 
 impl Tree {
     /// Sets the value of `key`. Returns whether the key is new.
     pub(in crate::collection) fn insert(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         key: &[u8],
         value: &[u8],
     ) -> Result<bool, Abort> {
-        let found = self.seek(nodes, buffer, key)?;
+        let found = self.seek(chunks, buffer, key)?;
         let key = new_key(buffer, key);
-        let value = buffer.new_part(value, inline_max(buffer), &[]);
+        let value = buffer.new_part(value, max_inline_bytes(buffer), &[]);
         let pairs = [(key.part(), value.part())];
         let Some((path, span)) = found else {
-            self.push_leaf(nodes, buffer, End::Back, Run::of(&pairs))?;
+            self.push_leaf(chunks, buffer, End::Back, Run::from_pairs(&pairs))?;
             return Ok(true);
         };
-        self.splice(nodes, buffer, path, span, &pairs)?;
+        self.splice(chunks, buffer, path, span, &pairs)?;
         Ok(span.len == 0)
     }
 
-    /// Returns whether `key` was there.
+    /// Removes `key`, and returns whether it existed.
     pub(in crate::collection) fn remove(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         key: &[u8],
     ) -> Result<bool, Abort> {
-        match self.seek(nodes, buffer, key)? {
+        match self.seek(chunks, buffer, key)? {
             Some((path, span)) if span.len == 1 => {
-                self.splice(nodes, buffer, path, span, &[]).map(|()| true)
+                self.splice(chunks, buffer, path, span, &[]).map(|()| true)
             }
             _ => Ok(false),
         }
     }
 
-    /// Puts `pair` before the entry at `rank`, or in its place. Only for trees without keys.
+    /// Inserts `pair` before the entry at `rank`, or replaces that entry. Only for trees whose keys are empty.
     pub(in crate::collection) fn put(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         rank: u64,
         replaces: bool,
         pair: Pair<'_>,
     ) -> Result<(), Abort> {
-        let path = self.descend(nodes, buffer, Target::Rank(rank))?;
+        let path = self.descend(chunks, buffer, Target::Rank(rank))?;
         let span = path.leaf.run.span(rank - path.before, replaces.into())?;
-        self.splice(nodes, buffer, path, span, &[pair])
+        self.splice(chunks, buffer, path, span, &[pair])
     }
 
     pub(in crate::collection) fn remove_range(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         ranks: Range<u64>,
     ) -> Result<(), Abort> {
-        let mut left = within(&ranks, 0, self.len());
-        let detached = self.detach(nodes, buffer, &left)?;
-        left.end -= detached.end - detached.start;
-        if left.end - left.start > 2 {
-            self.leaves(nodes, buffer, &left)?;
+        let mut remaining = relative_range(&ranks, 0, self.len());
+        let detached = self.detach(chunks, buffer, &remaining)?;
+        remaining.end -= detached.end - detached.start;
+        if remaining.end - remaining.start > 2 {
+            self.leaves(chunks, buffer, &remaining)?;
         }
-        while !left.is_empty() {
-            let path = self.descend(nodes, buffer, Target::Rank(left.start))?;
-            let span = path
-                .leaf
-                .run
-                .span(left.start - path.before, left.end - left.start)?;
+        while !remaining.is_empty() {
+            let path = self.descend(chunks, buffer, Target::Rank(remaining.start))?;
+            let span = path.leaf.run.span(
+                remaining.start - path.before,
+                remaining.end - remaining.start,
+            )?;
             if span.len == 0 {
-                return Err(Damaged.into());
+                return Err(Corrupt.into());
             }
-            left.end -= span.len as u64;
-            self.splice(nodes, buffer, path, span, &[])?;
+            remaining.end -= span.len as u64;
+            self.splice(chunks, buffer, path, span, &[])?;
         }
         Ok(())
     }
 
-    /// Adds a whole leaf, which is not empty, at one end.
+    /// Adds a non-empty leaf at one end.
     pub(in crate::collection) fn push_leaf(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         end: End,
         run: Run,
     ) -> Result<(), Abort> {
         let child = Child {
             len: run.len() as u64,
-            node: buffer.add(run.bytes().clone()),
+            chunk: buffer.add(run.bytes().clone()),
         };
         if self.is_empty() {
             *self = Self {
@@ -147,47 +148,47 @@ impl Tree {
             };
             return Ok(());
         }
-        let path = self.descend(nodes, buffer, outermost(end))?;
+        let path = self.descend(chunks, buffer, end_target(end))?;
         let (left, right) = match end {
-            End::Front => (Node { child, run }, path.leaf),
-            End::Back => (path.leaf, Node { child, run }),
+            End::Front => (LoadedChunk { child, run }, path.leaf),
+            End::Back => (path.leaf, LoadedChunk { child, run }),
         };
-        let separator = separator(nodes, buffer, &left.run, &right.run)?;
-        let outcome = Outcome::Two(left.child, separator, right.child);
-        self.ascend(
-            nodes,
+        let separator = separator(chunks, buffer, &left.run, &right.run)?;
+        let update = ChildUpdate::Split(left.child, separator, right.child);
+        self.propagate(
+            chunks,
             buffer,
             path.inner,
-            outcome,
+            update,
             child.len as i64,
             Some(end),
         )
     }
 
-    /// Takes out the leaf at one end, with its overflow nodes. The tree must not be empty.
+    /// Removes and returns the leaf at one end, without freeing its overflow chunks. The tree must not be empty.
     pub(in crate::collection) fn pop_leaf(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         end: End,
     ) -> Result<Run, Abort> {
-        let Path { inner, leaf, .. } = self.descend(nodes, buffer, outermost(end))?;
-        let outcome = leaf.rewrite(buffer, Run::default(), 0);
-        self.ascend(
-            nodes,
+        let Path { inner, leaf, .. } = self.descend(chunks, buffer, end_target(end))?;
+        let update = leaf.rewrite(buffer, Run::default(), 0);
+        self.propagate(
+            chunks,
             buffer,
             inner,
-            outcome,
+            update,
             -(leaf.child.len as i64),
             None,
         )?;
         Ok(leaf.run)
     }
 
-    /// Replaces `span` of the path's leaf.
+    /// Replaces `span` in the path's leaf with `pairs`.
     fn splice(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
         path: Path,
         span: Span,
@@ -198,11 +199,11 @@ impl Tree {
         buffer.free_entries(&leaf.run, span)?;
         let run = leaf.run.splice(span, pairs);
         let len = run.len() as u64;
-        let outcome = if is_overfull(buffer, &run, pairs, grows_at) {
+        let update = if is_overfull(buffer, &run, pairs, grows_at) {
             let (left, right) = split(&run, grows_at)?;
-            let separator = separator(nodes, buffer, &left, &right)?;
+            let separator = separator(chunks, buffer, &left, &right)?;
             let right_len = right.len() as u64;
-            leaf.rewrite_as_two(
+            leaf.rewrite_split(
                 buffer,
                 (left, len - right_len),
                 separator,
@@ -211,82 +212,82 @@ impl Tree {
         } else {
             leaf.rewrite(buffer, run, len)
         };
-        let growth = pairs.len() as i64 - span.len as i64;
-        self.ascend(nodes, buffer, inner, outcome, growth, grows_at)
+        let delta = pairs.len() as i64 - span.len as i64;
+        self.propagate(chunks, buffer, inner, update, delta, grows_at)
     }
 
-    /// Carries a leaf's `outcome`, which has `growth` more entries than the leaf had, up to the root.
-    pub(super) fn ascend(
+    /// Propagates a leaf's `update`, and the change `delta` in its entry count, up to the root.
+    pub(super) fn propagate(
         &mut self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         buffer: &mut Buffer,
-        inner: Vec<(Node, Span)>,
-        mut outcome: Outcome,
-        growth: i64,
+        inner: Vec<(LoadedChunk, Span)>,
+        mut update: ChildUpdate,
+        delta: i64,
         grows_at: Option<End>,
     ) -> Result<(), Abort> {
         let mut scratch = Vec::with_capacity(32);
         let mut has_one_child = false;
-        for (node, span) in inner.into_iter().rev() {
-            let key = node.run.entry_at(span)?.key;
-            match outcome {
-                Outcome::One(_) if growth == 0 => return Ok(()),
-                Outcome::Gone => buffer.free(key)?,
+        for (chunk, span) in inner.into_iter().rev() {
+            let key = chunk.run.entry_at(span)?.key;
+            match update {
+                ChildUpdate::Replaced(_) if delta == 0 => return Ok(()),
+                ChildUpdate::Removed => buffer.free(key)?,
                 _ => {}
             }
-            let run = outcome.enter(&node.run, span, key, &mut scratch);
+            let run = update.apply_to(&chunk.run, span, key, &mut scratch);
             has_one_child = run.len() == 1;
-            let len = node.child.len.checked_add_signed(growth).ok_or(Damaged)?;
-            outcome = node.rewrite_inner(buffer, run, len, grows_at)?;
+            let len = chunk.child.len.checked_add_signed(delta).ok_or(Corrupt)?;
+            update = chunk.rewrite_inner(buffer, run, len, grows_at)?;
         }
-        match outcome {
-            Outcome::Gone => *self = Self::default(),
-            Outcome::One(root) => self.root = root,
-            Outcome::Two(left, _, right) => {
+        match update {
+            ChildUpdate::Removed => *self = Self::default(),
+            ChildUpdate::Replaced(root) => self.root = root,
+            ChildUpdate::Split(left, _, right) => {
                 let empty = Run::default();
-                let run = outcome.enter(&empty, empty.end(End::Back), Part::EMPTY, &mut scratch);
+                let run = update.apply_to(&empty, empty.end(End::Back), Part::EMPTY, &mut scratch);
                 self.root = Child {
-                    node: buffer.add(run.into_bytes()),
+                    chunk: buffer.add(run.into_bytes()),
                     len: left.len + right.len,
                 };
                 self.height += 1;
             }
         }
         if has_one_child {
-            self.lower_root(nodes, buffer)?;
+            self.collapse_root(chunks, buffer)?;
         }
         Ok(())
     }
 
-    /// Drops roots that have a single child, so that a queue's tree does not get higher with use.
-    fn lower_root(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Abort> {
+    /// Removes roots that have a single child, so that a queue's tree does not grow taller with use.
+    fn collapse_root(&mut self, chunks: &dyn Chunks, buffer: &mut Buffer) -> Result<(), Abort> {
         while self.height > 0 {
-            let run = buffer.read_run(nodes, self.root.node)?;
+            let run = buffer.read_run(chunks, self.root.chunk)?;
             if run.len() > 1 {
                 break;
             }
-            let only = run.entry(0)?;
-            buffer.free(only.key)?;
-            buffer.remove(self.root.node, run.size());
-            self.root.node = Child::of(&only)?.node;
+            let only_child = run.entry(0)?;
+            buffer.free(only_child.key)?;
+            buffer.remove(self.root.chunk, run.size());
+            self.root.chunk = Child::from_entry(&only_child)?.chunk;
             self.height -= 1;
         }
         Ok(())
     }
 }
 
-impl Outcome {
-    /// A copy of `parent` with these nodes in the place of `span`, the first of them under `key`.
+impl ChildUpdate {
+    /// Returns a copy of `parent` with `span` replaced by the updated children, the first of them under `key`.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
-    fn enter(&self, parent: &Run, span: Span, key: Part<'_>, scratch: &mut Vec<u8>) -> Run {
+    fn apply_to(&self, parent: &Run, span: Span, key: Part<'_>, scratch: &mut Vec<u8>) -> Run {
         scratch.clear();
         match self {
-            Self::Gone => parent.splice(span, &[]),
-            Self::One(child) => {
+            Self::Removed => parent.splice(span, &[]),
+            Self::Replaced(child) => {
                 child.encode(scratch);
                 parent.splice(span, &[(key, Part::inline(scratch))])
             }
-            Self::Two(left, separator, right) => {
+            Self::Split(left, separator, right) => {
                 left.encode(scratch);
                 let middle = scratch.len();
                 right.encode(scratch);
@@ -303,68 +304,68 @@ impl Outcome {
     }
 }
 
-impl Node {
-    /// Gives the node the content `run`, with `len` entries in the leaves.
-    pub(super) fn rewrite(&self, buffer: &mut Buffer, run: Run, len: u64) -> Outcome {
+impl LoadedChunk {
+    /// Replaces the chunk's content with `run`. `len` is the new number of leaf entries in its subtree.
+    pub(super) fn rewrite(&self, buffer: &mut Buffer, run: Run, len: u64) -> ChildUpdate {
         if run.is_empty() {
-            buffer.remove(self.child.node, self.run.size());
-            return Outcome::Gone;
+            buffer.remove(self.child.chunk, self.run.size());
+            return ChildUpdate::Removed;
         }
-        buffer.replace(self.child.node, self.run.size(), run.into_bytes());
-        Outcome::One(Child { len, ..self.child })
+        buffer.replace(self.child.chunk, self.run.size(), run.into_bytes());
+        ChildUpdate::Replaced(Child { len, ..self.child })
     }
 
-    fn rewrite_as_two(
+    fn rewrite_split(
         &self,
         buffer: &mut Buffer,
         (left, len): (Run, u64),
         separator: NewPart<'static>,
         (right, right_len): (Run, u64),
-    ) -> Outcome {
-        buffer.replace(self.child.node, self.run.size(), left.into_bytes());
+    ) -> ChildUpdate {
+        buffer.replace(self.child.chunk, self.run.size(), left.into_bytes());
         let right = Child {
-            node: buffer.add(right.into_bytes()),
+            chunk: buffer.add(right.into_bytes()),
             len: right_len,
         };
-        Outcome::Two(Child { len, ..self.child }, separator, right)
+        ChildUpdate::Split(Child { len, ..self.child }, separator, right)
     }
 
-    /// As [`Self::rewrite`], but splits an inner node that is too long.
+    /// Like [`Self::rewrite`], but splits an inner chunk that is too large.
     fn rewrite_inner(
         &self,
         buffer: &mut Buffer,
         run: Run,
         len: u64,
         grows_at: Option<End>,
-    ) -> Result<Outcome, Damaged> {
-        // Long separators must not make the tree a binary one.
-        let children_min = (buffer.limits().node_bytes / 128).max(4);
-        if run.size() <= inner_bytes_max(buffer) || run.len() < children_min {
+    ) -> Result<ChildUpdate, Corrupt> {
+        // Enforce a minimum fan-out, so that long separators do not degrade this to a binary tree.
+        let min_children = (buffer.limits().chunk_bytes / 128).max(4);
+        if run.size() <= max_inner_bytes(buffer) || run.len() < min_children {
             return Ok(self.rewrite(buffer, run, len));
         }
         let (left, right) = split(&run, grows_at)?;
         let mut left_len = len;
         for entry in right.entries() {
             left_len = left_len
-                .checked_sub(Child::len_of(&entry?)?)
-                .ok_or(Damaged)?;
+                .checked_sub(Child::decode_len(&entry?)?)
+                .ok_or(Corrupt)?;
         }
         let first = right.entry(0)?;
-        let separator = NewPart::moved(first.key);
+        let separator = NewPart::adopt(first.key);
         let right = right.splice(first.span, &[(Part::EMPTY, first.value)]);
-        Ok(self.rewrite_as_two(buffer, (left, left_len), separator, (right, len - left_len)))
+        Ok(self.rewrite_split(buffer, (left, left_len), separator, (right, len - left_len)))
     }
 }
 
-fn outermost(end: End) -> Target<'static> {
+fn end_target(end: End) -> Target<'static> {
     match end {
         End::Front => Target::Rank(0),
         End::Back => Target::Last,
     }
 }
 
-/// Halves a node. A tree that grows at an end splits there instead, which leaves full nodes behind.
-fn split(run: &Run, grows_at: Option<End>) -> Result<(Run, Run), Damaged> {
+/// Splits a chunk in half. A tree that grows at one end splits at that end instead, so that the other chunks stay full.
+fn split(run: &Run, grows_at: Option<End>) -> Result<(Run, Run), Corrupt> {
     let index = match grows_at {
         Some(End::Front) => 1,
         Some(End::Back) => run.len() - 1,
@@ -373,23 +374,19 @@ fn split(run: &Run, grows_at: Option<End>) -> Result<(Run, Run), Damaged> {
     Ok(run.split(run.entry(index)?.span))
 }
 
-/// The shortest key that is above all of the leaf `left`, and not above any of `right`.
+/// The shortest key that is greater than all keys in the leaf `left`, and not greater than any in `right`.
 fn separator(
-    nodes: &dyn Nodes,
+    chunks: &dyn Chunks,
     buffer: &mut Buffer,
     left: &Run,
     right: &Run,
 ) -> Result<NewPart<'static>, Abort> {
-    let above = buffer.content(nodes, right, right.entry(0)?.key)?;
+    let above = buffer.content(chunks, right, right.entry(0)?.key)?;
     if above.is_empty() {
-        return Ok(NewPart::moved(Part::EMPTY));
+        return Ok(NewPart::adopt(Part::EMPTY));
     }
-    let below = buffer.content(nodes, left, left.entry(left.len() - 1)?.key)?;
-    let common = below
-        .iter()
-        .zip(&above)
-        .take_while(|(one, other)| one == other)
-        .count();
-    let shortest = above.get(..=common).ok_or(Damaged)?;
-    Ok(NewPart::moved(new_key(buffer, shortest).part()))
+    let below = buffer.content(chunks, left, left.entry(left.len() - 1)?.key)?;
+    let common = below.iter().zip(&above).take_while(|(a, b)| a == b).count();
+    let shortest = above.get(..=common).ok_or(Corrupt)?;
+    Ok(NewPart::adopt(new_key(buffer, shortest).part()))
 }

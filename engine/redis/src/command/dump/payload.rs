@@ -1,64 +1,67 @@
-//! Checks the payload of a RESTORE when it is parsed. No quota applies yet, so little of the value may be in memory.
+//! Validates a RESTORE payload at parse time. No quota applies yet, so only a small part of the value may be held in
+//! memory.
 
 use bytes::Bytes;
 
-use crate::archive::rdb::{Dumped, DumpedPieces, NotRestored, ValueKind, read_dump};
+use crate::archive::rdb::{DumpError, DumpedPieces, DumpedValue, ValueKind, read_dump};
 use crate::collection::{Page, Type};
 
-/// The memory that one element may take during the check, beyond the length of the payload.
+/// The memory that one element may use during validation, in addition to the payload's length.
 const MAX_ELEMENT_GROWTH_BYTES: usize = 1 << 20;
 
-/// Adding a collection takes up to this many times the length of its payload, if none of that is compressed.
-const EXPANSION: u64 = 16;
+/// Inserting a collection uses up to this multiple of its payload's length, if the payload is uncompressed.
+const EXPANSION_FACTOR: u64 = 16;
 
-/// How large a payload's value is.
+/// The decoded size of a payload's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Extent {
+pub(super) enum PayloadSize {
     /// A string of this length that is read whole.
     String(usize),
     /// A string of this length that is read in parts.
     LongString(usize),
-    /// A collection that takes about this much memory to add.
+    /// A collection, with the approximate memory needed to insert it.
     Collection(u64),
-    /// A collection with an element that is much larger than the payload. The check has stopped there.
+    /// A collection with an element that is much larger than the payload. Validation stopped at that element.
     Unchecked,
 }
 
-/// The type and the size of a payload's value.
-pub(super) fn check(payload: &Bytes) -> Result<(Type, Extent), NotRestored> {
+/// Validates a payload, and returns the type and size of its value.
+pub(super) fn check(payload: &Bytes) -> Result<(Type, PayloadSize), DumpError> {
     let pieces = match read_dump(payload)? {
-        Dumped::String(string) => return Ok((Type::String, Extent::String(string.len()))),
-        Dumped::LongString(mut string) => {
-            let len = string.left();
-            while string.next_part()?.is_some() {}
-            return Ok((Type::String, Extent::LongString(len)));
+        DumpedValue::String(string) => {
+            return Ok((Type::String, PayloadSize::String(string.len())));
         }
-        Dumped::Collection(pieces) => pieces,
+        DumpedValue::LongString(mut string) => {
+            let len = string.remaining();
+            while string.next_part()?.is_some() {}
+            return Ok((Type::String, PayloadSize::LongString(len)));
+        }
+        DumpedValue::Collection(pieces) => pieces,
     };
-    let of = match pieces.kind() {
+    let kind = match pieces.kind() {
         ValueKind::List => Type::List,
         ValueKind::Set => Type::Set,
         ValueKind::SortedSet => Type::SortedSet,
         ValueKind::Hash => Type::Hash,
         ValueKind::Stream => Type::Stream,
-        other => return Err(NotRestored::Other(other)),
+        other => return Err(DumpError::UnsupportedType(other)),
     };
     match measure(pieces.with_max_element_bytes(payload.len() + MAX_ELEMENT_GROWTH_BYTES)) {
         Ok(bytes) => Ok((
-            of,
-            Extent::Collection(bytes.max(payload.len() as u64 * EXPANSION)),
+            kind,
+            PayloadSize::Collection(bytes.max(payload.len() as u64 * EXPANSION_FACTOR)),
         )),
-        Err(NotRestored::LargeElement) => Ok((of, Extent::Unchecked)),
-        Err(why) => Err(why),
+        Err(DumpError::ElementTooLarge) => Ok((kind, PayloadSize::Unchecked)),
+        Err(error) => Err(error),
     }
 }
 
 /// Decodes all pieces, and returns the sum of their costs.
-pub(super) fn measure(mut pieces: DumpedPieces) -> Result<u64, NotRestored> {
+pub(super) fn measure(mut pieces: DumpedPieces) -> Result<u64, DumpError> {
     let mut bytes = 0;
     while let Some(piece) = pieces.next_piece()? {
         bytes += Page::Elements(piece).cost();
     }
     // Only a stream may be empty, and it has a piece for its counters.
-    (bytes > 0).then_some(bytes).ok_or(NotRestored::Nonsense)
+    (bytes > 0).then_some(bytes).ok_or(DumpError::BadFormat)
 }

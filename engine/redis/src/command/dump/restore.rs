@@ -1,29 +1,30 @@
-//! Runs RESTORE. A payload may expand to far more than the quota, so its value is built in steps or charged piece by piece.
+//! Executes RESTORE. A payload may expand far beyond the quota, so its value is built incrementally or charged piece by
+//! piece.
 
 use bytes::Bytes;
 use trilith_store::Error;
 use trilith_store::abort::Abort;
 use trilith_store::record::MAX_VALUE_BYTES;
 
-use super::payload::{Extent, measure};
-use super::{KEY_EXISTS, Restore, TOO_LARGE, not_restored};
+use super::payload::{PayloadSize, measure};
+use super::{KEY_EXISTS, Restore, TOO_LARGE, restore_error};
 use crate::archive::rdb::{
-    Dumped, DumpedPieces, DumpedString, NotRestored, PieceSize, read_checked_dump,
+    DumpError, DumpedPieces, DumpedString, DumpedValue, PieceSize, read_checked_dump,
 };
-use crate::collection::{Fill, Hash, List, Nodes, Page, Set, SortedSet, Stream};
+use crate::collection::{AppendPage, Chunks, Hash, List, Page, Set, SortedSet, Stream};
 use crate::command::state::{Computed, Stop};
 use crate::command::{Expiry, Reply, SEMANTICS_0_3, State, Type, Value};
 
-/// A collection's element may take this fraction of the memory limit, as storing it takes several copies.
+/// An element may use the memory limit divided by this, because storing it makes several copies.
 const ELEMENT_COPIES: u64 = 4;
-/// It may also take this multiple of the payload, so that the DUMP of a long text that a client has stored can be restored.
-const ORDINARY_COMPRESSION_RATIO: u64 = 8;
+/// An element may also use this multiple of the payload's length, so that the DUMP of a long stored text can be restored.
+const TYPICAL_COMPRESSION_RATIO: u64 = 8;
 
 pub(in crate::command) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply, Stop> {
     if !restore.replace && state.meta(&restore.key)?.is_some() {
         return Ok(KEY_EXISTS);
     }
-    if restore.extent == Extent::Unchecked {
+    if restore.size == PayloadSize::Unchecked {
         check_large_elements(restore, state)?;
     }
     let deadline_ms = match restore.expiry {
@@ -40,48 +41,50 @@ pub(in crate::command) fn restore(restore: &Restore, state: &mut State<'_>) -> R
     Ok(Reply::OK)
 }
 
-fn is_0_3(state: &State<'_>) -> bool {
+fn has_semantics_0_3(state: &State<'_>) -> bool {
     state.bounds().semantics >= SEMANTICS_0_3
 }
 
-fn open(restore: &Restore, size: PieceSize) -> Result<Dumped, Reply> {
-    read_checked_dump(&restore.payload, size).map_err(not_restored)
+fn open(restore: &Restore, size: PieceSize) -> Result<DumpedValue, Reply> {
+    read_checked_dump(&restore.payload, size).map_err(restore_error)
 }
 
-/// Completes the check that parsing has left unfinished, within the quota.
+/// Finishes, within the quota, the validation that the parser left incomplete.
 fn check_large_elements(restore: &Restore, state: &State<'_>) -> Result<(), Stop> {
-    let Dumped::Collection(mut pieces) = open(restore, PieceSize::Bounded)? else {
+    let DumpedValue::Collection(mut pieces) = open(restore, PieceSize::Bounded)? else {
         return Ok(());
     };
-    if is_0_3(state) {
+    if has_semantics_0_3(state) {
         let max_bytes = (state.memory_limit() / ELEMENT_COPIES)
-            .max(restore.payload.len() as u64 * ORDINARY_COMPRESSION_RATIO);
+            .max(restore.payload.len() as u64 * TYPICAL_COMPRESSION_RATIO);
         pieces = pieces.with_max_element_bytes(max_bytes.min(MAX_VALUE_BYTES as u64) as usize);
     }
     match measure(pieces) {
         Ok(_) => Ok(()),
-        Err(NotRestored::LargeElement) => Err(Abort::OverQuota.into()),
-        Err(why) => Err(not_restored(why).into()),
+        Err(DumpError::ElementTooLarge) => Err(Abort::OverQuota.into()),
+        Err(error) => Err(restore_error(error).into()),
     }
 }
 
-/// Has the value built in steps. False if the host cannot do that.
+/// Requests an incremental build of the value. Returns false if the host cannot do that.
 fn build(restore: &Restore, deadline_ms: u64, state: &mut State<'_>) -> Result<bool, Stop> {
     let Some(sources) = state.large_sources(u64::MAX, &[])? else {
         return Ok(false);
     };
-    let mut dumped = open(restore, PieceSize::Bounded)?;
-    let pages = move |_: &dyn Nodes| {
-        let page = match &mut dumped {
-            Dumped::String(_) => Err(NotRestored::Nonsense),
-            Dumped::LongString(string) => string.next_part().map(|part| part.map(Page::Bytes)),
-            Dumped::Collection(all) => all.next_piece().map(|piece| piece.map(Page::Elements)),
+    let mut decoder = open(restore, PieceSize::Bounded)?;
+    let pages = move |_: &dyn Chunks| {
+        let page = match &mut decoder {
+            DumpedValue::String(_) => Err(DumpError::BadFormat),
+            DumpedValue::LongString(string) => string.next_part().map(|part| part.map(Page::Bytes)),
+            DumpedValue::Collection(pieces) => {
+                pieces.next_piece().map(|piece| piece.map(Page::Elements))
+            }
         };
-        // The payload has been checked.
-        page.map_err(|why| Error::corrupt("restoring a value", why.to_string()).into())
+        // The payload was already validated, so an error means corruption.
+        page.map_err(|error| Error::corrupt("restoring a value", error.to_string()).into())
     };
     let computed = Computed {
-        of: restore.of,
+        kind: restore.kind,
         parameters: &restore.payload,
         pages,
         merge: None,
@@ -90,18 +93,18 @@ fn build(restore: &Restore, deadline_ms: u64, state: &mut State<'_>) -> Result<b
     Ok(true)
 }
 
-/// Writes the value at once.
+/// Writes the whole value without an incremental build.
 fn write(restore: &Restore, deadline_ms: u64, state: &mut State<'_>) -> Result<(), Stop> {
     let (key, mut size) = (&restore.key, PieceSize::WholePacks);
-    if is_0_3(state) {
+    if has_semantics_0_3(state) {
         size = PieceSize::Bounded;
         state.reserve(restore.value_len())?;
     }
     let string = match open(restore, size)? {
-        Dumped::String(string) => string,
-        Dumped::LongString(parts) => assemble(parts).map_err(not_restored)?,
-        Dumped::Collection(pieces) => {
-            let write = match restore.of {
+        DumpedValue::String(string) => string,
+        DumpedValue::LongString(parts) => assemble(parts).map_err(restore_error)?,
+        DumpedValue::Collection(pieces) => {
+            let write = match restore.kind {
                 Type::List => write_collection::<List>,
                 Type::Set => write_collection::<Set>,
                 Type::SortedSet => write_collection::<SortedSet>,
@@ -114,33 +117,33 @@ fn write(restore: &Restore, deadline_ms: u64, state: &mut State<'_>) -> Result<(
     Ok(state.put(key, Value::string(string, deadline_ms))?)
 }
 
-fn assemble(mut parts: DumpedString) -> Result<Bytes, NotRestored> {
-    let mut string = Vec::with_capacity(parts.left());
+fn assemble(mut parts: DumpedString) -> Result<Bytes, DumpError> {
+    let mut string = Vec::with_capacity(parts.remaining());
     while let Some(part) = parts.next_part()? {
         string.extend_from_slice(&part);
     }
     Ok(string.into())
 }
 
-fn write_collection<C: Fill>(
+fn write_collection<C: AppendPage>(
     key: &Bytes,
     mut pieces: DumpedPieces,
     deadline_ms: u64,
     state: &mut State<'_>,
 ) -> Result<(), Stop> {
-    if is_0_3(state) {
-        // The AOF gets the commands for these pieces.
-        pieces.add_stand_ins().map_err(not_restored)?;
+    if has_semantics_0_3(state) {
+        // The AOF's commands are generated from these pieces.
+        pieces.add_stand_ins().map_err(restore_error)?;
     }
     let mut collection = state.create::<C>(key);
     collection.expire_at(deadline_ms);
-    while let Some(piece) = pieces.next_piece().map_err(not_restored)? {
-        // An entry from before semantics 4 has no quota to stop a compressed payload.
+    while let Some(piece) = pieces.next_piece().map_err(restore_error)? {
+        // An entry from before semantics 4 has no quota to limit the expansion of a compressed payload.
         if collection.bytes() > MAX_VALUE_BYTES as u64 {
             return Err(TOO_LARGE.into());
         }
-        if !collection.fill(state, &Page::Elements(piece))? {
-            return Err(not_restored(NotRestored::Nonsense).into());
+        if !collection.append_page(state, &Page::Elements(piece))? {
+            return Err(restore_error(DumpError::BadFormat).into());
         }
     }
     state.save(collection)

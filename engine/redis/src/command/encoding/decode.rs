@@ -1,48 +1,48 @@
-//! Reads the operations of the [encoding](super).
+//! The decoder for the [command encoding](super).
 
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 
-use super::operation;
+use super::opcode;
 use crate::command::payload::read_database;
 use crate::command::table::{Handler, find};
 use crate::command::{
     Call, Command, Condition, DATABASES, Deadline, Expire, ExpireCondition, Expiry, Parsed,
-    Published, ScanArgs, Set, Transaction, Watched, parse,
+    PubSubMessage, ScanArgs, Set, Transaction, WatchedKey, parse,
 };
 use trilith_store::codec::Decoder;
 
-/// The deepest nesting of commands: bytes that say EXPLAIN a million times must not exhaust the stack.
-const DEPTH_MAX: u8 = 3;
+/// The maximum nesting of commands, so that a million EXPLAIN opcodes cannot overflow the stack.
+const MAX_DEPTH: u8 = 3;
 
-/// The rest of a command's bytes. Words are not copied out of them.
+/// A zero-copy decoder: arguments are returned as slices of `buffer`.
 #[derive(Clone, Copy)]
-pub(super) struct Words<'a> {
-    pub left: Decoder<'a>,
-    pub all: &'a Bytes,
+pub(super) struct ArgDecoder<'a> {
+    pub decoder: Decoder<'a>,
+    pub buffer: &'a Bytes,
 }
 
-impl<'a> Deref for Words<'a> {
+impl<'a> Deref for ArgDecoder<'a> {
     type Target = Decoder<'a>;
 
     fn deref(&self) -> &Self::Target {
-        &self.left
+        &self.decoder
     }
 }
 
-impl DerefMut for Words<'_> {
+impl DerefMut for ArgDecoder<'_> {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.left
+        &mut self.decoder
     }
 }
 
-pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Command> {
-    Some(match from.u8()? {
-        operation::GET => Command::Get(word(from)?),
-        operation::SET => {
-            let (key, value) = (word(from)?, word(from)?);
-            let flags = from.u8()?;
+pub(super) fn decode_body(input: &mut ArgDecoder<'_>, depth: u8) -> Option<Command> {
+    Some(match input.u8()? {
+        opcode::GET => Command::Get(arg(input)?),
+        opcode::SET => {
+            let (key, value) = (arg(input)?, arg(input)?);
+            let flags = input.u8()?;
             let condition = match flags & 3 {
                 0 => Condition::Always,
                 1 => Condition::Absent,
@@ -56,37 +56,37 @@ pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Comman
             Command::Set(Set {
                 key,
                 value,
-                expiry: expiry(from)?,
+                expiry: expiry(input)?,
                 condition,
                 get,
             })
         }
-        operation::SET_NX => call("setnx", [word(from)?, word(from)?])?,
-        operation::GET_SET => call("getset", [word(from)?, word(from)?])?,
-        operation::GET_DEL => call("getdel", [word(from)?])?,
-        operation::GET_EX => Command::GetEx {
-            key: word(from)?,
-            expiry: expiry(from)?,
+        opcode::SET_NX => call("setnx", [arg(input)?, arg(input)?])?,
+        opcode::GET_SET => call("getset", [arg(input)?, arg(input)?])?,
+        opcode::GET_DEL => call("getdel", [arg(input)?])?,
+        opcode::GET_EX => Command::GetEx {
+            key: arg(input)?,
+            expiry: expiry(input)?,
         },
-        operation::APPEND => call("append", [word(from)?, word(from)?])?,
-        operation::STR_LEN => call("strlen", [word(from)?])?,
-        operation::INCR_BY => Command::IncrBy {
-            key: word(from)?,
-            by: from.signed()?,
+        opcode::APPEND => call("append", [arg(input)?, arg(input)?])?,
+        opcode::STR_LEN => call("strlen", [arg(input)?])?,
+        opcode::INCR_BY => Command::IncrBy {
+            key: arg(input)?,
+            by: input.signed()?,
         },
-        operation::M_GET => Command::MGet(list(from)?),
-        operation::M_SET => {
-            let pairs = list(from)?;
+        opcode::M_GET => Command::MGet(list(input)?),
+        opcode::M_SET => {
+            let pairs = list(input)?;
             if !pairs.len().is_multiple_of(2) {
                 return None;
             }
             Command::MSet(pairs)
         }
-        operation::DEL => Command::Del(list(from)?),
-        operation::EXISTS => Command::Exists(list(from)?),
-        operation::TYPE => call("type", [word(from)?])?,
-        operation::EXPIRE => {
-            let (key, flags) = (word(from)?, from.u8()?);
+        opcode::DEL => Command::Del(list(input)?),
+        opcode::EXISTS => Command::Exists(list(input)?),
+        opcode::TYPE => call("type", [arg(input)?])?,
+        opcode::EXPIRE => {
+            let (key, flags) = (arg(input)?, input.u8()?);
             if flags > 15 {
                 return None;
             }
@@ -98,136 +98,136 @@ pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Comman
             };
             Command::Expire(Expire {
                 key,
-                deadline: deadline(from)?,
+                deadline: deadline(input)?,
                 condition,
             })
         }
-        operation::PERSIST => call("persist", [word(from)?])?,
-        operation::TTL => {
-            let key = word(from)?;
+        opcode::PERSIST => call("persist", [arg(input)?])?,
+        opcode::TTL => {
+            let key = arg(input)?;
             let names = ["ttl", "pttl", "expiretime", "pexpiretime"];
-            call(names.get(usize::from(from.u8()?))?, [key])?
+            call(names.get(usize::from(input.u8()?))?, [key])?
         }
-        operation::CLEAR => Command::Clear,
-        operation::CLEAR_DATABASE => Command::ClearDatabase,
-        operation::SWAP_DATABASES => {
-            Command::SwapDatabases([read_database(from)?, read_database(from)?])
+        opcode::FLUSH_ALL => Command::FlushAll,
+        opcode::FLUSH_DB => Command::FlushDb,
+        opcode::SWAP_DATABASES => {
+            Command::SwapDatabases([read_database(input)?, read_database(input)?])
         }
-        operation::PUBLISH => Command::Publish {
-            published: Published {
-                channel: word(from)?,
-                message: word(from)?,
-                is_shard: from.u8().filter(|&flag| flag <= 1)? == 1,
+        opcode::PUBLISH => Command::Publish {
+            published: PubSubMessage {
+                channel: arg(input)?,
+                message: arg(input)?,
+                is_shard: input.u8().filter(|&flag| flag <= 1)? == 1,
             },
-            receivers: from.varint()?.try_into().ok()?,
+            receivers: input.varint()?.try_into().ok()?,
         },
-        operation::IN if depth < DEPTH_MAX => {
-            let database = read_database(from)?;
-            decode_operation(from, depth + 1)?.in_database(database)
+        opcode::IN_DATABASE if depth < MAX_DEPTH => {
+            let database = read_database(input)?;
+            decode_body(input, depth + 1)?.in_database(database)
         }
-        operation::SCAN => Command::Scan(ScanArgs {
-            cursor: from.varint()?,
-            count: from.varint()?,
-            pattern: optional(from)?,
-            of_type: optional(from)?,
+        opcode::SCAN => Command::Scan(ScanArgs {
+            cursor: input.varint()?,
+            count: input.varint()?,
+            pattern: optional(input)?,
+            type_name: optional(input)?,
         }),
-        operation::KEYS => Command::Keys(word(from)?),
-        operation::DB_SIZE => Command::DbSize,
-        number @ (operation::EXPLAIN | operation::EXPLAIN_FIELDS) if depth < DEPTH_MAX => {
+        opcode::KEYS => Command::Keys(arg(input)?),
+        opcode::DB_SIZE => Command::DbSize,
+        code @ (opcode::EXPLAIN | opcode::EXPLAIN_FIELDS) if depth < MAX_DEPTH => {
             Command::Explain {
-                command: Box::new(decode_operation(from, depth + 1)?),
-                as_fields: number == operation::EXPLAIN_FIELDS,
+                command: Box::new(decode_body(input, depth + 1)?),
+                as_fields: code == opcode::EXPLAIN_FIELDS,
             }
         }
-        operation::WORDS => {
-            let mut words = list(from)?;
-            let spec = find(words.first()?)?;
+        opcode::ARGV => {
+            let mut args = list(input)?;
+            let spec = find(args.first()?)?;
             if let Handler::Call(_) = spec.handler {
-                words.remove(0);
-                return Call::logged(spec, words).map(Command::Call);
+                args.remove(0);
+                return Call::from_log(spec, args).map(Command::Call);
             }
-            match parse(&mut words) {
+            match parse(&mut args) {
                 Ok(Parsed::Store(command)) if !matches!(command, Command::Explain { .. }) => {
                     command
                 }
                 _ => return None,
             }
         }
-        operation::WATCH => Command::Watch(list(from)?),
-        operation::EXEC if depth < DEPTH_MAX => {
-            let watched = many(from, |from| {
-                let key = word(from)?;
-                let flags = from.u8().filter(|flags| flags >> 1 < DATABASES)?;
-                let seen = if flags & 1 == 0 {
+        opcode::WATCH => Command::Watch(list(input)?),
+        opcode::EXEC if depth < MAX_DEPTH => {
+            let watched = repeated(input, |input| {
+                let key = arg(input)?;
+                let flags = input.u8().filter(|flags| flags >> 1 < DATABASES)?;
+                let fingerprint = if flags & 1 == 0 {
                     None
                 } else {
-                    Some(word(from)?)
+                    Some(arg(input)?)
                 };
-                Some(Watched {
+                Some(WatchedKey {
                     database: flags >> 1,
                     key,
-                    seen,
+                    fingerprint,
                 })
             })?;
-            let commands = many(from, |from| decode_operation(from, depth + 1))?;
+            let commands = repeated(input, |input| decode_body(input, depth + 1))?;
             Command::Exec(Transaction::new(watched, commands).into())
         }
         _ => return None,
     })
 }
 
-/// A [`Call`] that once had a number of its own, which is still read, but no longer written.
+/// Builds a [`Call`] for a legacy opcode, which is still decoded but no longer written.
 fn call(name: &str, arguments: impl Into<Vec<Bytes>>) -> Option<Command> {
-    Call::named(name, arguments.into()).map(Command::Call)
+    Call::from_name(name, arguments.into()).map(Command::Call)
 }
 
-fn word(from: &mut Words<'_>) -> Option<Bytes> {
-    from.bytes().map(|word| from.all.slice_ref(word))
+fn arg(input: &mut ArgDecoder<'_>) -> Option<Bytes> {
+    input.bytes().map(|arg| input.buffer.slice_ref(arg))
 }
 
-fn list(from: &mut Words<'_>) -> Option<Vec<Bytes>> {
-    many(from, word)
+fn list(input: &mut ArgDecoder<'_>) -> Option<Vec<Bytes>> {
+    repeated(input, arg)
 }
 
-fn many<'a, T>(
-    from: &mut Words<'a>,
-    mut one: impl FnMut(&mut Words<'a>) -> Option<T>,
+fn repeated<'a, T>(
+    input: &mut ArgDecoder<'a>,
+    mut decode_item: impl FnMut(&mut ArgDecoder<'a>) -> Option<T>,
 ) -> Option<Vec<T>> {
-    let len = usize::try_from(from.varint()?).ok()?;
-    // Each element takes at least one byte for its length, so a greater count is damage.
-    if len > from.rest().len() {
+    let len = usize::try_from(input.varint()?).ok()?;
+    // Each element takes at least one byte for its length, so a larger count means corruption.
+    if len > input.rest().len() {
         return None;
     }
-    (0..len).map(|_| one(from)).collect()
+    (0..len).map(|_| decode_item(input)).collect()
 }
 
-fn optional(from: &mut Words<'_>) -> Option<Option<Bytes>> {
-    match from.u8()? {
+fn optional(input: &mut ArgDecoder<'_>) -> Option<Option<Bytes>> {
+    match input.u8()? {
         0 => Some(None),
-        1 => word(from).map(Some),
+        1 => arg(input).map(Some),
         _ => None,
     }
 }
 
-fn expiry(from: &mut Words<'_>) -> Option<Expiry> {
-    let mut ahead = *from;
-    match ahead.u8()? {
+fn expiry(input: &mut ArgDecoder<'_>) -> Option<Expiry> {
+    let mut lookahead = *input;
+    match lookahead.u8()? {
         0 => {
-            *from = ahead;
+            *input = lookahead;
             Some(Expiry::Clear)
         }
         1 => {
-            *from = ahead;
+            *input = lookahead;
             Some(Expiry::Keep)
         }
-        _ => deadline(from).map(Expiry::Set),
+        _ => deadline(input).map(Expiry::Set),
     }
 }
 
-fn deadline(from: &mut Words<'_>) -> Option<Deadline> {
-    match from.u8()? {
-        2 => from.signed().map(Deadline::In),
-        3 => from.signed().map(Deadline::At),
+fn deadline(input: &mut ArgDecoder<'_>) -> Option<Deadline> {
+    match input.u8()? {
+        2 => input.signed().map(Deadline::In),
+        3 => input.signed().map(Deadline::At),
         _ => None,
     }
 }

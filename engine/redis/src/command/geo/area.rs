@@ -1,18 +1,18 @@
-//! The area that is searched, and the cells that cover it.
+//! The search area, and the geohash cells that cover it.
 //!
-//! The choice of cells and their order show in unsorted replies and with ANY, so they are those of Redis.
+//! The choice and order of cells are visible in unsorted replies and with ANY, so both match Redis.
 
 use std::ops::Range;
 
-use super::grid::{Cell, LEVEL_MAX};
+use super::grid::{Cell, MAX_LEVEL};
 use super::sphere::{EARTH_RADIUS_M, Point};
 
-/// Half the width of the map at the equator.
-const HALF_MAP_M: f64 = 20_037_726.37;
+/// Half the width of the Mercator projection at the equator.
+const HALF_EQUATOR_M: f64 = 20_037_726.37;
 /// Beyond each of these latitudes cells are so narrow that a coarser grid is needed.
 const POLAR_LATITUDES: [f64; 2] = [66.0, 80.0];
-/// The centre's cell and those around it, as offsets to the east and north.
-const BLOCK: [(i32, i32); 9] = [
+/// The centre cell and its eight neighbours, as (east, north) offsets.
+const NEIGHBOURHOOD: [(i32, i32); 9] = [
     (0, 0),
     (0, 1),
     (0, -1),
@@ -37,7 +37,7 @@ pub(super) struct Area {
 }
 
 impl Area {
-    /// The distance of a point from the centre, if the point is inside.
+    /// Returns the distance of `point` from the centre, or `None` if it is outside the area.
     pub(super) fn distance_inside_m(self, point: Point) -> Option<f64> {
         match self.shape {
             Shape::Circle { radius_m } => {
@@ -55,11 +55,11 @@ impl Area {
         }
     }
 
-    /// Up to nine cells that cover it.
+    /// Returns up to nine cells that cover the area.
     pub(super) fn cells(self) -> Vec<Cell> {
         let (longitudes, latitudes) = self.bounds();
         let mut level = self.level();
-        let guess = Cell::of(self.centre, level);
+        let guess = Cell::containing(self.centre, level);
         let (low, high) = (guess.neighbour(-1, -1), guess.neighbour(1, 1));
         let is_too_small = low.longitudes().start > longitudes.start
             || low.latitudes().start > latitudes.start
@@ -68,11 +68,11 @@ impl Area {
         if is_too_small && level > 1 {
             level -= 1;
         }
-        let middle = Cell::of(self.centre, level);
-        let needed = BLOCK.into_iter().filter(|&(east, north)| {
-            let is_spare = covers_side(middle.longitudes(), &longitudes, east)
+        let middle = Cell::containing(self.centre, level);
+        let needed = NEIGHBOURHOOD.into_iter().filter(|&(east, north)| {
+            let is_redundant = covers_side(middle.longitudes(), &longitudes, east)
                 || covers_side(middle.latitudes(), &latitudes, north);
-            level == 1 || !is_spare
+            level == 1 || !is_redundant
         });
         let mut cells: Vec<_> = needed
             .map(|(east, north)| middle.neighbour(east, north))
@@ -82,23 +82,23 @@ impl Area {
         cells
     }
 
-    /// The finest grid whose cells are probably large enough.
+    /// Estimates the finest grid level whose cells are large enough.
     fn level(self) -> u32 {
-        let reach_m = match self.shape {
+        let max_distance_m = match self.shape {
             Shape::Circle { radius_m } => radius_m,
             Shape::Box { width_m, height_m } => {
                 (width_m * width_m + height_m * height_m).sqrt() / 2.0
             }
         };
-        let doublings =
-            (0..u32::BITS).take_while(|&power| reach_m * f64::from(1u32 << power) < HALF_MAP_M);
+        let doublings = (0..u32::BITS)
+            .take_while(|&power| max_distance_m * f64::from(1u32 << power) < HALF_EQUATOR_M);
         let polar = POLAR_LATITUDES
             .iter()
             .filter(|&&latitude| self.centre.latitude.abs() > latitude);
-        (doublings.count().saturating_sub(1 + polar.count()) as u32).clamp(1, LEVEL_MAX)
+        (doublings.count().saturating_sub(1 + polar.count()) as u32).clamp(1, MAX_LEVEL)
     }
 
-    /// Its longitudes and latitudes. It spans most longitudes at the edge that is nearer to a pole.
+    /// Returns the area's longitude and latitude ranges. The longitude range is widest at the edge nearer to a pole.
     fn bounds(self) -> (Range<f64>, Range<f64>) {
         let (east_m, north_m) = match self.shape {
             Shape::Circle { radius_m } => (radius_m, radius_m),
@@ -118,7 +118,7 @@ impl Area {
     }
 }
 
-/// Whether a cell reaches beyond the area on the side of `offset`, so that its neighbour there is not needed.
+/// Whether a cell extends beyond the area on the side of `offset`, so that its neighbour on that side is not needed.
 fn covers_side(cell: Range<f64>, area: &Range<f64>, offset: i32) -> bool {
     offset < 0 && cell.start < area.start || offset > 0 && cell.end > area.end
 }

@@ -1,4 +1,4 @@
-//! The GEO commands: positions on the Earth, kept as the scores of a sorted set.
+//! The GEO commands, which store coordinates as the scores of a sorted set.
 
 mod area;
 mod grid;
@@ -10,23 +10,23 @@ mod tests;
 
 use bytes::Bytes;
 
-use super::args::{Args, is};
-use super::sorted_sets::add::{Add, AddOptions};
+use super::args::{Args, is_keyword};
+use super::sorted_sets::add::{AddArgs, AddOptions};
 use super::sorted_sets::members::map_scores;
-use super::sorted_sets::read_score;
+use super::sorted_sets::parse_score;
 use super::{Reply, State, Stop};
 use crate::collection::SortedSet;
 use crate::double;
-use grid::{LATITUDE_MAX, LONGITUDE_MAX};
-pub(super) use search::{read_search, search};
+use grid::{MAX_LATITUDE, MAX_LONGITUDE};
+pub(super) use search::{parse_search, search};
 use sphere::Point;
 
 /// Units of length, in metres.
 const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
 
-fn read_point(args: &mut Args<'_>) -> Result<Point, Reply> {
-    let (longitude, latitude) = (read_score(args.word())?, read_score(args.word())?);
-    if longitude.abs() > LONGITUDE_MAX || latitude.abs() > LATITUDE_MAX {
+fn parse_point(args: &mut Args<'_>) -> Result<Point, Reply> {
+    let (longitude, latitude) = (parse_score(args.take_ref())?, parse_score(args.take_ref())?);
+    if longitude.abs() > MAX_LONGITUDE || latitude.abs() > MAX_LATITUDE {
         let text = format!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}");
         return Err(Reply::Error(text.into()));
     }
@@ -36,10 +36,11 @@ fn read_point(args: &mut Args<'_>) -> Result<Point, Reply> {
     })
 }
 
-fn read_unit_m(word: &[u8]) -> Result<f64, Reply> {
-    const UNKNOWN: Reply = Reply::error("ERR unsupported unit provided. please use M, KM, FT, MI");
-    let unit = UNITS.iter().find(|(name, _)| is(word, name));
-    unit.map(|&(_, metres)| metres).ok_or(UNKNOWN)
+fn parse_unit_m(arg: &[u8]) -> Result<f64, Reply> {
+    const UNKNOWN_UNIT: Reply =
+        Reply::error("ERR unsupported unit provided. please use M, KM, FT, MI");
+    let unit = UNITS.iter().find(|(name, _)| is_keyword(arg, name));
+    unit.map(|&(_, metres)| metres).ok_or(UNKNOWN_UNIT)
 }
 
 fn distance_reply(distance: f64) -> Reply {
@@ -53,36 +54,40 @@ fn position_reply(score: f64) -> Reply {
     Reply::Array(coordinates.into())
 }
 
-/// Reads GEOADD as the ZADD that it stands for.
-pub(super) fn read_geoadd<'a>(args: &mut Args<'a>) -> Result<Add<'a>, Reply> {
-    let key = args.word();
-    let (options, words) = AddOptions::split(args.words(), false);
-    if words.is_empty() || !words.len().is_multiple_of(3) || options.check().is_err() {
+/// Parses GEOADD into the equivalent ZADD.
+pub(super) fn parse_geoadd<'a>(args: &mut Args<'a>) -> Result<AddArgs<'a>, Reply> {
+    let key = args.take_ref();
+    let (options, triples) = AddOptions::split(args.rest_ref(), false);
+    if triples.is_empty() || !triples.len().is_multiple_of(3) || options.check().is_err() {
         return Err(Reply::SYNTAX);
     }
-    let mut args = Args::shared(args.command(), words);
-    let mut elements = Vec::with_capacity(words.len() / 3);
+    let mut args = Args::shared(args.command(), triples);
+    let mut elements = Vec::with_capacity(triples.len() / 3);
     while args.len() > 0 {
-        let score = grid::score(read_point(&mut args)?);
-        elements.push((args.word(), score));
+        let score = grid::score(parse_point(&mut args)?);
+        elements.push((args.take_ref(), score));
     }
-    Ok(Add {
+    Ok(AddArgs {
         key,
         options,
         elements,
     })
 }
 
-/// Reads the key, two members, and the unit.
-pub(super) fn read_geodist<'a>(
+/// Parses the key, two members and the unit.
+pub(super) fn parse_geodist<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, [&'a Bytes; 2], f64), Reply> {
-    let (key, members, unit) = (args.word(), [args.word(), args.word()], args.next_word());
+    let (key, members, unit) = (
+        args.take_ref(),
+        [args.take_ref(), args.take_ref()],
+        args.next_ref(),
+    );
     args.end()?;
     Ok((
         key,
         members,
-        unit.map_or(Ok(1.0), |unit| read_unit_m(unit))?,
+        unit.map_or(Ok(1.0), |unit| parse_unit_m(unit))?,
     ))
 }
 

@@ -1,13 +1,14 @@
 //! The arguments of GEOSEARCH, GEOSEARCHSTORE and the four forms of GEORADIUS.
 //!
-//! They are read with the sorted set at hand: Redis reports a wrong type before them, and a missing member among them.
+//! Parsing needs the open sorted set: Redis reports a wrong type before any argument error, and a missing member in
+//! argument order.
 
 use bytes::Bytes;
 
 use super::area::{Area, Shape};
 use super::sphere::Point;
-use super::{grid, read_point, read_unit_m};
-use crate::collection::{Collection, Nodes, SortedSet};
+use super::{grid, parse_point, parse_unit_m};
+use crate::collection::{Chunks, Collection, SortedSet};
 use crate::command::args::Args;
 use crate::command::{Reply, Stop};
 use crate::double;
@@ -24,7 +25,7 @@ enum Centre {
     Position(Point),
 }
 
-/// What to search for, and what to do with the matches.
+/// The search area and result options of a geo search.
 #[derive(Default)]
 pub(super) struct Query<'a> {
     centre: Option<Centre>,
@@ -32,7 +33,7 @@ pub(super) struct Query<'a> {
     pub(super) unit_m: f64,
     pub(super) order: Option<Order>,
     pub(super) count: Option<usize>,
-    /// Whether the first `count` matches will do, instead of the nearest.
+    /// ANY: accept the first `count` matches instead of the nearest.
     pub(super) takes_any: bool,
     pub(super) with_distance: bool,
     pub(super) with_hash: bool,
@@ -42,12 +43,12 @@ pub(super) struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Reads the words after the key of `set`.
-    pub(super) fn read(
+    /// Parses the arguments that follow the key of `set`.
+    pub(super) fn parse(
         args: &mut Args<'a>,
         destination: Option<&'a Bytes>,
         set: &SortedSet,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
     ) -> Result<(Area, Self), Stop> {
         let mut query = Self {
             destination,
@@ -55,84 +56,86 @@ impl<'a> Query<'a> {
         };
         let is_search = args.command().starts_with("geosearch");
         if !is_search {
-            query.read_radius_area(args, set, nodes)?;
+            query.parse_radius_area(args, set, chunks)?;
         }
-        while let Some(word) = args.next_word() {
-            let option = word.to_ascii_lowercase();
-            if !(is_search && query.read_area_option(&option, args, set, nodes)?) {
-                query.read_option(&option, args)?;
+        while let Some(arg) = args.next_ref() {
+            let option = arg.to_ascii_lowercase();
+            if !(is_search && query.parse_area_option(&option, args, set, chunks)?) {
+                query.parse_option(&option, args)?;
             }
         }
         Ok((query.check(args.command())?, query))
     }
 
-    /// Whether a match is answered with more than its name.
+    /// Whether the reply for a match includes more than the member's name.
     pub(super) fn has_details(&self) -> bool {
         self.with_distance || self.with_hash || self.with_position
     }
 
-    /// Reads the fixed arguments of GEORADIUS and GEORADIUSBYMEMBER.
-    fn read_radius_area(
+    /// Parses the positional arguments of GEORADIUS and GEORADIUSBYMEMBER.
+    fn parse_radius_area(
         &mut self,
         args: &mut Args<'_>,
         set: &SortedSet,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
     ) -> Result<(), Stop> {
         let is_by_member = args.command().starts_with("georadiusbymember");
         self.centre = Some(match is_by_member {
-            true => locate(args.word(), set, nodes)?,
-            false => Centre::Position(read_point(args)?),
+            true => locate(args.take_ref(), set, chunks)?,
+            false => Centre::Position(parse_point(args)?),
         });
         if is_by_member && set.is_empty() {
-            // Redis does not look at the radius and its unit then.
-            args.next_words(2);
+            // Redis ignores the radius and its unit in this case.
+            args.next_refs(2);
             self.shape = Some(Shape::Circle { radius_m: 0.0 });
             return Ok(());
         }
-        Ok(self.read_circle(args)?)
+        Ok(self.parse_circle(args)?)
     }
 
-    /// Reads an option that gives GEOSEARCH its centre or shape. Returns whether it is one, and allowed here.
-    fn read_area_option(
+    /// Parses a GEOSEARCH option for the centre or shape. Returns false if `option` is not one, or is not allowed here.
+    fn parse_area_option(
         &mut self,
         option: &[u8],
         args: &mut Args<'_>,
         set: &SortedSet,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
     ) -> Result<bool, Stop> {
         match (option, args.len(), self.centre, self.shape) {
             (b"frommember", 1.., None | Some(Centre::Member(_)), _) => {
-                self.centre = Some(locate(args.word(), set, nodes)?)
+                self.centre = Some(locate(args.take_ref(), set, chunks)?)
             }
             (b"fromlonlat", 2.., None | Some(Centre::Position(_)), _) => {
-                self.centre = Some(Centre::Position(read_point(args)?))
+                self.centre = Some(Centre::Position(parse_point(args)?))
             }
-            (b"byradius", 2.., _, None | Some(Shape::Circle { .. })) => self.read_circle(args)?,
-            (b"bybox", 3.., _, None | Some(Shape::Box { .. })) => self.read_box(args)?,
+            (b"byradius", 2.., _, None | Some(Shape::Circle { .. })) => self.parse_circle(args)?,
+            (b"bybox", 3.., _, None | Some(Shape::Box { .. })) => self.parse_box(args)?,
             _ => return Ok(false),
         }
         Ok(true)
     }
 
-    fn read_circle(&mut self, args: &mut Args<'_>) -> Result<(), Reply> {
-        let radius = double::parse(args.word()).ok_or(Reply::error("ERR need numeric radius"))?;
+    fn parse_circle(&mut self, args: &mut Args<'_>) -> Result<(), Reply> {
+        let radius =
+            double::parse(args.take_ref()).ok_or(Reply::error("ERR need numeric radius"))?;
         if radius < 0.0 {
             return Err(Reply::error("ERR radius cannot be negative"));
         }
-        self.unit_m = read_unit_m(args.word())?;
+        self.unit_m = parse_unit_m(args.take_ref())?;
         self.shape = Some(Shape::Circle {
             radius_m: radius * self.unit_m,
         });
         Ok(())
     }
 
-    fn read_box(&mut self, args: &mut Args<'_>) -> Result<(), Reply> {
-        let width = double::parse(args.word()).ok_or(Reply::error("ERR need numeric width"))?;
-        let height = double::parse(args.word()).ok_or(Reply::error("ERR need numeric height"))?;
+    fn parse_box(&mut self, args: &mut Args<'_>) -> Result<(), Reply> {
+        let width = double::parse(args.take_ref()).ok_or(Reply::error("ERR need numeric width"))?;
+        let height =
+            double::parse(args.take_ref()).ok_or(Reply::error("ERR need numeric height"))?;
         if width < 0.0 || height < 0.0 {
             return Err(Reply::error("ERR height or width cannot be negative"));
         }
-        self.unit_m = read_unit_m(args.word())?;
+        self.unit_m = parse_unit_m(args.take_ref())?;
         self.shape = Some(Shape::Box {
             width_m: width * self.unit_m,
             height_m: height * self.unit_m,
@@ -140,7 +143,7 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
-    fn read_option(&mut self, option: &[u8], args: &mut Args<'a>) -> Result<(), Reply> {
+    fn parse_option(&mut self, option: &[u8], args: &mut Args<'a>) -> Result<(), Reply> {
         match (option, args.command()) {
             (b"withdist", _) => self.with_distance = true,
             (b"withhash", _) => self.with_hash = true,
@@ -153,7 +156,7 @@ impl<'a> Query<'a> {
                 count => self.count = Some(usize::try_from(count).unwrap_or(usize::MAX)),
             },
             (b"store" | b"storedist", "georadius" | "georadiusbymember") => {
-                self.destination = Some(args.next_word().ok_or(Reply::SYNTAX)?);
+                self.destination = Some(args.next_ref().ok_or(Reply::SYNTAX)?);
                 self.stores_distance = option == b"storedist";
             }
             (b"storedist", "geosearchstore") => self.stores_distance = true,
@@ -162,15 +165,15 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
-    /// The area, if the options are complete and fit together.
+    /// Checks that the options are complete and compatible, and returns the area.
     fn check(&self, command: &str) -> Result<Area, Reply> {
         if self.destination.is_some() && self.has_details() {
-            let what = match command {
+            let subject = match command {
                 "geosearchstore" => "GEOSEARCHSTORE",
                 _ => "STORE option in GEORADIUS",
             };
             let text = format!(
-                "ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
+                "ERR {subject} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
             );
             return Err(Reply::Error(text.into()));
         }
@@ -191,9 +194,9 @@ impl<'a> Query<'a> {
     }
 }
 
-/// The position of a member. Without a key any centre will do, as nothing matches.
-fn locate(member: &[u8], set: &SortedSet, nodes: &dyn Nodes) -> Result<Centre, Stop> {
-    match set.score(nodes, member)? {
+/// Returns the position of a member. If the key does not exist, nothing matches, so the centre is arbitrary.
+fn locate(member: &[u8], set: &SortedSet, chunks: &dyn Chunks) -> Result<Centre, Stop> {
+    match set.score(chunks, member)? {
         Some(score) => Ok(Centre::Member(grid::point(score))),
         None if set.is_empty() => Ok(Centre::Member(Point::default())),
         None => Err(Reply::error("ERR could not decode requested zset member").into()),

@@ -8,7 +8,7 @@ use super::area::Area;
 use super::query::{Order, Query};
 use super::{distance_reply, grid, position_reply};
 use crate::archive::rdb::Piece;
-use crate::collection::{Collection, End, Nodes, Page, SortedSet, Type};
+use crate::collection::{Chunks, Collection, End, Page, SortedSet, Type};
 use crate::command::args::Args;
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop};
@@ -16,7 +16,7 @@ use crate::command::{elements, sorted_sets};
 use trilith_store::abort::Abort;
 use trilith_store::sorted::sort_long;
 
-/// What the distance, hash and position of a match take in a reply.
+/// The memory charged for a match's distance, hash and position in a reply.
 const DETAILS_BYTES: usize = 256;
 
 /// A member inside the area.
@@ -26,22 +26,22 @@ struct Match {
     distance_m: f64,
 }
 
-/// Leaves the words to [`Query::read`], which needs the sorted set.
-pub fn read_search<'a>(args: &mut Args<'a>) -> Result<Args<'a>, Reply> {
-    Ok(Args::shared(args.command(), args.words()))
+/// Passes the arguments through to [`Query::parse`], which needs the sorted set.
+pub fn parse_search<'a>(args: &mut Args<'a>) -> Result<Args<'a>, Reply> {
+    Ok(Args::shared(args.command(), args.rest_ref()))
 }
 
 pub fn search(mut args: Args<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let destination = (args.command() == "geosearchstore").then(|| args.word());
-    let source = args.word();
+    let destination = (args.command() == "geosearchstore").then(|| args.take_ref());
+    let source = args.take_ref();
     let set = state.open::<SortedSet>(source)?;
-    let (area, query) = Query::read(&mut args, destination, &set, state)?;
-    if let Some(stored) = store_in_steps((source, &set), area, &query, state)? {
+    let (area, query) = Query::parse(&mut args, destination, &set, state)?;
+    if let Some(stored) = store_incrementally((source, &set), area, &query, state)? {
         return Ok(elements::count(stored));
     }
     let count = query.count.unwrap_or(usize::MAX);
-    let enough = if query.takes_any { count } else { usize::MAX };
-    let mut matches = find(&set, state, area, enough)?;
+    let limit = if query.takes_any { count } else { usize::MAX };
+    let mut matches = find(&set, state, area, limit)?;
     let wants_nearest = query.count.is_some() && !query.takes_any;
     if let Some(order) = query.order.or(wants_nearest.then_some(Order::NearestFirst)) {
         sort_long(&mut matches, |a, b| match order {
@@ -65,8 +65,8 @@ pub fn search(mut args: Args<'_>, state: &mut State<'_>) -> Result<Reply, Stop> 
     sorted_sets::store(destination, elements.collect(), state)
 }
 
-/// Stores all matches, if that is asked for and they may be many. Returns their number.
-fn store_in_steps(
+/// Stores all matches by an incremental build, if there is a destination and the result may be large. Returns their number.
+fn store_incrementally(
     (source, set): (&Bytes, &SortedSet),
     area: Area,
     query: &Query<'_>,
@@ -74,7 +74,7 @@ fn store_in_steps(
 ) -> Result<Option<u64>, Stop> {
     let Some(destination) = query
         .destination
-        .filter(|_| query.count.is_none() && state.builds_at(set.bytes()))
+        .filter(|_| query.count.is_none() && state.should_build(set.bytes()))
     else {
         return Ok(None);
     };
@@ -87,12 +87,12 @@ fn store_in_steps(
         return Ok(None);
     };
     let (set, unit_m) = (set.clone(), query.stores_distance.then_some(query.unit_m));
-    let pages = move |nodes: &dyn Nodes| {
+    let pages = move |chunks: &dyn Chunks| {
         let Some(ranks) = cells.iter_mut().find(|ranks| !ranks.is_empty()) else {
             return Ok(None);
         };
         let inside =
-            set.page(nodes, ranks, End::Front)?
+            set.page(chunks, ranks, End::Front)?
                 .into_iter()
                 .filter_map(|(member, score)| {
                     let distance_m = area.distance_inside_m(grid::point(score))?;
@@ -101,10 +101,10 @@ fn store_in_steps(
         Ok(Some(Page::Elements(Piece::SortedSet(inside.collect()))))
     };
     let computed = Computed {
-        of: Type::SortedSet,
+        kind: Type::SortedSet,
         parameters: format!("{area:?} {unit_m:?}"),
         pages,
-        // The cells of a very large area repeat.
+        // A very large area can list the same cell twice.
         merge: Some(f64::max),
     };
     state
@@ -112,29 +112,29 @@ fn store_in_steps(
         .map(Some)
 }
 
-/// The ranks of the members in each cell that an area touches.
-fn cell_ranks(set: &SortedSet, nodes: &dyn Nodes, area: Area) -> Result<Vec<Range<u64>>, Abort> {
-    let rank = |score| set.count_below_score(nodes, score, false);
+/// Returns the rank range of the members in each cell that covers `area`.
+fn cell_ranks(set: &SortedSet, chunks: &dyn Chunks, area: Area) -> Result<Vec<Range<u64>>, Abort> {
+    let rank = |score| set.count_below_score(chunks, score, false);
     area.cells()
         .into_iter()
         .map(|cell| Ok(rank(cell.scores().start)?..rank(cell.scores().end)?))
         .collect()
 }
 
-/// The members inside an area, cell by cell, until there are `enough`.
+/// Returns up to `limit` members inside `area`, searching cell by cell.
 fn find(
     set: &SortedSet,
-    nodes: &dyn Nodes,
+    chunks: &dyn Chunks,
     area: Area,
-    enough: usize,
+    limit: usize,
 ) -> Result<Vec<Match>, Abort> {
-    let cells = cell_ranks(set, nodes, area)?;
+    let cells = cell_ranks(set, chunks, area)?;
     let mut matches = Vec::new();
     for ranks in cells
         .into_iter()
-        .flat_map(|ranks| batches(ranks, enough as u64))
+        .flat_map(|ranks| batches(ranks, limit as u64))
     {
-        for (member, score) in set.range(nodes, ranks)? {
+        for (member, score) in set.range(chunks, ranks)? {
             if let Some(distance_m) = area.distance_inside_m(grid::point(score)) {
                 matches.push(Match {
                     member,
@@ -142,7 +142,7 @@ fn find(
                     distance_m,
                 });
             }
-            if matches.len() == enough {
+            if matches.len() == limit {
                 return Ok(matches);
             }
         }
@@ -150,8 +150,8 @@ fn find(
     Ok(matches)
 }
 
-/// Cuts ranks into batches that double in length. A search that ends early reads little, and a long one halts for cold
-/// nodes only a logarithmic number of times.
+/// Splits ranks into batches of doubling length. A search that ends early reads little, and a long one aborts on cache
+/// misses only a logarithmic number of times.
 fn batches(mut ranks: Range<u64>, mut len: u64) -> impl Iterator<Item = Range<u64>> {
     std::iter::from_fn(move || {
         let batch = ranks.start..ranks.end.min(ranks.start.saturating_add(len));

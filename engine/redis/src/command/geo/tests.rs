@@ -1,9 +1,9 @@
-//! The replies and events are those of Redis 7.0.
+//! Tests of the GEO commands. The expected replies and events are from Redis 7.0.
 
 use crate::command::elements::assert_replies;
 
 #[test]
-fn positions_are_scores() {
+fn positions_are_stored_as_scores() {
     assert_replies(&[
         (
             "GEOADD g 13.405 52.52 berlin 2.3522 48.8566 paris 16.3738 48.2082 vienna",

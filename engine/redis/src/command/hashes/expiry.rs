@@ -1,9 +1,9 @@
-//! Commands on the deadlines of hash fields.
+//! The hash field expiry commands, such as HEXPIRE, HTTL and HSETEX.
 
 use bytes::Bytes;
 use trilith_store::abort::Abort;
 
-use super::field_args::{FieldArgs, Late};
+use super::field_args::{DeferredParse, FieldArgs};
 use crate::collection::{Collection, Hash};
 use crate::command::args::Args;
 use crate::command::elements::count;
@@ -12,7 +12,7 @@ use crate::command::{Condition, EventKind, Expiry, Reply, State, Stop};
 
 const NO_FIELD: Reply = Reply::Int(-2);
 const NO_DEADLINE: Reply = Reply::Int(-1);
-const NOT_MET: Reply = Reply::Int(0);
+const CONDITION_NOT_MET: Reply = Reply::Int(0);
 const CHANGED: Reply = Reply::Int(1);
 const REMOVED: Reply = Reply::Int(2);
 
@@ -21,7 +21,7 @@ const HDEL: EventKind = ('h', "hdel");
 const HEXPIRE: EventKind = ('h', "hexpire");
 const HPERSIST: EventKind = ('h', "hpersist");
 
-/// Gives the fields a deadline, or removes them if it has passed. Returns the event, and the result for each field.
+/// Sets the fields' deadline, or removes the fields if it has passed. Returns the event and the result for each field.
 fn expire(
     hash: &mut Hash,
     args: &FieldArgs<'_>,
@@ -29,11 +29,11 @@ fn expire(
     state: &mut State<'_>,
 ) -> Result<(EventKind, Vec<Reply>), Abort> {
     let (has_passed, mut results) = (deadline_ms <= state.now_ms(), Vec::new());
-    let mut accepts = |before: Option<u64>| {
-        let is_met = before.map(|before_ms| args.condition.allows(before_ms, deadline_ms));
+    let mut accepts = |old_deadline: Option<u64>| {
+        let is_met = old_deadline.map(|old_ms| args.condition.allows(old_ms, deadline_ms));
         results.push(match is_met {
             None => NO_FIELD,
-            Some(false) => NOT_MET,
+            Some(false) => CONDITION_NOT_MET,
             Some(true) if has_passed => REMOVED,
             Some(true) => CHANGED,
         });
@@ -66,21 +66,21 @@ pub(in crate::command) fn hexpire(
 }
 
 pub(in crate::command) fn hpersist(
-    (key, fields): Late<'_, &[Bytes]>,
+    (key, fields): DeferredParse<'_, &[Bytes]>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let (mut hash, fields) = (state.open::<Hash>(key)?, fields?);
     hash.prefetch_writes(state, fields)?;
     let mut results = Vec::with_capacity(fields.len());
-    hash.set_deadlines(state, fields.iter(), 0, |before| {
-        results.push(describe(before, |_| CHANGED));
-        before > Some(0)
+    hash.set_deadlines(state, fields.iter(), 0, |old_deadline| {
+        results.push(deadline_reply(old_deadline, |_| CHANGED));
+        old_deadline > Some(0)
     })?;
     state.save_as(hash, &[HPERSIST])?;
     Ok(Reply::Array(results))
 }
 
-fn describe(deadline: Option<u64>, reply: impl FnOnce(u64) -> Reply) -> Reply {
+fn deadline_reply(deadline: Option<u64>, reply: impl FnOnce(u64) -> Reply) -> Reply {
     match deadline {
         None => NO_FIELD,
         Some(0) => NO_DEADLINE,
@@ -89,21 +89,21 @@ fn describe(deadline: Option<u64>, reply: impl FnOnce(u64) -> Reply) -> Reply {
 }
 
 pub(in crate::command) fn httl<const UNIT_MS: u64>(
-    args: Late<'_, &[Bytes]>,
+    args: DeferredParse<'_, &[Bytes]>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     deadlines(args, state.now_ms(), UNIT_MS, state)
 }
 
 pub(in crate::command) fn hexpiretime<const UNIT_MS: u64>(
-    args: Late<'_, &[Bytes]>,
+    args: DeferredParse<'_, &[Bytes]>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     deadlines(args, 0, UNIT_MS, state)
 }
 
 fn deadlines(
-    (key, fields): Late<'_, &[Bytes]>,
+    (key, fields): DeferredParse<'_, &[Bytes]>,
     since_ms: u64,
     unit_ms: u64,
     state: &mut State<'_>,
@@ -115,54 +115,56 @@ fn deadlines(
     let mut results = Vec::with_capacity(fields.len());
     for field in fields {
         let in_units = |deadline_ms: u64| count((deadline_ms - since_ms).div_ceil(unit_ms));
-        results.push(describe(hash.deadline(state, field)?, in_units));
+        results.push(deadline_reply(hash.deadline(state, field)?, in_units));
     }
     Ok(Reply::Array(results))
 }
 
 pub(in crate::command) fn hgetdel(
-    (key, fields): Late<'_, &[Bytes]>,
+    (key, fields): DeferredParse<'_, &[Bytes]>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let named = fields.as_deref().unwrap_or_default().iter();
-    let (mut hash, fields) = (state.open_expiring(key, named)?, fields?);
-    let values = values_of(&mut hash, fields, true, state)?;
+    let requested_fields = fields.as_deref().unwrap_or_default().iter();
+    let (mut hash, fields) = (state.open_expiring(key, requested_fields)?, fields?);
+    let values = get_values(&mut hash, fields, true, state)?;
     state.save_as(hash, &[HDEL])?;
     Ok(values)
 }
 
 pub(in crate::command) fn hgetex(
-    (key, args): Late<'_, FieldArgs<'_>>,
+    (key, args): DeferredParse<'_, FieldArgs<'_>>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let named = args.iter().flat_map(FieldArgs::fields);
-    let (mut hash, args) = (state.open_expiring(key, named)?, args?);
+    let requested_fields = args.iter().flat_map(FieldArgs::fields);
+    let (mut hash, args) = (state.open_expiring(key, requested_fields)?, args?);
     let deadline = args.deadline(state.now_ms())?;
     let has_passed = deadline.is_some_and(|deadline_ms| deadline_ms <= state.now_ms());
     let len = hash.len();
-    let values = values_of(&mut hash, args.words, has_passed, state)?;
+    let values = get_values(&mut hash, args.operands, has_passed, state)?;
     state.count_expired_fields(len - hash.len());
     if let Some(deadline_ms) = deadline {
         let (event, _) = expire(&mut hash, &args, deadline_ms, state)?;
         state.save_as(hash, &[event])?;
     } else if args.expiry.is_some() {
-        hash.set_deadlines(state, args.fields(), 0, |before| before > Some(0))?;
+        hash.set_deadlines(state, args.fields(), 0, |old_deadline| {
+            old_deadline > Some(0)
+        })?;
         state.save_as(hash, &[HPERSIST])?;
     }
     Ok(values)
 }
 
-fn values_of(
+fn get_values(
     hash: &mut Hash,
     fields: &[Bytes],
-    removes: bool,
+    should_remove: bool,
     state: &State<'_>,
 ) -> Result<Reply, Abort> {
     hash.prefetch_writes(state, fields)?;
     let mut values = Vec::with_capacity(fields.len());
     for field in fields {
         values.push(hash.get(state, field)?.map_or(Reply::Null, Reply::Bulk));
-        if removes {
+        if should_remove {
             hash.remove(state, field)?;
         }
     }
@@ -173,7 +175,7 @@ pub(in crate::command) fn hsetex(
     (key, args): (&Bytes, FieldArgs<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let is_conditional = args.if_fields != Condition::Always;
+    let is_conditional = args.field_condition != Condition::Always;
     let deadline = args.deadline(state.now_ms())?;
     let mut hash = match is_conditional {
         true => state.open_expiring(key, args.fields())?,
@@ -181,11 +183,11 @@ pub(in crate::command) fn hsetex(
     };
     hash.prefetch_writes(state, args.fields())?;
     for field in args.fields().filter(|_| is_conditional) {
-        if hash.contains(state, field)? != (args.if_fields == Condition::Present) {
-            return Ok(NOT_MET);
+        if hash.contains(state, field)? != (args.field_condition == Condition::Present) {
+            return Ok(CONDITION_NOT_MET);
         }
     }
-    for [field, value] in args.words.as_chunks().0 {
+    for [field, value] in args.operands.as_chunks().0 {
         match args.expiry {
             Some(Expiry::Keep) => hash.update(state, field, value)?,
             _ => _ = hash.insert(state, field, value)?,

@@ -1,24 +1,26 @@
-//! Commands that meet expired fields before the sweep has removed them.
+//! Tests of commands that access expired fields before the sweep has removed them.
 
 use crate::collection::Limits;
-use crate::command::testing::{Store, parse, show};
+use crate::command::testing::{Store, format_reply, parse};
 use crate::command::{Command, Quota, Reply};
 
-const TINY: Limits = Limits {
+const TINY_LIMITS: Limits = Limits {
     packed_bytes: 0,
-    node_bytes: 16,
+    chunk_bytes: 16,
 };
 
-/// Runs each line, in both layouts, after `setup` and one millisecond. Compares the reply and the events.
+/// Runs each line 1 ms after `setup`, on packed and on chunked hashes, and checks its reply and events.
 fn assert_after_expiry(setup: &str, lines: &[(&str, &str, &str)]) {
-    for limits in [Limits::default(), TINY] {
+    for limits in [Limits::default(), TINY_LIMITS] {
         for &(line, reply, events) in lines {
             let mut store = Store::at(1_000_000).with_limits(limits);
             store.run(setup);
             store.now_ms += 1;
             assert_eq!(store.run(line), reply, "{line}");
-            let seen = store.events();
-            let names = seen.split(", ").filter_map(|event| event.split(' ').nth(1));
+            let emitted = store.events();
+            let names = emitted
+                .split(", ")
+                .filter_map(|event| event.split(' ').nth(1));
             assert_eq!(Vec::from_iter(names).join(" "), events, "{line}");
         }
     }
@@ -70,7 +72,7 @@ fn a_hash_expires_with_its_last_field() {
 }
 
 #[test]
-fn a_second_write_does_not_read_the_new_nodes_with_the_old_record() {
+fn a_second_write_does_not_read_new_chunks_through_a_stale_header() {
     assert_after_expiry(
         "HSETEX h EX 9 FIELDS 3 a 1 b 2 c 3; HSETEX h PX 1 FIELDS 1 f 5",
         &[
@@ -80,7 +82,8 @@ fn a_second_write_does_not_read_the_new_nodes_with_the_old_record() {
     );
 }
 
-/// Each reads or changes the hash `h`, whose fields `a` and `b` may be live, and whose fields `x` and `y` have expired.
+/// Commands that read or modify the hash `h`, whose fields `a` and `b` may be live, and whose fields `x` and `y` have
+/// expired.
 const HASH_COMMANDS: &str = "HSET h a 9, HSET h x 9, HSET h new 9, HSETNX h x 9, HINCRBY h x 1, HINCRBY h a 1, HDEL h a, \
     HDEL h b x, HDEL h a b, HGETDEL h FIELDS 2 x a, HGETEX h PERSIST FIELDS 2 y b, HGETEX h EX 99 FIELDS 2 x a, \
     HSETEX h FNX EX 99 FIELDS 1 x 9, HSETEX h EX 1 FIELDS 2 a 9 b 9, HEXPIRE h 0 FIELDS 1 b, HPERSIST h FIELDS 2 x a, \
@@ -90,29 +93,29 @@ const HASH_COMMANDS: &str = "HSET h a 9, HSET h x 9, HSET h new 9, HSETNX h x 9,
 #[test]
 fn a_transaction_over_expired_fields_equals_its_commands_one_by_one() {
     let expired = "HSETEX h PX 1 FIELDS 2 x 1 y 2; HSETEX other PX 1 FIELDS 1 x 1";
-    let lives = [
+    let live_setups = [
         "HSETEX h EX 9 FIELDS 2 a 1 b 2; HSETEX other EX 9 FIELDS 2 a 3 b 4",
         "HSETEX h EX 9 FIELDS 1 a 1; HSET h b 2",
         "SET unrelated 1",
     ];
     let commands = || HASH_COMMANDS.split(", ");
     let pairs = || commands().flat_map(|first| commands().map(move |second| (first, second)));
-    for (limits, live) in [Limits::default(), TINY]
+    for (limits, live) in [Limits::default(), TINY_LIMITS]
         .into_iter()
-        .flat_map(|limits| lives.map(|live| (limits, live)))
+        .flat_map(|limits| live_setups.map(|live| (limits, live)))
     {
         let outcome = |run: &dyn Fn(&mut Store) -> String| {
             let mut store = Store::at(1_000_000).with_limits(limits);
             store.run(&format!("{live}; {expired}"));
             store.now_ms += 1;
             let replies = run(&mut store);
-            let left = ["h", "other"].map(|key| {
+            let final_state = ["h", "other"].map(|key| {
                 let fields = "FIELDS 5 a b x y new";
                 store.run(&format!(
                     "TTL {key}; HLEN {key}; HTTL {key} {fields}; HMGET {key} a b x y new"
                 ))
             });
-            (replies, left)
+            (replies, final_state)
         };
         for (first, second) in pairs() {
             assert_eq!(
@@ -142,7 +145,7 @@ fn the_aof_removes_an_expired_hash_before_its_key_is_used_again() {
 fn an_entry_of_older_semantics_still_finds_a_hash_without_live_fields() {
     let mut store = Store::at(1_000_000);
     store.run("HSETEX h PX 1 FIELDS 1 f 5");
-    (store.now_ms, store.quota) = (store.now_ms + 1, Quota::Saved(1 << 20));
+    (store.now_ms, store.quota) = (store.now_ms + 1, Quota::SavedBytes(1 << 20));
     assert_eq!(store.run("SET h 1 NX"), "$-1");
     assert_eq!(store.run("HINCRBY h f 1"), ":1");
     assert_eq!(store.events(), "h hincrby h");
@@ -150,12 +153,12 @@ fn an_entry_of_older_semantics_still_finds_a_hash_without_live_fields() {
 
 #[test]
 fn reads_are_not_charged_for_expired_fields() {
-    // With a live field that has no deadline the table is walked; otherwise the tree of deadlines is read.
+    // If a live field has no deadline, the hash table is scanned; otherwise the deadline tree is read.
     for (live, ttl) in [
         ("HSET h live 1", "[:-1]"),
         ("HSETEX h EX 9 FIELDS 1 live 1", "[:9]"),
     ] {
-        let mut store = Store::at(1_000_000).with_limits(TINY);
+        let mut store = Store::at(1_000_000).with_limits(TINY_LIMITS);
         store.run(live);
         for field in 0..300 {
             store.run(&format!(
@@ -175,16 +178,19 @@ fn reads_are_not_charged_for_expired_fields() {
         ] {
             assert_eq!(store.run(line), reply, "{line}");
         }
-        let Reply::Bulk(dumped) = store.apply(&parse("DUMP h").unwrap()) else {
-            panic!("DUMP has failed");
+        let Reply::Bulk(payload) = store.apply(&parse("DUMP h").unwrap()) else {
+            panic!("DUMP failed");
         };
-        assert_eq!(show(&store.apply(&restore("restored", dumped))), "+OK");
+        assert_eq!(
+            format_reply(&store.apply(&restore("restored", payload))),
+            "+OK"
+        );
         assert_eq!(store.run("HTTL restored FIELDS 1 live"), ttl);
     }
 }
 
-fn restore(key: &'static str, dumped: bytes::Bytes) -> Command {
-    match crate::command::parse(&mut ["RESTORE".into(), key.into(), "0".into(), dumped]) {
+fn restore(key: &'static str, payload: bytes::Bytes) -> Command {
+    match crate::command::parse(&mut ["RESTORE".into(), key.into(), "0".into(), payload]) {
         Ok(crate::command::Parsed::Store(command)) => command,
         _ => panic!("the payload is invalid"),
     }

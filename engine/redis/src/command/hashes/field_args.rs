@@ -1,9 +1,9 @@
-//! The arguments of the commands that name their fields after the keyword FIELDS.
+//! Argument parsing for the hash commands that list their fields after the keyword FIELDS.
 
 use bytes::Bytes;
 
 use crate::archive::rdb::MAX_FIELD_DEADLINE_MS;
-use crate::command::args::{Args, is};
+use crate::command::args::{Args, is_keyword};
 use crate::command::{Call, Condition, Deadline, ExpireCondition, Expiry, Reply, parse_integer};
 
 /// The arguments of HSETEX, HGETEX, or a command of the HEXPIRE family.
@@ -11,38 +11,38 @@ use crate::command::{Call, Condition, Deadline, ExpireCondition, Expiry, Reply, 
 pub struct FieldArgs<'a> {
     command: &'static str,
     /// The fields. For HSETEX, each is followed by its value.
-    pub words: &'a [Bytes],
-    /// What becomes of their deadlines; `None` without such an option.
+    pub operands: &'a [Bytes],
+    /// The change to the fields' deadlines, or `None` if no expiry option was given.
     pub expiry: Option<Expiry>,
     /// NX, XX, GT or LT of the HEXPIRE family.
     pub condition: ExpireCondition,
     /// FNX or FXX of HSETEX.
-    pub(super) if_fields: Condition,
+    pub(super) field_condition: Condition,
 }
 
-/// A key, and arguments whose errors are reported only after that of a wrong type, as in Redis.
-pub(super) type Late<'a, T> = (&'a Bytes, Result<T, Reply>);
+/// A key and a parse result whose error is deferred, so that WRONGTYPE takes precedence, as in Redis.
+pub(super) type DeferredParse<'a, T> = (&'a Bytes, Result<T, Reply>);
 
-const NO_FIELDS: Reply = Reply::error("ERR missing FIELDS argument");
-const FIELDS_TWICE: Reply = Reply::error("ERR FIELDS keyword specified multiple times");
+const MISSING_FIELDS: Reply = Reply::error("ERR missing FIELDS argument");
+const DUPLICATE_FIELDS: Reply = Reply::error("ERR FIELDS keyword specified multiple times");
 
 impl<'a> FieldArgs<'a> {
-    /// The key and the arguments of a call, if it is such a command and they are valid.
-    pub fn of(call: &'a Call) -> Option<(&'a Bytes, Self)> {
+    /// Parses the key and arguments of `call`. Returns `None` for any other command, or if the arguments are invalid.
+    pub fn from_call(call: &'a Call) -> Option<(&'a Bytes, Self)> {
         let args = &mut Args::shared(call.name(), call.arguments());
         let (key, parsed) = match call.name() {
-            "hsetex" | "hgetex" => read_hgetex(args).ok()?,
+            "hsetex" | "hgetex" => parse_hgetex(args).ok()?,
             "hexpire" | "hpexpire" | "hexpireat" | "hpexpireat" => {
-                (args.word(), Self::parse_hexpire(args, 0))
+                (args.take_ref(), Self::parse_hexpire(args, 0))
             }
             _ => return None,
         };
         Some((key, parsed.ok()?))
     }
 
-    /// The fields, without values.
+    /// Returns the field names, without values.
     pub fn fields(&self) -> impl Iterator<Item = &'a Bytes> + Clone + use<'a> {
-        self.words.iter().step_by(self.words_per_field())
+        self.operands.iter().step_by(self.args_per_field())
     }
 
     /// Whether the command is HSETEX.
@@ -50,7 +50,7 @@ impl<'a> FieldArgs<'a> {
         self.command == "hsetex"
     }
 
-    /// The deadline that they state. It may have passed.
+    /// Returns the absolute deadline that the arguments specify, which may be in the past.
     pub(super) fn deadline(&self, now_ms: u64) -> Result<Option<u64>, Reply> {
         let deadline_ms = match self.expiry {
             Some(Expiry::Set(Deadline::In(ms))) => now_ms.saturating_add_signed(ms),
@@ -63,49 +63,49 @@ impl<'a> FieldArgs<'a> {
         }
     }
 
-    fn words_per_field(&self) -> usize {
+    fn args_per_field(&self) -> usize {
         1 + usize::from(self.has_values())
     }
 
     fn new(args: &Args<'_>) -> Self {
         Self {
             command: args.command(),
-            words: &[],
+            operands: &[],
             expiry: None,
             condition: ExpireCondition::default(),
-            if_fields: Condition::Always,
+            field_condition: Condition::Always,
         }
     }
 
     pub(super) fn parse_hexpire(args: &mut Args<'a>, now_ms: u64) -> Result<Self, Reply> {
         let (mut parsed, name) = (Self::new(args), args.command());
-        parsed.expiry = Some(read_time(
+        parsed.expiry = Some(parse_time(
             args,
             name.starts_with("hp"),
             name.ends_with("at"),
         )?);
         parsed.deadline(now_ms)?;
-        while let Some(word) = args.next_word() {
-            match &word.to_ascii_lowercase()[..] {
-                b"fields" if !parsed.words.is_empty() => return Err(FIELDS_TWICE),
+        while let Some(arg) = args.next_ref() {
+            match &arg.to_ascii_lowercase()[..] {
+                b"fields" if !parsed.operands.is_empty() => return Err(DUPLICATE_FIELDS),
                 b"fields" if args.len() < 2 => {
                     return Err(Reply::error(
                         "ERR FIELDS requires at least numfields and one field argument",
                     ));
                 }
                 b"fields" => parsed
-                    .read_fields(args, "ERR Parameter `numFields` should be greater than 0")?,
+                    .parse_field_list(args, "ERR Parameter `numFields` should be greater than 0")?,
                 b"nx" => parsed.condition.absent = true,
                 b"xx" => parsed.condition.present = true,
                 b"gt" => parsed.condition.later = true,
                 b"lt" => parsed.condition.earlier = true,
-                _ => return Err(unknown(word)),
+                _ => return Err(unknown_argument(arg)),
             }
         }
         let given = parsed.condition;
         let given = [given.absent, given.present, given.later, given.earlier];
         match given.into_iter().filter(|&is_given| is_given).count() {
-            _ if parsed.words.is_empty() => Err(NO_FIELDS),
+            _ if parsed.operands.is_empty() => Err(MISSING_FIELDS),
             2.. => Err(Reply::error("ERR Multiple condition flags specified")),
             _ => Ok(parsed),
         }
@@ -114,38 +114,38 @@ impl<'a> FieldArgs<'a> {
     /// Parses HGETEX or HSETEX.
     fn parse_options(args: &mut Args<'a>) -> Result<Self, Reply> {
         let mut parsed = Self::new(args);
-        let (plain_name, plain) = match parsed.has_values() {
+        let (flag_name, flag_expiry) = match parsed.has_values() {
             true => ("KEEPTTL", Expiry::Keep),
             false => ("PERSIST", Expiry::Clear),
         };
-        while let Some(word) = args.next_word() {
-            let option = &word.to_ascii_lowercase()[..];
-            let (is_time, is_plain) = (
+        while let Some(arg) = args.next_ref() {
+            let option = &arg.to_ascii_lowercase()[..];
+            let (is_time, is_flag) = (
                 matches!(option, b"ex" | b"px" | b"exat" | b"pxat"),
-                is(word, plain_name),
+                is_keyword(arg, flag_name),
             );
             match option {
-                b"fields" if !parsed.words.is_empty() => return Err(FIELDS_TWICE),
+                b"fields" if !parsed.operands.is_empty() => return Err(DUPLICATE_FIELDS),
                 b"fields" if args.len() == 0 => return Err(Reply::wrong_arity(parsed.command)),
-                b"fields" => parsed.read_fields(args, "ERR invalid number of fields")?,
+                b"fields" => parsed.parse_field_list(args, "ERR invalid number of fields")?,
                 b"fnx" | b"fxx" if parsed.has_values() => {
-                    if parsed.if_fields != Condition::Always {
+                    if parsed.field_condition != Condition::Always {
                         return Err(only_one_of("FXX", "FNX"));
                     }
-                    parsed.if_fields = if option == b"fnx" {
+                    parsed.field_condition = if option == b"fnx" {
                         Condition::Absent
                     } else {
                         Condition::Present
                     };
                 }
-                _ if !is_time && !is_plain => return Err(unknown(word)),
+                _ if !is_time && !is_flag => return Err(unknown_argument(arg)),
                 _ if parsed.expiry.is_some() => {
-                    return Err(only_one_of("EX, PX, EXAT, PXAT", plain_name));
+                    return Err(only_one_of("EX, PX, EXAT, PXAT", flag_name));
                 }
-                _ if is_plain => parsed.expiry = Some(plain),
+                _ if is_flag => parsed.expiry = Some(flag_expiry),
                 _ if args.len() == 0 => return Err(Reply::error("ERR missing expire time")),
                 _ => {
-                    parsed.expiry = Some(read_time(
+                    parsed.expiry = Some(parse_time(
                         args,
                         option.starts_with(b"p"),
                         option.ends_with(b"at"),
@@ -153,24 +153,28 @@ impl<'a> FieldArgs<'a> {
                 }
             }
         }
-        if parsed.words.is_empty() {
-            Err(NO_FIELDS)
+        if parsed.operands.is_empty() {
+            Err(MISSING_FIELDS)
         } else {
             Ok(parsed)
         }
     }
 
-    fn read_fields(&mut self, args: &mut Args<'a>, no_count: &'static str) -> Result<(), Reply> {
+    fn parse_field_list(
+        &mut self,
+        args: &mut Args<'a>,
+        count_error: &'static str,
+    ) -> Result<(), Reply> {
         let count =
-            parse_integer(args.word()).filter(|count| (1..=i32::MAX.into()).contains(count));
-        let words =
-            args.next_words(count.ok_or(Reply::error(no_count))? as usize * self.words_per_field());
-        self.words = words.ok_or(Reply::error("ERR wrong number of arguments"))?;
+            parse_integer(args.take_ref()).filter(|count| (1..=i32::MAX.into()).contains(count));
+        let operands = args
+            .next_refs(count.ok_or(Reply::error(count_error))? as usize * self.args_per_field());
+        self.operands = operands.ok_or(Reply::error("ERR wrong number of arguments"))?;
         Ok(())
     }
 }
 
-fn read_time(args: &mut Args<'_>, is_ms: bool, is_absolute: bool) -> Result<Expiry, Reply> {
+fn parse_time(args: &mut Args<'_>, is_ms: bool, is_absolute: bool) -> Result<Expiry, Reply> {
     match args.integer()?.saturating_mul(if is_ms { 1 } else { 1000 }) {
         ..0 => Err(Reply::error("ERR invalid expire time, must be >= 0")),
         ms if ms.unsigned_abs() > MAX_FIELD_DEADLINE_MS => {
@@ -181,48 +185,51 @@ fn read_time(args: &mut Args<'_>, is_ms: bool, is_absolute: bool) -> Result<Expi
     }
 }
 
-fn unknown(word: &[u8]) -> Reply {
-    let shown = String::from_utf8_lossy(&word[..word.len().min(128)]).replace(['\r', '\n'], " ");
-    Reply::Error(format!("ERR unknown argument: {shown}").into())
+fn unknown_argument(arg: &[u8]) -> Reply {
+    let printable = String::from_utf8_lossy(&arg[..arg.len().min(128)]).replace(['\r', '\n'], " ");
+    Reply::Error(format!("ERR unknown argument: {printable}").into())
 }
 
 fn only_one_of(options: &str, last: &str) -> Reply {
     Reply::Error(format!("ERR Only one of {options} or {last} arguments can be specified").into())
 }
 
-/// Leaves the arguments to be parsed when the command runs: the first of their errors depends on the time.
-pub(in crate::command) fn read_hexpire<'a>(
+/// Defers parsing until the command runs, because which error is reported first depends on the current time.
+pub(in crate::command) fn parse_hexpire<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, Args<'a>), Reply> {
-    Ok((args.word(), Args::shared(args.command(), args.words())))
+    Ok((
+        args.take_ref(),
+        Args::shared(args.command(), args.rest_ref()),
+    ))
 }
 
-pub(in crate::command) fn read_hgetex<'a>(
+pub(in crate::command) fn parse_hgetex<'a>(
     args: &mut Args<'a>,
-) -> Result<Late<'a, FieldArgs<'a>>, Reply> {
-    Ok((args.word(), FieldArgs::parse_options(args)))
+) -> Result<DeferredParse<'a, FieldArgs<'a>>, Reply> {
+    Ok((args.take_ref(), FieldArgs::parse_options(args)))
 }
 
-pub(in crate::command) fn read_hsetex<'a>(
+pub(in crate::command) fn parse_hsetex<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, FieldArgs<'a>), Reply> {
-    Ok((args.word(), FieldArgs::parse_options(args)?))
+    Ok((args.take_ref(), FieldArgs::parse_options(args)?))
 }
 
-/// Reads `key FIELDS numfields field ...`.
-pub(in crate::command) fn read_fields<'a>(
+/// Parses `key FIELDS numfields field ...`.
+pub(in crate::command) fn parse_fields<'a>(
     args: &mut Args<'a>,
-) -> Result<Late<'a, &'a [Bytes]>, Reply> {
-    let (key, keyword, count) = (args.word(), args.word(), args.word());
+) -> Result<DeferredParse<'a, &'a [Bytes]>, Reply> {
+    let (key, keyword, count) = (args.take_ref(), args.take_ref(), args.take_ref());
     let fields = match parse_integer(count) {
-        _ if !is(keyword, "fields") => {
+        _ if !is_keyword(keyword, "fields") => {
             Err("ERR Mandatory argument FIELDS is missing or not at the right position")
         }
         None | Some(..=0) => Err("ERR Number of fields must be a positive integer"),
         Some(count) if count != args.len() as i64 => {
             Err("ERR The `numfields` parameter must match the number of arguments")
         }
-        Some(_) => Ok(args.words()),
+        Some(_) => Ok(args.rest_ref()),
     };
     Ok((key, fields.map_err(Reply::error)))
 }

@@ -14,18 +14,18 @@ use std::slice::from_ref;
 use bytes::Bytes;
 
 use super::args::Args;
-use super::elements::{Sample, Scan, count};
-use super::extended::Extended;
+use super::elements::{SampleArgs, Scan, count};
 use super::floats::NOT_A_FLOAT;
-use super::long::{self, Shape};
+use super::long_double::LongDouble;
+use super::long_reply::{self, Shape};
 use super::{Reply, State, Stop, parse_integer};
-use crate::collection::{Collection, Hash, Nodes, Pager, Picks};
+use crate::collection::{Chunks, Collection, Hash, Pager, Sampling};
 
-/// A key, and fields with their values.
+/// A key and its field-value pairs.
 type Assignments<'a> = (&'a Bytes, &'a [[Bytes; 2]]);
 
-pub(super) fn read_hset<'a>(args: &mut Args<'a>) -> Result<Assignments<'a>, Reply> {
-    match (args.word(), args.words().as_chunks()) {
+pub(super) fn parse_hset<'a>(args: &mut Args<'a>) -> Result<Assignments<'a>, Reply> {
+    match (args.take_ref(), args.rest_ref().as_chunks()) {
         (key, (pairs, [])) => Ok((key, pairs)),
         _ => Err(Reply::wrong_arity(args.command())),
     }
@@ -64,22 +64,22 @@ pub(super) fn hdel(
     (key, fields): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let removed = state.remove_named::<Hash>(key, fields, |hash, nodes| {
-        hash.prefetch_writes(nodes, fields)?;
+    let removed = state.remove_named::<Hash>(key, fields, |hash, chunks| {
+        hash.prefetch_writes(chunks, fields)?;
         fields
             .iter()
-            .map(|field| hash.remove(nodes, field).map(u64::from))
+            .map(|field| hash.remove(chunks, field).map(u64::from))
             .sum()
     })?;
     Ok(count(removed))
 }
 
-pub(super) fn read_hincrby<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes, i64), Reply> {
-    Ok((args.word(), args.word(), args.integer()?))
+pub(super) fn parse_hincrby<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes, i64), Reply> {
+    Ok((args.take_ref(), args.take_ref(), args.integer()?))
 }
 
 pub(super) fn hincrby(
-    (key, field, by): (&Bytes, &Bytes, i64),
+    (key, field, increment): (&Bytes, &Bytes, i64),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let mut hash = state.open_expiring(key, once(field))?;
@@ -87,33 +87,33 @@ pub(super) fn hincrby(
         .get(state, field)?
         .map_or(Some(0), |old| parse_integer(&old))
         .ok_or(Reply::error("ERR hash value is not an integer"))?
-        .checked_add(by)
+        .checked_add(increment)
         .ok_or(Reply::error("ERR increment or decrement would overflow"))?;
     hash.update(state, field, sum.to_string().as_bytes())?;
     state.save(hash)?;
     Ok(Reply::Int(sum))
 }
 
-pub(super) fn read_hincrbyfloat<'a>(
+pub(super) fn parse_hincrbyfloat<'a>(
     args: &mut Args<'a>,
-) -> Result<(&'a Bytes, &'a Bytes, Extended), Reply> {
-    let (key, field) = (args.word(), args.word());
-    match Extended::parse(args.word()).ok_or(NOT_A_FLOAT)? {
-        Extended::Infinite { .. } => Err(Reply::error("ERR value is NaN or Infinity")),
-        by => Ok((key, field, by)),
+) -> Result<(&'a Bytes, &'a Bytes, LongDouble), Reply> {
+    let (key, field) = (args.take_ref(), args.take_ref());
+    match LongDouble::parse(args.take_ref()).ok_or(NOT_A_FLOAT)? {
+        LongDouble::Infinite { .. } => Err(Reply::error("ERR value is NaN or Infinity")),
+        increment => Ok((key, field, increment)),
     }
 }
 
 pub(super) fn hincrbyfloat(
-    (key, field, by): (&Bytes, &Bytes, Extended),
+    (key, field, increment): (&Bytes, &Bytes, LongDouble),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let mut hash = state.open_expiring(key, once(field))?;
     let sum = hash
         .get(state, field)?
-        .map_or(Some(Extended::ZERO), |old| Extended::parse(&old))
+        .map_or(Some(LongDouble::ZERO), |old| LongDouble::parse(&old))
         .ok_or(Reply::error("ERR hash value is not a float"))?
-        .plus(by)
+        .checked_add(increment)
         .ok_or(Reply::error("ERR increment would produce NaN or Infinity"))?
         .format();
     hash.update(state, field, sum.as_bytes())?;
@@ -161,19 +161,19 @@ pub(super) fn hlen(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
 }
 
 pub(super) fn hgetall(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    whole(key, Shape::Map, 0..2, state)
+    reply_with_all(key, Shape::Map, 0..2, state)
 }
 
 pub(super) fn hkeys(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    whole(key, Shape::Array, 0..1, state)
+    reply_with_all(key, Shape::Array, 0..1, state)
 }
 
 pub(super) fn hvals(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    whole(key, Shape::Array, 1..2, state)
+    reply_with_all(key, Shape::Array, 1..2, state)
 }
 
-/// The reply with the chosen parts of every pair: 0 is the field, and 1 its value.
-fn whole(
+/// Replies with the selected `parts` of every pair in the hash: 0 is the field, and 1 its value.
+fn reply_with_all(
     key: &Bytes,
     shape: Shape,
     parts: Range<usize>,
@@ -181,7 +181,7 @@ fn whole(
 ) -> Result<Reply, Stop> {
     let fields = state.open_live(key)?;
     let hash = fields.hash();
-    let encoded = long::encoded(state, shape, hash.len(), |put| {
+    let encoded = long_reply::encoded(state, shape, hash.len(), |put| {
         hash.visit_packed(|field, value| {
             [field, value][parts.clone()]
                 .iter()
@@ -191,46 +191,53 @@ fn whole(
     if let Some(reply) = encoded? {
         return Ok(reply);
     }
-    let (len, is_scattered, mut pager) = (hash.len(), fields.skips_expired(), Pager::default());
-    let read = move |nodes: &dyn Nodes| {
-        let chosen = |pair| {
+    let (len, skips_expired, mut pager) = (hash.len(), fields.skips_expired(), Pager::default());
+    let read_page = move |chunks: &dyn Chunks| {
+        let select_parts = |pair| {
             <[Bytes; 2]>::from(pair)
                 .into_iter()
                 .take(parts.end)
                 .skip(parts.start)
         };
-        let page = fields.page(nodes, &mut pager)?;
-        Ok(page.into_iter().flat_map(chosen).map(Reply::Bulk).collect())
+        let page = fields.page(chunks, &mut pager)?;
+        Ok(page
+            .into_iter()
+            .flat_map(select_parts)
+            .map(Reply::Bulk)
+            .collect())
     };
-    // Among expired fields each live one costs a lookup, which a transaction should not make while writes wait.
-    match is_scattered && long::may_page(state, len) {
-        true => long::paged(state, shape, len, read),
-        false => long::reply(state, shape, len, read),
+    // When expired fields are skipped, each live field costs a lookup, which a transaction should not do while writes wait.
+    match skips_expired && long_reply::may_page(state, len) {
+        true => long_reply::paged(state, shape, len, read_page),
+        false => long_reply::reply(state, shape, len, read_page),
     }
 }
 
-pub(super) fn read_hrandfield<'a>(
+pub(super) fn parse_hrandfield<'a>(
     args: &mut Args<'a>,
-) -> Result<(&'a Bytes, Option<Sample>), Reply> {
-    Ok((args.word(), Sample::read(args, Some("withvalues"))?))
+) -> Result<(&'a Bytes, Option<SampleArgs>), Reply> {
+    Ok((
+        args.take_ref(),
+        SampleArgs::parse(args, Some("withvalues"))?,
+    ))
 }
 
 pub(super) fn hrandfield(
-    (key, sample): (&Bytes, Option<Sample>),
+    (key, sample): (&Bytes, Option<SampleArgs>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let hash = state.open_live(key)?;
-    let mut random = state.random().fork();
+    let mut rng = state.random().fork();
     let Some(sample) = sample else {
-        let picked = hash.random(state, &mut random, 1, Picks::Distinct)?.pop();
+        let picked = hash.random(state, &mut rng, 1, Sampling::Distinct)?.pop();
         return Ok(picked.map_or(Reply::Null, |(field, _)| Reply::Bulk(field)));
     };
     let pairs = hash
         .random(
             state,
-            &mut random,
+            &mut rng,
             sample.count_among(hash.hash().len(), hash.known_bytes())?,
-            sample.picks,
+            sample.sampling,
         )?
         .into_iter()
         .map(|(field, value)| (Reply::Bulk(field), Reply::Bulk(value)));

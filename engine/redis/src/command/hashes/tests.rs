@@ -1,4 +1,4 @@
-//! The replies and events are those of Redis 8.8.
+//! Tests of the hash commands. The expected replies and events are from Redis 8.8.
 
 use crate::command::elements::assert_replies;
 
@@ -77,7 +77,7 @@ fn a_scan_checks_its_cursor_then_its_key_then_its_options() {
 }
 
 #[test]
-fn fields_get_keep_and_lose_their_deadlines() {
+fn field_deadlines_are_set_preserved_and_cleared() {
     assert_replies(&[
         (
             "HSETEX h FNX PX 1500 FIELDS 2 a 1 b 2",

@@ -1,15 +1,15 @@
-//! From elements to registers, and from registers to a count. The hash and the estimator (Otmar Ertl's) are the ones
-//! that Redis uses, so that the counts are equal. Only operations that IEEE 754 defines exactly are used.
+//! Hashing of elements, and cardinality estimation. The hash and the estimator (Otmar Ertl's) are the same as in Redis, so
+//! that the counts are equal. Only operations that IEEE 754 defines exactly are used.
 
 use std::f64::consts::LOG2_E;
 
 use super::{INDEX_BITS, REGISTER_BITS, REGISTERS, Registers};
 
-/// The bits of a hash that give the rank.
+/// The number of hash bits from which the rank is computed.
 const RANK_BITS: usize = (u64::BITS - INDEX_BITS) as usize;
 
-/// An element's register, and its rank: the position of the first set bit in the rest of its hash.
-pub(super) fn observe(element: &[u8]) -> (usize, u8) {
+/// Returns an element's register index and its rank: the position of the first set bit in the rest of its hash.
+pub(super) fn index_and_rank(element: &[u8]) -> (usize, u8) {
     let hash = murmur_hash_64a(element);
     let zeros = (hash >> INDEX_BITS | 1 << RANK_BITS).trailing_zeros();
     (hash as usize % REGISTERS, zeros as u8 + 1)
@@ -35,25 +35,25 @@ fn murmur_hash_64a(bytes: &[u8]) -> u64 {
 
 /// The estimated number of distinct elements.
 pub(super) fn count(registers: &Registers) -> i64 {
-    const GROUP: usize = 16;
+    const GROUP_LEN: usize = 16;
     let mut histogram = [0u32; 1 << REGISTER_BITS];
     for group in registers.as_chunks().0 {
         // Most registers of a small sketch are zero.
-        if *group == [0; GROUP] {
-            histogram[0] += GROUP as u32;
+        if *group == [0; GROUP_LEN] {
+            histogram[0] += GROUP_LEN as u32;
             continue;
         }
         for &rank in group {
             histogram[usize::from(rank)] += 1;
         }
     }
-    let (histogram, all) = (histogram.map(f64::from), REGISTERS as f64);
-    let saturated = all * tau((all - histogram[RANK_BITS + 1]) / all);
+    let (histogram, total) = (histogram.map(f64::from), REGISTERS as f64);
+    let saturated = total * tau((total - histogram[RANK_BITS + 1]) / total);
     let ranked = histogram[1..=RANK_BITS]
         .iter()
         .rfold(saturated, |sum, count| (sum + count) / 2.0);
-    let sum = ranked + all * sigma(histogram[0] / all);
-    (LOG2_E / 2.0 * all * all / sum).round() as i64
+    let sum = ranked + total * sigma(histogram[0] / total);
+    (LOG2_E / 2.0 * total * total / sum).round() as i64
 }
 
 /// The correction for registers that are zero: x + the sum over k ≥ 1 of x^(2^k) · 2^(k-1).

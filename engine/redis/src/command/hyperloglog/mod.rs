@@ -16,12 +16,12 @@ use super::{Reply, State, Value};
 use crate::collection::Collection;
 use sketch::Sketch;
 
-/// The bits of an element's hash that choose its register.
+/// The number of hash bits that select an element's register.
 const INDEX_BITS: u32 = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
 const REGISTER_BITS: usize = 6;
 
-/// The registers of a sketch, a byte each.
+/// The registers of a sketch, unpacked to one byte each.
 type Registers = [u8; REGISTERS];
 
 const CORRUPT: Reply = Reply::error("INVALIDOBJ Corrupted HLL object detected");
@@ -32,25 +32,27 @@ pub(super) fn pfadd(
 ) -> Result<Reply, Stop> {
     let mut command = vec![b"PFADD", &key[..]];
     command.extend(elements.iter().map(|element| &element[..]));
-    let observed = elements.iter().map(|element| estimate::observe(element));
+    let updates = elements
+        .iter()
+        .map(|element| estimate::index_and_rank(element));
     let mut string = state.open_string(key)?;
     if sketch::is_dense(&string, state)? {
-        sketch::raise_in_place(&mut string, state, observed)?;
+        sketch::raise_in_place(&mut string, state, updates)?;
         let is_changed = string.is_changed();
         state.save_string(key, string, &command)?;
         return Ok(Reply::Int(is_changed.into()));
     }
-    let whole = Value::string(string.read(state, 0..usize::MAX)?, string.deadline_ms());
-    let old = string.exists().then_some(&whole);
+    let value = Value::string(string.read(state, 0..usize::MAX)?, string.deadline_ms());
+    let old = string.exists().then_some(&value);
     let (mut sketch, mut is_changed) = (open(old)?, old.is_none());
-    for (index, rank) in observed {
+    for (index, rank) in updates {
         is_changed |= sketch.raise(index, rank)?;
     }
     if sketch.is_dense() || old.is_none() {
-        // Servers differ in when a sparse sketch turns dense, so the AOF gets the bytes.
-        state.put(key, successor(old, sketch))?;
+        // Servers differ in when they convert a sparse sketch to dense, so the AOF stores the bytes instead of the command.
+        state.put(key, updated_value(old, sketch))?;
     } else if is_changed {
-        state.put_edited(key, old, successor(old, sketch), &command)?;
+        state.put_edited(key, old, updated_value(old, sketch), &command)?;
     }
     Ok(Reply::Int(is_changed.into()))
 }
@@ -84,7 +86,7 @@ pub(super) fn pfmerge(
             }
         }
     }
-    state.put(key, successor(old.as_ref(), sketch))?;
+    state.put(key, updated_value(old.as_ref(), sketch))?;
     Ok(Reply::OK)
 }
 
@@ -92,12 +94,12 @@ fn open(value: Option<&Value>) -> Result<Sketch<'_>, Reply> {
     value.map_or(Ok(Sketch::EMPTY), |value| Sketch::open(&value.bytes))
 }
 
-/// The value that replaces `old` and keeps its deadline.
-fn successor(old: Option<&Value>, sketch: Sketch<'_>) -> Value {
+/// Returns the updated sketch as a value with the deadline of `old`.
+fn updated_value(old: Option<&Value>, sketch: Sketch<'_>) -> Value {
     Value::string(sketch.finish(), old.map_or(0, |old| old.deadline_ms))
 }
 
-/// The maximum of each register over several sketches, and whether one of them is dense.
+/// Returns the register-wise maximum of several sketches, and whether any of them is dense.
 fn union(
     first: &Sketch<'_>,
     others: &[Bytes],

@@ -1,7 +1,7 @@
-//! A sketch as a string.
+//! The string encoding of a HyperLogLog sketch.
 //!
 //! ```text
-//! "HYLL" · form (0 dense, 1 sparse) · 3 unused bytes · cached count (i64 LE, negative if stale) · registers
+//! "HYLL" · encoding (0 dense, 1 sparse) · 3 unused bytes · cached count (i64 LE, negative if stale) · registers
 //! ```
 //!
 //! Dense registers have six bits each, lowest bit first. Any client can write the string, so none of it is trusted.
@@ -11,24 +11,24 @@ use std::collections::BTreeMap;
 
 use trilith_store::abort::Abort;
 
-use super::sparse::{self, Raised};
+use super::sparse::{self, RaiseOutcome};
 use super::{CORRUPT, REGISTER_BITS, REGISTERS, Registers};
-use crate::collection::{ByteString, Nodes};
+use crate::collection::{ByteString, Chunks};
 use crate::command::Reply;
 
 pub(super) const HEADER_BYTES: usize = 16;
-const FORM_AT: usize = 4;
+const ENCODING_OFFSET: usize = 4;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
-/// The sign of the cached count, in the last byte of the header.
-const STALE: u8 = 0x80;
+/// The sign bit of the cached count, in the last byte of the header.
+const STALE_BIT: u8 = 0x80;
 const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
 
-/// A string with a valid header. It is copied only when it changes.
+/// A copy-on-write sketch whose header has been validated.
 pub(super) struct Sketch<'a>(Cow<'a, [u8]>);
 
 impl<'a> Sketch<'a> {
-    /// The sparse form with one run of zeros.
+    /// An empty sketch: the sparse encoding with one run of zeros.
     pub(super) const EMPTY: Self = Self(Cow::Borrowed(b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x7f\xff"));
 
     pub(super) fn open(bytes: &'a [u8]) -> Result<Self, Reply> {
@@ -43,36 +43,36 @@ impl<'a> Sketch<'a> {
     }
 
     pub(super) fn is_dense(&self) -> bool {
-        self.0[FORM_AT] == DENSE
+        self.0[ENCODING_OFFSET] == DENSE
     }
 
-    /// The estimate that Redis has left in the header, unless it is stale.
+    /// Returns the estimate that Redis cached in the header, unless it is stale.
     pub(super) fn cached_count(&self) -> Option<i64> {
         let count = i64::from_le_bytes(*self.0[..HEADER_BYTES].last_chunk()?);
         (count >= 0).then_some(count)
     }
 
-    /// Raises a register to `rank`. Returns whether it was lower.
+    /// Raises a register to at least `rank`. Returns whether it changed.
     pub(super) fn raise(&mut self, index: usize, rank: u8) -> Result<bool, Reply> {
         if !self.is_dense() {
             match sparse::raise(&mut self.0, index, rank).ok_or(CORRUPT)? {
-                Raised::No => return Ok(false),
-                Raised::Yes => return Ok(true),
-                Raised::NeedsDense => {
+                RaiseOutcome::Unchanged => return Ok(false),
+                RaiseOutcome::Raised => return Ok(true),
+                RaiseOutcome::NeedsDense => {
                     let mut registers = [0; REGISTERS];
                     self.merge_into(&mut registers)?;
                     self.set_dense(&registers);
                 }
             }
         }
-        let group = raised(self.groups()[index / 4], index, rank);
+        let group = raise_in_group(self.groups()[index / 4], index, rank);
         if let Some(group) = group {
             self.0.to_mut()[HEADER_BYTES..].as_chunks_mut().0[index / 4] = group;
         }
         Ok(group.is_some())
     }
 
-    /// Raises each of `registers` to this sketch's.
+    /// Sets each of `registers` to the maximum of itself and this sketch's register.
     pub(super) fn merge_into(&self, registers: &mut Registers) -> Result<(), Reply> {
         if !self.is_dense() {
             return sparse::merge_into(&self.0, registers).ok_or(CORRUPT);
@@ -90,68 +90,71 @@ impl<'a> Sketch<'a> {
         Ok(())
     }
 
-    /// Replaces the registers, in the dense form.
+    /// Replaces the registers, and switches to the dense encoding.
     pub(super) fn set_dense(&mut self, registers: &Registers) {
         let mut bytes = Vec::with_capacity(DENSE_BYTES);
         bytes.extend_from_slice(&self.0[..HEADER_BYTES]);
-        bytes[FORM_AT] = DENSE;
+        bytes[ENCODING_OFFSET] = DENSE;
         bytes.extend(registers.as_chunks().0.iter().copied().flat_map(pack));
         self.0 = Cow::Owned(bytes);
     }
 
-    /// The string after a change: its cached count is stale.
+    /// Returns the modified sketch's bytes, with the cached count marked as stale.
     pub(super) fn finish(self) -> Vec<u8> {
         let mut bytes = self.0.into_owned();
-        bytes[HEADER_BYTES - 1] |= STALE;
+        bytes[HEADER_BYTES - 1] |= STALE_BIT;
         bytes
     }
 
-    /// The dense registers, four in three bytes.
+    /// Returns the dense registers in groups of four, each packed into three bytes.
     fn groups(&self) -> &[[u8; 3]] {
         self.0[HEADER_BYTES..].as_chunks().0
     }
 }
 
 /// Whether a string is a dense sketch.
-pub(super) fn is_dense(string: &ByteString, nodes: &dyn Nodes) -> Result<bool, Abort> {
+pub(super) fn is_dense(string: &ByteString, chunks: &dyn Chunks) -> Result<bool, Abort> {
     Ok(string.size() == DENSE_BYTES
-        && string.read(nodes, 0..FORM_AT + 1)?.strip_prefix(b"HYLL") == Some(&[DENSE]))
+        && string
+            .read(chunks, 0..ENCODING_OFFSET + 1)?
+            .strip_prefix(b"HYLL")
+            == Some(&[DENSE]))
 }
 
 /// Raises registers of a dense sketch, and writes only the bytes that change.
 pub(super) fn raise_in_place(
     string: &mut ByteString,
-    nodes: &dyn Nodes,
-    observed: impl ExactSizeIterator<Item = (usize, u8)>,
+    chunks: &dyn Chunks,
+    updates: impl ExactSizeIterator<Item = (usize, u8)>,
 ) -> Result<(), Abort> {
     // For many elements, one read of all registers is cheaper than a read for each.
-    let all = (observed.len() > 8)
-        .then(|| string.read(nodes, 0..DENSE_BYTES))
+    let preloaded = (updates.len() > 8)
+        .then(|| string.read(chunks, 0..DENSE_BYTES))
         .transpose()?;
     let mut changed = BTreeMap::new();
-    for (index, rank) in observed {
+    for (index, rank) in updates {
         let at = HEADER_BYTES + index / 4 * 3;
         let mut group = [0; 3];
-        match (changed.get(&at), &all) {
+        match (changed.get(&at), &preloaded) {
             (Some(&changed), _) => group = changed,
-            (None, Some(all)) => group.copy_from_slice(&all[at..at + 3]),
-            (None, None) => group.copy_from_slice(&string.read(nodes, at..at + 3)?),
+            (None, Some(preloaded)) => group.copy_from_slice(&preloaded[at..at + 3]),
+            (None, None) => group.copy_from_slice(&string.read(chunks, at..at + 3)?),
         }
-        changed.extend(raised(group, index, rank).map(|group| (at, group)));
+        changed.extend(raise_in_group(group, index, rank).map(|group| (at, group)));
     }
     for (&at, group) in &changed {
-        string.write(nodes, at, group)?;
+        string.write(chunks, at, group)?;
     }
     if !changed.is_empty()
-        && let [last @ ..STALE] = string.read(nodes, HEADER_BYTES - 1..HEADER_BYTES)?[..]
+        && let [last @ ..STALE_BIT] = string.read(chunks, HEADER_BYTES - 1..HEADER_BYTES)?[..]
     {
-        string.write(nodes, HEADER_BYTES - 1, &[last | STALE])?;
+        string.write(chunks, HEADER_BYTES - 1, &[last | STALE_BIT])?;
     }
     Ok(())
 }
 
-/// The group of a register after that is raised to `rank`, if it was lower.
-fn raised(group: [u8; 3], index: usize, rank: u8) -> Option<[u8; 3]> {
+/// Returns `group` with register `index` raised to `rank`, or `None` if that register was not lower.
+fn raise_in_group(group: [u8; 3], index: usize, rank: u8) -> Option<[u8; 3]> {
     let mut ranks = unpack(group);
     (std::mem::replace(&mut ranks[index % 4], rank) < rank).then(|| pack(ranks))
 }

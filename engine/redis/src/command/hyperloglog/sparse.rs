@@ -1,4 +1,4 @@
-//! The sparse form of a sketch: runs of equal registers. Lengths and ranks are stored less one.
+//! The sparse encoding of a sketch: runs of equal registers. Lengths and ranks are stored minus one.
 //!
 //! ```text
 //! 00llllll            up to 64 zeros
@@ -14,17 +14,17 @@ use super::Registers;
 use super::sketch::HEADER_BYTES;
 
 /// The length beyond which a sketch becomes dense: Redis's default of `hll-sparse-max-bytes`.
-const BYTES_MAX: usize = 3000;
-const RANK_MAX: u8 = 32;
-const RANKED_LEN_MAX: usize = 4;
-/// The pairs of runs that are tried for joining after a change. With Redis's number the strings are equal to Redis's.
-const JOIN_STEPS: usize = 5;
+const MAX_SPARSE_BYTES: usize = 3000;
+const MAX_RANK: u8 = 32;
+const MAX_NONZERO_RUN_LEN: usize = 4;
+/// The number of adjacent run pairs to try merging after a change. Same as in Redis, so that the encodings are identical.
+const MERGE_ATTEMPTS: usize = 5;
 
-/// Whether a register was raised.
-pub(super) enum Raised {
-    No,
-    Yes,
-    /// The change does not fit this form.
+/// The result of raising a register.
+pub(super) enum RaiseOutcome {
+    Unchanged,
+    Raised,
+    /// The sparse encoding cannot represent the change, or would grow too long.
     NeedsDense,
 }
 
@@ -35,7 +35,7 @@ struct Run {
 }
 
 impl Run {
-    /// The run at an offset, and the offset of the next.
+    /// Returns the run at offset `at`, and the offset of the next run.
     fn read(bytes: &[u8], at: usize) -> Option<(Self, usize)> {
         let (rank, len, end) = match *bytes.get(at)? {
             byte @ ..0x40 => (0, byte.into(), at + 1),
@@ -61,40 +61,40 @@ impl Run {
 }
 
 /// Raises a register to `rank` by splitting its run.
-pub(super) fn raise(bytes: &mut Cow<'_, [u8]>, index: usize, rank: u8) -> Option<Raised> {
-    if rank > RANK_MAX {
-        return Some(Raised::NeedsDense);
+pub(super) fn raise(bytes: &mut Cow<'_, [u8]>, index: usize, rank: u8) -> Option<RaiseOutcome> {
+    if rank > MAX_RANK {
+        return Some(RaiseOutcome::NeedsDense);
     }
-    let (mut previous, mut at, mut before) = (HEADER_BYTES, HEADER_BYTES, index);
+    let (mut previous, mut at, mut index_in_run) = (HEADER_BYTES, HEADER_BYTES, index);
     let (run, end) = loop {
         let (run, end) = Run::read(bytes, at)?;
-        if before < run.len {
+        if index_in_run < run.len {
             break (run, end);
         }
-        (previous, at, before) = (at, end, before - run.len);
+        (previous, at, index_in_run) = (at, end, index_in_run - run.len);
     };
     if run.rank >= rank {
-        return Some(Raised::No);
+        return Some(RaiseOutcome::Unchanged);
     }
     let mut parts = Vec::new();
     for (rank, len) in [
-        (run.rank, before),
+        (run.rank, index_in_run),
         (rank, 1),
-        (run.rank, run.len - before - 1),
+        (run.rank, run.len - index_in_run - 1),
     ] {
         Run { rank, len }.write(&mut parts);
     }
-    if bytes.len() - (end - at) + parts.len() > BYTES_MAX.max(bytes.len()) {
-        return Some(Raised::NeedsDense);
+    if bytes.len() - (end - at) + parts.len() > MAX_SPARSE_BYTES.max(bytes.len()) {
+        return Some(RaiseOutcome::NeedsDense);
     }
     bytes.to_mut().splice(at..end, parts);
-    join_runs(bytes.to_mut(), previous);
-    Some(Raised::Yes)
+    merge_runs(bytes.to_mut(), previous);
+    Some(RaiseOutcome::Raised)
 }
 
-/// Joins neighbouring runs of the same rank, from an offset on.
-fn join_runs(bytes: &mut Vec<u8>, mut at: usize) {
-    for _ in 0..JOIN_STEPS {
+/// Merges adjacent runs of the same rank, starting at offset `at`.
+fn merge_runs(bytes: &mut Vec<u8>, mut at: usize) {
+    for _ in 0..MERGE_ATTEMPTS {
         let Some((run, end)) = Run::read(bytes, at) else {
             return;
         };
@@ -102,7 +102,7 @@ fn join_runs(bytes: &mut Vec<u8>, mut at: usize) {
             Some((next, _))
                 if run.rank > 0
                     && run.rank == next.rank
-                    && run.len + next.len <= RANKED_LEN_MAX =>
+                    && run.len + next.len <= MAX_NONZERO_RUN_LEN =>
             {
                 bytes[at] += next.len as u8;
                 bytes.remove(end);
@@ -112,12 +112,12 @@ fn join_runs(bytes: &mut Vec<u8>, mut at: usize) {
     }
 }
 
-/// Raises each of `registers` to the sketch's.
+/// Sets each of `registers` to the maximum of itself and the sketch's register.
 pub(super) fn merge_into(bytes: &[u8], registers: &mut Registers) -> Option<()> {
-    let (mut at, mut left) = (HEADER_BYTES, registers.as_mut_slice());
+    let (mut at, mut remaining) = (HEADER_BYTES, registers.as_mut_slice());
     while at < bytes.len() {
         let (run, end) = Run::read(bytes, at)?;
-        let covered = left.split_off_mut(..run.len)?;
+        let covered = remaining.split_off_mut(..run.len)?;
         if run.rank > 0 {
             for register in covered {
                 *register = run.rank.max(*register);
@@ -125,5 +125,5 @@ pub(super) fn merge_into(bytes: &[u8], registers: &mut Registers) -> Option<()> 
         }
         at = end;
     }
-    left.is_empty().then_some(())
+    remaining.is_empty().then_some(())
 }

@@ -1,4 +1,4 @@
-//! The replies and events are those of Redis 7.0.
+//! Tests of the HyperLogLog commands. The expected replies and events are from Redis 7.0.
 
 use super::{REGISTERS, Reply, Sketch, estimate};
 use crate::command::elements::assert_replies;
@@ -30,7 +30,7 @@ fn sketches_are_counted_and_merged() {
 }
 
 #[test]
-fn both_forms_have_the_bytes_of_redis() {
+fn sparse_and_dense_encodings_match_redis() {
     let mut store = Store::at(1);
     for (elements, len, checksum, count) in [
         (100, 285, 0x2f47_039a, ":100"),
@@ -50,16 +50,16 @@ fn both_forms_have_the_bytes_of_redis() {
 }
 
 #[test]
-fn no_string_makes_a_sketch_panic() {
-    let mut random = Random::new(1);
+fn a_corrupt_sketch_does_not_panic() {
+    let mut rng = Random::new(1);
     for _ in 0..500 {
         let mut bytes = Sketch::EMPTY.finish();
-        bytes.truncate(bytes.len() - random.index(3));
-        bytes.extend((0..random.index(20)).map(|_| random.next() as u8));
+        bytes.truncate(bytes.len() - rng.index(3));
+        bytes.extend((0..rng.index(20)).map(|_| rng.next() as u8));
         let mut sketch = Sketch::open(&bytes).unwrap();
         let was_valid = sketch.merge_into(&mut [0; REGISTERS]).is_ok();
         let is_raised = sketch
-            .raise(random.index(REGISTERS), 1 + random.below(51) as u8)
+            .raise(rng.index(REGISTERS), 1 + rng.below(51) as u8)
             .is_ok();
         assert!(is_raised || !was_valid);
         assert_eq!(sketch.merge_into(&mut [0; REGISTERS]).is_ok(), was_valid);

@@ -1,53 +1,60 @@
-//! The key specifications in COMMAND INFO, as in Redis 7: where the search for keys begins, and how it goes on.
+//! The key specifications in COMMAND INFO, in Redis 7's format: `begin_search` and `find_keys`.
 
-use super::{count, map, set_of};
-use crate::command::positions::{KeyWords, Movable};
-use crate::command::{KeyUse, Reply};
+use super::{count, map, set_reply};
+use crate::command::key_positions::{KeyPositions, MovableKeys};
+use crate::command::{KeyAccess, Reply};
 
-/// One specification for the first key, and more for the others if they are movable or their use differs.
-pub(super) fn all(keys: KeyWords, movable: Option<Movable>, uses: &[KeyUse]) -> Vec<Reply> {
+/// Returns one specification for the first key, and more for the other keys if they are movable or have different flags.
+pub(super) fn all(
+    keys: KeyPositions,
+    movable: Option<MovableKeys>,
+    uses: &[KeyAccess],
+) -> Vec<Reply> {
     let (Some(first), Some(others)) = (uses.first(), uses.last()) else {
         return Vec::new();
     };
-    let from = |position: usize, used| {
-        // The last key is counted from the first one here, unless it is counted from the end.
+    let spec_from = |position: usize, key_use| {
+        // `lastkey` is relative to the first key, unless it is negative and counts from the end.
         let last = match keys.last {
             last if last < 0 => last,
             last => last - position.cast_signed(),
         };
-        key_spec(used, index(position), range(last, keys.step, 0))
+        key_spec(key_use, index(position), range(last, keys.step, 0))
     };
     let mut specs = match keys.first {
         0 => Vec::new(),
-        position if first == others || movable.is_some() => vec![from(position, first)],
+        position if first == others || movable.is_some() => vec![spec_from(position, first)],
         position => vec![
             key_spec(first, index(position), range(0, keys.step, 0)),
-            from(position + 1, others),
+            spec_from(position + 1, others),
         ],
     };
     match movable {
         None => {}
-        Some(movable @ (Movable::Counted(position) | Movable::CountedPairs(position))) => {
+        Some(movable @ (MovableKeys::Counted(position) | MovableKeys::CountedPairs(position))) => {
             specs.push(key_spec(others, index(position), counted(movable.step())))
         }
-        Some(Movable::Streams(start)) => {
+        Some(MovableKeys::Streams(start)) => {
             specs.push(key_spec(others, keyword("STREAMS", start), range(-1, 1, 2)))
         }
-        Some(Movable::GeoStore(start)) => {
+        Some(MovableKeys::GeoStore(start)) => {
             let after = |name| key_spec(others, keyword(name, start), range(0, 1, 0));
             specs.extend(["STORE", "STOREDIST"].map(after));
         }
-        Some(Movable::Sort) => {
+        Some(MovableKeys::Sort) => {
             let unknown = || method("unknown", []);
-            specs.extend(uses.iter().map(|used| key_spec(used, unknown(), unknown())));
+            specs.extend(
+                uses.iter()
+                    .map(|key_use| key_spec(key_use, unknown(), unknown())),
+            );
         }
     }
     specs
 }
 
-fn key_spec(used: &KeyUse, begin_search: Reply, find_keys: Reply) -> Reply {
+fn key_spec(key_use: &KeyAccess, begin_search: Reply, find_keys: Reply) -> Reply {
     map([
-        ("flags", set_of(used.names.iter().copied())),
+        ("flags", set_reply(key_use.flags.iter().copied())),
         ("begin_search", begin_search),
         ("find_keys", find_keys),
     ])

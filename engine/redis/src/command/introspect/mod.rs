@@ -1,30 +1,32 @@
-//! The table of commands in the replies to COMMAND, and as the page docs/reference/commands.md.
+//! Renders the command table as replies to COMMAND, and as docs/reference/commands.md.
 
 mod key_specs;
 
 use bytes::Bytes;
 
-use super::args::is;
-use super::positions::NO_KEY;
+use super::args::is_keyword;
+use super::key_positions::NO_KEY;
 use super::routing::tips;
-use super::table::{self, Flag, Group, KeyWords, Movable, Spec, TABLE};
+use super::table::{self, Flag, Group, KeyPositions, MovableKeys, Spec, TABLE};
 use super::usage::arguments;
-use super::{CATEGORIES, KeyUse, Reply, Subcommand, explained, pattern, subcommand};
+use super::{
+    CATEGORIES, KeyAccess, Reply, Subcommand, explained_command_index, pattern, subcommand,
+};
 
 /// A command, or one of its subcommands.
 #[derive(Clone, Copy)]
 struct Row(&'static Spec, Option<&'static Subcommand>);
 
-/// The reply to COMMAND and its subcommands. `words` are all words, the name included.
-pub fn answer_command(words: &[Bytes]) -> Reply {
-    if words.len() < 2 {
+/// Returns the reply to COMMAND or one of its subcommands. `args` includes the command name.
+pub fn command_reply(args: &[Bytes]) -> Reply {
+    if args.len() < 2 {
         return Reply::Array(TABLE.iter().map(info).collect());
     }
-    let row = match subcommand(words) {
+    let row = match subcommand(args) {
         Ok(row) => row,
         Err(reply) => return reply,
     };
-    let rest = &words[2..];
+    let rest = &args[2..];
     match row.name {
         "count" => count(TABLE.len()),
         "info" if rest.is_empty() => Reply::Array(TABLE.iter().map(info).collect()),
@@ -37,13 +39,15 @@ pub fn answer_command(words: &[Bytes]) -> Reply {
         "docs" => Reply::Map(
             rest.iter()
                 .filter_map(|name| Row::find(name))
-                .map(|Row(spec, sub)| sub.map_or_else(|| docs(spec), |sub| docs_of(spec, sub)))
+                .map(|Row(spec, sub)| {
+                    sub.map_or_else(|| docs(spec), |sub| subcommand_docs(spec, sub))
+                })
                 .collect(),
         ),
         "list" => list(rest),
-        "getkeys" => keys_of(rest, |key, _| key),
-        "getkeysandflags" => keys_of(rest, |key, used| {
-            Reply::Array(vec![key, set_of(used.names.iter().copied())])
+        "getkeys" => get_keys(rest, |key, _| key),
+        "getkeysandflags" => get_keys(rest, |key, key_use| {
+            Reply::Array(vec![key, set_reply(key_use.flags.iter().copied())])
         }),
         "help" => row.help(),
         _ => Reply::SYNTAX,
@@ -52,21 +56,26 @@ pub fn answer_command(words: &[Bytes]) -> Reply {
 
 /// COMMAND LIST: the names of all commands, or of those that match a filter.
 fn list(filter: &[Bytes]) -> Reply {
-    let of_category = |category: &Bytes| {
+    let in_category = |category: &Bytes| {
         let category = String::from_utf8_lossy(category).to_ascii_lowercase();
         move |row: &Row| row.is_in(&category)
     };
     let rows = TABLE.iter().flat_map(Row::with_subcommands);
     let rows: Vec<Row> = match filter {
         [] => rows.collect(),
-        [by, kind, value] if is(by, "filterby") && is(kind, "aclcat") => {
-            rows.filter(of_category(value)).collect()
+        [keyword, kind, value] if is_keyword(keyword, "filterby") && is_keyword(kind, "aclcat") => {
+            rows.filter(in_category(value)).collect()
         }
-        [by, kind, value] if is(by, "filterby") && is(kind, "pattern") => rows
-            .filter(|row| pattern::matches(value, row.name().as_bytes()))
-            .collect(),
+        [keyword, kind, value]
+            if is_keyword(keyword, "filterby") && is_keyword(kind, "pattern") =>
+        {
+            rows.filter(|row| pattern::matches(value, row.name().as_bytes()))
+                .collect()
+        }
         // There are no modules.
-        [by, kind, _] if is(by, "filterby") && is(kind, "module") => Vec::new(),
+        [keyword, kind, _] if is_keyword(keyword, "filterby") && is_keyword(kind, "module") => {
+            Vec::new()
+        }
         _ => return Reply::SYNTAX,
     };
     Reply::Array(
@@ -76,44 +85,44 @@ fn list(filter: &[Bytes]) -> Reply {
     )
 }
 
-fn keys_of(words: &[Bytes], tell: impl Fn(Reply, &KeyUse) -> Reply) -> Reply {
+fn get_keys(args: &[Bytes], format_key: impl Fn(Reply, &KeyAccess) -> Reply) -> Reply {
     const NO_KEYS: Reply = Reply::error("ERR The command has no key arguments");
-    let Some(spec) = table::find(&words[0]) else {
+    let Some(spec) = table::find(&args[0]) else {
         return Reply::error("ERR Invalid command specified");
     };
     if spec.keys == NO_KEY
         && spec.movable.is_none()
         && !spec.is_container()
-        && explained(words).is_none()
+        && explained_command_index(args).is_none()
     {
         return NO_KEYS;
     }
-    if !spec.accepts(words.len()) {
+    if !spec.accepts(args.len()) {
         return Reply::error("ERR Invalid number of arguments specified for command");
     }
-    // The keys of a command within another one.
-    if let Some(inner) = explained(words).map(|at| &words[at..])
+    // For EXPLAIN, return the keys of the nested command.
+    if let Some(inner) = explained_command_index(args).map(|at| &args[at..])
         && let Some(spec) = inner.first().and_then(|name| table::find(name))
         && spec.accepts(inner.len())
     {
-        return keys_of(inner, tell);
+        return get_keys(inner, format_key);
     }
-    if spec.is_container() && subcommand(words).is_err() {
+    if spec.is_container() && subcommand(args).is_err() {
         return Reply::error("ERR Invalid command specified");
     }
     let needs_movable = matches!(
         spec.movable,
-        Some(Movable::Counted(_) | Movable::CountedPairs(_) | Movable::Streams(_))
+        Some(MovableKeys::Counted(_) | MovableKeys::CountedPairs(_) | MovableKeys::Streams(_))
     );
-    if needs_movable && spec.movable_keys(&words[1..]).next().is_none() {
-        return match spec.is(Flag::NoMandatoryKeys) {
+    if needs_movable && spec.movable_keys(&args[1..]).next().is_none() {
+        return match spec.has_flag(Flag::NoMandatoryKeys) {
             true => Reply::Array(Vec::new()),
             false => Reply::error("ERR Invalid arguments specified for command"),
         };
     }
-    let positions = spec.key_positions(words);
+    let positions = spec.key_positions(args);
     let keys: Vec<Reply> = positions
-        .map(|at| tell(Reply::Bulk(words[at].clone()), spec.key_use(words, at)))
+        .map(|at| format_key(Reply::Bulk(args[at].clone()), spec.key_access(args, at)))
         .collect();
     if keys.is_empty() {
         return NO_KEYS;
@@ -125,7 +134,7 @@ fn count(number: usize) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-fn set_of(names: impl IntoIterator<Item = &'static str>) -> Reply {
+fn set_reply(names: impl IntoIterator<Item = &'static str>) -> Reply {
     let names = names.into_iter().map(|name| Reply::Simple(name.into()));
     Reply::Set(names.collect())
 }
@@ -140,7 +149,7 @@ fn info(spec: &'static Spec) -> Reply {
 }
 
 impl Row {
-    /// The row with this name, in any case: `config`, or `config|get`.
+    /// Looks up a row by case-insensitive name, such as `config` or `config|get`.
     fn find(name: &[u8]) -> Option<Self> {
         let mut parts = name.splitn(2, |&byte| byte == b'|');
         let spec = table::find(parts.next()?)?;
@@ -165,11 +174,11 @@ impl Row {
         subcommand.map_or_else(|| spec.is_in(category), |row| row.is_in(spec, category))
     }
 
-    /// The positions of its keys.
-    fn keys(self) -> KeyWords {
+    /// Returns the positions of the row's key arguments.
+    fn keys(self) -> KeyPositions {
         let Self(spec, subcommand) = self;
         let has_keys = match subcommand {
-            // The other subcommands end before the first key.
+            // A subcommand has keys only if its arity reaches the first key position.
             Some(row) => row.arity.unsigned_abs() as usize > spec.keys.first,
             None => !spec.is_container(),
         };
@@ -195,7 +204,7 @@ impl Row {
         Reply::Array(vec![
             Reply::text(name),
             Reply::Int(arity.into()),
-            set_of(flags.chain(spec.movable.map(|_| "movablekeys"))),
+            set_reply(flags.chain(spec.movable.map(|_| "movablekeys"))),
             count(keys.first),
             Reply::Int(keys.last as i64),
             count(keys.step),
@@ -204,7 +213,7 @@ impl Row {
             Reply::Set(key_specs::all(
                 keys,
                 spec.movable,
-                spec.key_uses_of(subcommand),
+                spec.key_accesses_of(subcommand),
             )),
             Reply::Array(subcommands),
         ])
@@ -212,32 +221,38 @@ impl Row {
 }
 
 fn docs(spec: &Spec) -> (Reply, Reply) {
-    let subcommands: Vec<_> = spec.subcommands().map(|row| docs_of(spec, row)).collect();
-    let more = if subcommands.is_empty() {
+    let subcommands: Vec<_> = spec
+        .subcommands()
+        .map(|row| subcommand_docs(spec, row))
+        .collect();
+    let extra_field = if subcommands.is_empty() {
         ("arguments", Reply::Array(arguments(spec.arguments)))
     } else {
         ("subcommands", Reply::Map(subcommands))
     };
-    (Reply::fixed(spec.name), described(spec, spec.summary, more))
+    (
+        Reply::fixed(spec.name),
+        docs_map(spec, spec.summary, extra_field),
+    )
 }
 
-fn docs_of(spec: &Spec, row: &Subcommand) -> (Reply, Reply) {
-    let more = ("arguments", Reply::Array(arguments(row.arguments)));
-    let docs = described(spec, row.summary, more);
+fn subcommand_docs(spec: &Spec, row: &Subcommand) -> (Reply, Reply) {
+    let extra_field = ("arguments", Reply::Array(arguments(row.arguments)));
+    let docs = docs_map(spec, row.summary, extra_field);
     (Reply::text(row.full_name()), docs)
 }
 
-fn described(spec: &Spec, summary: &'static str, more: (&'static str, Reply)) -> Reply {
+fn docs_map(spec: &Spec, summary: &'static str, extra_field: (&'static str, Reply)) -> Reply {
     map([
         ("summary", Reply::fixed(summary)),
         ("since", Reply::fixed(spec.since)),
         ("group", Reply::fixed(spec.group.name())),
         ("complexity", Reply::fixed(spec.complexity)),
-        more,
+        extra_field,
     ])
 }
 
-/// The page docs/reference/commands.md.
+/// Generates docs/reference/commands.md.
 pub fn markdown() -> String {
     let mut page = String::from(
         "# Commands\n\n\
@@ -261,7 +276,8 @@ pub fn markdown() -> String {
     page
 }
 
-/// The heading of a group. No earlier command may have the same anchor, and www/build/commands.ts names some of them.
+/// Returns a group's heading. Its anchor must not collide with an earlier command's, and www/build/commands.ts uses some
+/// headings.
 fn title(group: Group) -> &'static str {
     match group {
         Group::String => "Strings",
@@ -311,12 +327,12 @@ fn entry(spec: &Spec) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{show, words};
+    use super::super::testing::{format_reply, split_args};
     use super::*;
 
-    #[cfg(not(target_family = "wasm"))] // There are no files.
+    #[cfg(not(target_family = "wasm"))] // WebAssembly has no file system.
     #[test]
-    fn the_page_of_commands_is_up_to_date() {
+    fn the_command_reference_is_up_to_date() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../../docs/reference/commands.md"
@@ -331,13 +347,13 @@ mod tests {
         );
     }
 
-    fn ask(line: &str) -> Reply {
-        answer_command(&words(line))
+    fn run(line: &str) -> Reply {
+        command_reply(&split_args(line))
     }
 
     #[test]
-    fn command_info_has_the_shape_that_clients_read() {
-        let Reply::Array(rows) = ask("COMMAND INFO GET nope") else {
+    fn command_info_has_the_layout_that_clients_expect() {
+        let Reply::Array(rows) = run("COMMAND INFO GET nope") else {
             panic!("not a list");
         };
         let Reply::Array(get) = &rows[0] else {
@@ -347,25 +363,25 @@ mod tests {
         assert_eq!(get[..2], [Reply::fixed("get"), Reply::Int(2)]);
         assert_eq!(get[3..6], [Reply::Int(1), Reply::Int(1), Reply::Int(1)]);
         assert_eq!(rows[1], Reply::NullArray);
-        let Reply::Array(all) = ask("COMMAND") else {
+        let Reply::Array(all) = run("COMMAND") else {
             panic!("not a list");
         };
-        assert_eq!(ask("COMMAND COUNT"), Reply::Int(all.len() as i64));
+        assert_eq!(run("COMMAND COUNT"), Reply::Int(all.len() as i64));
     }
 
-    /// Its key specifications as text.
+    /// Returns the key specifications of the command `name` as text.
     fn specifications(name: &str) -> String {
-        let Reply::Array(rows) = ask(&format!("COMMAND INFO {name}")) else {
+        let Reply::Array(rows) = run(&format!("COMMAND INFO {name}")) else {
             panic!("not a list");
         };
         let Reply::Array(row) = &rows[0] else {
             panic!("not a row");
         };
-        show(&row[8])
+        format_reply(&row[8])
     }
 
     #[test]
-    fn key_specifications_tell_where_keys_begin_and_end() {
+    fn key_specifications_give_the_key_positions() {
         let spec = |flags: &str, first, last, step| {
             format!(
                 "{{$flags=[{flags}] $begin_search={{$type=$index $spec={{$index=:{first}}}}} $find_keys={{$type=$range $spec={{$lastkey=:{last} $keystep=:{step} $limit=:0}}}}}}"
@@ -398,67 +414,67 @@ mod tests {
     #[test]
     fn names_are_listed_by_pattern_and_category() {
         assert_eq!(
-            show(&ask("COMMAND LIST FILTERBY PATTERN getr*")),
+            format_reply(&run("COMMAND LIST FILTERBY PATTERN getr*")),
             "[$getrange]"
         );
         assert_eq!(
-            show(&ask("COMMAND LIST FILTERBY ACLCAT transaction")),
+            format_reply(&run("COMMAND LIST FILTERBY ACLCAT transaction")),
             "[$discard $exec $multi $unwatch $watch]"
         );
-        assert_eq!(show(&ask("COMMAND LIST FILTERBY MODULE any")), "[]");
-        assert_eq!(ask("COMMAND LIST FILTERBY"), Reply::SYNTAX);
+        assert_eq!(format_reply(&run("COMMAND LIST FILTERBY MODULE any")), "[]");
+        assert_eq!(run("COMMAND LIST FILTERBY"), Reply::SYNTAX);
     }
 
     #[test]
-    fn subcommands_are_told_with_their_command() {
-        let Reply::Array(rows) = ask("COMMAND INFO cluster") else {
+    fn subcommands_are_listed_with_their_parent() {
+        let Reply::Array(rows) = run("COMMAND INFO cluster") else {
             panic!("not a list");
         };
-        let shown = format!("{rows:?}");
-        assert!(shown.contains("cluster|slots"), "{shown}");
-        assert!(format!("{:?}", ask("COMMAND DOCS ring")).contains("ring|drain"));
+        let text = format!("{rows:?}");
+        assert!(text.contains("cluster|slots"), "{text}");
+        assert!(format!("{:?}", run("COMMAND DOCS ring")).contains("ring|drain"));
     }
 
     #[test]
     fn command_getkeys_finds_the_keys() {
         assert_eq!(
-            ask("COMMAND GETKEYS MSET a 1 b 2"),
+            run("COMMAND GETKEYS MSET a 1 b 2"),
             Reply::Array(vec![Reply::fixed("a"), Reply::fixed("b")])
         );
         assert_eq!(
-            ask("COMMAND GETKEYS EXPLAIN GET k"),
+            run("COMMAND GETKEYS EXPLAIN GET k"),
             Reply::Array(vec![Reply::fixed("k")])
         );
         assert_eq!(
-            ask("COMMAND GETKEYS EXPLAIN FIELDS GET k"),
+            run("COMMAND GETKEYS EXPLAIN FIELDS GET k"),
             Reply::Array(vec![Reply::fixed("k")])
         );
         assert_eq!(
-            ask("COMMAND GETKEYS WATCH a"),
+            run("COMMAND GETKEYS WATCH a"),
             Reply::Array(vec![Reply::fixed("a")])
         );
         assert_eq!(
-            ask("COMMAND GETKEYS MEMORY USAGE k"),
+            run("COMMAND GETKEYS MEMORY USAGE k"),
             Reply::Array(vec![Reply::fixed("k")])
         );
         assert_eq!(
-            show(&ask("COMMAND GETKEYSANDFLAGS COPY a b")),
+            format_reply(&run("COMMAND GETKEYSANDFLAGS COPY a b")),
             "[[$a [+RO +access]] [$b [+OW +update]]]"
         );
         assert_eq!(
-            ask("COMMAND GETKEYS PING a"),
+            run("COMMAND GETKEYS PING a"),
             Reply::error("ERR The command has no key arguments")
         );
         assert_eq!(
-            ask("COMMAND GETKEYS NOPE a"),
+            run("COMMAND GETKEYS NOPE a"),
             Reply::error("ERR Invalid command specified")
         );
     }
 
     #[test]
-    fn subcommands_that_do_not_exist_are_named() {
+    fn the_error_names_an_unknown_subcommand() {
         assert_eq!(
-            ask("COMMAND FOO"),
+            run("COMMAND FOO"),
             Reply::error("ERR unknown subcommand 'FOO'. Try COMMAND HELP.")
         );
     }

@@ -1,13 +1,13 @@
-//! Pushes, pops and moves at the ends of lists. A blocking command tries once here; the ring's driver does the waiting.
+//! Pushes, pops and moves at the ends of lists. A blocking command makes one attempt here; the driver does the waiting.
 
 use bytes::Bytes;
 
 use crate::collection::{Collection, End, List, split_off};
 use crate::command::args::Args;
-use crate::command::elements::{MultiPop, NOT_POSITIVE, bulks, count, read_end};
-use crate::command::long::{self, Shape};
-use crate::command::state::Open;
-use crate::command::waits::read_timeout;
+use crate::command::blocking::parse_timeout;
+use crate::command::elements::{MultiPop, NOT_POSITIVE, bulks, count, parse_end};
+use crate::command::long_reply::{self, Shape};
+use crate::command::state::OpenCollection;
 use crate::command::{Reply, State, Stop};
 
 const ENDS: [&str; 2] = ["left", "right"];
@@ -55,7 +55,7 @@ pub(in crate::command) fn rpushx(
 }
 
 fn push(
-    mut list: Open<'_, List>,
+    mut list: OpenCollection<'_, List>,
     end: End,
     elements: &[Bytes],
     state: &mut State<'_>,
@@ -68,18 +68,26 @@ fn push(
     Ok(count(len))
 }
 
-/// Removes up to `count` elements; `None` if the key is absent.
-fn take(key: &Bytes, end: End, count: u64, state: &mut State<'_>) -> Result<Option<Reply>, Stop> {
+/// Pops up to `count` elements, or returns `None` if the key does not exist.
+fn pop_many(
+    key: &Bytes,
+    end: End,
+    count: u64,
+    state: &mut State<'_>,
+) -> Result<Option<Reply>, Stop> {
     let mut list = state.open::<List>(key)?;
     if !list.exists() {
         return Ok(None);
     }
-    let reply = if count > 1 && state.builds_at(list.bytes()) {
-        let (before, (mut taken, kept)) = (list.clone(), split_off(0..list.len(), end, count));
+    let reply = if count > 1 && state.should_build(list.bytes()) {
+        let (original, (mut taken, kept)) = (list.clone(), split_off(0..list.len(), end, count));
         list.trim(state, kept)?;
-        long::reply(state, Shape::Array, taken.end - taken.start, move |nodes| {
-            before.page(nodes, &mut taken, end).map(bulks)
-        })?
+        long_reply::reply(
+            state,
+            Shape::Array,
+            taken.end - taken.start,
+            move |chunks| original.page(chunks, &mut taken, end).map(bulks),
+        )?
     } else {
         Reply::Array(bulks(list.pop(state, end, count)?))
     };
@@ -87,12 +95,12 @@ fn take(key: &Bytes, end: End, count: u64, state: &mut State<'_>) -> Result<Opti
     Ok(Some(reply))
 }
 
-pub(in crate::command) fn read_pop<'a>(
+pub(in crate::command) fn parse_pop<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, Option<u64>), Reply> {
-    match (args.word(), args.len()) {
+    match (args.take_ref(), args.len()) {
         (key, 0) => Ok((key, None)),
-        (key, 1) => Ok((key, Some(args.at_least(0, NOT_POSITIVE)?))),
+        (key, 1) => Ok((key, Some(args.integer_at_least(0, NOT_POSITIVE)?))),
         _ => Err(Reply::wrong_arity(args.command())),
     }
 }
@@ -113,7 +121,7 @@ pub(in crate::command) fn rpop(
 
 fn pop(key: &Bytes, end: End, count: Option<u64>, state: &mut State<'_>) -> Result<Reply, Stop> {
     if let Some(count) = count {
-        return Ok(take(key, end, count, state)?.unwrap_or(Reply::NullArray));
+        return Ok(pop_many(key, end, count, state)?.unwrap_or(Reply::NullArray));
     }
     let mut list = state.open::<List>(key)?;
     let element = list.pop_one(state, end)?;
@@ -121,10 +129,10 @@ fn pop(key: &Bytes, end: End, count: Option<u64>, state: &mut State<'_>) -> Resu
     Ok(element.map_or(Reply::Null, Reply::Bulk))
 }
 
-/// Reads the keys of BLPOP or BRPOP.
-pub(in crate::command) fn read_bpop<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
-    let (timeout, keys) = args.words().split_last().ok_or(Reply::SYNTAX)?;
-    read_timeout(timeout)?;
+/// Parses the keys of BLPOP or BRPOP, and validates the timeout.
+pub(in crate::command) fn parse_bpop<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
+    let (timeout, keys) = args.rest_ref().split_last().ok_or(Reply::SYNTAX)?;
+    parse_timeout(timeout)?;
     Ok(keys)
 }
 
@@ -138,7 +146,7 @@ pub(in crate::command) fn brpop(keys: &[Bytes], state: &mut State<'_>) -> Result
 
 fn pop_any(keys: &[Bytes], end: End, state: &mut State<'_>) -> Result<Reply, Stop> {
     for key in keys {
-        if let Some(Reply::Array(mut items)) = take(key, end, 1, state)? {
+        if let Some(Reply::Array(mut items)) = pop_many(key, end, 1, state)? {
             items.insert(0, Reply::Bulk(key.clone()));
             return Ok(Reply::Array(items));
         }
@@ -146,20 +154,20 @@ fn pop_any(keys: &[Bytes], end: End, state: &mut State<'_>) -> Result<Reply, Sto
     Ok(Reply::NullArray)
 }
 
-pub(in crate::command) fn read_lmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
-    MultiPop::read(args, ENDS)
+pub(in crate::command) fn parse_lmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
+    MultiPop::parse(args, ENDS)
 }
 
-pub(in crate::command) fn read_blmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
+pub(in crate::command) fn parse_blmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
     // The timeout comes first, but Redis checks it last.
-    let (timeout, pop) = (args.word(), read_lmpop(args)?);
-    read_timeout(timeout)?;
+    let (timeout, pop) = (args.take_ref(), parse_lmpop(args)?);
+    parse_timeout(timeout)?;
     Ok(pop)
 }
 
 pub(in crate::command) fn lmpop(pop: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     for key in pop.keys {
-        if let Some(elements) = take(key, pop.end, pop.count, state)? {
+        if let Some(elements) = pop_many(key, pop.end, pop.count, state)? {
             return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), elements]));
         }
     }
@@ -167,44 +175,47 @@ pub(in crate::command) fn lmpop(pop: MultiPop<'_>, state: &mut State<'_>) -> Res
 }
 
 /// The arguments of LMOVE and RPOPLPUSH, and of their blocking forms.
-pub(in crate::command) struct Move<'a> {
+pub(in crate::command) struct MoveArgs<'a> {
     source: &'a Bytes,
     destination: &'a Bytes,
     from: End,
     to: End,
 }
 
-pub(in crate::command) fn read_lmove<'a>(args: &mut Args<'a>) -> Result<Move<'a>, Reply> {
-    let movement = Move {
-        source: args.word(),
-        destination: args.word(),
-        from: read_end(args, ENDS)?,
-        to: read_end(args, ENDS)?,
+pub(in crate::command) fn parse_lmove<'a>(args: &mut Args<'a>) -> Result<MoveArgs<'a>, Reply> {
+    let move_args = MoveArgs {
+        source: args.take_ref(),
+        destination: args.take_ref(),
+        from: parse_end(args, ENDS)?,
+        to: parse_end(args, ENDS)?,
     };
     check_timeout(args)?;
-    Ok(movement)
+    Ok(move_args)
 }
 
-pub(in crate::command) fn read_rpoplpush<'a>(args: &mut Args<'a>) -> Result<Move<'a>, Reply> {
-    let movement = Move {
-        source: args.word(),
-        destination: args.word(),
+pub(in crate::command) fn parse_rpoplpush<'a>(args: &mut Args<'a>) -> Result<MoveArgs<'a>, Reply> {
+    let move_args = MoveArgs {
+        source: args.take_ref(),
+        destination: args.take_ref(),
         from: End::Back,
         to: End::Front,
     };
     check_timeout(args)?;
-    Ok(movement)
+    Ok(move_args)
 }
 
-/// Checks the last word of a blocking form. The arity of the others leaves no word.
+/// Validates the timeout of a blocking form. The non-blocking forms have no argument left, due to their arity.
 fn check_timeout(args: &mut Args<'_>) -> Result<(), Reply> {
-    args.next_word()
-        .map_or(Ok(()), |word| read_timeout(word).map(drop))
+    args.next_ref()
+        .map_or(Ok(()), |arg| parse_timeout(arg).map(drop))
 }
 
-pub(in crate::command) fn lmove(movement: Move<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let Move { from, to, .. } = movement;
-    let mut source = state.open::<List>(movement.source)?;
+pub(in crate::command) fn lmove(
+    move_args: MoveArgs<'_>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let MoveArgs { from, to, .. } = move_args;
+    let mut source = state.open::<List>(move_args.source)?;
     let at = match from {
         End::Front => 0,
         End::Back => source.len().saturating_sub(1),
@@ -212,13 +223,13 @@ pub(in crate::command) fn lmove(movement: Move<'_>, state: &mut State<'_>) -> Re
     let Some(element) = source.get(state, at)? else {
         return Ok(Reply::Null);
     };
-    if movement.source == movement.destination {
+    if move_args.source == move_args.destination {
         // Pushing first keeps the list from being empty in between, which would lose its deadline in the AOF.
         source.push(state, to, &element)?;
         source.pop(state, from, 1)?;
         state.save_as(source, &[push_event(to), pop_event(from)])?;
     } else {
-        let mut destination = state.open::<List>(movement.destination)?;
+        let mut destination = state.open::<List>(move_args.destination)?;
         destination.push(state, to, &element)?;
         source.pop(state, from, 1)?;
         state.save_as(destination, &[push_event(to)])?;

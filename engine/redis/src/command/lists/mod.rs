@@ -6,18 +6,19 @@ mod tests;
 
 use bytes::Bytes;
 
-use super::args::{Args, is};
-use super::elements::{bulks, count, index_range, position, read_end};
-use super::long::{self, Shape};
+use super::args::{Args, is_keyword};
+use super::elements::{bulks, count, index_range, parse_end, position};
+use super::long_reply::{self, Shape};
 use super::{METERED_SINCE, Reply, State, Stop, parse_integer};
 use crate::archive::rdb::Piece;
-use crate::collection::{Collection, End, List, Nodes, Page, ReadPages};
+use crate::collection::{Chunks, Collection, End, List, Page, ReadPages};
 
 pub(super) fn llen(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(count(state.open::<List>(key)?.len()))
 }
 
-/// The position that an index names, if the list has it. Redis parses an index only after it has found the list.
+/// Parses and resolves an index, or returns `None` if it is out of range. Redis parses the index only after finding the
+/// list.
 fn locate(index: &[u8], list: &List) -> Result<Option<u64>, Reply> {
     let index = parse_integer(index).ok_or(Reply::NOT_AN_INTEGER)?;
     Ok(position(index, list.len()).filter(|&at| at < list.len()))
@@ -47,9 +48,9 @@ pub(super) fn lset(
     Ok(Reply::OK)
 }
 
-/// Reads `key start stop`.
-pub(super) fn read_range<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, i64, i64), Reply> {
-    Ok((args.word(), args.integer()?, args.integer()?))
+/// Parses `key start stop`.
+pub(super) fn parse_range<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, i64, i64), Reply> {
+    Ok((args.take_ref(), args.integer()?, args.integer()?))
 }
 
 pub(super) fn lrange(
@@ -57,14 +58,14 @@ pub(super) fn lrange(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let list = state.open::<List>(key)?.into_inner();
-    let mut left = index_range(start, stop, list.len());
-    let len = left.end - left.start;
-    let visit = |put: &mut dyn FnMut(&[u8])| list.visit_inline(state, left.clone(), put);
-    if let Some(reply) = long::encoded(state, Shape::Array, len, visit)? {
+    let mut remaining = index_range(start, stop, list.len());
+    let len = remaining.end - remaining.start;
+    let visit = |put: &mut dyn FnMut(&[u8])| list.visit_inline(state, remaining.clone(), put);
+    if let Some(reply) = long_reply::encoded(state, Shape::Array, len, visit)? {
         return Ok(reply);
     }
-    long::reply(state, Shape::Array, len, move |nodes: &dyn Nodes| {
-        list.page(nodes, &mut left, End::Front).map(bulks)
+    long_reply::reply(state, Shape::Array, len, move |chunks: &dyn Chunks| {
+        list.page(chunks, &mut remaining, End::Front).map(bulks)
     })
 }
 
@@ -86,9 +87,9 @@ pub(super) fn ltrim(
 /// A key, the side of the pivot to insert at, the pivot, and the element.
 type Insertion<'a> = (&'a Bytes, End, &'a Bytes, &'a Bytes);
 
-pub(super) fn read_linsert<'a>(args: &mut Args<'a>) -> Result<Insertion<'a>, Reply> {
-    let (key, side) = (args.word(), read_end(args, ["before", "after"])?);
-    Ok((key, side, args.word(), args.word()))
+pub(super) fn parse_linsert<'a>(args: &mut Args<'a>) -> Result<Insertion<'a>, Reply> {
+    let (key, side) = (args.take_ref(), parse_end(args, ["before", "after"])?);
+    Ok((key, side, args.take_ref(), args.take_ref()))
 }
 
 pub(super) fn linsert(
@@ -104,52 +105,52 @@ pub(super) fn linsert(
     Ok(count(len))
 }
 
-/// The reply to a count or rank that cannot be negated.
+/// The error for a count or rank of `i64::MIN`, which cannot be negated.
 const OUT_OF_RANGE: Reply = Reply::error(
     "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
 );
 
-pub(super) fn read_lrem<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, i64, &'a Bytes), Reply> {
-    Ok((args.word(), args.integer()?, args.word()))
+pub(super) fn parse_lrem<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, i64, &'a Bytes), Reply> {
+    Ok((args.take_ref(), args.integer()?, args.take_ref()))
 }
 
 pub(super) fn lrem(
-    (key, wanted, element): (&Bytes, i64, &Bytes),
+    (key, signed_count, element): (&Bytes, i64, &Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    if wanted == i64::MIN && state.scope.bounds.semantics >= METERED_SINCE {
+    if signed_count == i64::MIN && state.scope.bounds.semantics >= METERED_SINCE {
         return Ok(OUT_OF_RANGE);
     }
     let list = state.open::<List>(key)?;
-    let count_max = unlimited_if_zero(wanted.unsigned_abs());
-    let from = end_by_sign(wanted);
-    if let Some(removed) = state.try_in_place(list, |list, nodes| {
-        list.remove(nodes, element, from, count_max)
+    let max_count = unlimited_if_zero(signed_count.unsigned_abs());
+    let from = end_by_sign(signed_count);
+    if let Some(removed) = state.try_in_place(list, |list, chunks| {
+        list.remove(chunks, element, from, max_count)
     })? {
         return Ok(count(removed));
     }
     let list = state.open::<List>(key)?.into_inner();
     let (len, rest) = (
         list.len(),
-        pages_without(list, element.clone(), from, count_max),
+        pages_without(list, element.clone(), from, max_count),
     );
     state
-        .replace_by_rest(key, len, &(wanted, element), rest)
+        .replace_with_remainder(key, len, &(signed_count, element), rest)
         .map(count)
 }
 
-/// The pages of a list without the first `max_count` occurrences of an element, seen from one end.
+/// Returns the pages of `list` without the first `max_count` occurrences of `element`, counted from the end `from`.
 fn pages_without(list: List, element: Bytes, from: End, mut max_count: u64) -> impl ReadPages {
-    // From the back, a first pass counts the occurrences, of which the first ones stay.
+    // To remove from the back, a first pass counts the occurrences, so that the second can keep the earlier ones.
     let mut uncounted = 0..if from == End::Back { list.len() } else { 0 };
-    let (mut left, mut occurrences) = (0..list.len(), 0);
-    move |nodes: &dyn Nodes| {
+    let (mut remaining, mut occurrences) = (0..list.len(), 0);
+    move |chunks: &dyn Chunks| {
         if !uncounted.is_empty() {
-            let page = list.page(nodes, &mut uncounted, End::Front)?;
+            let page = list.page(chunks, &mut uncounted, End::Front)?;
             occurrences += page.iter().filter(|other| **other == element).count() as u64;
             return Ok(Some(Page::Elements(Piece::List(Vec::new()))));
         }
-        let mut page = list.page(nodes, &mut left, End::Front)?;
+        let mut page = list.page(chunks, &mut remaining, End::Front)?;
         if page.is_empty() {
             return Ok(None);
         }
@@ -164,31 +165,31 @@ fn pages_without(list: List, element: Bytes, from: End, mut max_count: u64) -> i
 }
 
 /// The arguments of LPOS.
-pub(super) struct Search<'a> {
+pub(super) struct LposArgs<'a> {
     key: &'a Bytes,
     element: &'a Bytes,
-    /// The first match to answer, from 1; negative to search from the back.
+    /// The 1-based number of the first match to return; negative to search from the back.
     rank: i64,
     count: Option<u64>,
     max_len: u64,
 }
 
-pub(super) fn read_lpos<'a>(args: &mut Args<'a>) -> Result<Search<'a>, Reply> {
-    let mut search = Search {
-        key: args.word(),
-        element: args.word(),
+pub(super) fn parse_lpos<'a>(args: &mut Args<'a>) -> Result<LposArgs<'a>, Reply> {
+    let mut search = LposArgs {
+        key: args.take_ref(),
+        element: args.take_ref(),
         rank: 1,
         count: None,
         max_len: 0,
     };
     while args.len() >= 2 {
-        let option = args.word();
-        if is(option, "rank") {
-            search.rank = read_rank(args)?;
-        } else if is(option, "count") {
-            search.count = Some(args.at_least(0, "ERR COUNT can't be negative")?);
-        } else if is(option, "maxlen") {
-            search.max_len = args.at_least(0, "ERR MAXLEN can't be negative")?;
+        let option = args.take_ref();
+        if is_keyword(option, "rank") {
+            search.rank = parse_rank(args)?;
+        } else if is_keyword(option, "count") {
+            search.count = Some(args.integer_at_least(0, "ERR COUNT can't be negative")?);
+        } else if is_keyword(option, "maxlen") {
+            search.max_len = args.integer_at_least(0, "ERR MAXLEN can't be negative")?;
         } else {
             return Err(Reply::SYNTAX);
         }
@@ -197,7 +198,7 @@ pub(super) fn read_lpos<'a>(args: &mut Args<'a>) -> Result<Search<'a>, Reply> {
     Ok(search)
 }
 
-fn read_rank(args: &mut Args<'_>) -> Result<i64, Reply> {
+fn parse_rank(args: &mut Args<'_>) -> Result<i64, Reply> {
     match args.integer()? {
         0 => Err(Reply::error(
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
@@ -208,13 +209,13 @@ fn read_rank(args: &mut Args<'_>) -> Result<i64, Reply> {
     }
 }
 
-pub(super) fn lpos(search: Search<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn lpos(search: LposArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let list = state.open::<List>(search.key)?;
     let skipped = search.rank.unsigned_abs() - 1;
-    let matches_max = skipped.saturating_add(search.count.map_or(1, unlimited_if_zero));
-    let (from, compared_max) = (end_by_sign(search.rank), unlimited_if_zero(search.max_len));
+    let max_matches = skipped.saturating_add(search.count.map_or(1, unlimited_if_zero));
+    let (from, max_compared) = (end_by_sign(search.rank), unlimited_if_zero(search.max_len));
     let mut found = list
-        .positions(state, search.element, from, matches_max, compared_max)?
+        .positions(state, search.element, from, max_matches, max_compared)?
         .into_iter()
         .skip(skipped.try_into().unwrap_or(usize::MAX))
         .map(count);

@@ -1,4 +1,4 @@
-//! The replies and events are those of Redis 7.0.
+//! Tests of the list commands. The expected replies and events are from Redis 7.0.
 
 use crate::command::elements::assert_replies;
 

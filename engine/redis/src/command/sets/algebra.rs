@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::archive::rdb::Piece;
-use crate::collection::{Collection, Nodes, Page, ReadPages, Set, Type};
-use crate::command::args::{Args, is};
+use crate::collection::{Chunks, Collection, Page, ReadPages, Set, Type};
+use crate::command::args::{Args, is_keyword};
 use crate::command::elements::{HANDLE_BYTES, NO_KEYS, Operator, bulks, bytes_to_combine, count};
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop, parse_integer};
 use trilith_store::abort::Abort;
 use trilith_store::sorted::{sort_cold_by_key, sort_long};
 
-pub(in crate::command) fn read_keys<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
-    Ok(args.words())
+pub(in crate::command) fn parse_keys<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
+    Ok(args.rest_ref())
 }
 
 pub(in crate::command) fn sinter(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
@@ -58,19 +58,22 @@ pub(in crate::command) fn sdiffstore(
     store(to, Operator::Difference, keys, state)
 }
 
-/// Reads the keys, and the limit if there is one.
-pub(in crate::command) fn read_sintercard<'a>(
+/// Parses the keys and the optional limit.
+pub(in crate::command) fn parse_sintercard<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a [Bytes], Option<usize>), Reply> {
     const TOO_MANY: Reply = Reply::error("ERR Number of keys can't be greater than number of args");
-    let keys = args.at_least(1, NO_KEYS)?.try_into().unwrap_or(usize::MAX);
-    let keys = args.next_words(keys).ok_or(TOO_MANY)?;
+    let keys = args
+        .integer_at_least(1, NO_KEYS)?
+        .try_into()
+        .unwrap_or(usize::MAX);
+    let keys = args.next_refs(keys).ok_or(TOO_MANY)?;
     let mut limit = 0;
-    while let Some(word) = args.next_word() {
-        if !is(word, "limit") || args.len() == 0 {
+    while let Some(arg) = args.next_ref() {
+        if !is_keyword(arg, "limit") || args.len() == 0 {
             return Err(Reply::SYNTAX);
         }
-        limit = args.at_least(0, "ERR LIMIT can't be negative")?;
+        limit = args.integer_at_least(0, "ERR LIMIT can't be negative")?;
     }
     Ok((keys, limit.try_into().ok().filter(|&limit| limit > 0)))
 }
@@ -85,11 +88,11 @@ pub(in crate::command) fn sintercard(
         ));
     };
     let sets = open(Operator::Intersection, keys, state)?;
-    // The batches double, so that a cold set restarts the command only a logarithmic number of times.
+    // The batch size doubles, so that cache misses restart the command only a logarithmic number of times.
     let (mut cursor, mut batch, mut found) = (0, limit, 0);
     loop {
         let (next, members) = sets[0].scan(state, cursor, batch)?;
-        found += filter(members, Keep::InAll, &sets[1..], state)?.len();
+        found += filter(members, Membership::InAll, &sets[1..], state)?.len();
         if next == 0 || found >= limit {
             return Ok(count(found.min(limit) as u64));
         }
@@ -99,12 +102,12 @@ pub(in crate::command) fn sintercard(
 
 fn combine(operator: Operator, keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
     let sets = open(operator, keys, state)?;
-    Ok(result_of(operator, sets, state)?)
+    Ok(evaluate(operator, sets, state)?)
 }
 
-fn result_of(operator: Operator, sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Abort> {
+fn evaluate(operator: Operator, sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Abort> {
     match operator {
-        Operator::Intersection => filter(sets[0].all(state)?, Keep::InAll, &sets[1..], state),
+        Operator::Intersection => filter(sets[0].all(state)?, Membership::InAll, &sets[1..], state),
         Operator::Difference => difference(sets, state),
         Operator::Union => union(&sets, state),
     }
@@ -112,31 +115,32 @@ fn result_of(operator: Operator, sets: Vec<Set>, state: &State<'_>) -> Result<Ve
 
 fn difference(sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Abort> {
     let members = sets[0].all(state)?;
-    // Reading a set costs its size, and searching it costs the size of the first one.
+    // Reading a set costs its own size; looking members up in it costs the size of the first set.
     let (smaller, larger): (Vec<_>, Vec<_>) = sets
         .into_iter()
         .skip(1)
         .partition(|set| set.len() < members.len() as u64);
     let excluded = members_of(&smaller, state)?;
-    let mut members = filter(members, Keep::InNone, &larger, state)?;
+    let mut members = filter(members, Membership::InNone, &larger, state)?;
     members.retain(|member| !excluded.contains(member));
     Ok(members)
 }
 
 fn union(sets: &[Set], state: &State<'_>) -> Result<Vec<Bytes>, Abort> {
     let members = members_of(sets, state)?.into_iter();
-    // Redis answers a small union of integers in numeric order.
+    // Redis returns a small union of integers in numeric order.
     let mut members = Vec::from_iter(members.map(|member| (parse_integer(&member), member)));
     sort_long(&mut members, |(a, _), (b, _)| a.cmp(b));
     Ok(members.into_iter().map(|(_, member)| member).collect())
 }
 
-/// The set of the first key, and those of the distinct others. The arity guarantees at least one.
+/// Opens the set of the first key, and the sets of the other keys without duplicates. The arity guarantees at least one
+/// key.
 fn open(operator: Operator, keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
     state.reserve(keys.len() * HANDLE_BYTES)?;
     let (mut sets, mut others) = (Vec::new(), BTreeSet::new());
     for key in keys {
-        // A repeated key is opened all the same: that draws a random number, on which the stored result depends.
+        // A repeated key is still opened, because opening draws a random number on which the stored result depends.
         let set = state.open::<Set>(key)?.into_inner();
         if sets.is_empty() || others.insert(key) {
             sets.push(set);
@@ -148,31 +152,31 @@ fn open(operator: Operator, keys: &[Bytes], state: &mut State<'_>) -> Result<Vec
     Ok(sets)
 }
 
-fn members_of(sets: &[Set], nodes: &dyn Nodes) -> Result<BTreeSet<Bytes>, Abort> {
+fn members_of(sets: &[Set], chunks: &dyn Chunks) -> Result<BTreeSet<Bytes>, Abort> {
     let mut members = BTreeSet::new();
     for set in sets {
-        members.extend(set.all(nodes)?);
+        members.extend(set.all(chunks)?);
     }
     Ok(members)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Keep {
+enum Membership {
     InAll,
     InNone,
 }
 
-/// Those of `members` that are in all of the sets, or in none.
+/// Keeps the members that are in all of the sets, or in none of them.
 fn filter(
     mut members: Vec<Bytes>,
-    keep: Keep,
+    membership: Membership,
     sets: &[Set],
-    nodes: &dyn Nodes,
+    chunks: &dyn Chunks,
 ) -> Result<Vec<Bytes>, Abort> {
     for set in sets {
-        set.prefetch(nodes, &members)?;
+        set.prefetch(chunks, &members)?;
         for member in std::mem::take(&mut members) {
-            if set.contains(nodes, &member)? == (keep == Keep::InAll) {
+            if set.contains(chunks, &member)? == (membership == Membership::InAll) {
                 members.push(member);
             }
         }
@@ -180,26 +184,26 @@ fn filter(
     Ok(members)
 }
 
-/// The members of the first `scanned` sets that the others leave in the result, in pages.
+/// Pages through the members of the first `scanned` sets, filtered by the remaining sets.
 fn pages_of(operator: Operator, sets: Vec<Set>, scanned: usize) -> impl ReadPages {
-    let keep = if operator == Operator::Difference {
-        Keep::InNone
+    let membership = if operator == Operator::Difference {
+        Membership::InNone
     } else {
-        Keep::InAll
+        Membership::InAll
     };
     let (mut index, mut pager) = (0, crate::collection::Pager::default());
-    move |nodes: &dyn Nodes| {
+    move |chunks: &dyn Chunks| {
         let Some(set) = sets[..scanned].get(index) else {
             return Ok(None);
         };
         let mut next = pager;
-        let page = set.page(nodes, &mut next)?;
+        let page = set.page(chunks, &mut next)?;
         let next = if page.is_empty() {
             (index + 1, Default::default())
         } else {
             (index, next)
         };
-        let kept = filter(page, keep, &sets[scanned..], nodes)?;
+        let kept = filter(page, membership, &sets[scanned..], chunks)?;
         (index, pager) = next;
         Ok(Some(Page::Elements(Piece::Set(kept))))
     }
@@ -220,14 +224,14 @@ fn store(
     let bytes = bytes_to_combine(sets.iter().map(|set| (set.len(), set.bytes())), scanned);
     if let Some(sources) = state.large_sources(bytes, keys)? {
         let computed = Computed {
-            of: Type::Set,
+            kind: Type::Set,
             parameters: (),
             pages: pages_of(operator, sets, scanned),
             merge: Some(|first, _| first),
         };
         return state.store_computed(key, 0, sources, computed).map(count);
     }
-    let members = result_of(operator, sets, state)?;
+    let members = evaluate(operator, sets, state)?;
     let mut set = state.create::<Set>(key);
     for member in &members {
         set.insert(state, member)?;

@@ -8,10 +8,10 @@ mod tests;
 use bytes::Bytes;
 
 use super::args::Args;
-use super::elements::{Sample, Scan, bulks, count};
-use super::long::{self, Shape};
+use super::elements::{SampleArgs, Scan, bulks, count};
+use super::long_reply::{self, Shape};
 use super::{Reply, State, Stop};
-use crate::collection::{Collection, Nodes, Pager, Picks, Set};
+use crate::collection::{Chunks, Collection, Pager, Sampling, Set};
 
 pub(super) fn sadd(
     (key, members): (&Bytes, &[Bytes]),
@@ -31,11 +31,11 @@ pub(super) fn srem(
     (key, members): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let removed = state.remove_named::<Set>(key, members, |set, nodes| {
-        set.prefetch(nodes, members)?;
+    let removed = state.remove_named::<Set>(key, members, |set, chunks| {
+        set.prefetch(chunks, members)?;
         members
             .iter()
-            .map(|member| set.remove(nodes, member).map(u64::from))
+            .map(|member| set.remove(chunks, member).map(u64::from))
             .sum()
     })?;
     Ok(count(removed))
@@ -83,32 +83,34 @@ pub(super) fn smismember(
 
 pub(super) fn smembers(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<Set>(key)?.into_inner();
-    if let Some(reply) = long::encoded(state, Shape::Set, set.len(), |put| set.visit_packed(put))? {
+    if let Some(reply) =
+        long_reply::encoded(state, Shape::Set, set.len(), |put| set.visit_packed(put))?
+    {
         return Ok(reply);
     }
     let mut pager = Pager::default();
-    long::reply(state, Shape::Set, set.len(), move |nodes: &dyn Nodes| {
-        set.page(nodes, &mut pager).map(bulks)
+    long_reply::reply(state, Shape::Set, set.len(), move |chunks: &dyn Chunks| {
+        set.page(chunks, &mut pager).map(bulks)
     })
 }
 
-pub(super) fn read_srandmember<'a>(
+pub(super) fn parse_srandmember<'a>(
     args: &mut Args<'a>,
-) -> Result<(&'a Bytes, Option<Sample>), Reply> {
-    Ok((args.word(), Sample::read(args, None)?))
+) -> Result<(&'a Bytes, Option<SampleArgs>), Reply> {
+    Ok((args.take_ref(), SampleArgs::parse(args, None)?))
 }
 
 pub(super) fn srandmember(
-    (key, sample): (&Bytes, Option<Sample>),
+    (key, sample): (&Bytes, Option<SampleArgs>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let set = state.open::<Set>(key)?;
     let mut random = state.random().fork();
     let Some(sample) = sample else {
-        let member = set.random(state, &mut random, 1, Picks::Distinct)?.pop();
+        let member = set.random(state, &mut random, 1, Sampling::Distinct)?.pop();
         return Ok(member.map_or(Reply::Null, Reply::Bulk));
     };
-    let members = set.random(state, &mut random, sample.count(&*set)?, sample.picks)?;
+    let members = set.random(state, &mut random, sample.count(&*set)?, sample.sampling)?;
     Ok(Reply::Array(bulks(members)))
 }
 

@@ -5,32 +5,32 @@ use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
 use crate::archive::rdb::Piece;
-use crate::collection::{Collection, Nodes, Page, Pager, Picks, Set};
+use crate::collection::{Chunks, Collection, Page, Pager, Sampling, Set};
 use crate::command::args::Args;
 use crate::command::elements::{NOT_POSITIVE, bulks};
-use crate::command::long::{self, Paging, Shape};
+use crate::command::long_reply::{self, Paging, Shape};
 use crate::command::{Reply, State, Stop};
 
-pub fn read_spop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<u64>), Reply> {
-    match (args.word(), args.len()) {
+pub fn parse_spop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<u64>), Reply> {
+    match (args.take_ref(), args.len()) {
         (key, 0) => Ok((key, None)),
-        (key, 1) => Ok((key, Some(args.at_least(0, NOT_POSITIVE)?))),
+        (key, 1) => Ok((key, Some(args.integer_at_least(0, NOT_POSITIVE)?))),
         _ => Err(Reply::SYNTAX),
     }
 }
 
 pub fn spop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut set = state.open::<Set>(key)?;
-    let (random, wanted) = (state.random().fork(), count.unwrap_or(1));
-    let in_place = |set: &mut Set, nodes: &dyn Nodes| {
+    let (random, sample_size) = (state.random().fork(), count.unwrap_or(1));
+    let in_place = |set: &mut Set, chunks: &dyn Chunks| {
         let members = set.random(
-            nodes,
+            chunks,
             &mut random.clone(),
-            wanted.try_into().unwrap_or(usize::MAX),
-            Picks::Distinct,
+            sample_size.try_into().unwrap_or(usize::MAX),
+            Sampling::Distinct,
         )?;
         for member in &members {
-            set.remove(nodes, member)?;
+            set.remove(chunks, member)?;
         }
         Ok(members)
     };
@@ -39,7 +39,7 @@ pub fn spop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Resul
         false => Some(in_place(&mut set, state)?),
     };
     let Some(mut members) = members else {
-        return pop_in_steps(key, wanted, random, state);
+        return pop_incrementally(key, sample_size, random, state);
     };
     state.save(set)?;
     Ok(match count {
@@ -48,61 +48,74 @@ pub fn spop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Resul
     })
 }
 
-/// Draws the same sample twice: for the reply, and to rebuild the set without it.
+/// Pops incrementally. Draws the same sample twice: once for the reply, and once to rebuild the set without it.
 #[cold]
-fn pop_in_steps(
+fn pop_incrementally(
     key: &Bytes,
-    wanted: u64,
+    sample_size: u64,
     mut random: Random,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let set = state.open::<Set>(key)?.into_inner();
-    let (len, wanted, seed) = (set.len(), wanted.min(set.len()), random.next());
-    let mut taken = Sampler {
+    let (len, sample_size, seed) = (set.len(), sample_size.min(set.len()), random.next());
+    let mut reply_sampler = Sampler {
         set,
         pager: Pager::default(),
         random: Random::new(seed),
-        wanted,
+        sample_size,
         unread: len,
     };
-    let mut kept = taken.clone();
-    let reply = long::paged(state, Shape::Set, wanted, move |nodes: &dyn Nodes| {
-        loop {
-            match taken.page(nodes, true)? {
-                Some(members) if members.is_empty() => {}
-                members => return Ok(bulks(members.unwrap_or_default())),
+    let mut rest_sampler = reply_sampler.clone();
+    let reply = long_reply::paged(
+        state,
+        Shape::Set,
+        sample_size,
+        move |chunks: &dyn Chunks| {
+            loop {
+                match reply_sampler.page(chunks, true)? {
+                    Some(members) if members.is_empty() => {}
+                    members => return Ok(bulks(members.unwrap_or_default())),
+                }
             }
-        }
-    })?;
-    state.replace_by_rest(key, len, &(seed, wanted), move |nodes: &dyn Nodes| {
-        if wanted == len {
-            return Ok(None);
-        }
-        Ok(kept.page(nodes, false)?.map(Piece::Set).map(Page::Elements))
-    })?;
+        },
+    )?;
+    state.replace_with_remainder(
+        key,
+        len,
+        &(seed, sample_size),
+        move |chunks: &dyn Chunks| {
+            if sample_size == len {
+                return Ok(None);
+            }
+            Ok(rest_sampler
+                .page(chunks, false)?
+                .map(Piece::Set)
+                .map(Page::Elements))
+        },
+    )?;
     Ok(reply)
 }
 
-/// Selection sampling: one pass chooses exactly `wanted` members, each with the same probability.
+/// Selection sampling: one pass chooses exactly `sample_size` members, each with the same probability.
 #[derive(Clone)]
 struct Sampler {
     set: Set,
     pager: Pager,
     random: Random,
-    wanted: u64,
+    sample_size: u64,
     unread: u64,
 }
 
 impl Sampler {
-    /// The `chosen` members of the next page, or the others.
-    fn page(&mut self, nodes: &dyn Nodes, chosen: bool) -> Result<Option<Vec<Bytes>>, Abort> {
-        let mut members = self.set.page(nodes, &mut self.pager)?;
+    /// Returns the members of the next page that are in the sample if `chosen`, and otherwise those that are not.
+    fn page(&mut self, chunks: &dyn Chunks, chosen: bool) -> Result<Option<Vec<Bytes>>, Abort> {
+        let mut members = self.set.page(chunks, &mut self.pager)?;
         if members.is_empty() {
             return Ok(None);
         }
         members.retain(|_| {
-            let is_chosen = self.random.below(self.unread) < self.wanted;
-            self.wanted -= u64::from(is_chosen);
+            let is_chosen = self.random.below(self.unread) < self.sample_size;
+            self.sample_size -= u64::from(is_chosen);
             self.unread = self.unread.saturating_sub(1);
             is_chosen == chosen
         });

@@ -1,4 +1,4 @@
-//! The replies and events are those of Redis 7.0.
+//! Set command tests. The expected replies and events are those of Redis 7.0.
 
 use crate::command::elements::assert_replies;
 use crate::command::testing::Store;

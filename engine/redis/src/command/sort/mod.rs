@@ -10,7 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use trilith_store::sorted::sort_first;
 
-use super::args::{Args, is};
+use super::args::{Args, is_keyword};
 use super::build::{ListOrder, SortBy};
 use super::elements::{NOT_A_SCORE, count};
 use super::{METERED_SINCE, Reply, State, Stop};
@@ -18,15 +18,15 @@ use crate::collection::{Collection, End, List, Set, SortedSet, Type};
 use crate::double;
 use patterns::Pattern;
 
-/// What sorting an element in memory takes besides its bytes, at least.
-const ELEMENT_BYTES: u64 = 32;
+/// The minimum memory overhead of sorting one element.
+const ELEMENT_OVERHEAD_BYTES: u64 = 32;
 
 /// The options of SORT.
 #[derive(Default)]
 pub(super) struct Options<'a> {
-    /// Where the weights are, unless the elements are their own.
+    /// The pattern that locates the weights. Without one, each element is its own weight.
     by: Option<Pattern<'a>>,
-    /// BY had a pattern without `*`, which asks for the collection's own order.
+    /// Whether BY has a pattern without `*`, which selects the collection's own order.
     keeps_order: bool,
     offset: u64,
     count: Option<u64>,
@@ -36,21 +36,21 @@ pub(super) struct Options<'a> {
     destination: Option<&'a Bytes>,
 }
 
-pub(super) fn read_sort<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Options<'a>), Reply> {
-    let (key, mut options) = (args.word(), Options::default());
+pub(super) fn parse_sort<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Options<'a>), Reply> {
+    let (key, mut options) = (args.take_ref(), Options::default());
     let may_store = args.command() == "sort";
-    while let Some(word) = args.next_word() {
+    while let Some(arg) = args.next_ref() {
         match args.len() {
-            _ if is(word, "asc") => options.is_descending = false,
-            _ if is(word, "desc") => options.is_descending = true,
-            _ if is(word, "alpha") => options.is_alpha = true,
-            2.. if is(word, "limit") => {
+            _ if is_keyword(arg, "asc") => options.is_descending = false,
+            _ if is_keyword(arg, "desc") => options.is_descending = true,
+            _ if is_keyword(arg, "alpha") => options.is_alpha = true,
+            2.. if is_keyword(arg, "limit") => {
                 options.offset = args.integer()?.try_into().unwrap_or(0);
                 options.count = args.integer()?.try_into().ok();
             }
-            1.. if is(word, "store") && may_store => options.destination = args.next_word(),
-            1.. if is(word, "get") => options.get.push(Pattern::parse(args.word())),
-            1.. if is(word, "by") => match Pattern::parse(args.word()) {
+            1.. if is_keyword(arg, "store") && may_store => options.destination = args.next_ref(),
+            1.. if is_keyword(arg, "get") => options.get.push(Pattern::parse(args.take_ref())),
+            1.. if is_keyword(arg, "by") => match Pattern::parse(args.take_ref()) {
                 pattern @ Pattern::Key { .. } => options.by = Some(pattern),
                 Pattern::Element | Pattern::Constant => options.keeps_order = true,
             },
@@ -67,20 +67,24 @@ pub(super) fn sort(
     (key, mut options): (&Bytes, Options<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let of = state.meta(key)?.map_or(Type::List, |meta| meta.of);
-    // A set has no order of its own, and what is stored has to be reproducible.
-    if of == Type::Set && options.keeps_order && options.destination.is_some() {
+    let kind = state.meta(key)?.map_or(Type::List, |meta| meta.kind);
+    // A set has no defined order, and a stored result must be deterministic.
+    if kind == Type::Set && options.keeps_order && options.destination.is_some() {
         (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
     }
     if let Some(destination) = options.destination
-        && let Some(order) = order_in_steps(key, of, &options, state)?
+        && let Some(order) = incremental_order(key, kind, &options, state)?
     {
         return state.store_sorted(destination, key, order).map(count);
     }
     let elements = if options.keeps_order {
-        unsorted(key, of, &options, state)?
+        unsorted(key, kind, &options, state)?
     } else {
-        sorted(read(key, of, |len| 0..len, state)?, &options, state)?
+        sorted(
+            read_elements(key, kind, |len| 0..len, state)?,
+            &options,
+            state,
+        )?
     };
     let values = patterns::look_up(&options.get, &elements, state)?;
     let Some(destination) = options.destination else {
@@ -95,36 +99,37 @@ pub(super) fn sort(
     Ok(count(values.len() as u64))
 }
 
-/// The order, if the result is to be built in steps. Patterns rule that out: the keys that they name cannot be held.
-fn order_in_steps(
+/// Returns the order if the result should be built incrementally. Patterns prevent that, because the keys that they refer
+/// to cannot be held.
+fn incremental_order(
     key: &Bytes,
-    of: Type,
+    kind: Type,
     options: &Options<'_>,
     state: &mut State<'_>,
 ) -> Result<Option<ListOrder>, Stop> {
     fn size(collection: &impl Collection) -> (u64, u64) {
         (collection.len(), collection.bytes())
     }
-    if !state.builds_at(u64::MAX)
+    if !state.should_build(u64::MAX)
         || options.by.is_some()
         || !matches!(options.get[..], [Pattern::Element])
     {
         return Ok(None);
     }
-    let (len, bytes) = match of {
+    let (len, bytes) = match kind {
         Type::Set => size(&*state.open::<Set>(key)?),
         Type::SortedSet => size(&*state.open::<SortedSet>(key)?),
         _ => size(&*state.open::<List>(key)?),
     };
     let ranks = options.window(len);
-    let (by, read, bytes) = match (options.keeps_order, options.is_alpha) {
+    let (by, read_count, bytes) = match (options.keeps_order, options.is_alpha) {
         (true, _) => {
-            let read = options.unsorted_window(len);
-            let bytes = match of {
-                Type::SortedSet => state.open::<SortedSet>(key)?.bytes_at(state, &read)?,
-                _ => state.open::<List>(key)?.bytes_at(state, &read)?,
+            let window = options.unsorted_window(len);
+            let bytes = match kind {
+                Type::SortedSet => state.open::<SortedSet>(key)?.bytes_at(state, &window)?,
+                _ => state.open::<List>(key)?.bytes_at(state, &window)?,
             };
-            (SortBy::Position, read.end - read.start, bytes)
+            (SortBy::Position, window.end - window.start, bytes)
         }
         (false, true) => (SortBy::Bytes, len, bytes),
         (false, false) => (SortBy::Number, len, bytes),
@@ -135,18 +140,18 @@ fn order_in_steps(
         ranks,
     };
     Ok(state
-        .builds_at(bytes + read * ELEMENT_BYTES)
+        .should_build(bytes + read_count * ELEMENT_OVERHEAD_BYTES)
         .then_some(order))
 }
 
 /// The elements at the positions that `choose` returns for the collection's length.
-fn read(
+fn read_elements(
     key: &Bytes,
-    of: Type,
+    kind: Type,
     choose: impl FnOnce(u64) -> Range<u64>,
     state: &mut State<'_>,
 ) -> Result<Vec<Bytes>, Stop> {
-    Ok(match of {
+    Ok(match kind {
         Type::List => {
             let list = state.open::<List>(key)?;
             list.range(state, choose(list.len()))?
@@ -168,14 +173,14 @@ fn read(
 /// The elements within LIMIT, in the collection's own order or its reverse.
 fn unsorted(
     key: &Bytes,
-    of: Type,
+    kind: Type,
     options: &Options<'_>,
     state: &mut State<'_>,
 ) -> Result<Vec<Bytes>, Stop> {
-    if !options.is_descending || of == Type::Set {
-        return read(key, of, |len| options.window(len), state);
+    if !options.is_descending || kind == Type::Set {
+        return read_elements(key, kind, |len| options.window(len), state);
     }
-    let mut elements = read(key, of, |len| options.unsorted_window(len), state)?;
+    let mut elements = read_elements(key, kind, |len| options.unsorted_window(len), state)?;
     elements.reverse();
     Ok(elements)
 }
@@ -222,7 +227,7 @@ impl Options<'_> {
         }
     }
 
-    /// Sorts no more than LIMIT needs. `ascending` compares two indexes; equal elements keep their order.
+    /// Sorts only as many elements as LIMIT needs. `ascending` compares two indexes; equal elements keep their order.
     fn select(
         &self,
         elements: &[Bytes],

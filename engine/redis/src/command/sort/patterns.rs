@@ -1,22 +1,22 @@
-//! The patterns after BY and GET, which name a value for each element.
+//! SORT's BY and GET patterns, which map each element to a value.
 
 use bytes::Bytes;
 
 use crate::collection::Hash;
 use crate::command::state::string;
-use crate::command::{KEY_BYTES_MAX, Reply, State, Stop};
+use crate::command::{MAX_KEY_BYTES, Reply, State, Stop};
 use trilith_store::abort::{Abort, CacheMiss};
 
-/// What a value that was looked up takes in memory besides its bytes.
-const VALUE_BYTES: usize = 48;
+/// The memory overhead of each value that is looked up.
+const VALUE_OVERHEAD_BYTES: usize = 48;
 
 #[derive(Clone, Copy)]
 pub(super) enum Pattern<'a> {
     /// `#`: the element itself.
     Element,
-    /// Any other pattern without `*`. It names no value.
+    /// Any other pattern without `*`, which yields no value.
     Constant,
-    /// `prefix*suffix` names a string, and `prefix*suffix->field` a field of a hash.
+    /// `prefix*suffix` refers to a string, and `prefix*suffix->field` to a hash field.
     Key {
         prefix: &'a [u8],
         suffix: &'a [u8],
@@ -54,48 +54,48 @@ impl<'a> Pattern<'a> {
             } => (Bytes::from([prefix, element, suffix].concat()), field),
         };
         Ok(match field {
-            _ if key.len() > KEY_BYTES_MAX => None,
+            _ if key.len() > MAX_KEY_BYTES => None,
             Some(field) => state.open::<Hash>(&key)?.get(state, field)?,
             None => string(&key, state)?.map(|value| value.bytes),
         })
     }
 }
 
-/// For each element, the value of each pattern. A key of the wrong type counts as absent.
+/// Looks up each pattern for each element. A key of the wrong type counts as absent.
 pub(super) fn look_up(
     patterns: &[Pattern<'_>],
     elements: &[Bytes],
     state: &mut State<'_>,
 ) -> Result<Vec<Option<Bytes>>, Stop> {
     for pattern in patterns {
-        state.reserve(elements.len().saturating_mul(VALUE_BYTES))?;
-        // The keys are kept if they have to be loaded.
+        state.reserve(elements.len().saturating_mul(VALUE_OVERHEAD_BYTES))?;
+        // The keys stay in memory if they miss the cache.
         if let Pattern::Key { prefix, suffix, .. } = pattern {
             let lengths = elements.iter().map(Bytes::len);
             let key_len = |len| prefix.len() + len + suffix.len();
             state.reserve(lengths.map(key_len).fold(0, usize::saturating_add))?;
         }
     }
-    let (mut values, mut cold_keys) = (Vec::with_capacity(elements.len()), Vec::new());
+    let (mut values, mut missed_keys) = (Vec::with_capacity(elements.len()), Vec::new());
     'all: for element in elements {
         for pattern in patterns {
             match pattern.value(element, state) {
                 Ok(value) => values.push(value),
                 Err(Stop::Reply(reply)) if reply == Reply::WRONG_TYPE => values.push(None),
-                // Going on lets the host load all cold keys at once, instead of restarting the command for each.
-                Err(Stop::Halt(Abort::CacheMiss(cold))) => cold_keys.extend(cold.keys),
-                // Keys were skipped, so only a run with their records can tell.
-                Err(Stop::Halt(Abort::OverQuota)) if !cold_keys.is_empty() => break 'all,
+                // Continuing lets the host load all missed keys at once, instead of restarting the command for each.
+                Err(Stop::Abort(Abort::CacheMiss(miss))) => missed_keys.extend(miss.keys),
+                // Keys were skipped, so only a run with their records loaded can decide whether the quota is exceeded.
+                Err(Stop::Abort(Abort::OverQuota)) if !missed_keys.is_empty() => break 'all,
                 Err(stop) => return Err(stop),
             }
         }
     }
-    if cold_keys.is_empty() {
+    if missed_keys.is_empty() {
         return Ok(values);
     }
-    let cold = Box::new(CacheMiss {
-        keys: cold_keys,
+    let miss = Box::new(CacheMiss {
+        keys: missed_keys,
         with_value: true,
     });
-    Err(Abort::CacheMiss(cold).into())
+    Err(Abort::CacheMiss(miss).into())
 }

@@ -1,4 +1,4 @@
-//! The replies and events are those of Redis 7.0.
+//! SORT tests. The expected replies and events are those of Redis 7.0.
 
 use crate::command::Command;
 use crate::command::Quota;
@@ -24,7 +24,7 @@ fn elements_are_sorted_as_numbers_or_as_text() {
 }
 
 #[test]
-fn patterns_name_strings_and_fields() {
+fn patterns_look_up_strings_and_hash_fields() {
     assert_replies(&[
         ("RPUSH l a b c", ":3 | l rpush l"),
         ("MSET w:a 2 w:b 1", "+OK | $ set w:a, $ set w:b"),
@@ -52,7 +52,7 @@ fn a_result_is_stored_as_a_list() {
 }
 
 #[test]
-fn the_options_decide_whether_it_writes_and_reads_unnamed_keys() {
+fn options_determine_whether_sort_writes_or_reads_undeclared_keys() {
     for (line, expected) in [
         ("SORT l* BY nosort GET #", (false, false)),
         ("SORT l GET store GET w*", (false, true)),
@@ -78,6 +78,6 @@ fn an_empty_string_is_a_number_only_in_older_entries() {
             .run("SORT {k}a STORE {k}b")
             .contains("converted into double")
     );
-    store.quota = Quota::Saved(1 << 20);
+    store.quota = Quota::SavedBytes(1 << 20);
     assert_eq!(store.run("SORT {k}a STORE {k}b"), ":1");
 }

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 
-use super::{read_score, score_reply};
+use super::{parse_score, score_reply};
 use crate::collection::SortedSet;
-use crate::command::args::{Args, is};
+use crate::command::args::{Args, is_keyword};
 use crate::command::{Reply, State, Stop};
 
 /// The arguments of ZADD, ZINCRBY and GEOADD.
-pub struct Add<'a> {
+pub struct AddArgs<'a> {
     pub key: &'a Bytes,
     pub options: AddOptions,
-    /// At least one; with INCR exactly one.
+    /// Members with their scores: at least one, and exactly one with INCR.
     pub elements: Vec<(&'a Bytes, f64)>,
 }
 
@@ -27,25 +27,25 @@ pub struct AddOptions {
 }
 
 impl AddOptions {
-    /// Splits words into the leading options and the rest. GT, LT and INCR are options only where `has_scores`.
-    pub fn split(mut words: &[Bytes], has_scores: bool) -> (Self, &[Bytes]) {
+    /// Splits `args` into the leading options and the rest. GT, LT and INCR are options only if `has_scores`.
+    pub fn split(mut args: &[Bytes], has_scores: bool) -> (Self, &[Bytes]) {
         let mut options = Self::default();
-        while let [word, rest @ ..] = words {
-            match word {
-                _ if is(word, "nx") => options.only_new = true,
-                _ if is(word, "xx") => options.only_existing = true,
-                _ if is(word, "ch") => options.counts_changed = true,
-                _ if has_scores && is(word, "gt") => options.only_greater = true,
-                _ if has_scores && is(word, "lt") => options.only_less = true,
-                _ if has_scores && is(word, "incr") => options.increments = true,
+        while let [arg, rest @ ..] = args {
+            match arg {
+                _ if is_keyword(arg, "nx") => options.only_new = true,
+                _ if is_keyword(arg, "xx") => options.only_existing = true,
+                _ if is_keyword(arg, "ch") => options.counts_changed = true,
+                _ if has_scores && is_keyword(arg, "gt") => options.only_greater = true,
+                _ if has_scores && is_keyword(arg, "lt") => options.only_less = true,
+                _ if has_scores && is_keyword(arg, "incr") => options.increments = true,
                 _ => break,
             }
-            words = rest;
+            args = rest;
         }
-        (options, words)
+        (options, args)
     }
 
-    /// Fails if they contradict each other.
+    /// Rejects incompatible options.
     pub fn check(self) -> Result<(), Reply> {
         if self.only_new && self.only_existing {
             return Err(Reply::error(
@@ -60,7 +60,7 @@ impl AddOptions {
         Ok(())
     }
 
-    fn need_old_score(self) -> bool {
+    fn needs_old_score(self) -> bool {
         self.only_new
             || self.only_existing
             || self.only_greater
@@ -68,7 +68,7 @@ impl AddOptions {
             || self.increments
     }
 
-    /// The score that a member gets; `None` if a condition forbids it.
+    /// A member's new score, or `None` if a condition prevents the update.
     fn new_score(self, old: Option<f64>, given: f64) -> Result<Option<f64>, Reply> {
         let Some(old) = old else {
             return Ok((!self.only_existing).then_some(given));
@@ -85,12 +85,12 @@ impl AddOptions {
     }
 }
 
-/// Reads ZADD, and ZINCRBY as ZADD with INCR.
-pub fn read<'a>(args: &mut Args<'a>) -> Result<Add<'a>, Reply> {
-    let key = args.word();
-    let (mut options, words) = AddOptions::split(args.words(), true);
+/// Parses ZADD, and ZINCRBY as ZADD with INCR.
+pub fn parse<'a>(args: &mut Args<'a>) -> Result<AddArgs<'a>, Reply> {
+    let key = args.take_ref();
+    let (mut options, rest) = AddOptions::split(args.rest_ref(), true);
     options.increments |= args.command() == "zincrby";
-    let (pairs @ [_, ..], []) = words.as_chunks() else {
+    let (pairs @ [_, ..], []) = rest.as_chunks() else {
         return Err(Reply::SYNTAX);
     };
     options.check()?;
@@ -101,16 +101,16 @@ pub fn read<'a>(args: &mut Args<'a>) -> Result<Add<'a>, Reply> {
     }
     let mut elements = Vec::with_capacity(pairs.len());
     for [score, member] in pairs {
-        elements.push((member, read_score(score)?));
+        elements.push((member, parse_score(score)?));
     }
-    Ok(Add {
+    Ok(AddArgs {
         key,
         options,
         elements,
     })
 }
 
-pub fn zadd(add: Add<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub fn zadd(add: AddArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let options = add.options;
     let mut set = state.open::<SortedSet>(add.key)?;
     set.prefetch_writes(
@@ -121,7 +121,7 @@ pub fn zadd(add: Add<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     )?;
     let (mut counted, mut new) = (0, None);
     for (member, given) in add.elements {
-        new = match options.need_old_score() {
+        new = match options.needs_old_score() {
             true => options.new_score(set.score(state, member)?, given)?,
             false => Some(given),
         };

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::input::Input;
 use super::{Element, elements_reply, store};
 use crate::archive::rdb::Piece;
-use crate::collection::{Merge, Nodes, Page, ReadPages, Type};
-use crate::command::args::{Args, is};
+use crate::collection::{Chunks, Merge, Page, ReadPages, Type};
+use crate::command::args::{Args, is_keyword};
 use crate::command::elements::{HANDLE_BYTES, Operator, bytes_to_combine, count};
 use crate::command::state::Computed;
 use crate::command::{METERED_SINCE, Reply, State, Stop};
@@ -16,23 +16,23 @@ use crate::double;
 use trilith_store::abort::Abort;
 use trilith_store::sorted::{sort_cold_by_key, sort_long};
 
-/// The arguments of any of these commands.
+/// The arguments of ZUNION, ZINTER, ZDIFF and their variants.
 pub struct Operands<'a> {
     destination: Option<&'a Bytes>,
     keys: &'a [Bytes],
-    /// Redis reports a key of the wrong type before wrong options.
+    /// An option error is deferred, because Redis reports a key of the wrong type first.
     options: Result<Options, Reply>,
 }
 
 #[derive(Default)]
 struct Options {
-    /// One for each key, or none.
+    /// One weight for each key, or empty.
     weights: Vec<f64>,
     aggregate: Aggregate,
     /// Whether any AGGREGATE option is COUNT, even one that a later option overrides.
-    names_count: bool,
+    has_count_aggregate: bool,
     with_scores: bool,
-    /// 0 for none.
+    /// ZINTERCARD's LIMIT; 0 means unlimited.
     limit: u64,
 }
 
@@ -47,17 +47,17 @@ enum Aggregate {
 }
 
 impl Aggregate {
-    fn read(word: &[u8]) -> Result<Self, Reply> {
-        match word {
-            _ if is(word, "sum") => Ok(Self::Sum),
-            _ if is(word, "min") => Ok(Self::Min),
-            _ if is(word, "max") => Ok(Self::Max),
-            _ if is(word, "count") => Ok(Self::Count),
+    fn parse(arg: &[u8]) -> Result<Self, Reply> {
+        match arg {
+            _ if is_keyword(arg, "sum") => Ok(Self::Sum),
+            _ if is_keyword(arg, "min") => Ok(Self::Min),
+            _ if is_keyword(arg, "max") => Ok(Self::Max),
+            _ if is_keyword(arg, "count") => Ok(Self::Count),
             _ => Err(Reply::SYNTAX),
         }
     }
 
-    /// What one input contributes to a member's score.
+    /// One input's contribution to a member's score.
     fn term(self, score: f64, weight: f64) -> f64 {
         match self {
             Self::Count => weight,
@@ -65,8 +65,8 @@ impl Aggregate {
         }
     }
 
-    /// Not `f64::min` and `max`, whose choice between 0 and -0 depends on the platform.
-    fn function(self) -> Merge {
+    /// Avoids `f64::min` and `max`, whose choice between 0 and -0 depends on the platform.
+    fn merge_fn(self) -> Merge {
         match self {
             Self::Sum | Self::Count => |total, score| nan_to_zero(total + score),
             Self::Min => |total, score| if score < total { score } else { total },
@@ -80,46 +80,47 @@ fn nan_to_zero(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
-pub fn read<'a>(args: &mut Args<'a>) -> Result<Operands<'a>, Reply> {
+pub fn parse<'a>(args: &mut Args<'a>) -> Result<Operands<'a>, Reply> {
     let command = args.command();
-    let destination = command.ends_with("store").then(|| args.word());
+    let destination = command.ends_with("store").then(|| args.take_ref());
     let count @ 1.. = args.integer()? else {
         let text = format!("ERR at least 1 input key is needed for '{command}' command");
         return Err(Reply::Error(text.into()));
     };
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    let keys = args.next_words(count).ok_or(Reply::SYNTAX)?;
+    let keys = args.next_refs(count).ok_or(Reply::SYNTAX)?;
     Ok(Operands {
         destination,
         keys,
-        options: read_options(args, count),
+        options: parse_options(args, count),
     })
 }
 
 /// Whether the command has AGGREGATE COUNT.
-pub fn counts_inputs(args: &mut Args<'_>) -> bool {
-    read(args)
+pub fn has_count_aggregate(args: &mut Args<'_>) -> bool {
+    parse(args)
         .and_then(|operands| operands.options)
-        .is_ok_and(|options| options.names_count)
+        .is_ok_and(|options| options.has_count_aggregate)
 }
 
-fn read_options(args: &mut Args<'_>, keys: usize) -> Result<Options, Reply> {
+fn parse_options(args: &mut Args<'_>, key_count: usize) -> Result<Options, Reply> {
     const NOT_A_WEIGHT: Reply = Reply::error("ERR weight value is not a float");
     let command = args.command();
     let combines_scores = matches!(command, "zunion" | "zunionstore" | "zinter" | "zinterstore");
     let mut options = Options::default();
-    while let Some(word) = args.next_word() {
-        if is(word, "weights") && combines_scores {
-            let words = args.next_words(keys).ok_or(Reply::SYNTAX)?;
-            let weights = words.iter().map(|word| double::parse(word));
+    while let Some(arg) = args.next_ref() {
+        if is_keyword(arg, "weights") && combines_scores {
+            let weight_args = args.next_refs(key_count).ok_or(Reply::SYNTAX)?;
+            let weights = weight_args.iter().map(|arg| double::parse(arg));
             options.weights = weights.collect::<Option<_>>().ok_or(NOT_A_WEIGHT)?;
-        } else if is(word, "aggregate") && combines_scores {
-            options.aggregate = Aggregate::read(args.word())?;
-            options.names_count |= matches!(options.aggregate, Aggregate::Count);
-        } else if is(word, "withscores") && matches!(command, "zunion" | "zinter" | "zdiff") {
+        } else if is_keyword(arg, "aggregate") && combines_scores {
+            options.aggregate = Aggregate::parse(args.take_ref())?;
+            options.has_count_aggregate |= matches!(options.aggregate, Aggregate::Count);
+        } else if is_keyword(arg, "withscores") && matches!(command, "zunion" | "zinter" | "zdiff")
+        {
             options.with_scores = true;
-        } else if is(word, "limit") && command == "zintercard" && args.len() > 0 {
-            options.limit = args.at_least(0, "ERR LIMIT can't be negative")?;
+        } else if is_keyword(arg, "limit") && command == "zintercard" && args.len() > 0 {
+            options.limit = args.integer_at_least(0, "ERR LIMIT can't be negative")?;
         } else {
             return Err(Reply::SYNTAX);
         }
@@ -127,17 +128,17 @@ fn read_options(args: &mut Args<'_>, keys: usize) -> Result<Options, Reply> {
     Ok(options)
 }
 
-/// A command whose keys are open.
-struct Operation {
+/// A union, intersection or difference whose inputs have been opened.
+struct SetOperation {
     operator: Operator,
-    /// At least one, each with its weight.
+    /// The inputs with their weights; never empty.
     inputs: Vec<(Input, f64)>,
-    /// The weights of the inputs that repeat the first one right after it. Those are not read again.
-    repetitions: Vec<f64>,
+    /// The weights of duplicates of the first input that directly follow it. The duplicates are not read again.
+    duplicate_weights: Vec<f64>,
     options: Options,
 }
 
-impl Operation {
+impl SetOperation {
     fn open(
         operator: Operator,
         operands: Operands<'_>,
@@ -148,7 +149,7 @@ impl Operation {
         let inputs = inputs.collect::<Result<Vec<_>, _>>()?;
         let options = operands.options?;
         // Older versions logged the command before they rejected this option.
-        if options.names_count && state.scope.bounds.semantics < METERED_SINCE {
+        if options.has_count_aggregate && state.scope.bounds.semantics < METERED_SINCE {
             return Err(Reply::SYNTAX.into());
         }
         let weights = options
@@ -157,25 +158,25 @@ impl Operation {
             .copied()
             .chain(std::iter::repeat(1.0));
         let mut inputs: Vec<_> = inputs.into_iter().zip(weights).zip(operands.keys).collect();
-        let mut repetitions = Vec::new();
+        let mut duplicate_weights = Vec::new();
         if operator != Operator::Difference {
-            // The cheapest order for an intersection. It is also the order in which Redis adds, which decides the rounding.
+            // Smallest first is cheapest for an intersection. Redis also sums in this order, which determines the rounding.
             sort_cold_by_key(&mut inputs, |((input, _), _)| input.len());
             let equal = inputs
                 .iter()
                 .take_while(|(_, key)| *key == inputs[0].1)
                 .count();
-            repetitions.extend(inputs.drain(1..equal).map(|((_, weight), _)| weight));
+            duplicate_weights.extend(inputs.drain(1..equal).map(|((_, weight), _)| weight));
         }
         Ok(Self {
             operator,
             inputs: inputs.into_iter().map(|(input, _)| input).collect(),
-            repetitions,
+            duplicate_weights,
             options,
         })
     }
 
-    /// The inputs that are read in full. The others are only searched.
+    /// The inputs that are read in full. The others are only used for lookups.
     fn scanned(&self) -> &[(Input, f64)] {
         match self.operator {
             Operator::Union => &self.inputs,
@@ -183,29 +184,29 @@ impl Operation {
         }
     }
 
-    /// What some elements of the scanned input at `index` contribute to the result.
+    /// Weights `elements` of the scanned input at `index`, and joins them with the inputs that are not scanned.
     fn select(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         mut elements: Vec<Element>,
         index: usize,
     ) -> Result<Vec<Element>, Abort> {
-        let aggregate = self.options.aggregate.function();
+        let aggregate = self.options.aggregate.merge_fn();
         let term = |score, weight| self.options.aggregate.term(score, weight);
-        let repetitions = if index == 0 {
-            &self.repetitions[..]
+        let duplicate_weights = if index == 0 {
+            &self.duplicate_weights[..]
         } else {
             &[]
         };
         for (_, score) in &mut elements {
-            let terms = repetitions.iter().map(|weight| match self.operator {
+            let terms = duplicate_weights.iter().map(|weight| match self.operator {
                 Operator::Union => nan_to_zero(term(*score, *weight)),
                 _ => term(*score, *weight),
             });
             *score = terms.fold(nan_to_zero(term(*score, self.inputs[index].1)), aggregate);
         }
         for (input, weight) in &self.inputs[self.scanned().len()..] {
-            elements = input.join(nodes, elements, |total, found| match self.operator {
+            elements = input.join(chunks, elements, |total, found| match self.operator {
                 Operator::Difference => found.is_none().then_some(total),
                 _ => Some(aggregate(total, term(found?, *weight))),
             })?;
@@ -214,11 +215,11 @@ impl Operation {
     }
 
     /// The whole result, in order.
-    fn elements(&self, nodes: &dyn Nodes) -> Result<Vec<Element>, Abort> {
+    fn elements(&self, chunks: &dyn Chunks) -> Result<Vec<Element>, Abort> {
         let (mut elements, mut merged_len) = (Vec::new(), 0);
         for (index, (input, _)) in self.scanned().iter().enumerate() {
-            elements.append(&mut self.select(nodes, input.all(nodes)?, index)?);
-            // Merging on the way keeps the memory in proportion to the result, however much the inputs overlap.
+            elements.append(&mut self.select(chunks, input.all(chunks)?, index)?);
+            // Merging periodically keeps memory use proportional to the result, however much the inputs overlap.
             if index > 0 && (elements.len() > 2 * merged_len || index + 1 == self.inputs.len()) {
                 merge(&mut elements, self.options.aggregate);
                 merged_len = elements.len();
@@ -232,34 +233,34 @@ impl Operation {
         Ok(elements)
     }
 
-    /// The result in pages. A union's have a member once for each input that has it.
+    /// Pages through the result. For a union, a member appears once for each input that contains it.
     fn into_pages(self) -> impl ReadPages {
-        let (mut index, mut at) = (0, super::input::Position::default());
-        move |nodes: &dyn Nodes| {
+        let (mut index, mut position) = (0, super::input::Position::default());
+        move |chunks: &dyn Chunks| {
             let Some((input, _)) = self.scanned().get(index) else {
                 return Ok(None);
             };
-            let (page, next) = input.page(nodes, at)?;
+            let (page, next) = input.page(chunks, position)?;
             let next = if page.is_empty() {
                 (index + 1, Default::default())
             } else {
                 (index, next)
             };
-            let selected = self.select(nodes, page, index)?;
-            (index, at) = next;
+            let selected = self.select(chunks, page, index)?;
+            (index, position) = next;
             Ok(Some(Page::Elements(Piece::SortedSet(selected))))
         }
     }
 }
 
-/// Stores or answers the result.
+/// Computes the result, and either stores it or replies with it.
 fn combine(
     operator: Operator,
     operands: Operands<'_>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let (destination, keys) = (operands.destination, operands.keys);
-    let operation = Operation::open(operator, operands, state)?;
+    let operation = SetOperation::open(operator, operands, state)?;
     let Some(key) = destination else {
         return Ok(elements_reply(
             operation.elements(state)?,
@@ -279,25 +280,25 @@ fn combine(
         weights, aggregate, ..
     } = &operation.options;
     let computed = Computed {
-        of: Type::SortedSet,
+        kind: Type::SortedSet,
         parameters: (
             Vec::from_iter(weights.iter().map(|weight| weight.to_bits())),
             *aggregate as u8,
         ),
-        merge: Some(aggregate.function()),
+        merge: Some(aggregate.merge_fn()),
         pages: operation.into_pages(),
     };
     state.store_computed(key, 0, sources, computed).map(count)
 }
 
-/// Leaves one element for each member.
+/// Merges the elements of each member into one, aggregating their scores.
 fn merge(elements: &mut Vec<Element>, aggregate: Aggregate) {
     // The sort is stable, so a member's scores stay in the order of the inputs.
     sort_long(elements, |a, b| a.0.cmp(&b.0));
     elements.dedup_by(|(member, score), (kept, total)| {
         let is_same = member == kept;
         if is_same {
-            *total = aggregate.function()(*total, *score);
+            *total = aggregate.merge_fn()(*total, *score);
         }
         is_same
     });
@@ -316,13 +317,13 @@ pub fn zdiff(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply, Sto
 }
 
 pub fn zintercard(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let operation = Operation::open(Operator::Intersection, operands, state)?;
+    let operation = SetOperation::open(Operator::Intersection, operands, state)?;
     let (smallest, _) = &operation.inputs[0];
     let limit = match operation.options.limit {
         0 => smallest.len(),
         limit => limit.min(smallest.len()),
     };
-    // Batches double, so that a low limit reads little and a long search halts for cold nodes only a few times.
+    // The batch size doubles, so that a low limit reads little and a long search aborts on only a few cache misses.
     let (mut found, mut cursor, mut batch) = (0, 0, usize::try_from(limit).unwrap_or(usize::MAX));
     loop {
         let (next, elements) = smallest.scan(state, cursor, batch)?;

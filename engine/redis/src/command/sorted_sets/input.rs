@@ -3,13 +3,13 @@
 use bytes::Bytes;
 
 use super::Element;
-use crate::collection::{Collection, End, Nodes, Set, SortedSet, Type};
+use crate::collection::{Chunks, Collection, End, Set, SortedSet, Type};
 use crate::command::{State, Stop};
 use trilith_store::abort::Abort;
 
 const SET_SCORE: f64 = 1.0;
 
-/// How far an input has been read.
+/// The read position in an input.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Position {
     rank: u64,
@@ -23,7 +23,7 @@ pub(super) enum Input {
 
 impl Input {
     pub(super) fn open(key: &Bytes, state: &mut State<'_>) -> Result<Self, Stop> {
-        Ok(match state.meta(key)?.map(|meta| meta.of) {
+        Ok(match state.meta(key)?.map(|meta| meta.kind) {
             Some(Type::Set) => Self::Plain(state.open::<Set>(key)?.into_inner()),
             _ => Self::Sorted(state.open::<SortedSet>(key)?.into_inner()),
         })
@@ -43,59 +43,60 @@ impl Input {
         }
     }
 
-    /// The page at a position, which is empty at the end, and the position after it.
+    /// Returns the page at `position`, which is empty at the end, and the next position.
     pub(super) fn page(
         &self,
-        nodes: &dyn Nodes,
-        mut at: Position,
+        chunks: &dyn Chunks,
+        mut position: Position,
     ) -> Result<(Vec<Element>, Position), Abort> {
         let page = match self {
-            Self::Sorted(set) => set.page(nodes, &mut (at.rank..set.len()), End::Front)?,
-            Self::Plain(set) => scored(set.page(nodes, &mut at.pager)?),
+            Self::Sorted(set) => set.page(chunks, &mut (position.rank..set.len()), End::Front)?,
+            Self::Plain(set) => scored(set.page(chunks, &mut position.pager)?),
         };
-        at.rank += page.len() as u64;
-        Ok((page, at))
+        position.rank += page.len() as u64;
+        Ok((page, position))
     }
 
-    pub(super) fn all(&self, nodes: &dyn Nodes) -> Result<Vec<Element>, Abort> {
+    pub(super) fn all(&self, chunks: &dyn Chunks) -> Result<Vec<Element>, Abort> {
         match self {
-            Self::Sorted(set) => set.range(nodes, 0..set.len()),
-            Self::Plain(set) => set.all(nodes).map(scored),
+            Self::Sorted(set) => set.range(chunks, 0..set.len()),
+            Self::Plain(set) => set.all(chunks).map(scored),
         }
     }
 
     /// The next cursor, which is 0 at the end, and about `count` elements.
     pub(super) fn scan(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         cursor: u64,
         count: usize,
     ) -> Result<(u64, Vec<Element>), Abort> {
         match self {
-            Self::Sorted(set) => set.scan(nodes, cursor, count),
+            Self::Sorted(set) => set.scan(chunks, cursor, count),
             Self::Plain(set) => set
-                .scan(nodes, cursor, count)
+                .scan(chunks, cursor, count)
                 .map(|(cursor, members)| (cursor, scored(members))),
         }
     }
 
-    /// Looks up each element's member here. `join` is given both scores, and drops the element by returning `None`.
+    /// Looks up each element's member in this input. `join` receives both scores, and drops the element by returning
+    /// `None`.
     pub(super) fn join(
         &self,
-        nodes: &dyn Nodes,
+        chunks: &dyn Chunks,
         elements: Vec<Element>,
         join: impl Fn(f64, Option<f64>) -> Option<f64>,
     ) -> Result<Vec<Element>, Abort> {
         let members = elements.iter().map(|(member, _)| member);
         match self {
-            Self::Sorted(set) => set.prefetch(nodes, members)?,
-            Self::Plain(set) => set.prefetch(nodes, members)?,
+            Self::Sorted(set) => set.prefetch(chunks, members)?,
+            Self::Plain(set) => set.prefetch(chunks, members)?,
         }
         let mut kept = Vec::new();
         for (member, score) in elements {
             let found = match self {
-                Self::Sorted(set) => set.score(nodes, &member)?,
-                Self::Plain(set) => set.contains(nodes, &member)?.then_some(SET_SCORE),
+                Self::Sorted(set) => set.score(chunks, &member)?,
+                Self::Plain(set) => set.contains(chunks, &member)?.then_some(SET_SCORE),
             };
             kept.extend(join(score, found).map(|score| (member, score)));
         }

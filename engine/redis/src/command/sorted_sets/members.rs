@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{elements_reply, flat, score_reply};
-use crate::collection::{Collection, Picks, SortedSet};
-use crate::command::args::{Args, is};
-use crate::command::elements::{Sample, Scan, count};
+use super::{elements_reply, flatten, score_reply};
+use crate::collection::{Collection, Sampling, SortedSet};
+use crate::command::args::{Args, is_keyword};
+use crate::command::elements::{SampleArgs, Scan, count};
 use crate::command::{Reply, State, Stop};
 use crate::double;
 
@@ -24,7 +24,7 @@ pub fn zmscore((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Res
     })
 }
 
-/// A list with one reply for each member's score.
+/// Replies with an array that applies `reply` to each member's score.
 pub fn map_scores(
     key: &Bytes,
     members: &[Bytes],
@@ -40,20 +40,20 @@ pub fn map_scores(
 }
 
 /// The arguments of ZRANK and ZREVRANK.
-pub struct Rank<'a> {
+pub struct RankArgs<'a> {
     key: &'a Bytes,
     member: &'a Bytes,
     with_score: bool,
     is_reversed: bool,
 }
 
-pub fn read_rank<'a>(args: &mut Args<'a>) -> Result<Rank<'a>, Reply> {
-    Ok(Rank {
-        key: args.word(),
-        member: args.word(),
-        with_score: match args.words() {
+pub fn parse_rank<'a>(args: &mut Args<'a>) -> Result<RankArgs<'a>, Reply> {
+    Ok(RankArgs {
+        key: args.take_ref(),
+        member: args.take_ref(),
+        with_score: match args.rest_ref() {
             [] => false,
-            [option] if is(option, "withscore") => true,
+            [option] if is_keyword(option, "withscore") => true,
             [_] => return Err(Reply::SYNTAX),
             _ => return Err(Reply::wrong_arity(args.command())),
         },
@@ -61,7 +61,7 @@ pub fn read_rank<'a>(args: &mut Args<'a>) -> Result<Rank<'a>, Reply> {
     })
 }
 
-pub fn zrank(query: Rank<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub fn zrank(query: RankArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<SortedSet>(query.key)?;
     let rank = set
         .rank(state, query.member)?
@@ -72,38 +72,43 @@ pub fn zrank(query: Rank<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     if !query.with_score {
         return Ok(rank.unwrap_or(Reply::Null));
     }
-    let both = rank.zip(set.score(state, query.member)?);
-    Ok(both.map_or(Reply::NullArray, |(rank, score)| {
+    let rank_and_score = rank.zip(set.score(state, query.member)?);
+    Ok(rank_and_score.map_or(Reply::NullArray, |(rank, score)| {
         Reply::Array(vec![rank, score_reply(score)])
     }))
 }
 
 pub fn zrem((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
-    let removed = state.remove_named::<SortedSet>(key, members, |set, nodes| {
-        set.prefetch_writes(nodes, members.iter().map(|member| (member, None)))?;
+    let removed = state.remove_named::<SortedSet>(key, members, |set, chunks| {
+        set.prefetch_writes(chunks, members.iter().map(|member| (member, None)))?;
         members
             .iter()
-            .map(|member| set.remove(nodes, member).map(u64::from))
+            .map(|member| set.remove(chunks, member).map(u64::from))
             .sum()
     })?;
     Ok(count(removed))
 }
 
-pub fn read_zrandmember<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<Sample>), Reply> {
-    Ok((args.word(), Sample::read(args, Some("withscores"))?))
+pub fn parse_zrandmember<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a Bytes, Option<SampleArgs>), Reply> {
+    Ok((
+        args.take_ref(),
+        SampleArgs::parse(args, Some("withscores"))?,
+    ))
 }
 
 pub fn zrandmember(
-    (key, sample): (&Bytes, Option<Sample>),
+    (key, sample): (&Bytes, Option<SampleArgs>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let set = state.open::<SortedSet>(key)?;
     let mut random = state.random().fork();
     let Some(sample) = sample else {
-        let picked = set.random(state, &mut random, 1, Picks::Repeating)?;
-        return Ok(flat(picked, false).pop().unwrap_or(Reply::Null));
+        let picked = set.random(state, &mut random, 1, Sampling::Repeating)?;
+        return Ok(flatten(picked, false).pop().unwrap_or(Reply::Null));
     };
-    let picked = set.random(state, &mut random, sample.count(&*set)?, sample.picks)?;
+    let picked = set.random(state, &mut random, sample.count(&*set)?, sample.sampling)?;
     Ok(elements_reply(picked, sample.with_values))
 }
 

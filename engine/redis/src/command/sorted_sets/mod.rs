@@ -21,8 +21,8 @@ use crate::double;
 /// A member with its score.
 type Element = (Bytes, f64);
 
-pub(super) fn read_score(word: &[u8]) -> Result<f64, Reply> {
-    double::parse(word).ok_or(NOT_A_FLOAT)
+pub(super) fn parse_score(arg: &[u8]) -> Result<f64, Reply> {
+    double::parse(arg).ok_or(NOT_A_FLOAT)
 }
 
 fn score_reply(score: f64) -> Reply {
@@ -33,8 +33,8 @@ fn pair((member, score): Element) -> [Reply; 2] {
     [Reply::Bulk(member), score_reply(score)]
 }
 
-/// The members, each followed by its score if that is wanted.
-fn flat(elements: Vec<Element>, with_scores: bool) -> Vec<Reply> {
+/// Returns the members, each followed by its score if `with_scores`.
+fn flatten(elements: Vec<Element>, with_scores: bool) -> Vec<Reply> {
     match with_scores {
         true => elements.into_iter().flat_map(pair).collect(),
         false => elements
@@ -52,11 +52,11 @@ fn elements_reply(elements: Vec<Element>, with_scores: bool) -> Reply {
                 .map(|element| pair(element).into())
                 .collect(),
         ),
-        false => Reply::Array(flat(elements, false)),
+        false => Reply::Array(flatten(elements, false)),
     }
 }
 
-/// Replaces whatever `key` has by a sorted set, and answers its size.
+/// Replaces any value at `key` with a sorted set, and replies with its size.
 pub(super) fn store(
     key: &Bytes,
     elements: Vec<Element>,

@@ -1,53 +1,54 @@
-//! Commands that take the lowest or the highest members. The blocking forms try once here; the driver does the waiting.
+//! Commands that pop the lowest or highest members. The blocking forms make one attempt here; the driver implements the
+//! blocking.
 
 use bytes::Bytes;
 
-use super::{Element, flat, pair};
+use super::{Element, flatten, pair};
 use crate::collection::{Collection, End, SortedSet, split_off};
 use crate::command::args::Args;
+use crate::command::blocking::parse_timeout;
 use crate::command::elements::{MultiPop, NOT_POSITIVE};
-use crate::command::long::{self, Shape};
-use crate::command::state::Open;
-use crate::command::waits::read_timeout;
+use crate::command::long_reply::{self, Shape};
+use crate::command::state::OpenCollection;
 use crate::command::{Reply, State, Stop};
 
-/// The end that a command's name gives.
-fn named_end(args: &Args<'_>) -> End {
+/// The end to pop from, according to the command's name.
+fn end_from_name(args: &Args<'_>) -> End {
     match args.command().ends_with("min") {
         true => End::Front,
         false => End::Back,
     }
 }
 
-pub fn read_zpop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, End, Option<u64>), Reply> {
-    let key = args.word();
+pub fn parse_zpop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, End, Option<u64>), Reply> {
+    let key = args.take_ref();
     let count = match args.len() {
         0 => None,
-        1 => Some(args.at_least(0, NOT_POSITIVE)?),
+        1 => Some(args.integer_at_least(0, NOT_POSITIVE)?),
         _ => return Err(Reply::SYNTAX),
     };
-    Ok((key, named_end(args), count))
+    Ok((key, end_from_name(args), count))
 }
 
-pub fn read_bzpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
-    let (timeout, keys) = args.words().split_last().ok_or(Reply::SYNTAX)?;
-    read_timeout(timeout)?;
+pub fn parse_bzpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
+    let (timeout, keys) = args.rest_ref().split_last().ok_or(Reply::SYNTAX)?;
+    parse_timeout(timeout)?;
     Ok(MultiPop {
         keys,
-        end: named_end(args),
+        end: end_from_name(args),
         count: 1,
     })
 }
 
-pub fn read_zmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
-    MultiPop::read(args, ["min", "max"])
+pub fn parse_zmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
+    MultiPop::parse(args, ["min", "max"])
 }
 
-pub fn read_bzmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
-    // Redis reports a wrong timeout last.
-    let (timeout, wanted) = (args.word(), read_zmpop(args)?);
-    read_timeout(timeout)?;
-    Ok(wanted)
+pub fn parse_bzmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
+    // Redis reports an invalid timeout last.
+    let (timeout, request) = (args.take_ref(), parse_zmpop(args)?);
+    parse_timeout(timeout)?;
+    Ok(request)
 }
 
 pub fn zpop(
@@ -63,14 +64,14 @@ pub fn zpop(
         state.open(key)?,
         end,
         count.unwrap_or(1),
-        (shape, |popped| flat(popped, true)),
+        (shape, |popped| flatten(popped, true)),
         state,
     )
 }
 
-pub fn bzpop(wanted: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub fn bzpop(request: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(
-        match pop_first(&wanted, |popped| flat(popped, true), state)? {
+        match pop_first(&request, |popped| flatten(popped, true), state)? {
             Some([key, Reply::Array(pair)]) => {
                 Reply::Array([key].into_iter().chain(pair).collect())
             }
@@ -79,34 +80,38 @@ pub fn bzpop(wanted: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop>
     )
 }
 
-pub fn zmpop(wanted: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let pairs: Items = |popped| {
+pub fn zmpop(request: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let pairs: ToReplies = |popped| {
         popped
             .into_iter()
             .map(|element| Reply::Array(pair(element).into()))
             .collect()
     };
-    Ok(
-        pop_first(&wanted, pairs, state)?
-            .map_or(Reply::NullArray, |both| Reply::Array(both.into())),
-    )
+    Ok(pop_first(&request, pairs, state)?
+        .map_or(Reply::NullArray, |items| Reply::Array(items.into())))
 }
 
 /// Converts members to the items of a reply.
-type Items = fn(Vec<Element>) -> Vec<Reply>;
+type ToReplies = fn(Vec<Element>) -> Vec<Reply>;
 
-/// Pops from the first key that exists. Returns that key and an array.
+/// Pops from the first key that exists. Returns that key and the array of popped elements.
 fn pop_first(
-    wanted: &MultiPop<'_>,
-    items: Items,
+    request: &MultiPop<'_>,
+    to_replies: ToReplies,
     state: &mut State<'_>,
 ) -> Result<Option<[Reply; 2]>, Stop> {
-    for key in wanted.keys {
+    for key in request.keys {
         let set = state.open::<SortedSet>(key)?;
         if set.exists() {
             return Ok(Some([
                 Reply::Bulk(key.clone()),
-                pop(set, wanted.end, wanted.count, (Shape::Array, items), state)?,
+                pop(
+                    set,
+                    request.end,
+                    request.count,
+                    (Shape::Array, to_replies),
+                    state,
+                )?,
             ]));
         }
     }
@@ -114,20 +119,20 @@ fn pop_first(
 }
 
 fn pop(
-    mut set: Open<'_, SortedSet>,
+    mut set: OpenCollection<'_, SortedSet>,
     end: End,
     count: u64,
-    (shape, items): (Shape, Items),
+    (shape, to_replies): (Shape, ToReplies),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let reply = if count > 1 && state.builds_at(set.bytes()) {
+    let reply = if count > 1 && state.should_build(set.bytes()) {
         let (before, (mut taken, _)) = (set.clone(), split_off(0..set.len(), end, count));
         let len = set.remove_range(state, taken.clone())?;
-        long::reply(state, shape, len, move |nodes| {
-            before.page(nodes, &mut taken, end).map(items)
+        long_reply::reply(state, shape, len, move |chunks| {
+            before.page(chunks, &mut taken, end).map(to_replies)
         })?
     } else {
-        shape.of(items(set.pop(state, end, count)?))
+        shape.into_reply(to_replies(set.pop(state, end, count)?))
     };
     let event = match end {
         End::Front => "zpopmin",

@@ -1,22 +1,21 @@
-//! Commands that read, count, store or remove an interval: ZRANGE and its older forms, ZCOUNT, ZREMRANGEBYRANK and
-//! their like.
+//! Commands that read, count, store or remove an interval, such as ZRANGE and its older forms, ZCOUNT and ZREMRANGEBYRANK.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::interval::{By, Interval};
-use super::{flat, store};
+use super::interval::{BoundKind, Interval};
+use super::{flatten, store};
 use crate::archive::rdb::Piece;
-use crate::collection::{End, Nodes, Page, SortedSet, Type};
-use crate::command::args::{Args, is};
+use crate::collection::{Chunks, End, Page, SortedSet, Type};
+use crate::command::args::{Args, is_keyword};
 use crate::command::elements::count;
-use crate::command::long::{self, Shape};
+use crate::command::long_reply::{self, Shape};
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop};
 use trilith_store::abort::Abort;
 
-/// The count of LIMIT that is the same as no LIMIT.
+/// The LIMIT count that means no limit.
 const UNLIMITED: i64 = -1;
 
 /// The arguments of ZRANGE, in any of its forms.
@@ -29,53 +28,55 @@ pub struct Selection<'a> {
     with_scores: bool,
 }
 
-/// The kind of bounds and the direction, where a command's name gives them instead of options.
-fn named_form(command: &str) -> Option<(By, End)> {
+/// The kind of bounds and the direction, if the command's name implies them.
+fn form_from_name(command: &str) -> Option<(BoundKind, End)> {
     Some(match command {
-        "zrangebyscore" | "zcount" | "zremrangebyscore" => (By::Score, End::Front),
-        "zrangebylex" | "zlexcount" | "zremrangebylex" => (By::Member, End::Front),
-        "zrevrange" => (By::Rank, End::Back),
-        "zrevrangebyscore" => (By::Score, End::Back),
-        "zrevrangebylex" => (By::Member, End::Back),
+        "zrangebyscore" | "zcount" | "zremrangebyscore" => (BoundKind::Score, End::Front),
+        "zrangebylex" | "zlexcount" | "zremrangebylex" => (BoundKind::Member, End::Front),
+        "zrevrange" => (BoundKind::Rank, End::Back),
+        "zrevrangebyscore" => (BoundKind::Score, End::Back),
+        "zrevrangebylex" => (BoundKind::Member, End::Back),
         _ => return None,
     })
 }
 
-/// Reads a key, two bounds, and options if the command's arity allows any.
-pub fn read<'a>(args: &mut Args<'a>) -> Result<Selection<'a>, Reply> {
-    let (key, start, stop) = (args.word(), args.word(), args.word());
-    let (mut by, mut from) = named_form(args.command()).unzip();
+/// Parses a key, two bounds, and options if the command's arity allows any.
+pub fn parse<'a>(args: &mut Args<'a>) -> Result<Selection<'a>, Reply> {
+    let (key, start, stop) = (args.take_ref(), args.take_ref(), args.take_ref());
+    let (mut by, mut from) = form_from_name(args.command()).unzip();
     let (mut offset, mut count, mut with_scores) = (0, UNLIMITED, false);
-    while let Some(word) = args.next_word() {
-        match word {
-            _ if is(word, "withscores") && args.command() != "zrangestore" => with_scores = true,
-            _ if is(word, "limit") && args.len() >= 2 => {
+    while let Some(arg) = args.next_ref() {
+        match arg {
+            _ if is_keyword(arg, "withscores") && args.command() != "zrangestore" => {
+                with_scores = true
+            }
+            _ if is_keyword(arg, "limit") && args.len() >= 2 => {
                 (offset, count) = (args.integer()?, args.integer()?)
             }
-            _ if is(word, "rev") && from.is_none() => from = Some(End::Back),
-            _ if is(word, "byscore") && by.is_none() => by = Some(By::Score),
-            _ if is(word, "bylex") && by.is_none() => by = Some(By::Member),
+            _ if is_keyword(arg, "rev") && from.is_none() => from = Some(End::Back),
+            _ if is_keyword(arg, "byscore") && by.is_none() => by = Some(BoundKind::Score),
+            _ if is_keyword(arg, "bylex") && by.is_none() => by = Some(BoundKind::Member),
             _ => return Err(Reply::SYNTAX),
         }
     }
-    let (by, from) = (by.unwrap_or(By::Rank), from.unwrap_or(End::Front));
+    let (by, from) = (by.unwrap_or(BoundKind::Rank), from.unwrap_or(End::Front));
     match by {
-        By::Rank if count != UNLIMITED => {
+        BoundKind::Rank if count != UNLIMITED => {
             return Err(Reply::error(
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
             ));
         }
-        By::Member if with_scores => {
+        BoundKind::Member if with_scores => {
             return Err(Reply::error(
                 "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
             ));
         }
-        By::Rank => offset = 0,
-        By::Score | By::Member => {}
+        BoundKind::Rank => offset = 0,
+        BoundKind::Score | BoundKind::Member => {}
     }
     Ok(Selection {
         key,
-        interval: Interval::read(by, from, start, stop)?,
+        interval: Interval::parse(by, from, start, stop)?,
         from,
         // A negative offset skips everything, and a negative count takes everything.
         offset: offset.cast_unsigned(),
@@ -84,14 +85,14 @@ pub fn read<'a>(args: &mut Args<'a>) -> Result<Selection<'a>, Reply> {
     })
 }
 
-/// Reads the destination too.
-pub fn read_store<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Selection<'a>), Reply> {
-    Ok((args.word(), read(args)?))
+/// Parses ZRANGESTORE: a destination, then the arguments of ZRANGE.
+pub fn parse_store<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Selection<'a>), Reply> {
+    Ok((args.take_ref(), parse(args)?))
 }
 
 impl Selection<'_> {
-    fn ranks(&self, set: &SortedSet, nodes: &dyn Nodes) -> Result<Range<u64>, Abort> {
-        let Range { start, end } = self.interval.ranks(set, nodes)?;
+    fn ranks(&self, set: &SortedSet, chunks: &dyn Chunks) -> Result<Range<u64>, Abort> {
+        let Range { start, end } = self.interval.ranks(set, chunks)?;
         let skipped = self.offset.min(end - start);
         let taken = self.count.min(end - start - skipped);
         Ok(match self.from {
@@ -103,16 +104,24 @@ impl Selection<'_> {
 
 pub fn zrange(selection: Selection<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<SortedSet>(selection.key)?.into_inner();
-    let mut left = selection.ranks(&set, state)?;
+    let mut remaining = selection.ranks(&set, state)?;
     let (from, with_scores) = (selection.from, selection.with_scores);
     let shape = if with_scores {
         Shape::Pairs
     } else {
         Shape::Array
     };
-    long::reply(state, shape, left.end - left.start, move |nodes| {
-        Ok(flat(set.page(nodes, &mut left, from)?, with_scores))
-    })
+    long_reply::reply(
+        state,
+        shape,
+        remaining.end - remaining.start,
+        move |chunks| {
+            Ok(flatten(
+                set.page(chunks, &mut remaining, from)?,
+                with_scores,
+            ))
+        },
+    )
 }
 
 pub fn zrangestore(
@@ -124,12 +133,12 @@ pub fn zrangestore(
     let bytes = set.bytes_at(state, &ranks)?;
     if let Some(sources) = state.large_sources(bytes, std::slice::from_ref(selection.key))? {
         let computed = Computed {
-            of: Type::SortedSet,
+            kind: Type::SortedSet,
             parameters: ranks.clone(),
-            pages: move |nodes: &dyn Nodes| {
-                Ok(Page::of(
+            pages: move |chunks: &dyn Chunks| {
+                Ok(Page::from_elements(
                     Piece::SortedSet,
-                    set.page(nodes, &mut ranks, End::Front)?,
+                    set.page(chunks, &mut ranks, End::Front)?,
                 ))
             },
             merge: None,

@@ -1,4 +1,4 @@
-//! The replies and events are those of Redis 7.0.
+//! Sorted set command tests. The expected replies and events are those of Redis 7.0.
 
 use crate::command::Quota;
 use crate::command::elements::assert_replies;
@@ -59,7 +59,7 @@ fn ranks_and_scores_select_from_either_end() {
 }
 
 #[test]
-fn names_select_among_equal_scores() {
+fn lexical_ranges_select_among_equal_scores() {
     assert_replies(&[
         ("ZADD z 0 a 0 ab 0 b 0 c", ":4 | z zadd z"),
         ("ZRANGEBYLEX z (a [b", "[$ab $b]"),
@@ -133,6 +133,6 @@ fn aggregate_count_remains_an_error_in_older_entries() {
     store.run("ZADD {k}a 5 x");
     let line = "ZUNIONSTORE {k}b 1 {k}a AGGREGATE COUNT";
     assert_eq!(store.run(line), ":1");
-    store.quota = Quota::Saved(1 << 20);
+    store.quota = Quota::SavedBytes(1 << 20);
     assert_eq!(store.run(line), "-ERR syntax error");
 }

@@ -1,4 +1,4 @@
-//! Plans and links values that are [built in steps](crate::command::build), and applies those steps.
+//! Plans and links values that are [built incrementally](crate::command::build), and applies the increments.
 
 use std::hash::Hash;
 
@@ -9,9 +9,9 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::collections::{Origin, Target};
 use super::{State, Stop, Value, is_alive};
-use crate::collection::{self, Draft, Home, Merge, Nodes, ReadPages, Saved, Type};
+use crate::collection::{self, Chunks, Draft, Merge, Namespace, ReadPages, SavedChanges, Type};
 use crate::command::ListOrder;
-use crate::command::build::{BuildStep, Content, Plan, STAMP_NODE, Stamp};
+use crate::command::build::{BuildIncrement, BuildInput, BuildPlan, BuildStamp, STAMP_CHUNK};
 use crate::command::elements::NOT_A_SCORE;
 use crate::command::events::EventKind;
 use crate::command::events::SET;
@@ -19,12 +19,12 @@ use crate::command::keyspace::{census_key, garbage_key, internal_key};
 use crate::command::{Census, Placeholder, Reply};
 
 /// The keys that a large result is computed from, with their records.
-pub(in crate::command) struct Sources(pub(super) Vec<(Home, Bytes, Option<Value>)>);
+pub(in crate::command) struct Sources(pub(super) Vec<(Namespace, Bytes, Option<Value>)>);
 
 /// A large result that a command computes page by page.
 pub(in crate::command) struct Computed<H, R> {
-    pub of: Type,
-    /// What it depends on besides the command's name and its sources.
+    pub kind: Type,
+    /// Everything that the result depends on besides the command's name and its sources.
     pub parameters: H,
     pub pages: R,
     pub merge: Option<Merge>,
@@ -42,42 +42,43 @@ impl<T: Hash> Parameters for T {
 }
 
 impl State<'_> {
-    /// The sources of a command that handles so many bytes, if it is to run in steps.
+    /// Returns the sources of a command that processes `bytes`, if it should run incrementally.
     pub(in crate::command) fn large_sources(
         &self,
         bytes: u64,
         keys: &[Bytes],
     ) -> Result<Option<Sources>, Abort> {
-        if !self.builds_at(bytes) {
+        if !self.should_build(bytes) {
             return Ok(None);
         }
         let mut sources = Vec::new();
         for key in keys {
-            let home = self.home(key);
-            let record = self.record(&internal_key(home, key))?;
+            let namespace = self.namespace(key);
+            let record = self.record(&internal_key(namespace, key))?;
             let record = record.filter(|(_, meta)| is_alive(meta.deadline_ms, self.scope.now_ms));
             sources.push((
-                home,
+                namespace,
                 key.clone(),
                 record
-                    .map(|(bytes, meta)| Value::stored(bytes, meta))
+                    .map(|(bytes, meta)| Value::from_stored(bytes, meta))
                     .transpose()?,
             ));
         }
         Ok(Some(Sources(sources)))
     }
 
-    /// Whether so many bytes are too many for one step, and the host can take several.
-    pub(in crate::command) fn builds_at(&self, bytes: u64) -> bool {
+    /// Whether `bytes` exceeds one increment, and the host supports incremental builds.
+    pub(in crate::command) fn should_build(&self, bytes: u64) -> bool {
         // A flush on this overlay would remove the built value.
         self.builds.is_some()
-            && bytes > self.scope.bounds.limits.step_bytes()
+            && bytes > self.scope.bounds.limits.increment_bytes()
             && !self.changes.has_range_deletes()
     }
 
-    /// The bytes that identify a source's record. An id that it got on this overlay will be another one in the next run.
-    fn identity<'v>(&self, home: Home, value: &'v Value) -> Result<&'v [u8], Abort> {
-        let census = self.below.get(&census_key(home.range))?;
+    /// The bytes that identify a source's record. An id that was allocated on this overlay is omitted, because the next run
+    /// may allocate another.
+    fn identity<'v>(&self, namespace: Namespace, value: &'v Value) -> Result<&'v [u8], Abort> {
+        let census = self.records.get(&census_key(namespace.range))?;
         let last_id = Census::decode(census.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id;
         Ok(match value.id() > Some(last_id) {
             true => &value.bytes[size_of::<u64>()..],
@@ -85,7 +86,7 @@ impl State<'_> {
         })
     }
 
-    /// Replaces whatever `key` has by a large result. Returns the number of its elements.
+    /// Replaces any value at `key` with a large result. Returns its number of elements.
     pub(in crate::command) fn store_computed(
         &mut self,
         key: &Bytes,
@@ -93,36 +94,36 @@ impl State<'_> {
         sources: Sources,
         computed: Computed<impl Hash, impl ReadPages + 'static>,
     ) -> Result<u64, Stop> {
-        let content = Content::Pages(Box::new(computed.pages), computed.merge);
+        let input = BuildInput::Pages(Box::new(computed.pages), computed.merge);
         let draft = self.build(
-            self.home(key),
-            computed.of,
+            self.namespace(key),
+            computed.kind,
             sources,
             &computed.parameters,
-            content,
+            input,
         )?;
         self.link(key, deadline_ms, &draft)?;
         Ok(draft.len)
     }
 
-    /// Replaces whatever `key` has by a list of the elements of `source`. Returns its length.
+    /// Replaces any value at `key` with a list of the elements of `source`. Returns its length.
     pub(in crate::command) fn store_sorted(
         &mut self,
         key: &Bytes,
         source: &Bytes,
         order: ListOrder,
     ) -> Result<u64, Stop> {
-        let (sources, content) = (
-            self.only_source(source)?,
-            Content::Sorted(self.pages_of(source)?, order.clone()),
+        let (sources, input) = (
+            self.single_source(source)?,
+            BuildInput::Sorted(self.pages_of(source)?, order.clone()),
         );
-        let draft = self.build(self.home(key), Type::List, sources, &order, content)?;
+        let draft = self.build(self.namespace(key), Type::List, sources, &order, input)?;
         self.link(key, 0, &draft)?;
         Ok(draft.len)
     }
 
-    /// The sources of a command that is known to [run in steps](Self::builds_at).
-    pub(super) fn only_source(&self, key: &Bytes) -> Result<Sources, Abort> {
+    /// The single source of a command that is known to [run incrementally](Self::should_build).
+    pub(super) fn single_source(&self, key: &Bytes) -> Result<Sources, Abort> {
         self.large_sources(u64::MAX, std::slice::from_ref(key))?
             .ok_or(Abort::OverQuota)
     }
@@ -130,41 +131,43 @@ impl State<'_> {
     /// The pages of the value at `key`.
     pub(super) fn pages_of(&mut self, key: &Bytes) -> Result<Box<dyn ReadPages>, Abort> {
         let Some(value) = self.get(key)? else {
-            return Ok(Box::new(|_: &dyn Nodes| Ok(None)));
+            return Ok(Box::new(|_: &dyn Chunks| Ok(None)));
         };
         collection::pages(
-            value.of,
-            self.unseeded_context(self.home(key)),
+            value.kind,
+            self.unseeded_context(self.namespace(key)),
             value.into_collection(),
         )
     }
 
-    /// The value that the host has built for this plan. If there is none, asks for it and ends the run.
+    /// Returns the value that the host has built for this plan. If there is none, requests the build and aborts the run.
     pub(super) fn build(
         &mut self,
-        home: Home,
-        of: Type,
+        namespace: Namespace,
+        kind: Type,
         Sources(sources): Sources,
         parameters: &dyn Parameters,
-        content: Content,
+        input: BuildInput,
     ) -> Result<Draft, Stop> {
         let ids = sources
             .iter()
-            .filter_map(|(home, _, value)| Some((*home, value.as_ref()?.id()?)));
+            .filter_map(|(namespace, _, value)| Some((*namespace, value.as_ref()?.id()?)));
         let ids = SortedSet::from_vec(ids.collect());
-        let written = self.written_nodes(|key| ids.contains(&(key.home, key.collection)))?;
+        let written = self.written_chunks(|key| ids.contains(&(key.namespace, key.collection)))?;
         let mut hasher = Xxh3Default::new();
-        (self.row.map(|row| row.name), home).hash(&mut hasher);
+        (self.spec.map(|row| row.name), namespace).hash(&mut hasher);
         parameters.hash_into(&mut hasher);
         written.hash(&mut hasher);
-        for (home, _, value) in &sources {
+        for (namespace, _, value) in &sources {
             (
-                home,
-                value.as_ref().map(|value| (value.of as u8, value.is_large)),
+                namespace,
+                value
+                    .as_ref()
+                    .map(|value| (value.kind as u8, value.is_large)),
             )
                 .hash(&mut hasher);
             if let Some(value) = value {
-                self.identity(*home, value)?.hash(&mut hasher);
+                self.identity(*namespace, value)?.hash(&mut hasher);
             }
         }
         let fingerprint = hasher.digest128();
@@ -174,38 +177,38 @@ impl State<'_> {
             .flat_map(|builds| builds.built.iter().enumerate().rev());
         if let Some((index, built)) = candidates.find(|(_, built)| built.fingerprint == fingerprint)
         {
-            let draft = built.draft.clone().ok_or(match content {
-                Content::Sorted(..) => NOT_A_SCORE,
+            let draft = built.draft.clone().ok_or(match input {
+                BuildInput::Sorted(..) => NOT_A_SCORE,
                 _ => Reply::error("ERR Bad data format"),
             })?;
-            if built.stamp.is_on(self, home, draft.id)? {
+            if built.stamp.is_current(self, namespace, draft.id)? {
                 self.builds.get_or_insert_default().built.remove(index);
                 return Ok(draft);
             }
         }
         let sources = sources
             .into_iter()
-            .map(|(home, key, _)| (home, key))
+            .map(|(namespace, key, _)| (namespace, key))
             .collect();
-        self.builds.get_or_insert_default().wanted = Some(Plan {
+        self.builds.get_or_insert_default().requested = Some(BuildPlan {
             fingerprint,
-            of,
-            home,
+            kind,
+            namespace,
             sources,
             written,
-            content,
+            content: input,
         });
         Err(Abort::OverQuota.into())
     }
 
-    /// Replaces whatever `key` has by a built value.
+    /// Replaces any value at `key` with a built value.
     pub(super) fn link(
         &mut self,
         key: &Bytes,
         deadline_ms: u64,
         draft: &Draft,
     ) -> Result<(), Stop> {
-        let event = self.row.and_then(|row| row.event).unwrap_or(SET);
+        let event = self.spec.and_then(|row| row.event).unwrap_or(SET);
         self.link_as(key, deadline_ms, draft, &[event])
     }
 
@@ -217,59 +220,63 @@ impl State<'_> {
         draft: &Draft,
         events: &[EventKind],
     ) -> Result<(), Stop> {
-        let (home, mut saved) = (self.home(key), Saved::default());
+        let (namespace, mut saved) = (self.namespace(key), SavedChanges::default());
         if let Some(record) = draft.record.clone() {
             if record.is_large {
-                self.remove_note(home.range, &garbage_key(home, draft.id))?;
-                saved.nodes.push((STAMP_NODE, None));
+                self.remove_marker(namespace.range, &garbage_key(namespace, draft.id))?;
+                saved.chunks.push((STAMP_CHUNK, None));
             }
             saved.record = Some(record.clone());
             saved.journal = Placeholder {
                 key: key.clone(),
-                home,
-                of: draft.of,
+                namespace,
+                kind: draft.kind,
                 record,
             }
             .encode();
-            self.builds.get_or_insert_default().linked.push(home.range);
+            self.builds
+                .get_or_insert_default()
+                .linked
+                .push(namespace.range);
         }
         let target = Target {
             deadline_ms,
             ..self.target(key, Origin::Created)
         };
-        self.store(&target, draft.of, saved, events)
+        self.store(&target, draft.kind, saved, events)
     }
 
-    /// Applies a step of a build. Returns the id, or 0 if the build is void.
-    pub(in crate::command) fn apply_build_step(
+    /// Applies a build increment. Returns the value's id, or 0 if the build is no longer valid.
+    pub(in crate::command) fn apply_build_increment(
         &mut self,
         range: u16,
-        step: &BuildStep,
+        increment: &BuildIncrement,
     ) -> Result<u64, Abort> {
-        let (home, mut id) = (
-            Home {
+        let (namespace, mut id) = (
+            Namespace {
                 range,
-                database: step.database,
+                database: increment.database,
             },
-            step.id,
+            increment.id,
         );
-        if step.stamp.steps == 0 {
+        if increment.stamp.increments == 0 {
             id = self.new_id(range)?;
-            self.add_garbage(home, id)?;
-        } else if !step.stamp.is_on(self, home, id)? {
+            self.add_garbage(namespace, id)?;
+        } else if !increment.stamp.is_current(self, namespace, id)? {
             return Ok(0);
         }
-        let stamp = Stamp {
-            steps: step.stamp.steps.wrapping_add(1),
-            ..step.stamp
+        let stamp = BuildStamp {
+            increments: increment.stamp.increments.wrapping_add(1),
+            ..increment.stamp
         };
-        self.put_nodes(
-            home,
+        self.put_chunks(
+            namespace,
             id,
-            step.nodes
+            increment
+                .chunks
                 .iter()
                 .cloned()
-                .chain([(STAMP_NODE, Some(stamp.encode()))]),
+                .chain([(STAMP_CHUNK, Some(stamp.encode()))]),
         );
         Ok(id)
     }

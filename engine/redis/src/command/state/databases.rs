@@ -3,9 +3,10 @@
 use bytes::Bytes;
 
 use super::State;
-use crate::collection::Home;
+use crate::collection::Namespace;
 use crate::command::keyspace::{
-    census_key, deadlines_of, field_deadlines_of, keys_of, nodes_of, split_key,
+    census_key, chunk_bounds, deadline_index_bounds, field_deadline_index_bounds,
+    key_record_bounds, split_key,
 };
 use crate::command::{Census, Command, Reply, SEMANTICS_0_3, events, pattern};
 use trilith_store::abort::Abort;
@@ -20,8 +21,8 @@ impl State<'_> {
         )?)
     }
 
-    /// Returns the census as it is afterwards.
-    pub(super) fn change_census(
+    /// Modifies a range's census, and returns the result.
+    pub(super) fn update_census(
         &mut self,
         range: u16,
         change: impl FnOnce(&mut Census),
@@ -32,24 +33,28 @@ impl State<'_> {
         Ok(census)
     }
 
-    /// An id that no large collection of the range has.
+    /// Allocates an id that no large collection in the range has.
     ///
     /// Ids come from a counter per range and not from the log index, because an overlay does not yet know its entry's
     /// index.
     pub(super) fn new_id(&mut self, range: u16) -> Result<u64, Abort> {
         self.ends_blind_writes = true;
         Ok(self
-            .change_census(range, |census| census.last_id += 1)?
+            .update_census(range, |census| census.last_id += 1)?
             .last_id)
     }
 
-    /// Changes the counts of a database.
-    pub(super) fn count(&mut self, home: Home, change: Counts) -> Result<(), Abort> {
-        let part = self.changes.part(home.range, home.database);
+    /// Adds `change` to a database's key counts.
+    pub(super) fn update_counts(
+        &mut self,
+        namespace: Namespace,
+        change: Counts,
+    ) -> Result<(), Abort> {
+        let part = self.changes.part(namespace.range, namespace.database);
         part.counts = part.counts.plus(change);
-        if home.database != 0 && change != Counts::default() {
-            self.change_census(home.range, |census| {
-                let counts = &mut census.counts[usize::from(home.database)];
+        if namespace.database != 0 && change != Counts::default() {
+            self.update_census(namespace.range, |census| {
+                let counts = &mut census.counts[usize::from(namespace.database)];
                 *counts = counts.plus(change);
             })?;
         }
@@ -58,26 +63,26 @@ impl State<'_> {
 
     /// The counts of all databases of a range together.
     fn counts(&self, range: u16) -> Result<Counts, Abort> {
-        let before = self.below.counts(range.into())?;
+        let before = self.records.counts(range.into())?;
         Ok(before.plus(self.changes.counts(range.into())))
     }
 
-    /// How many keys the database has, those that have expired and are yet to be removed included.
+    /// The number of keys in the database, including expired keys that have not been removed yet.
     pub(in crate::command) fn key_count(&self) -> Result<i64, Abort> {
         let keys = self.scope.ranges.clone().map(|range| {
-            let databases = self.census(range)?.databases(self.counts(range)?);
+            let databases = self.census(range)?.database_counts(self.counts(range)?);
             Ok(databases[usize::from(self.database)].keys)
         });
         keys.sum()
     }
 
-    /// The reply of a scan, given its reply before anything was written. Only KEYS and SWAPDB have to see the
+    /// Completes a scan command, given its reply `before` any writes to this state. Only KEYS and SWAPDB have to see those
     /// writes.
-    pub fn scanned(&mut self, command: &Command, before: Reply) -> Result<Reply, Abort> {
-        let reply = match (command.unwrapped(), before) {
+    pub fn finish_scan(&mut self, command: &Command, before: Reply) -> Result<Reply, Abort> {
+        let reply = match (command.split_database(), before) {
             ((database, Command::Keys(glob)), Reply::Array(before)) => {
                 self.select(database);
-                let keys = self.matching(glob, &before)?;
+                let keys = self.matching_keys(glob, &before)?;
                 Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
             }
             ((_, Command::SwapDatabases(pair)), Reply::Array(before)) => {
@@ -89,8 +94,12 @@ impl State<'_> {
         Ok(reply)
     }
 
-    /// The keys that match, if `before` were the reply of KEYS before anything was written.
-    pub(super) fn matching(&mut self, glob: &[u8], before: &[Reply]) -> Result<Vec<Bytes>, Abort> {
+    /// The live keys that match `glob`, given the reply of KEYS `before` any writes to this state.
+    pub(super) fn matching_keys(
+        &mut self,
+        glob: &[u8],
+        before: &[Reply],
+    ) -> Result<Vec<Bytes>, Abort> {
         let before = before.iter().filter_map(|key| match key {
             Reply::Bulk(key) => Some(key.clone()),
             _ => None,
@@ -98,7 +107,7 @@ impl State<'_> {
         let written = self
             .changes
             .writes()
-            .filter_map(|(place, _)| split_key(place));
+            .filter_map(|(record_key, _)| split_key(record_key));
         let written = written
             .filter(|&(database, key)| database == self.database && pattern::matches(glob, key));
         let written = written.map(|(_, key)| Bytes::copy_from_slice(key));
@@ -118,31 +127,35 @@ impl State<'_> {
         }
         let mut cleared = Vec::new();
         for range in self.scope.ranges.clone() {
-            let (all, census) = (self.counts(range)?, self.census(range)?);
-            let gone =
-                database.map_or(all, |database| census.databases(all)[usize::from(database)]);
+            let (total, census) = (self.counts(range)?, self.census(range)?);
+            let removed = database.map_or(total, |database| {
+                census.database_counts(total)[usize::from(database)]
+            });
             // Most ranges of a small store are empty, and some clients clear the store before each of their tests.
-            if gone.keys == 0 {
+            if removed.keys == 0 {
                 continue;
             }
-            let mut home = Home { range, database: 0 };
-            let only = database.filter(|_| gone.keys < all.keys);
-            match only {
+            let mut namespace = Namespace { range, database: 0 };
+            let only_database = database.filter(|_| removed.keys < total.keys);
+            match only_database {
                 Some(database) => {
-                    home.database = database;
-                    self.delete_between(&keys_of(home).0, &deadlines_of(home).1);
+                    namespace.database = database;
+                    self.delete_between(
+                        &key_record_bounds(namespace).0,
+                        &deadline_index_bounds(namespace).1,
+                    );
                     if census.has_field_deadlines(database) {
-                        let (start, end) = field_deadlines_of(home);
+                        let (start, end) = field_deadline_index_bounds(namespace);
                         self.delete_between(&start, &end);
                     }
                     if census.last_id > 0 {
-                        self.delete_between(&nodes_of(home).0, &nodes_of(home).1);
+                        self.delete_between(&chunk_bounds(namespace).0, &chunk_bounds(namespace).1);
                     }
                 }
                 None => self.clear_range(range, census.last_id)?,
             }
-            cleared.push((range, only));
-            self.count(home, Counts::default().minus(gone))?;
+            cleared.push((range, only_database));
+            self.update_counts(namespace, Counts::default().minus(removed))?;
             events::put_clear(&mut self.changes.events, range);
         }
         self.changes.discard_journal(|part| {
@@ -152,12 +165,12 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Removes all records of a range, whose newest large collection had this id.
+    /// Removes all records of a range. `last_id` is the id of its newest large collection.
     fn clear_range(&mut self, range: u16, last_id: u64) -> Result<(), Abort> {
         self.delete_between(&range.to_be_bytes(), &(range + 1).to_be_bytes());
         if last_id > 0 {
-            // Ids are never used again: a sweep that is under way may still name them.
-            self.change_census(range, |census| census.last_id = last_id)?;
+            // Ids are never reused, because a sweep in progress may still refer to them.
+            self.update_census(range, |census| census.last_id = last_id)?;
         }
         Ok(())
     }

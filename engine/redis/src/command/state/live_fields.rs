@@ -1,4 +1,4 @@
-//! Opens hashes for commands that read many of their fields, so that expired fields cost these commands nothing.
+//! Opens hashes for commands that read many fields, so that these commands do not pay for expired fields.
 
 use bytes::Bytes;
 use trilith_store::abort::Abort;
@@ -7,19 +7,19 @@ use super::builds::Sources;
 use super::{Computed, State, Stop, Value};
 use crate::archive::rdb::Piece;
 use crate::collection::{
-    Collection, FieldSearch, Fill, Hash, Home, LiveFields, Nodes, Page, Pager, PersistentFields,
-    Type,
+    AppendPage, Chunks, Collection, FieldSearch, Hash, LiveFields, Namespace, Page, Pager,
+    PersistentFields, Type,
 };
 use crate::command::keyspace::internal_key;
 use crate::command::{SEMANTICS_0_3, Search};
 
 impl State<'_> {
-    /// Opens a hash to read all of it, or random fields. May end the run with a request for a [`Search`].
+    /// Opens a hash to read all of it, or random fields. May abort the run to request a [`Search`].
     #[inline]
     pub(in crate::command) fn open_live(&mut self, key: &Bytes) -> Result<LiveFields, Stop> {
         let hash = self.open::<Hash>(key)?.into_inner();
         let persistent = match hash.needs_search() {
-            true => self.persistent_fields(self.home(key), key, &hash)?,
+            true => self.persistent_fields(self.namespace(key), key, &hash)?,
             false => None,
         };
         Ok(self.live_fields(hash, persistent)?)
@@ -44,24 +44,24 @@ impl State<'_> {
         }
     }
 
-    /// Sets `to` to a copy of the live fields of `value`, which `from` has.
+    /// Sets `to` to a copy of the live fields of `value`, the value of `from`.
     pub(in crate::command) fn put_live_copy(
         &mut self,
-        from: (Home, &Bytes),
+        from: (Namespace, &Bytes),
         value: Value,
         fields: LiveFields,
         to: &Bytes,
     ) -> Result<(), Stop> {
         let (deadline_ms, mut pager) = (value.deadline_ms, Pager::default());
-        let in_steps = self.builds_at(fields.hash().bytes());
-        let mut pages = move |nodes: &dyn Nodes| {
-            let page = fields.page_of_fields(nodes, &mut pager, !in_steps)?;
-            Ok(Page::of(Piece::Hash, page))
+        let is_incremental = self.should_build(fields.hash().bytes());
+        let mut pages = move |chunks: &dyn Chunks| {
+            let page = fields.page_with_deadlines(chunks, &mut pager, !is_incremental)?;
+            Ok(Page::from_elements(Piece::Hash, page))
         };
-        if in_steps {
+        if is_incremental {
             let sources = Sources(vec![(from.0, from.1.clone(), Some(value))]);
             let computed = Computed {
-                of: Type::Hash,
+                kind: Type::Hash,
                 parameters: (),
                 pages,
                 merge: None,
@@ -73,7 +73,7 @@ impl State<'_> {
         let mut copy = self.create::<Hash>(to);
         copy.expire_at(deadline_ms);
         while let Some(page) = pages(self)? {
-            copy.fill(self, &page)?;
+            copy.append_page(self, &page)?;
         }
         self.save(copy)
     }
@@ -93,26 +93,26 @@ impl State<'_> {
         Ok(LiveFields::new(hash, persistent))
     }
 
-    /// The persistent fields of the hash at `key`. `None` if they have to be found by a walk in place.
+    /// The persistent fields of the hash at `key`, or `None` if they must be found by an inline scan.
     #[cold]
     fn persistent_fields(
         &mut self,
-        home: Home,
+        namespace: Namespace,
         key: &Bytes,
         hash: &Hash,
     ) -> Result<Option<PersistentFields>, Abort> {
-        let place = internal_key(home, key);
+        let record_key = internal_key(namespace, key);
         let (Some(searches), Some((bytes, meta))) =
-            (&self.searches, self.transient_record(&place)?)
+            (&self.searches, self.transient_record(&record_key)?)
         else {
             return Ok(None);
         };
-        let value = Value::stored(bytes, meta)?;
-        let id = (home, value.id().unwrap_or(0));
-        // Two overlays can give equal headers to different contents.
-        let is_stored = self.changes.written(&place).is_none();
+        let value = Value::from_stored(bytes, meta)?;
+        let id = (namespace, value.id().unwrap_or(0));
+        // On two overlays, equal headers can belong to different contents.
+        let is_stored = self.changes.written(&record_key).is_none();
         let header = is_stored.then_some(value.bytes);
-        let (earlier, may_search) = searches.results.of(id);
+        let (earlier, may_search) = searches.results.get(id);
         if let Some(earlier) = earlier {
             if is_stored && earlier.header == header {
                 return Ok(Some(earlier.fields.clone()));
@@ -128,10 +128,10 @@ impl State<'_> {
             hash: id,
             header,
             fields: FieldSearch::new(hash.clone()),
-            written: self.written_nodes(|node| (node.home, node.collection) == id)?,
+            written: self.written_chunks(|chunk| (chunk.namespace, chunk.collection) == id)?,
         };
         if let Some(searches) = &mut self.searches {
-            searches.wanted = Some(Box::new(search));
+            searches.requested = Some(Box::new(search));
         }
         Err(Abort::OverQuota)
     }

@@ -1,8 +1,8 @@
-//! The keyspace as a command sees it: the store's records, with the writes so far over them.
+//! A command's view of the keyspace: the store's records, overlaid with the writes so far.
 //!
-//! Commands are plain functions of this state. They never wait: a record that is not in memory halts the command, and
-//! its host runs it again from the start once the record is loaded. The same type serves an entry that is applied, a
-//! read, and an overlay over several ranges.
+//! Commands are plain functions of this state, and never block. A command aborts on a cache miss, and its host runs it
+//! again from the start once the record is loaded. The same type is used to apply an entry, to serve a read, and for an
+//! overlay over several ranges.
 
 mod builds;
 mod collections;
@@ -10,17 +10,17 @@ mod databases;
 mod deadlines;
 mod eviction;
 mod field_deadlines;
+mod garbage;
+mod lifecycle;
 mod live_fields;
 mod meter;
 mod removals;
-mod steps;
 #[cfg(test)]
 mod string_tests;
 mod strings;
-mod swap;
+mod swapdb;
 #[cfg(test)]
 mod tests;
-mod upkeep;
 mod value;
 mod write;
 mod written;
@@ -30,19 +30,19 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub(super) use builds::Computed;
-pub use collections::Open;
+pub use collections::OpenCollection;
 pub(super) use strings::string;
 pub use value::{Meta, Stop, Value};
-pub use written::WrittenNodes;
+pub use written::WrittenChunks;
 
 use self::meter::Meter;
 use super::events::{self, EventKind};
 use super::keyspace::{InternalKey, internal_key};
-use super::long::{Pager, Paging};
+use super::long_reply::{Pager, Paging};
 use super::payload::{Bounds, Quota};
-use super::{Builds, Published, Search, Searches, Spec, Tally};
+use super::{BuildState, EntryTally, PubSubMessage, Search, Searches, Spec};
 use crate::Mode;
-use crate::collection::{Collection, Home, NodeKey, Nodes, Type};
+use crate::collection::{ChunkKey, Chunks, Collection, Namespace, Type};
 use trilith_store::abort::Abort;
 use trilith_store::db::{self, MIN_COMMAND_BYTES};
 use trilith_store::random::Random;
@@ -57,22 +57,22 @@ pub struct Scope {
     pub now_ms: u64,
     /// The only source of randomness.
     pub seed: u64,
-    /// The ranges that keys may be in, and that commands about all keys mean.
+    /// The ranges that keys may be in, and that whole-keyspace commands cover.
     pub ranges: Range<u16>,
     pub bounds: Bounds,
     /// Whether changes are also written as commands for the AOF.
-    pub journals: bool,
-    /// Whether the changes are logged as effects, which copies them several times more than applying them does.
+    pub has_journal: bool,
+    /// Whether the changes are logged as effects, which makes several more copies of them than applying them does.
     pub logs_effects: bool,
     /// Whether a command that [adds data](super::Command::adds_data) aborts its script or transaction on an overlay.
     pub is_delete_only: bool,
-    /// Whether a string may be set without a look-up on disk: see [`Records::is_uncached`].
+    /// Whether a string may be set without a disk lookup: see [`Records::is_uncached`].
     pub writes_blindly: bool,
     pub paging: Paging,
 }
 
 impl Scope {
-    /// All ranges of a mode at a time.
+    /// A scope over all ranges of `mode`.
     #[inline]
     pub fn at(mode: Mode, now_ms: u64, seed: u64) -> Self {
         Self::of_ranges(0..mode.range_count(), now_ms, seed)
@@ -84,8 +84,8 @@ impl Scope {
             now_ms,
             seed,
             ranges,
-            bounds: Bounds::of(Quota::Memory(MIN_COMMAND_BYTES as u64)),
-            journals: false,
+            bounds: Bounds::with_quota(Quota::Memory(MIN_COMMAND_BYTES as u64)),
+            has_journal: false,
             logs_effects: false,
             is_delete_only: false,
             writes_blindly: false,
@@ -94,73 +94,74 @@ impl Scope {
     }
 }
 
-/// What commands have found.
+/// Lookup statistics, and the deadlines that the replies depend on.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Reads {
+pub struct ReadSummary {
     pub hits: u64,
     pub misses: u64,
-    /// When the first of the keys or fields that were found expires.
+    /// The earliest deadline among the keys and fields that were found.
     pub first_deadline_ms: Option<u64>,
     /// Whether a key or field was not found only because it has expired.
     pub has_expired: bool,
-    /// The earliest field deadline of a hash of which a field was asked for and has expired, along with few others.
+    /// A hash's earliest field deadline, set if a requested field has expired and the hash has few expired fields.
     pub expired_field_ms: Option<u64>,
 }
 
-/// See the module. Reads see the writes made through the same state. Every error is to be handed on: `?` does.
+/// The interface through which commands read and write data. Reads see earlier writes to the same state. Callers must
+/// propagate every error.
 pub struct State<'a> {
-    below: &'a dyn Records,
+    records: &'a dyn Records,
     changes: &'a mut Changes,
     pub(super) scope: Scope,
     random: Random,
     database: u8,
-    /// The row of the command that runs, which names its events.
-    row: Option<&'static Spec>,
-    /// What the collections that were saved take of a [`Quota::Saved`].
+    /// The running command's table row, which names its events.
+    spec: Option<&'static Spec>,
+    /// The bytes that saved collections count against a [`Quota::SavedBytes`].
     saved_bytes: usize,
     meter: Meter,
-    /// The size of the commands for the AOF, whether or not it is on.
+    /// The size of the AOF commands, whether or not the AOF is enabled.
     journal_bytes: u64,
-    /// Whether a range may have ceased to be [plain](super::Census::is_plain).
+    /// Whether a range may have ceased to be [plain](super::Census::has_only_plain_values).
     pub(super) ends_blind_writes: bool,
-    pub(super) tally: Tally,
-    pub reads: Reads,
+    pub(super) tally: EntryTally,
+    pub reads: ReadSummary,
     /// The ranges in which a key or field was found expired.
     pub expired_in: SortedSet<u32>,
-    /// The readers of the replies that were left to be read in pages: see [`Reply::Paged`](super::Reply::Paged).
+    /// The pagers of replies that will be read in pages: see [`Reply::Paged`](super::Reply::Paged).
     pub pagers: Vec<Pager>,
-    /// Present if the host can build large results in steps.
-    pub builds: Option<Box<Builds>>,
-    /// Present if the host can search hashes in steps.
+    /// Present if the host can build large results incrementally.
+    pub builds: Option<Box<BuildState>>,
+    /// Present if the host can search hashes incrementally.
     pub searches: Option<Searches>,
     /// Whether the host discards a reply that depends on expired data, so that the read may end early.
     pub(super) is_trial: bool,
 }
 
-/// Whether a key with this deadline exists at a time.
+/// Whether a key with this deadline is unexpired at `now_ms`.
 pub fn is_alive(deadline_ms: u64, now_ms: u64) -> bool {
     deadline_ms == 0 || deadline_ms > now_ms
 }
 
 impl<'a> State<'a> {
     #[inline]
-    pub fn new(below: &'a dyn Records, changes: &'a mut Changes, scope: Scope) -> Self {
+    pub fn new(records: &'a dyn Records, changes: &'a mut Changes, scope: Scope) -> Self {
         Self {
-            below,
+            records,
             changes,
             random: Random::new(scope.seed),
             meter: Meter::new(match scope.bounds.quota {
                 Quota::Memory(bytes) => Some(bytes),
-                Quota::Saved(_) => None,
+                Quota::SavedBytes(_) => None,
             }),
             journal_bytes: 0,
             scope,
             database: 0,
-            row: None,
+            spec: None,
             saved_bytes: 0,
             ends_blind_writes: false,
-            tally: Tally::default(),
-            reads: Reads::default(),
+            tally: EntryTally::default(),
+            reads: ReadSummary::default(),
             expired_in: SortedSet::new(),
             pagers: Vec::new(),
             builds: None,
@@ -179,55 +180,58 @@ impl<'a> State<'a> {
         &mut self.random
     }
 
-    /// The database that keys are in.
+    /// The selected database.
     pub fn database(&self) -> u8 {
         self.database
     }
 
-    /// Makes keys mean those of another database.
+    /// Selects the database for subsequent key accesses.
     pub fn select(&mut self, database: u8) {
         self.database = database;
     }
 
-    /// The search at which the commands have stopped, if they have.
+    /// Takes the search for which the run aborted, if any.
     pub fn take_search(&mut self) -> Option<Box<Search>> {
-        self.searches.as_mut()?.wanted.take()
+        self.searches.as_mut()?.requested.take()
     }
 
-    /// What the commands have done.
+    /// The changes that the commands have made so far.
     pub(super) fn changes(&self) -> &Changes {
         self.changes
     }
 
     /// Whether a key was written to through this state.
     pub(super) fn has_written(&self, database: u8, key: &[u8]) -> bool {
-        let home = Home {
+        let namespace = Namespace {
             database,
-            ..self.home(key)
+            ..self.namespace(key)
         };
-        self.changes.written(&internal_key(home, key)).is_some()
+        self.changes
+            .written(&internal_key(namespace, key))
+            .is_some()
     }
 
     /// The record of `key`, if the key is alive.
     ///
     /// # Errors
-    /// It is not in memory, or the store has failed.
+    /// On a cache miss, or if the store has failed.
     pub fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Abort> {
-        self.get_at(self.home(key), key)
+        self.get_at(self.namespace(key), key)
     }
 
-    fn get_at(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Abort> {
-        let mut place = InternalKey::EMPTY;
-        let found = self.record(place.set(home, key))?;
-        let deadline_ms = self.deadline_of(home, key, found.as_ref().map(|&(_, meta)| meta))?;
+    fn get_at(&mut self, namespace: Namespace, key: &[u8]) -> Result<Option<Value>, Abort> {
+        let mut record_key = InternalKey::EMPTY;
+        let found = self.record(record_key.set(namespace, key))?;
+        let deadline_ms =
+            self.deadline_of(namespace, key, found.as_ref().map(|&(_, meta)| meta))?;
         self.value_if_alive(key, found, deadline_ms)
     }
 
     /// As [`Self::get_at`], but a hash is returned even if all of its fields have expired.
     #[inline]
-    fn get_stored(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Abort> {
-        let mut place = InternalKey::EMPTY;
-        let found = self.record(place.set(home, key))?;
+    fn get_stored(&mut self, namespace: Namespace, key: &[u8]) -> Result<Option<Value>, Abort> {
+        let mut record_key = InternalKey::EMPTY;
+        let found = self.record(record_key.set(namespace, key))?;
         let deadline_ms = found.as_ref().map(|(_, meta)| meta.deadline_ms);
         self.value_if_alive(key, found, deadline_ms)
     }
@@ -239,10 +243,10 @@ impl<'a> State<'a> {
         found: Option<(Bytes, db::Meta)>,
         deadline_ms: Option<u64>,
     ) -> Result<Option<Value>, Abort> {
-        let is_alive = self.note_read(key, deadline_ms);
+        let is_alive = self.record_lookup(key, deadline_ms);
         let alive = found.filter(|_| is_alive);
         alive
-            .map(|(bytes, meta)| Value::stored(bytes, meta))
+            .map(|(bytes, meta)| Value::from_stored(bytes, meta))
             .transpose()
     }
 
@@ -251,11 +255,14 @@ impl<'a> State<'a> {
     /// # Errors
     /// As [`State::get`].
     pub fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Abort> {
-        let home = self.home(key);
-        let found = self.record_meta(&internal_key(home, key))?;
-        let deadline_ms = self.deadline_of(home, key, found)?;
-        let is_alive = self.note_read(key, deadline_ms);
-        found.filter(|_| is_alive).map(Meta::stored).transpose()
+        let namespace = self.namespace(key);
+        let found = self.record_meta(&internal_key(namespace, key))?;
+        let deadline_ms = self.deadline_of(namespace, key, found)?;
+        let is_alive = self.record_lookup(key, deadline_ms);
+        found
+            .filter(|_| is_alive)
+            .map(Meta::from_stored)
+            .transpose()
     }
 
     /// The type of `key` and, for a string, its length, if the key is alive. Does not fetch a large value.
@@ -263,30 +270,31 @@ impl<'a> State<'a> {
     /// # Errors
     /// As [`State::get`].
     pub(super) fn value_len(&mut self, key: &[u8]) -> Result<Option<(Type, u64)>, Abort> {
-        let home = self.home(key);
-        let place = internal_key(home, key);
-        let mut found = match self.changes.written(&place) {
+        let namespace = self.namespace(key);
+        let record_key = internal_key(namespace, key);
+        let mut found = match self.changes.written(&record_key) {
             Some(written) => written.map(|(value, meta)| (value.len() as u64, meta)),
-            None => self.below.value_len(&place)?,
+            None => self.records.value_len(&record_key)?,
         };
-        if found.is_some_and(|(_, meta)| meta.value_type == Type::String.stored(true))
-            && let Some((header, meta)) = self.record(&place)?
+        if found.is_some_and(|(_, meta)| meta.value_type == Type::String.encode(true))
+            && let Some((header, meta)) = self.record(&record_key)?
         {
             found = Some((
-                self.string_of(home, Value::stored(header, meta)?)?.len(),
+                self.string_of(namespace, Value::from_stored(header, meta)?)?
+                    .len(),
                 meta,
             ));
         }
-        let deadline_ms = self.deadline_of(home, key, found.map(|(_, meta)| meta))?;
-        let is_alive = self.note_read(key, deadline_ms);
-        let typed = |(len, meta)| Ok((Meta::stored(meta)?.of, len));
+        let deadline_ms = self.deadline_of(namespace, key, found.map(|(_, meta)| meta))?;
+        let is_alive = self.record_lookup(key, deadline_ms);
+        let typed = |(len, meta)| Ok((Meta::from_stored(meta)?.kind, len));
         found.filter(|_| is_alive).map(typed).transpose()
     }
 
-    /// Counts the look-up of a key, given its deadline if it has a record. Returns whether it is alive.
-    fn note_read(&mut self, key: &[u8], deadline_ms: Option<u64>) -> bool {
+    /// Records a lookup of `key`, given its deadline if it has a record. Returns whether the key is alive.
+    fn record_lookup(&mut self, key: &[u8], deadline_ms: Option<u64>) -> bool {
         let alive = deadline_ms.filter(|&deadline_ms| is_alive(deadline_ms, self.scope.now_ms));
-        self.depend_on(key, alive != deadline_ms, alive);
+        self.track_expiry(key, alive != deadline_ms, alive);
         match alive {
             Some(_) => self.reads.hits += 1,
             None => self.reads.misses += 1,
@@ -296,9 +304,9 @@ impl<'a> State<'a> {
 
     /// Records how the reply depends on the deadlines of a key or its fields.
     #[inline]
-    pub(super) fn depend_on(&mut self, key: &[u8], has_expired: bool, next_ms: Option<u64>) {
+    pub(super) fn track_expiry(&mut self, key: &[u8], has_expired: bool, next_ms: Option<u64>) {
         if has_expired {
-            self.note_expired(key);
+            self.mark_expired(key);
         }
         if let Some(next_ms @ 1..) = next_ms {
             let first_ms = &mut self.reads.first_deadline_ms;
@@ -307,96 +315,103 @@ impl<'a> State<'a> {
     }
 
     #[cold]
-    fn note_expired(&mut self, key: &[u8]) {
+    fn mark_expired(&mut self, key: &[u8]) {
         self.reads.has_expired = true;
-        self.expired_in.insert(self.home(key).range.into());
+        self.expired_in.insert(self.namespace(key).range.into());
     }
 
     #[inline]
-    pub(super) fn home(&self, key: &[u8]) -> Home {
+    pub(super) fn namespace(&self, key: &[u8]) -> Namespace {
         let (database, ranges) = (self.database, &self.scope.ranges);
         if ranges.len() > 1 {
-            return Mode::Cluster.home_of(database, key);
+            return Mode::Cluster.namespace_of(database, key);
         }
-        // An entry names keys of its own range only, and standalone mode has no other. So the result of an entry does
-        // not depend on the mode.
-        Home {
+        // An entry only has keys of its own range, and standalone mode has only one range, so an entry's result does not
+        // depend on the mode.
+        Namespace {
             range: ranges.start,
             database,
         }
     }
 
-    /// Has one halt load the records of all these keys.
+    /// Loads the records of all `keys` with at most one abort.
     fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), Abort> {
-        let mut places = keys.map(|key| internal_key(self.home(key), key).to_vec().into());
-        self.below.prefetch(&mut places, self.meter.limit())
+        let mut record_keys =
+            keys.map(|key| internal_key(self.namespace(key), key).to_vec().into());
+        self.records.prefetch(&mut record_keys, self.meter.limit())
     }
 
-    fn record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Abort> {
-        match self.changes.written(place) {
+    fn record(&self, record_key: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Abort> {
+        match self.changes.written(record_key) {
             Some(Some((value, meta))) => {
                 self.meter.touch(value)?;
                 Ok(Some((value.clone(), meta)))
             }
             Some(None) => Ok(None),
-            None => self.meter.read(self.below, place),
+            None => self.meter.read(self.records, record_key),
         }
     }
 
     /// As [`Self::record`], for a record that is only inspected, and so is not charged.
-    fn transient_record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Abort> {
-        match self.changes.written(place) {
+    fn transient_record(&self, record_key: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Abort> {
+        match self.changes.written(record_key) {
             Some(written) => Ok(written.map(|(value, meta)| (value.clone(), meta))),
-            None => self.below.get(place),
+            None => self.records.get(record_key),
         }
     }
 
     #[inline]
-    fn record_meta(&self, place: &[u8]) -> Result<Option<db::Meta>, Abort> {
-        match self.changes.written(place) {
+    fn record_meta(&self, record_key: &[u8]) -> Result<Option<db::Meta>, Abort> {
+        match self.changes.written(record_key) {
             Some(written) => Ok(written.map(|(_, meta)| meta)),
-            None => self.below.meta(place),
+            None => self.records.meta(record_key),
         }
     }
 
-    /// Adds a keyspace event of a key that has a value of this type now, or none.
-    pub fn notify(&mut self, key: &[u8], kind: EventKind, of: Option<Type>) {
-        self.notify_at(self.home(key), key, kind, of);
+    /// Adds a keyspace event for `key`. `value_type` is the type of its current value, if it has one.
+    pub fn notify(&mut self, key: &[u8], kind: EventKind, value_type: Option<Type>) {
+        self.notify_at(self.namespace(key), key, kind, value_type);
     }
 
     /// Adds a Pub/Sub message.
-    pub(super) fn publish(&mut self, published: &Published) {
-        events::put_message(&mut self.changes.events, self.scope.ranges.start, published);
+    pub(super) fn publish(&mut self, message: &PubSubMessage) {
+        events::put_message(&mut self.changes.events, self.scope.ranges.start, message);
         self.tally.messages += 1;
     }
 
     #[inline]
-    fn notify_at(&mut self, home: Home, key: &[u8], kind: EventKind, of: Option<Type>) {
-        events::put_change(&mut self.changes.events, home, key, kind, of);
+    fn notify_at(
+        &mut self,
+        namespace: Namespace,
+        key: &[u8],
+        kind: EventKind,
+        value_type: Option<Type>,
+    ) {
+        events::put_change(&mut self.changes.events, namespace, key, kind, value_type);
     }
 }
 
-impl Nodes for State<'_> {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
+impl Chunks for State<'_> {
+    fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         Ok(self.record(&key.internal_key())?.map(|(bytes, _)| bytes))
     }
 
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort> {
-        crate::collection::prefetch_nodes(self.below, keys, self.meter.limit())
+    fn prefetch(&self, keys: &[ChunkKey]) -> Result<(), Abort> {
+        crate::collection::prefetch_chunks(self.records, keys, self.meter.limit())
     }
 
-    fn find_transient(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
+    fn find_transient(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         let record = self.transient_record(&key.internal_key())?;
         Ok(record.map(|(bytes, _)| bytes))
     }
 
-    fn prefetch_transient(&self, keys: &[NodeKey]) -> Result<(), Abort> {
-        crate::collection::prefetch_nodes(self.below, keys, u64::MAX)
+    fn prefetch_transient(&self, keys: &[ChunkKey]) -> Result<(), Abort> {
+        crate::collection::prefetch_chunks(self.records, keys, u64::MAX)
     }
 
-    fn hint(&self, keys: [NodeKey; 2]) {
+    fn hint(&self, keys: [ChunkKey; 2]) {
         let hashes = keys.map(|key| hash_key(&key.internal_key()));
-        self.below.prefetch_hashes(&hashes);
+        self.records.prefetch_hashes(&hashes);
     }
 
     fn charge(&self, bytes: u64) -> Result<(), Abort> {

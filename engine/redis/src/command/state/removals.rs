@@ -1,5 +1,5 @@
 //! Removes elements that are scattered over a collection: in place if that fits the quota, and otherwise by
-//! [building](crate::command::build) the collection again without them.
+//! [rebuilding](crate::command::build) the collection without them.
 
 use bytes::Bytes;
 use trilith_store::abort::Abort;
@@ -7,24 +7,24 @@ use trilith_store::sorted::sort_cold;
 
 use super::builds::Parameters;
 use super::collections::Origin;
-use super::{Meta, Open, State, Stop};
+use super::{Meta, OpenCollection, State, Stop};
 use crate::archive::rdb::{Piece, stream};
 use crate::collection::{
-    self, Collection, Draft, Limits, Nodes, Page, ReadPages, Saved, Stream, Type,
+    self, Chunks, Collection, Draft, Limits, Page, ReadPages, SavedChanges, Stream, Type,
 };
-use crate::command::Content;
+use crate::command::BuildInput;
 use crate::command::events::EventKind;
 
-type SizeOfStream<'a> = dyn Fn(&Stream, &dyn Nodes) -> Result<u64, Abort> + 'a;
+type SizeOfStream<'a> = dyn Fn(&Stream, &dyn Chunks) -> Result<u64, Abort> + 'a;
 
 impl State<'_> {
-    /// Removes the fields or members `names` with `in_place`, which returns how many were there.
+    /// Removes the fields or members `names` with `in_place`, which returns how many existed.
     #[inline]
     pub(in crate::command) fn remove_named<C: Collection>(
         &mut self,
         key: &Bytes,
         names: &[Bytes],
-        in_place: impl FnOnce(&mut C, &dyn Nodes) -> Result<u64, Abort>,
+        in_place: impl FnOnce(&mut C, &dyn Chunks) -> Result<u64, Abort>,
     ) -> Result<u64, Stop> {
         let collection = self.open::<C>(key)?;
         let len = collection.len();
@@ -34,12 +34,12 @@ impl State<'_> {
         }
     }
 
-    /// Runs a removal and saves it. `None` if it takes too much memory, and the collection can be rebuilt instead.
+    /// Runs a removal and saves it. Returns `None` if it needs too much memory and the collection can be rebuilt instead.
     #[inline]
     pub(in crate::command) fn try_in_place<C: Collection, T>(
         &mut self,
-        mut collection: Open<'_, C>,
-        remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<T, Abort>,
+        mut collection: OpenCollection<'_, C>,
+        remove: impl FnOnce(&mut C, &dyn Chunks) -> Result<T, Abort>,
     ) -> Result<Option<T>, Stop> {
         let removed = self.attempt_removal(&mut *collection, remove)?;
         if removed.is_some() {
@@ -48,25 +48,27 @@ impl State<'_> {
         Ok(removed)
     }
 
-    /// [`Self::try_in_place`] without saving. After `None` the collection is of no use.
+    /// [`Self::try_in_place`] without saving. After `None`, the collection must be discarded.
     #[inline]
     pub(in crate::command) fn attempt_removal<C: Collection, T>(
         &self,
         collection: &mut C,
-        remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<T, Abort>,
+        remove: impl FnOnce(&mut C, &dyn Chunks) -> Result<T, Abort>,
     ) -> Result<Option<T>, Abort> {
-        if !self.builds_at(collection.bytes()) {
+        if !self.should_build(collection.bytes()) {
             return remove(collection, self).map(Some);
         }
         // Smaller limits scale the share down, so that tests reach it.
-        let scale = Limits::default().step_bytes() / self.scope.bounds.limits.step_bytes();
-        // The rest is for saving.
-        self.meter
-            .attempt(|left| left / scale / 4 * 3, || remove(collection, self))
+        let scale =
+            Limits::default().increment_bytes() / self.scope.bounds.limits.increment_bytes();
+        // The last quarter is reserved for saving.
+        self.meter.attempt(
+            |remaining| remaining / scale / 4 * 3,
+            || remove(collection, self),
+        )
     }
 
-    /// Rebuilds a stream from its pieces after `edit`, which returns whether a piece stays. Returns by how much that has
-    /// reduced `size`.
+    /// Rebuilds a stream, passing each piece to `edit`, which returns whether to keep it. Returns the decrease in `size`.
     #[cold]
     pub(in crate::command) fn rebuild_stream(
         &mut self,
@@ -76,9 +78,9 @@ impl State<'_> {
         size: &SizeOfStream<'_>,
         mut edit: Box<dyn FnMut(&mut stream::Piece) -> bool + Send + Sync>,
     ) -> Result<u64, Stop> {
-        let (before, mut all) = (self.open::<Stream>(key)?, self.pages_of(key)?);
-        let rest = move |nodes: &dyn Nodes| {
-            let mut page = all(nodes)?;
+        let (before, mut pages) = (self.open::<Stream>(key)?, self.pages_of(key)?);
+        let rest = move |chunks: &dyn Chunks| {
+            let mut page = pages(chunks)?;
             if let Some(Page::Elements(Piece::Stream(piece))) = &mut page
                 && !edit(piece)
             {
@@ -86,7 +88,7 @@ impl State<'_> {
             }
             Ok(page)
         };
-        let (draft, meta) = self.build_rest(key, parameters, Box::new(rest))?;
+        let (draft, meta) = self.build_remainder(key, parameters, Box::new(rest))?;
         let after = Stream::open(
             draft.context.clone(),
             draft.record.clone().ok_or(Abort::OverQuota)?,
@@ -98,23 +100,23 @@ impl State<'_> {
         Ok(removed)
     }
 
-    fn build_rest(
+    fn build_remainder(
         &mut self,
         key: &Bytes,
         parameters: &dyn Parameters,
         rest: Box<dyn ReadPages>,
     ) -> Result<(Draft, Meta), Stop> {
         let (sources, meta) = (
-            self.only_source(key)?,
+            self.single_source(key)?,
             self.meta(key)?.ok_or(Abort::OverQuota)?,
         );
         Ok((
             self.build(
-                self.home(key),
-                meta.of,
+                self.namespace(key),
+                meta.kind,
                 sources,
                 parameters,
-                Content::Pages(rest, None),
+                BuildInput::Pages(rest, None),
             )?,
             meta,
         ))
@@ -122,14 +124,14 @@ impl State<'_> {
 
     #[cold]
     fn rebuild_without(&mut self, key: &Bytes, len: u64, names: &[Bytes]) -> Result<u64, Stop> {
-        let mut all = self.pages_of(key)?;
+        let mut pages = self.pages_of(key)?;
         let (mut sorted, mut is_sorted) = (names.to_vec(), false);
-        self.replace_by_rest(key, len, &names, move |nodes: &dyn Nodes| {
+        self.replace_with_remainder(key, len, &names, move |chunks: &dyn Chunks| {
             // Other writes wait while the command runs, but not while the pages are read.
             if !std::mem::replace(&mut is_sorted, true) {
                 sort_cold(&mut sorted, Ord::cmp);
             }
-            let mut page = all(nodes)?;
+            let mut page = pages(chunks)?;
             if let Some(Page::Elements(piece)) = &mut page {
                 piece.retain(|name| sorted.binary_search(name).is_err());
             }
@@ -137,33 +139,33 @@ impl State<'_> {
         })
     }
 
-    /// Rebuilds a collection of `len` elements from the pages of those that stay. Returns the number of the others.
-    pub(in crate::command) fn replace_by_rest(
+    /// Rebuilds a collection of `len` elements from the pages of its remaining elements. Returns the number removed.
+    pub(in crate::command) fn replace_with_remainder(
         &mut self,
         key: &Bytes,
         len: u64,
         parameters: &dyn Parameters,
         rest: impl ReadPages + 'static,
     ) -> Result<u64, Stop> {
-        let (draft, meta) = self.build_rest(key, parameters, Box::new(rest))?;
-        let left = self.visible_len(&draft)?;
+        let (draft, meta) = self.build_remainder(key, parameters, Box::new(rest))?;
+        let remaining = self.visible_len(&draft)?;
         if draft.len == 0 {
-            let event = self.row.and_then(|row| row.event);
+            let event = self.spec.and_then(|row| row.event);
             self.store(
-                &self.target(key, Origin::Found),
-                meta.of,
-                Saved::default(),
+                &self.target(key, Origin::Existing),
+                meta.kind,
+                SavedChanges::default(),
                 event.as_slice(),
             )?;
-        } else if left < len {
+        } else if remaining < len {
             self.link(key, meta.deadline_ms, &draft)?;
         }
-        Ok(len.saturating_sub(left))
+        Ok(len.saturating_sub(remaining))
     }
 
-    /// The number of elements that have not expired. A build keeps the others, so that it does not depend on the time.
+    /// The number of unexpired elements. A build keeps expired elements, so that it does not depend on the time.
     fn visible_len(&self, draft: &Draft) -> Result<u64, Abort> {
-        let (Type::Hash, Some(record)) = (draft.of, &draft.record) else {
+        let (Type::Hash, Some(record)) = (draft.kind, &draft.record) else {
             return Ok(draft.len);
         };
         let mut hash = collection::Hash::open(draft.context.clone(), record.clone())?;

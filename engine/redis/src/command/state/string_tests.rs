@@ -1,21 +1,22 @@
-//! Chunked strings behave like whole ones, and a change costs what it touches.
+//! Tests that chunked strings behave like unchunked ones, and that an edit's cost depends only on the bytes that it
+//! changes.
 
 use trilith_store::random::Random;
 
-use crate::archive::rdb::{Dumped, read_dump};
+use crate::archive::rdb::{DumpedValue, read_dump};
 use crate::collection::Limits;
 use crate::command::testing::Store;
 use crate::command::{Command, Quota, Reply};
 
 const TINY: Limits = Limits {
     packed_bytes: 0,
-    node_bytes: 16,
+    chunk_bytes: 16,
 };
 
-/// No string of these tests is chunked.
-const WHOLE: Limits = Limits {
+/// Limits under which no string in these tests is chunked.
+const UNCHUNKED: Limits = Limits {
     packed_bytes: 1 << 20,
-    node_bytes: 1 << 20,
+    chunk_bytes: 1 << 20,
 };
 
 fn random_line(random: &mut Random) -> String {
@@ -24,7 +25,7 @@ fn random_line(random: &mut Random) -> String {
     let text: String = (0..=random.below(3000) >> random.below(10))
         .map(|_| ['a', 'b', '\0'][random.index(3)])
         .collect();
-    let (at, bit, one) = (random.below(6000), random.below(48_000), random.below(2));
+    let (at, bit, bit_value) = (random.below(6000), random.below(48_000), random.below(2));
     let (from, to) = (
         random.below(8000) as i64 - 3000,
         random.below(8000) as i64 - 3000,
@@ -33,11 +34,11 @@ fn random_line(random: &mut Random) -> String {
         0 => format!("SET {key} {text} GET"),
         1 => format!("APPEND {key} {text}"),
         2..5 => format!("SETRANGE {key} {at} {text}"),
-        5 => format!("SETBIT {key} {bit} {one}; GETBIT {key} {bit}; STRLEN {key}"),
-        6 => format!("BITFIELD {key} INCRBY i61 {bit} {to} GET u9 {at} SET u7 {bit} {one}"),
+        5 => format!("SETBIT {key} {bit} {bit_value}; GETBIT {key} {bit}; STRLEN {key}"),
+        6 => format!("BITFIELD {key} INCRBY i61 {bit} {to} GET u9 {at} SET u7 {bit} {bit_value}"),
         7 => format!("GETRANGE {key} {from} {to}"),
         8 => format!("BITCOUNT {key} {from} {to}; BITCOUNT {key} {from} {bit} BIT"),
-        9 => format!("BITPOS {key} {one} {from}; BITPOS {key} {one} {from} {bit} BIT"),
+        9 => format!("BITPOS {key} {bit_value} {from}; BITPOS {key} {bit_value} {from} {bit} BIT"),
         10 => format!("BITOP XOR {key} {key} {other}"),
         11 => format!("RENAME {key} {other}"),
         12 => format!("COPY {key} {other} REPLACE"),
@@ -56,7 +57,7 @@ fn random_line(random: &mut Random) -> String {
 fn chunked_strings_and_their_journal_agree_with_whole_ones() {
     let mut random = Random::new(1);
     let [mut chunked, mut whole, mut loaded] =
-        [TINY, WHOLE, WHOLE].map(|limits| Store::at(1).with_limits(limits));
+        [TINY, UNCHUNKED, UNCHUNKED].map(|limits| Store::at(1).with_limits(limits));
     for _ in 0..2000 {
         let line = random_line(&mut random);
         assert_eq!(chunked.run(&line), whole.run(&line), "{line}");
@@ -70,7 +71,7 @@ fn chunked_strings_and_their_journal_agree_with_whole_ones() {
 }
 
 #[test]
-fn an_edit_writes_the_same_at_any_size() {
+fn edit_cost_is_independent_of_string_size() {
     for len in [1 << 20, 10 << 20] {
         let mut store = Store::at(1);
         store.run(&format!("SET {{k}} {}", "x".repeat(len)));
@@ -102,7 +103,7 @@ fn chunked_strings_survive_dump_and_restore() {
             panic!()
         };
         assert!(dumped.len() < 7000);
-        let Ok(Dumped::String(value)) = read_dump(&dumped) else {
+        let Ok(DumpedValue::String(value)) = read_dump(&dumped) else {
             panic!()
         };
         assert_eq!(value, [&vec![0; offset], text.as_bytes()].concat());

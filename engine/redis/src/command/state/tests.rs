@@ -1,4 +1,4 @@
-//! What the state adds to commands: databases, the bound on an entry, and the commands for the AOF.
+//! Tests of `State`: databases, quotas and AOF commands.
 
 use crate::collection::Limits;
 use crate::command::Quota;
@@ -6,7 +6,7 @@ use crate::command::testing::Store;
 
 const TINY: Limits = Limits {
     packed_bytes: 0,
-    node_bytes: 64,
+    chunk_bytes: 64,
 };
 
 /// A store with a large list of a hundred elements at `key`.
@@ -36,11 +36,11 @@ fn each_database_has_its_own_keys_and_count() {
 }
 
 #[test]
-fn a_command_beyond_the_bound_writes_nothing() {
+fn a_command_over_its_quota_writes_nothing() {
     let mut store = with_list("{a}from");
-    store.quota = Quota::Saved(1024);
-    let refused = store.run("RENAME {a}from {b}to");
-    assert!(refused.contains("more than 1 KiB"), "{refused}");
+    store.quota = Quota::SavedBytes(1024);
+    let rejection = store.run("RENAME {a}from {b}to");
+    assert!(rejection.contains("more than 1 KiB"), "{rejection}");
     assert_eq!(
         (store.events(), store.journal()),
         (String::new(), String::new())
@@ -53,7 +53,7 @@ fn a_command_beyond_the_bound_writes_nothing() {
 }
 
 #[test]
-fn the_aof_gets_commands_that_name_one_key_and_end_in_database_0() {
+fn aof_commands_have_one_key_and_end_in_database_0() {
     let mut store = Store::at(1_000);
     for (now_ms, database, line, expected) in [
         (
@@ -85,13 +85,13 @@ fn repeated(line: &str, count: usize) -> String {
 }
 
 #[test]
-fn a_transaction_beyond_its_quota_writes_nothing() {
+fn a_transaction_over_its_quota_writes_nothing() {
     let mut store = with_list("list");
     store.quota = Quota::Memory(64 << 10);
-    let refused = store.run(&format!("FLUSHALL; {}", repeated("SETRANGE k# 999 x", 100)));
+    let rejection = store.run(&format!("FLUSHALL; {}", repeated("SETRANGE k# 999 x", 100)));
     assert!(
-        refused.starts_with("-ERR request needs more than 64 KiB"),
-        "{refused}"
+        rejection.starts_with("-ERR request needs more than 64 KiB"),
+        "{rejection}"
     );
     assert_eq!(store.events() + &store.journal(), "");
     assert_eq!(store.run("DBSIZE; LLEN list"), "[:1 :100]");
@@ -100,7 +100,7 @@ fn a_transaction_beyond_its_quota_writes_nothing() {
 #[test]
 fn a_transaction_from_before_semantics_4_still_fails_in_part() {
     let mut store = Store::at(1_000);
-    store.quota = Quota::Saved(1024);
+    store.quota = Quota::SavedBytes(1024);
     store.run(&repeated("SADD set #", 10));
     assert_eq!(store.run("SCARD set"), ":7");
 }
@@ -123,12 +123,12 @@ fn a_failed_command_restores_what_its_transaction_had_written() {
     store.database = 1;
     store.run("SET k there");
     store.database = 0;
-    // MOVE removes the key before it finds the destination taken.
+    // MOVE removes the key before it finds that the destination exists.
     assert_eq!(store.run("SET k here; MOVE k 1; GET k"), "[+OK :0 $here]");
 }
 
 #[test]
-fn one_large_value_named_many_times_is_refused() {
+fn referring_to_a_large_value_many_times_is_rejected() {
     let mut store = with_list("list");
     store.run(&format!("SET k {}", "x".repeat(100_000)));
     store.run("HSET h f v; SADD s a b c d e f g h i j k l m n o p");
@@ -149,7 +149,7 @@ fn one_large_value_named_many_times_is_refused() {
 }
 
 #[test]
-fn strlen_does_not_count_the_value() {
+fn strlen_is_not_charged_for_the_value() {
     let mut store = Store::at(1_000);
     let for_all = |line: &str| {
         let lines = (0..20).map(|number| line.replace('#', &number.to_string()));
@@ -167,7 +167,7 @@ fn strlen_does_not_count_the_value() {
 }
 
 #[test]
-fn the_aof_gets_edits_of_strings_without_the_value() {
+fn the_aof_records_string_edits_without_the_value() {
     let mut store = Store::at(1_000);
     for (now_ms, line, expected) in [
         (1_000, "SETBIT b 80000 1", "SETBIT b 80000 1"),
@@ -187,7 +187,7 @@ fn the_aof_gets_edits_of_strings_without_the_value() {
             "PEXPIREAT b 1005; APPEND b z",
         ),
         (2_000, "SETRANGE b 0 new", "DEL b; SETRANGE b 0 new"),
-        // A loader drops a short string whose deadline has passed, so nothing may build on one.
+        // A loader drops a short string whose deadline has passed, so no later command may depend on one.
         (2_000, "PEXPIRE b 5", "SET b new PXAT 2005"),
         (2_000, "APPEND b !", "SET b new! PXAT 2005"),
         (

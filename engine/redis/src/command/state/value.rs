@@ -1,8 +1,10 @@
-//! What commands get from the state, and how they end early.
+//! The values and metadata that commands read from the state, and their early exits.
 
 use bytes::Bytes;
 
-use crate::collection::{SHORT_STRING_BYTES, Stored, Type, detached_in, first_field_deadline};
+use crate::collection::{
+    SHORT_STRING_BYTES, StoredValue, Type, first_field_deadline, parse_detached,
+};
 use crate::command::Reply;
 use trilith_store::abort::Abort;
 use trilith_store::db;
@@ -10,43 +12,43 @@ use trilith_store::db;
 /// The record of a live key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
-    /// A string, a packed collection, or the header of a value that has nodes.
+    /// A string, a packed collection, or the header of a chunked value.
     pub bytes: Bytes,
-    /// What kind of value it is.
-    pub of: Type,
+    /// The value's type.
+    pub kind: Type,
     /// Whether the bytes are a header.
     pub is_large: bool,
-    /// When the key expires, in milliseconds since the Unix epoch; 0 for never.
+    /// The key's deadline, in milliseconds since the Unix epoch; 0 for never.
     pub deadline_ms: u64,
 }
 
 impl Value {
-    /// A string.
+    /// Creates an unchunked string value.
     pub fn string(bytes: impl Into<Bytes>, deadline_ms: u64) -> Self {
         Self {
             bytes: bytes.into(),
-            of: Type::String,
+            kind: Type::String,
             is_large: false,
             deadline_ms,
         }
     }
 
-    pub(in crate::command) fn of_record(
-        of: Type,
-        Stored { bytes, is_large }: Stored,
+    pub(in crate::command) fn from_record(
+        kind: Type,
+        StoredValue { bytes, is_large }: StoredValue,
         deadline_ms: u64,
     ) -> Self {
         Self {
             bytes,
-            of,
+            kind,
             is_large,
             deadline_ms,
         }
     }
 
-    /// Whether the bytes are all of a string.
+    /// Whether the value is an unchunked string.
     pub fn is_whole_string(&self) -> bool {
-        self.of == Type::String && !self.is_large
+        self.kind == Type::String && !self.is_large
     }
 
     pub(super) fn is_short_string(&self) -> bool {
@@ -55,32 +57,32 @@ impl Value {
 
     #[inline]
     pub(super) fn needs_pruning(&self) -> bool {
-        self.is_large && matches!(detached_in(&self.bytes), Some((_, true)))
+        self.is_large && matches!(parse_detached(&self.bytes), Some((_, true)))
     }
 
-    /// When the first field expires, if it is a hash; 0 for never.
+    /// A hash's earliest field deadline; 0 if there is none.
     #[inline]
     pub(in crate::command) fn field_deadline_ms(&self) -> u64 {
-        match self.of {
+        match self.kind {
             Type::Hash => first_field_deadline(&self.bytes, self.is_large),
             _ => 0,
         }
     }
 
-    /// What the store keeps besides the bytes.
+    /// The metadata that the store keeps with the record.
     #[inline]
     pub(in crate::command) fn meta(&self) -> db::Meta {
-        let of = match self.field_deadline_ms() {
-            0 => self.of.stored(self.is_large),
+        let kind = match self.field_deadline_ms() {
+            0 => self.kind.encode(self.is_large),
             _ => Type::expiring_hash(self.is_large),
         };
         db::Meta {
-            value_type: of,
+            value_type: kind,
             deadline_ms: self.deadline_ms,
         }
     }
 
-    /// The id of its nodes, if it has any.
+    /// The id of the value's chunks, if it has any.
     #[inline]
     pub(super) fn id(&self) -> Option<u64> {
         self.bytes
@@ -90,52 +92,52 @@ impl Value {
             .map(u64::from_le_bytes)
     }
 
-    pub(in crate::command) fn stored(bytes: Bytes, meta: db::Meta) -> Result<Self, Abort> {
-        let (of, is_large) = Type::of(meta.value_type)?;
+    pub(in crate::command) fn from_stored(bytes: Bytes, meta: db::Meta) -> Result<Self, Abort> {
+        let (kind, is_large) = Type::decode(meta.value_type)?;
         Ok(Self {
             bytes,
-            of,
+            kind,
             is_large,
             deadline_ms: meta.deadline_ms,
         })
     }
 
-    pub(in crate::command) fn into_collection(self) -> Stored {
-        Stored {
+    pub(in crate::command) fn into_collection(self) -> StoredValue {
+        StoredValue {
             bytes: self.bytes,
             is_large: self.is_large,
         }
     }
 }
 
-/// What there is to know of a live key besides its value.
+/// The metadata of a live key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
-    /// What kind of value it has.
-    pub of: Type,
-    /// When it expires, in milliseconds since the Unix epoch; 0 for never.
+    /// The value's type.
+    pub kind: Type,
+    /// The key's deadline, in milliseconds since the Unix epoch; 0 for never.
     pub deadline_ms: u64,
-    /// Whether it is a hash whose fields have deadlines.
+    /// Whether the value is a hash whose fields have deadlines.
     pub has_field_deadlines: bool,
 }
 
 impl Meta {
-    pub(super) fn stored(meta: db::Meta) -> Result<Self, Abort> {
+    pub(super) fn from_stored(meta: db::Meta) -> Result<Self, Abort> {
         Ok(Self {
-            of: Type::of(meta.value_type)?.0,
+            kind: Type::decode(meta.value_type)?.0,
             has_field_deadlines: Type::has_field_deadlines(meta.value_type),
             deadline_ms: meta.deadline_ms,
         })
     }
 }
 
-/// Why a command's function ended early. What it has written is undone.
+/// The reason why a command's function returned early. Its writes are rolled back.
 #[derive(Debug)]
 pub enum Stop {
-    /// This is the reply: an error, mostly.
+    /// The command ends with this reply, usually an error.
     Reply(Reply),
-    /// It did not run to its end.
-    Halt(Abort),
+    /// The command aborted.
+    Abort(Abort),
 }
 
 impl From<Reply> for Stop {
@@ -145,7 +147,7 @@ impl From<Reply> for Stop {
 }
 
 impl From<Abort> for Stop {
-    fn from(halt: Abort) -> Self {
-        Self::Halt(halt)
+    fn from(abort: Abort) -> Self {
+        Self::Abort(abort)
     }
 }

@@ -1,32 +1,32 @@
-//! Writes of keys' records, and what follows from them: deadlines, counts, garbage, commands for the AOF, events.
+//! Writes keys' records, and maintains the dependent state: deadlines, counts, garbage, AOF commands and events.
 
 use bytes::Bytes;
 
 use super::meter::EFFECT_COPIES;
 use super::{State, Value, is_alive};
 use crate::archive::aof::encode;
-use crate::collection::{Home, Type};
+use crate::collection::{Namespace, Type};
 use crate::command::events::{DELETED, EXPIRE, PERSIST, SET};
 use crate::command::keyspace::InternalKey;
 use trilith_store::abort::Abort;
 use trilith_store::db;
 use trilith_store::ranges::{Counts, WriteOp};
 
-/// What a command for the AOF takes in memory besides its arguments.
-const COMMAND_BYTES: u64 = 64;
+/// The memory overhead of an AOF command, in addition to its arguments.
+const COMMAND_OVERHEAD_BYTES: u64 = 64;
 
 /// The record that a write has replaced. It may have expired.
 #[derive(Clone, Copy)]
-pub(super) struct Replaced {
+pub(super) struct OldRecord {
     pub deadline_ms: u64,
-    /// The id of its nodes, if it was a header.
+    /// The id of the value's chunks, if the record was a header.
     pub collection: Option<u64>,
     pub field_deadline_ms: u64,
-    /// The number of its fields, if it was a hash that has expired with them.
+    /// The number of fields, if the value was a hash that expired because they all did.
     pub expired_fields: u64,
 }
 
-impl Replaced {
+impl OldRecord {
     #[inline]
     pub(super) fn of(value: &Value) -> Self {
         Self {
@@ -39,33 +39,41 @@ impl Replaced {
 }
 
 impl State<'_> {
-    /// Sets `key` to a string, whatever it was.
+    /// Sets `key` to a string, replacing any value.
     ///
     /// # Errors
     /// As [`State::get`].
     pub fn put(&mut self, key: &[u8], value: Value) -> Result<(), Abort> {
-        let home = self.home(key);
-        self.journal(home, key.len() + value.bytes.len(), |out| {
+        let namespace = self.namespace(key);
+        self.journal(namespace, key.len() + value.bytes.len(), |out| {
             encode::set(out, key, &value.bytes, value.deadline_ms)
         });
-        let value = self.chunk_beyond(self.scope.bounds.limits.max_whole_bytes(), home, value)?;
-        self.put_unjournaled(home, key, value).map(drop)
+        let value = self.chunk_if_longer(
+            self.scope.bounds.limits.max_unchunked_bytes(),
+            namespace,
+            value,
+        )?;
+        self.put_unjournaled(namespace, key, value).map(drop)
     }
 
     /// Sets `key` to a string. Returns whether it had a record, alive or not.
     #[inline]
     pub(super) fn put_unjournaled(
         &mut self,
-        home: Home,
+        namespace: Namespace,
         key: &[u8],
         value: Value,
     ) -> Result<bool, Abort> {
-        debug_assert_eq!(value.of, Type::String, "collections are saved");
+        debug_assert_eq!(
+            value.kind,
+            Type::String,
+            "collections are written by `save`"
+        );
         let id = value.id();
-        let replaced = self.replace(home, key, Some(value))?;
-        let event = self.row.and_then(|row| row.event).unwrap_or(SET);
-        self.notify_at(home, key, event, Some(Type::String));
-        self.discard(home, replaced.filter(|old| old.collection != id))?;
+        let replaced = self.replace(namespace, key, Some(value))?;
+        let event = self.spec.and_then(|row| row.event).unwrap_or(SET);
+        self.notify_at(namespace, key, event, Some(Type::String));
+        self.discard(namespace, replaced.filter(|old| old.collection != id))?;
         Ok(replaced.is_some())
     }
 
@@ -74,20 +82,25 @@ impl State<'_> {
     /// # Errors
     /// As [`State::get`].
     pub fn delete(&mut self, key: &[u8]) -> Result<(), Abort> {
-        let home = self.home(key);
-        if self.remove(home, key)? {
-            self.notify_at(home, key, self.row.map_or(DELETED, |row| row.removal), None);
+        let namespace = self.namespace(key);
+        if self.remove(namespace, key)? {
+            self.notify_at(
+                namespace,
+                key,
+                self.spec.map_or(DELETED, |row| row.removal_event),
+                None,
+            );
         }
         Ok(())
     }
 
-    /// Removes a key's record, without the event of a removal. Returns whether the key was alive.
-    pub(super) fn remove(&mut self, home: Home, key: &[u8]) -> Result<bool, Abort> {
-        let replaced = self.replace(home, key, None)?;
+    /// Removes a key's record, without a removal event. Returns whether the key was alive.
+    pub(super) fn remove(&mut self, namespace: Namespace, key: &[u8]) -> Result<bool, Abort> {
+        let replaced = self.replace(namespace, key, None)?;
         if replaced.is_some() {
-            self.journal(home, key.len(), |out| encode::del(out, key));
+            self.journal(namespace, key.len(), |out| encode::del(out, key));
         }
-        self.discard(home, replaced)?;
+        self.discard(namespace, replaced)?;
         let now_ms = self.scope.now_ms;
         Ok(
             replaced
@@ -95,43 +108,43 @@ impl State<'_> {
         )
     }
 
-    /// Removes `key` in place of setting it with a deadline that has passed. Redis counts that as an expired key.
+    /// Removes `key` instead of setting it with a deadline in the past. Redis counts that as an expired key.
     pub(in crate::command) fn put_expired(&mut self, key: &[u8]) -> Result<(), Abort> {
         self.delete(key)?;
         self.tally.expired += 1;
         Ok(())
     }
 
-    /// Gives a key another deadline, 0 for never, if it exists.
+    /// Sets the deadline of `key`, if it exists; 0 for never.
     ///
     /// # Errors
     /// As [`State::get`].
     pub fn set_deadline(&mut self, key: &[u8], deadline_ms: u64) -> Result<(), Abort> {
-        let home = self.home(key);
-        let Some(value) = self.get_at(home, key)? else {
+        let namespace = self.namespace(key);
+        let Some(value) = self.get_at(namespace, key)? else {
             return Ok(());
         };
         if value.is_short_string() {
-            // A SET stands by itself: it also holds where the old deadline has passed when the AOF is loaded.
-            self.journal(home, key.len() + value.bytes.len(), |out| {
+            // A SET is self-contained: it works even if the old deadline has passed when the AOF is loaded.
+            self.journal(namespace, key.len() + value.bytes.len(), |out| {
                 encode::set(out, key, &value.bytes, deadline_ms)
             });
         } else {
-            self.journal(home, key.len(), |out| {
+            self.journal(namespace, key.len(), |out| {
                 journal_deadline(out, key, deadline_ms)
             });
         }
         let event = if deadline_ms == 0 { PERSIST } else { EXPIRE };
-        self.notify_at(home, key, event, Some(value.of));
+        self.notify_at(namespace, key, event, Some(value.kind));
         // A deadline that changes is likely to change again, and each change rewrites the key's record.
         let limits = self.scope.bounds.limits;
         let max_bytes = match value.deadline_ms {
-            0 => limits.max_whole_bytes(),
+            0 => limits.max_unchunked_bytes(),
             _ => limits.max_edited_bytes(),
         };
-        let value = self.chunk_beyond(max_bytes, home, value)?;
+        let value = self.chunk_if_longer(max_bytes, namespace, value)?;
         self.replace(
-            home,
+            namespace,
             key,
             Some(Value {
                 deadline_ms,
@@ -141,58 +154,58 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Writes or removes a key's record, and keeps deadlines and counts in step. Reports an old record that has
-    /// expired, and leaves its nodes alone.
+    /// Writes or removes a key's record, and updates the deadline indexes and counts. Reports the old record if it has
+    /// expired, and does not discard its chunks.
     #[inline]
     pub(super) fn replace(
         &mut self,
-        home: Home,
+        namespace: Namespace,
         key: &[u8],
         new: Option<Value>,
-    ) -> Result<Option<Replaced>, Abort> {
-        self.replace_known(home, key, new, None)
+    ) -> Result<Option<OldRecord>, Abort> {
+        self.replace_known(namespace, key, new, None)
     }
 
-    /// The same for a key whose record may have been `read` by this command, which saves looking it up again.
+    /// Like [`Self::replace`], but skips the lookup if this command has already read the `original` record.
     #[inline]
     pub(super) fn replace_known(
         &mut self,
-        home: Home,
+        namespace: Namespace,
         key: &[u8],
         new: Option<Value>,
-        read: Option<Replaced>,
-    ) -> Result<Option<Replaced>, Abort> {
-        let mut place = InternalKey::EMPTY;
-        place.set(home, key);
+        original: Option<OldRecord>,
+    ) -> Result<Option<OldRecord>, Abort> {
+        let mut record_key = InternalKey::EMPTY;
+        record_key.set(namespace, key);
         let is_blind = self.scope.writes_blindly
             && new.is_some()
-            && read.is_none()
-            && self.changes.written(&place).is_none()
-            && self.below.is_uncached(&place);
-        let old = match read {
-            Some(read) if self.changes.written(&place).is_none() => Some(read),
+            && original.is_none()
+            && self.changes.written(&record_key).is_none()
+            && self.records.is_uncached(&record_key);
+        let old = match original {
+            Some(original) if self.changes.written(&record_key).is_none() => Some(original),
             _ if is_blind => None,
-            _ => self.replaced(home, &place, read.is_some())?,
+            _ => self.read_old_record(namespace, &record_key, original.is_some())?,
         };
         let old_ms = old.map(|old| old.deadline_ms);
         if old_ms.is_some_and(|old_ms| !is_alive(old_ms, self.scope.now_ms)) {
-            self.notify_at(home, key, ('x', "expired"), None);
+            self.notify_at(namespace, key, ('x', "expired"), None);
             self.tally.expired += 1;
         } else if let Some(fields @ 1..) = old.map(|old| old.expired_fields) {
-            self.report_expired_hash(home, key, fields);
+            self.report_expired_hash(namespace, key, fields);
         }
         let new_ms = new.as_ref().map(|new| new.deadline_ms);
         if old_ms != new_ms {
-            self.move_deadline(home, key, old_ms.unwrap_or(0), new_ms.unwrap_or(0));
-            self.count(home, counts_of(new_ms).minus(counts_of(old_ms)))?;
+            self.move_deadline(namespace, key, old_ms.unwrap_or(0), new_ms.unwrap_or(0));
+            self.update_counts(namespace, counts_of(new_ms).minus(counts_of(old_ms)))?;
         }
         let old_field_ms = old.map_or(0, |old| old.field_deadline_ms);
         let new_field_ms = new.as_ref().map_or(0, Value::field_deadline_ms);
         if old_field_ms != new_field_ms {
-            self.move_field_deadline(home, key, old_field_ms, new_field_ms)?;
+            self.move_field_deadline(namespace, key, old_field_ms, new_field_ms)?;
         }
         if new.as_ref().is_some_and(Value::needs_pruning) {
-            self.schedule_pruning(home, key)?;
+            self.schedule_pruning(namespace, key)?;
         }
         if is_blind {
             self.changes.mark_blind();
@@ -200,39 +213,41 @@ impl State<'_> {
         match new {
             Some(new) => {
                 let meta = new.meta();
-                self.changes.write(&place, WriteOp::Put(new.bytes, meta));
+                self.changes
+                    .write(&record_key, WriteOp::Put(new.bytes, meta));
             }
-            None if old.is_some() => self.changes.write(&place, WriteOp::Delete),
+            None if old.is_some() => self.changes.write(&record_key, WriteOp::Delete),
             None => {}
         }
         Ok(old)
     }
 
-    /// The record at `place`. A collection that `was_opened` has not expired, and its nodes may be newer than that record.
+    /// Reads the record that a write is about to replace. A collection that `was_opened` has not expired, and its chunks
+    /// may be newer than the record.
     #[inline]
-    fn replaced(
+    fn read_old_record(
         &self,
-        home: Home,
-        place: &[u8],
+        namespace: Namespace,
+        record_key: &[u8],
         was_opened: bool,
-    ) -> Result<Option<Replaced>, Abort> {
-        let Some(meta) = self.record_meta(place)? else {
+    ) -> Result<Option<OldRecord>, Abort> {
+        let Some(meta) = self.record_meta(record_key)? else {
             return Ok(None);
         };
-        let (_, is_large) = Type::of(meta.value_type)?;
+        let (_, is_large) = Type::decode(meta.value_type)?;
         if (is_large || Type::has_field_deadlines(meta.value_type))
-            && let Some((bytes, meta)) = self.record(place)?
+            && let Some((bytes, meta)) = self.record(record_key)?
         {
-            let value = Value::stored(bytes, meta)?;
-            return Ok(Some(Replaced {
+            let value = Value::from_stored(bytes, meta)?;
+            return Ok(Some(OldRecord {
                 expired_fields: match was_opened {
                     true => 0,
-                    false => self.fields_expired_with(home, &value)?,
+                    false => self.expired_hash_len(namespace, &value)?,
                 },
-                ..Replaced::of(&value)
+                ..OldRecord::of(&value)
             }));
         }
-        Ok(Some(Replaced {
+        Ok(Some(OldRecord {
             deadline_ms: meta.deadline_ms,
             collection: None,
             field_deadline_ms: 0,
@@ -240,31 +255,36 @@ impl State<'_> {
         }))
     }
 
-    /// Writes a record that is not a key's.
-    pub(super) fn put_plain(&mut self, place: &[u8], value: Bytes) {
+    /// Writes an internal record, which is not the value of a key.
+    pub(super) fn put_plain(&mut self, record_key: &[u8], value: Bytes) {
         self.changes
-            .write(place, WriteOp::Put(value, db::Meta::default()));
+            .write(record_key, WriteOp::Put(value, db::Meta::default()));
     }
 
-    /// Adds commands for the AOF, if it wants them. Their arguments have `len` bytes.
+    /// Appends AOF commands if journaling is enabled. `len` is the size of their arguments, which is charged either way.
     #[inline]
-    pub(super) fn journal(&mut self, home: Home, len: usize, commands: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn journal(
+        &mut self,
+        namespace: Namespace,
+        len: usize,
+        commands: impl FnOnce(&mut Vec<u8>),
+    ) {
         let copies = if self.scope.logs_effects {
             EFFECT_COPIES
         } else {
             1
         };
-        self.journal_bytes += copies * len as u64 + COMMAND_BYTES;
-        if !self.scope.journals {
+        self.journal_bytes += copies * len as u64 + COMMAND_OVERHEAD_BYTES;
+        if !self.scope.has_journal {
             return;
         }
-        self.changes.part(home.range, home.database);
-        // Every run of commands ends in database 0, so that the AOF can be cut, and ranges picked from it, anywhere.
-        encode::in_database(&mut self.changes.journal, home.database, commands);
+        self.changes.part(namespace.range, namespace.database);
+        // Every run of commands ends in database 0, so that the AOF can be truncated, or filtered by range, at any point.
+        encode::in_database(&mut self.changes.journal, namespace.database, commands);
     }
 }
 
-/// The counts of one key with this deadline, or of none.
+/// The counts that one key with this deadline contributes; `None` means no key.
 fn counts_of(deadline_ms: Option<u64>) -> Counts {
     Counts {
         keys: deadline_ms.is_some().into(),

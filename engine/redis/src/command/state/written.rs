@@ -1,4 +1,4 @@
-//! Nodes that are written on an overlay only, for readers that outlive it.
+//! Copies of the chunks written on an overlay, for readers that outlive it.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -8,41 +8,41 @@ use trilith_store::abort::Abort;
 use trilith_store::ranges::WriteOp;
 
 use super::State;
-use crate::collection::{NodeKey, NodeWrites, Nodes};
-use crate::command::build::STAMP_NODE;
+use crate::collection::{ChunkKey, ChunkWrites, Chunks};
+use crate::command::build::STAMP_CHUNK;
 
-/// See the module. `None` stands for a deleted node.
+/// The chunks written on an overlay. `None` marks a deleted chunk.
 #[derive(Default)]
-pub struct WrittenNodes(BTreeMap<NodeKey, Option<Bytes>>);
+pub struct WrittenChunks(BTreeMap<ChunkKey, Option<Bytes>>);
 
-struct Layered<'a>(&'a WrittenNodes, &'a dyn Nodes);
+struct Layered<'a>(&'a WrittenChunks, &'a dyn Chunks);
 
-impl WrittenNodes {
-    /// The nodes `below`, with these over them.
-    pub fn over<'a>(&'a self, below: &'a dyn Nodes) -> impl Nodes {
+impl WrittenChunks {
+    /// Returns a view of these chunks layered over `below`.
+    pub fn over<'a>(&'a self, below: &'a dyn Chunks) -> impl Chunks {
         Layered(self, below)
     }
 
-    /// The writes, which must be of one value.
-    pub fn into_writes(self) -> NodeWrites {
+    /// Converts the chunks to writes. They must all belong to one value.
+    pub fn into_writes(self) -> ChunkWrites {
         self.0
             .into_iter()
-            .map(|(key, bytes)| (key.node, bytes))
+            .map(|(key, bytes)| (key.chunk, bytes))
             .collect()
     }
 }
 
-/// Without the ids, which may differ from run to run.
-impl Hash for WrittenNodes {
+/// Omits the collection ids, which may differ between runs.
+impl Hash for WrittenChunks {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.0
             .iter()
-            .for_each(|(key, bytes)| (key.node, bytes).hash(hasher));
+            .for_each(|(key, bytes)| (key.chunk, bytes).hash(hasher));
     }
 }
 
-impl Nodes for Layered<'_> {
-    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Abort> {
+impl Chunks for Layered<'_> {
+    fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         self.0
             .0
             .get(&key)
@@ -50,24 +50,24 @@ impl Nodes for Layered<'_> {
             .map_or_else(|| self.1.find(key), Ok)
     }
 
-    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Abort> {
+    fn prefetch(&self, keys: &[ChunkKey]) -> Result<(), Abort> {
         self.1.prefetch(keys)
     }
 }
 
 impl State<'_> {
-    /// Those of the nodes written so far that `is_wanted` selects.
-    pub(in crate::command) fn written_nodes(
+    /// Returns the chunks written so far for which `filter` is true.
+    pub(in crate::command) fn written_chunks(
         &self,
-        is_wanted: impl Fn(NodeKey) -> bool,
-    ) -> Result<WrittenNodes, Abort> {
-        let mut nodes = BTreeMap::new();
+        filter: impl Fn(ChunkKey) -> bool,
+    ) -> Result<WrittenChunks, Abort> {
+        let mut chunks = BTreeMap::new();
         for (key, action) in self.changes.writes() {
             if let Some(key) =
-                NodeKey::of(key).filter(|&key| key.node != STAMP_NODE && is_wanted(key))
+                ChunkKey::parse(key).filter(|&key| key.chunk != STAMP_CHUNK && filter(key))
             {
                 self.meter.retain(96)?;
-                nodes.insert(
+                chunks.insert(
                     key,
                     match action {
                         WriteOp::Put(bytes, _) => Some(bytes.clone()),
@@ -76,6 +76,6 @@ impl State<'_> {
                 );
             }
         }
-        Ok(WrittenNodes(nodes))
+        Ok(WrittenChunks(chunks))
     }
 }

@@ -1,8 +1,8 @@
-//! XADD and XSETID: the commands that move a stream's last ID.
+//! XADD and XSETID: the commands that change a stream's last ID.
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is};
+use super::super::args::{Args, is_keyword};
 use super::super::state::Stop;
 use super::super::{Reply, State};
 use super::ids::{self, NewId};
@@ -11,27 +11,27 @@ use super::{id_reply, open_existing};
 use crate::collection::stream::{Counters, Id};
 use crate::collection::{Collection, End, Stream};
 
-pub(in crate::command) struct Add<'a> {
+pub(in crate::command) struct AddArgs<'a> {
     key: &'a Bytes,
-    creates: bool,
+    may_create: bool,
     trim: Trim,
     id: NewId,
     fields: &'a [Bytes],
 }
 
-pub(in crate::command) fn read_xadd<'a>(args: &mut Args<'a>) -> Result<Add<'a>, Reply> {
-    let key = args.word();
-    let (mut creates, mut trim, mut id) = (true, Trim::default(), NewId::Automatic);
-    while let Some(word) = args.next_word() {
-        if is(word, "nomkstream") {
-            creates = false;
-        } else if !trim.read_option(word, args)? {
-            id = NewId::parse(word)?;
+pub(in crate::command) fn parse_xadd<'a>(args: &mut Args<'a>) -> Result<AddArgs<'a>, Reply> {
+    let key = args.take_ref();
+    let (mut may_create, mut trim, mut id) = (true, Trim::default(), NewId::Automatic);
+    while let Some(arg) = args.next_ref() {
+        if is_keyword(arg, "nomkstream") {
+            may_create = false;
+        } else if !trim.parse_option(arg, args)? {
+            id = NewId::parse(arg)?;
             break;
         }
     }
     trim.check()?;
-    let fields = args.words();
+    let fields = args.rest_ref();
     if fields.is_empty() || !fields.len().is_multiple_of(2) {
         return Err(Reply::wrong_arity(args.command()));
     }
@@ -40,18 +40,18 @@ pub(in crate::command) fn read_xadd<'a>(args: &mut Args<'a>) -> Result<Add<'a>, 
             "ERR The ID specified in XADD must be greater than 0-0",
         ));
     }
-    Ok(Add {
+    Ok(AddArgs {
         key,
-        creates,
+        may_create,
         trim,
         id,
         fields,
     })
 }
 
-pub(in crate::command) fn xadd(add: Add<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn xadd(add: AddArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut stream = state.open::<Stream>(add.key)?;
-    if !stream.exists() && !add.creates {
+    if !stream.exists() && !add.may_create {
         return Ok(Reply::Null);
     }
     let id = add.id.resolve(stream.counters().last_id, state.now_ms())?;
@@ -63,27 +63,27 @@ pub(in crate::command) fn xadd(add: Add<'_>, state: &mut State<'_>) -> Result<Re
     Ok(id_reply(id))
 }
 
-pub(in crate::command) struct SetId<'a> {
+pub(in crate::command) struct SetIdArgs<'a> {
     key: &'a Bytes,
     last_id: Id,
     entries_added: Option<i64>,
     max_deleted_id: Option<Id>,
     /// Whether MAXDELETEDID is repeated, as in an AOF or an import: see `archive::rdb::stream::commands`.
-    restores: bool,
+    is_restore: bool,
 }
 
-pub(in crate::command) fn read_xsetid<'a>(args: &mut Args<'a>) -> Result<SetId<'a>, Reply> {
-    let (key, last_id) = (args.word(), ids::exact(args.word())?);
+pub(in crate::command) fn parse_xsetid<'a>(args: &mut Args<'a>) -> Result<SetIdArgs<'a>, Reply> {
+    let (key, last_id) = (args.take_ref(), ids::parse_exact(args.take_ref())?);
     let (mut entries_added, mut max_deleted_id, mut repeats) = (None, None, 0);
-    while let Some(word) = args.next_word() {
-        if is(word, "entriesadded") {
+    while let Some(arg) = args.next_ref() {
+        if is_keyword(arg, "entriesadded") {
             let count = args.option_integer()?;
             if count < 0 {
                 return Err(Reply::error("ERR entries_added must be positive"));
             }
             entries_added = Some(count);
-        } else if is(word, "maxdeletedid") && args.len() > 0 {
-            let id = ids::exact(args.word())?;
+        } else if is_keyword(arg, "maxdeletedid") && args.len() > 0 {
+            let id = ids::parse_exact(args.take_ref())?;
             if last_id < id {
                 return Err(Reply::error(
                     "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
@@ -95,40 +95,45 @@ pub(in crate::command) fn read_xsetid<'a>(args: &mut Args<'a>) -> Result<SetId<'
             return Err(Reply::SYNTAX);
         }
     }
-    Ok(SetId {
+    Ok(SetIdArgs {
         key,
         last_id,
         entries_added,
         max_deleted_id,
-        restores: repeats > 1,
+        is_restore: repeats > 1,
     })
 }
 
-pub(in crate::command) fn xsetid(set: SetId<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let mut stream = open_existing(set.key, state)?;
+pub(in crate::command) fn xsetid(
+    args: SetIdArgs<'_>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let mut stream = open_existing(args.key, state)?;
     let (old, is_legacy) = (stream.counters(), stream.is_legacy());
-    if set.last_id < old.max_deleted_id && !set.restores && !is_legacy {
+    if args.last_id < old.max_deleted_id && !args.is_restore && !is_legacy {
         return Ok(Reply::error(
             "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
         ));
     }
-    let last = stream.edge(state, End::Back)?;
-    if last.is_some_and(|entry| set.last_id < entry.id) {
+    let last = stream.end_entry(state, End::Back)?;
+    if last.is_some_and(|entry| args.last_id < entry.id) {
         return Ok(Reply::error(
             "ERR The ID specified in XSETID is smaller than the target stream top item",
         ));
     }
-    let entries_added = set.entries_added.unwrap_or(old.entries_added);
+    let entries_added = args.entries_added.unwrap_or(old.entries_added);
     if entries_added.unsigned_abs() < stream.len() {
         return Ok(Reply::error(
             "ERR The entries_added specified in XSETID is smaller than the target stream length",
         ));
     }
-    let max_deleted_id = set.max_deleted_id.filter(|&id| id != Id::MIN || !is_legacy);
+    let max_deleted_id = args
+        .max_deleted_id
+        .filter(|&id| id != Id::MIN || !is_legacy);
     stream.set_counters(
         state,
         Counters {
-            last_id: set.last_id,
+            last_id: args.last_id,
             max_deleted_id: max_deleted_id.unwrap_or(old.max_deleted_id),
             entries_added,
         },

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is};
+use super::super::args::{Args, is_keyword};
 use super::super::number::parse_integer;
-use super::super::state::{Open, Stop};
+use super::super::state::{OpenCollection, Stop};
 use super::super::{Reply, State};
 use super::pending::idle_ms;
-use super::{CONSUMER_CREATED, entry_reply, first, id_reply, ids, open_group, shown};
+use super::{CONSUMER_CREATED, c_string, entry_reply, first_ranks, id_reply, ids, open_group};
 use crate::collection::Stream;
-use crate::collection::stream::{Activity, Delivery, Entry, Group, Id, Pending, Position};
+use crate::collection::stream::{Activity, Delivery, Entry, Group, Id, PendingEntry, Position};
 
-/// XAUTOCLAIM looks at this many pending entries for each that it may claim.
+/// XAUTOCLAIM examines up to this many pending entries for each one that it may claim.
 const ATTEMPTS_PER_CLAIM: u64 = 10;
 const DEFAULT_COUNT: u64 = 100;
-/// Redis's bound for COUNT.
-const COUNT_MAX: u64 = i64::MAX as u64 / 16;
+/// Redis's limit for COUNT.
+const MAX_COUNT: u64 = i64::MAX as u64 / 16;
 
-/// The first arguments of both commands.
+/// The leading arguments of XCLAIM and XAUTOCLAIM.
 pub(in crate::command) struct Claimant<'a> {
     key: &'a Bytes,
     group: &'a Bytes,
@@ -29,44 +29,47 @@ pub(in crate::command) struct Claimant<'a> {
 #[derive(Default)]
 struct Options {
     min_idle_ms: i64,
-    /// The time of the new delivery, if it is not the present.
+    /// The time of the new delivery; `None` for the current time.
     time_ms: Option<u64>,
     retry_count: Option<i64>,
-    /// How often FORCE was given.
-    forces: usize,
+    /// The number of FORCE options.
+    force_count: usize,
     ids_only: bool,
     last_id: Id,
 }
 
 impl Options {
-    /// Reads XCLAIM's words after the consumer: the IDs, and the options around them.
-    fn read(words: &[Bytes], now_ms: u64) -> Result<(Vec<Id>, Self), Reply> {
-        let args = &mut Args::shared("xclaim", words);
+    /// Parses XCLAIM's arguments after the consumer: the minimum idle time, the IDs and the options.
+    fn parse(raw_args: &[Bytes], now_ms: u64) -> Result<(Vec<Id>, Self), Reply> {
+        let args = &mut Args::shared("xclaim", raw_args);
         let mut options = Self {
-            min_idle_ms: integer(args, "min-idle-time")?,
+            min_idle_ms: parse_integer_arg(args, "min-idle-time")?,
             ..Self::default()
         };
-        let ids: Vec<Id> = words
+        let ids: Vec<Id> = raw_args
             .iter()
             .skip(1)
-            .map_while(|word| ids::exact(word).ok())
+            .map_while(|arg| ids::parse_exact(arg).ok())
             .collect();
-        args.next_words(ids.len());
-        while let Some(word) = args.next_word() {
-            match (&word.to_ascii_lowercase()[..], args.len()) {
-                (b"force", _) => options.forces += 1,
+        args.next_refs(ids.len());
+        while let Some(arg) = args.next_ref() {
+            match (&arg.to_ascii_lowercase()[..], args.len()) {
+                (b"force", _) => options.force_count += 1,
                 (b"justid", _) => options.ids_only = true,
                 (b"idle", 1..) => {
-                    options.time_ms = now_ms.checked_sub_signed(integer(args, "IDLE option")?)
+                    options.time_ms =
+                        now_ms.checked_sub_signed(parse_integer_arg(args, "IDLE option")?)
                 }
-                (b"time", 1..) => options.time_ms = integer(args, "TIME option")?.try_into().ok(),
+                (b"time", 1..) => {
+                    options.time_ms = parse_integer_arg(args, "TIME option")?.try_into().ok()
+                }
                 (b"retrycount", 1..) => {
-                    options.retry_count =
-                        Some(integer(args, "RETRYCOUNT option")?).filter(|&count| count >= 0);
+                    options.retry_count = Some(parse_integer_arg(args, "RETRYCOUNT option")?)
+                        .filter(|&count| count >= 0);
                 }
-                (b"lastid", 1..) => options.last_id = ids::exact(args.word())?,
+                (b"lastid", 1..) => options.last_id = ids::parse_exact(args.take_ref())?,
                 _ => {
-                    let text = format!("ERR Unrecognized XCLAIM option '{}'", shown(word));
+                    let text = format!("ERR Unrecognized XCLAIM option '{}'", c_string(arg));
                     return Err(Reply::Error(text.into()));
                 }
             }
@@ -76,27 +79,30 @@ impl Options {
 
     /// Whether this is the form that an AOF or an import uses, which also makes deleted entries pending: see
     /// `archive::rdb::stream::commands::claims`.
-    fn restores(&self) -> bool {
-        self.forces == 2 && self.ids_only && self.time_ms.is_some() && self.retry_count.is_some()
+    fn is_restore(&self) -> bool {
+        self.force_count == 2
+            && self.ids_only
+            && self.time_ms.is_some()
+            && self.retry_count.is_some()
     }
 }
 
-fn integer(args: &mut Args<'_>, what: &str) -> Result<i64, Reply> {
-    parse_integer(args.word()).ok_or_else(|| {
+fn parse_integer_arg(args: &mut Args<'_>, name: &str) -> Result<i64, Reply> {
+    parse_integer(args.take_ref()).ok_or_else(|| {
         let command = args.command().to_ascii_uppercase();
-        Reply::Error(format!("ERR Invalid {what} argument for {command}").into())
+        Reply::Error(format!("ERR Invalid {name} argument for {command}").into())
     })
 }
 
-/// What a command has decided so far.
+/// The entries that a command has claimed or found deleted so far, and their replies.
 #[derive(Default)]
-struct Outcome {
+struct Claims {
     claimed: Vec<Delivery>,
     replies: Vec<Reply>,
     deleted: Vec<Id>,
 }
 
-impl Outcome {
+impl Claims {
     /// Claims an entry that was delivered `count` times before.
     fn claim(&mut self, entry: Entry, count: i64, options: &Options, now_ms: u64) -> Delivery {
         let count = count.saturating_add(i64::from(!options.ids_only));
@@ -115,7 +121,7 @@ impl Outcome {
 
     fn save(
         &self,
-        mut stream: Open<'_, Stream>,
+        mut stream: OpenCollection<'_, Stream>,
         mut group: Group,
         consumer: &Bytes,
         state: &mut State<'_>,
@@ -129,26 +135,26 @@ impl Outcome {
     }
 }
 
-fn read_claimant<'a>(args: &mut Args<'a>) -> Claimant<'a> {
+fn parse_claimant<'a>(args: &mut Args<'a>) -> Claimant<'a> {
     Claimant {
-        key: args.word(),
-        group: args.word(),
-        consumer: args.word(),
+        key: args.take_ref(),
+        group: args.take_ref(),
+        consumer: args.take_ref(),
     }
 }
 
-pub(in crate::command) fn read_xclaim<'a>(
+pub(in crate::command) fn parse_xclaim<'a>(
     args: &mut Args<'a>,
 ) -> Result<(Claimant<'a>, &'a [Bytes]), Reply> {
-    Ok((read_claimant(args), args.words()))
+    Ok((parse_claimant(args), args.rest_ref()))
 }
 
 pub(in crate::command) fn xclaim(
-    (claimant, words): (Claimant<'_>, &[Bytes]),
+    (claimant, raw_args): (Claimant<'_>, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let (mut stream, mut group) = open_group(claimant.key, claimant.group, "", state)?;
-    let (ids, options) = Options::read(words, state.now_ms())?;
+    let (ids, options) = Options::parse(raw_args, state.now_ms())?;
     if options.last_id > group.position.last_id {
         let position = Position {
             last_id: options.last_id,
@@ -156,15 +162,15 @@ pub(in crate::command) fn xclaim(
         };
         stream.set_position(state, &mut group, position)?;
     }
-    if !options.restores() {
+    if !options.is_restore() {
         stream.prefetch(state, &ids)?;
     }
-    let found = stream.pending_among(state, &group, &ids)?.into_iter();
+    let found = stream.find_pending(state, &group, &ids)?.into_iter();
     let mut pending = BTreeMap::new();
-    pending.extend(found.map(|one| (one.delivery.id, one.delivery)));
-    let mut outcome = Outcome::default();
+    pending.extend(found.map(|item| (item.delivery.id, item.delivery)));
+    let mut claims = Claims::default();
     for id in ids {
-        let entry = match options.restores() {
+        let entry = match options.is_restore() {
             true => Some(Entry {
                 id,
                 fields: Vec::new(),
@@ -172,88 +178,90 @@ pub(in crate::command) fn xclaim(
             false => stream.get(state, id)?,
         };
         let Some(entry) = entry else {
-            outcome.deleted.push(id);
+            claims.deleted.push(id);
             continue;
         };
         let count = match pending.get(&id) {
             Some(last) if idle_ms(last, state) >= options.min_idle_ms => last.count,
-            None if options.forces > 0 => 1,
+            None if options.force_count > 0 => 1,
             _ => continue,
         };
-        // An ID that is named twice is claimed twice.
-        pending.insert(id, outcome.claim(entry, count, &options, state.now_ms()));
+        // An ID that is given twice is claimed twice.
+        pending.insert(id, claims.claim(entry, count, &options, state.now_ms()));
     }
-    outcome.save(stream, group, claimant.consumer, state)?;
-    Ok(Reply::Array(outcome.replies))
+    claims.save(stream, group, claimant.consumer, state)?;
+    Ok(Reply::Array(claims.replies))
 }
 
-pub(in crate::command) struct AutoClaim<'a> {
+pub(in crate::command) struct AutoClaimArgs<'a> {
     claimant: Claimant<'a>,
     options: Options,
     start: Id,
     count: u64,
 }
 
-pub(in crate::command) fn read_xautoclaim<'a>(args: &mut Args<'a>) -> Result<AutoClaim<'a>, Reply> {
+pub(in crate::command) fn parse_xautoclaim<'a>(
+    args: &mut Args<'a>,
+) -> Result<AutoClaimArgs<'a>, Reply> {
     const BAD_COUNT: &str = "ERR COUNT must be > 0";
-    let mut auto = AutoClaim {
-        claimant: read_claimant(args),
+    let mut request = AutoClaimArgs {
+        claimant: parse_claimant(args),
         options: Options {
-            min_idle_ms: integer(args, "min-idle-time")?,
+            min_idle_ms: parse_integer_arg(args, "min-idle-time")?,
             ..Options::default()
         },
-        start: ids::start(args.word())?,
+        start: ids::parse_start(args.take_ref())?,
         count: DEFAULT_COUNT,
     };
-    while let Some(word) = args.next_word() {
-        if is(word, "count") && args.len() > 0 {
-            auto.count = args.at_least(1, BAD_COUNT)?;
-            if auto.count > COUNT_MAX {
+    while let Some(arg) = args.next_ref() {
+        if is_keyword(arg, "count") && args.len() > 0 {
+            request.count = args.integer_at_least(1, BAD_COUNT)?;
+            if request.count > MAX_COUNT {
                 return Err(Reply::error(BAD_COUNT));
             }
-        } else if is(word, "justid") {
-            auto.options.ids_only = true;
+        } else if is_keyword(arg, "justid") {
+            request.options.ids_only = true;
         } else {
             return Err(Reply::SYNTAX);
         }
     }
-    Ok(auto)
+    Ok(request)
 }
 
 pub(in crate::command) fn xautoclaim(
-    auto: AutoClaim<'_>,
+    request: AutoClaimArgs<'_>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let (stream, group) = open_group(auto.claimant.key, auto.claimant.group, "", state)?;
-    let ranks = stream.pending_ranks(state, &group, None, auto.start..=Id::MAX)?;
-    let attempts = auto.count * ATTEMPTS_PER_CLAIM;
-    // The one after the last attempt is the cursor.
-    let candidates = stream.pending_range(state, &group, None, first(ranks, attempts + 1))?;
+    let (stream, group) = open_group(request.claimant.key, request.claimant.group, "", state)?;
+    let ranks = stream.pending_ranks(state, &group, None, request.start..=Id::MAX)?;
+    let attempts = request.count * ATTEMPTS_PER_CLAIM;
+    // Reads one extra entry, which becomes the cursor.
+    let candidates = stream.pending_range(state, &group, None, first_ranks(ranks, attempts + 1))?;
     let ids: Vec<Id> = candidates
         .iter()
         .map(|pending| pending.delivery.id)
         .collect();
     stream.prefetch(state, &ids)?;
-    let (mut outcome, mut cursor) = (Outcome::default(), Id::MIN);
-    for (attempt, Pending { delivery, .. }) in (0..).zip(candidates) {
-        let handled = outcome.claimed.len() + outcome.deleted.len();
-        if attempts == attempt || handled as u64 == auto.count {
+    let (mut claims, mut cursor) = (Claims::default(), Id::MIN);
+    for (attempt, PendingEntry { delivery, .. }) in (0..).zip(candidates) {
+        let handled = claims.claimed.len() + claims.deleted.len();
+        if attempts == attempt || handled as u64 == request.count {
             cursor = delivery.id;
             break;
         }
         match stream.get(state, delivery.id)? {
-            None => outcome.deleted.push(delivery.id),
-            Some(entry) if idle_ms(&delivery, state) >= auto.options.min_idle_ms => {
-                outcome.claim(entry, delivery.count, &auto.options, state.now_ms());
+            None => claims.deleted.push(delivery.id),
+            Some(entry) if idle_ms(&delivery, state) >= request.options.min_idle_ms => {
+                claims.claim(entry, delivery.count, &request.options, state.now_ms());
             }
             Some(_) => {}
         }
     }
-    outcome.save(stream, group, auto.claimant.consumer, state)?;
-    let deleted = outcome.deleted.into_iter().map(id_reply).collect();
+    claims.save(stream, group, request.claimant.consumer, state)?;
+    let deleted = claims.deleted.into_iter().map(id_reply).collect();
     Ok(Reply::Array(vec![
         id_reply(cursor),
-        Reply::Array(outcome.replies),
+        Reply::Array(claims.replies),
         Reply::Array(deleted),
     ]))
 }

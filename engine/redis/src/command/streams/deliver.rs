@@ -1,29 +1,29 @@
-//! What XREADGROUP does with one stream.
+//! XREADGROUP's delivery of entries from one stream.
 
 use bytes::Bytes;
 
-use super::super::state::{Open, Stop};
+use super::super::state::{OpenCollection, Stop};
 use super::super::{Reply, State};
 use super::pending::{idle_before_ms, idle_ms};
 use super::read::ranks_after;
-use super::{CONSUMER_CREATED, entry_reply, first, id_reply};
+use super::{CONSUMER_CREATED, entry_reply, first_ranks, id_reply};
 use crate::collection::Stream;
 use crate::collection::stream::{Activity, Delivery, Entry, Group, Id};
 
 /// The options that only XREADGROUP has.
-pub(in crate::command) struct Reader<'a> {
+pub(in crate::command) struct GroupReader<'a> {
     pub(super) group: &'a Bytes,
     pub(super) consumer: &'a Bytes,
-    pub(super) acknowledges: bool,
+    pub(super) requires_ack: bool,
     /// The argument of CLAIM.
     pub(super) min_idle_ms: Option<u64>,
 }
 
-impl Reader<'_> {
-    /// Delivers the idle entries that CLAIM asks for, and then entries after the group's position.
+impl GroupReader<'_> {
+    /// Delivers the idle entries that CLAIM selects, and then entries after the group's position.
     pub(super) fn deliver_new(
         &self,
-        mut stream: Open<'_, Stream>,
+        mut stream: OpenCollection<'_, Stream>,
         mut group: Group,
         count: u64,
         state: &mut State<'_>,
@@ -43,7 +43,7 @@ impl Reader<'_> {
         replies.reserve(entries.len());
         for entry in entries {
             position = stream.advance(position, entry.id);
-            if self.acknowledges {
+            if self.requires_ack {
                 deliveries.push(Delivery {
                     id: entry.id,
                     time_ms,
@@ -63,7 +63,7 @@ impl Reader<'_> {
         Ok(replies)
     }
 
-    /// The replies and the new deliveries for up to `count` idle entries. They stay pending even with NOACK.
+    /// Claims up to `count` idle entries, and returns their replies and new deliveries. They stay pending even with NOACK.
     fn claim(
         &self,
         stream: &mut Stream,
@@ -88,10 +88,10 @@ impl Reader<'_> {
         Ok((replies, deliveries))
     }
 
-    /// Delivers the consumer's pending entries from `start` on. A deleted one is answered without fields.
-    pub(super) fn deliver_again(
+    /// Redelivers the consumer's pending entries from `start` on. A deleted entry is returned without fields.
+    pub(super) fn redeliver(
         &self,
-        stream: Open<'_, Stream>,
+        stream: OpenCollection<'_, Stream>,
         group: Group,
         start: Id,
         count: u64,
@@ -101,7 +101,7 @@ impl Reader<'_> {
             .consumer(state, &group, self.consumer)?
             .unwrap_or_default();
         let ranks = stream.pending_ranks(state, &group, Some(&owner), start..=Id::MAX)?;
-        let owned = stream.pending_range(state, &group, Some(&owner), first(ranks, count))?;
+        let owned = stream.pending_range(state, &group, Some(&owner), first_ranks(ranks, count))?;
         let ids: Vec<Id> = owned.iter().map(|pending| pending.delivery.id).collect();
         stream.prefetch(state, &ids)?;
         let (mut replies, mut deliveries) = (Vec::new(), Vec::new());
@@ -126,7 +126,7 @@ impl Reader<'_> {
 
     fn save(
         &self,
-        mut stream: Open<'_, Stream>,
+        mut stream: OpenCollection<'_, Stream>,
         mut group: Group,
         activity: Activity,
         deliveries: &[Delivery],

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is};
-use super::super::state::{Open, Stop};
+use super::super::args::{Args, is_keyword};
+use super::super::state::{OpenCollection, Stop};
 use super::super::{Reply, State, elements};
-use super::{CONSUMER_CREATED, Subcall, ids, removals};
+use super::{CONSUMER_CREATED, SubcommandArgs, ids, removals};
 use crate::collection::Stream;
 use crate::collection::stream::{Activity, Group, Position};
 
@@ -14,8 +14,8 @@ const NO_KEY: Reply = Reply::error(
      option to create an empty stream automatically.",
 );
 
-/// Group, ID, MKSTREAM, ENTRIESREAD and its count. Only repeated options make more.
-const ARGUMENTS_MAX: usize = 5;
+/// The group, ID, MKSTREAM, ENTRIESREAD and its count. Only repeated options can exceed this.
+const MAX_ARGS: usize = 5;
 
 /// The options of CREATE and SETID.
 #[derive(Default)]
@@ -25,13 +25,16 @@ struct Options {
 }
 
 impl Options {
-    fn read(call: &Subcall<'_>) -> Result<Self, Reply> {
-        let mut args = Args::shared(call.command, call.arguments.get(2..).unwrap_or_default());
+    fn parse(subcommand: &SubcommandArgs<'_>) -> Result<Self, Reply> {
+        let mut args = Args::shared(
+            subcommand.command,
+            subcommand.arguments.get(2..).unwrap_or_default(),
+        );
         let mut options = Self::default();
-        while let Some(word) = args.next_word() {
-            if call.name == "create" && is(word, "mkstream") {
+        while let Some(arg) = args.next_ref() {
+            if subcommand.name == "create" && is_keyword(arg, "mkstream") {
                 options.creates_stream = true;
-            } else if is(word, "entriesread") && args.len() > 0 {
+            } else if is_keyword(arg, "entriesread") && args.len() > 0 {
                 options.entries_read = match args.integer()? {
                     ..-1 => {
                         return Err(Reply::error(
@@ -42,20 +45,25 @@ impl Options {
                     count => Some(count),
                 };
             } else {
-                return Err(call.syntax_error());
+                return Err(subcommand.syntax_error());
             }
         }
         Ok(options)
     }
 
-    fn position(&self, call: &Subcall<'_>, stream: &Stream, id: &[u8]) -> Result<Position, Reply> {
-        if call.arguments.len() > ARGUMENTS_MAX {
-            return Err(call.syntax_error());
+    fn position(
+        &self,
+        subcommand: &SubcommandArgs<'_>,
+        stream: &Stream,
+        id: &[u8],
+    ) -> Result<Position, Reply> {
+        if subcommand.arguments.len() > MAX_ARGS {
+            return Err(subcommand.syntax_error());
         }
-        let last_id = match (id, call.name) {
+        let last_id = match (id, subcommand.name) {
             (b"$", _) => stream.counters().last_id,
-            (_, "setid") => ids::bound(id, 0)?,
-            _ => ids::exact(id)?,
+            (_, "setid") => ids::parse_bound(id, 0)?,
+            _ => ids::parse_exact(id)?,
         };
         let max_read = match stream.is_legacy() {
             true => i64::MAX,
@@ -68,44 +76,47 @@ impl Options {
     }
 }
 
-pub(in crate::command) fn xgroup(call: Subcall<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let options = Options::read(&call)?;
-    let mut stream = state.open::<Stream>(call.key)?;
+pub(in crate::command) fn xgroup(
+    subcommand: SubcommandArgs<'_>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let options = Options::parse(&subcommand)?;
+    let mut stream = state.open::<Stream>(subcommand.key)?;
     if !stream.exists() && !options.creates_stream {
         return Ok(NO_KEY);
     }
-    let (reply, event) = match (call.name, call.arguments) {
+    let (reply, event) = match (subcommand.name, subcommand.arguments) {
         ("create", [name, id, ..]) => {
-            let position = options.position(&call, &stream, id)?;
+            let position = options.position(&subcommand, &stream, id)?;
             if !stream.create_group(state, name, position)? {
                 return Ok(Reply::error("BUSYGROUP Consumer Group name already exists"));
             }
             (Reply::OK, ('t', "xgroup-create"))
         }
         ("setid", [name, id, ..]) => {
-            let mut group = call.group(&stream, name, state)?;
-            let position = options.position(&call, &stream, id)?;
+            let mut group = subcommand.group(&stream, name, state)?;
+            let position = options.position(&subcommand, &stream, id)?;
             stream.set_position(state, &mut group, position)?;
             (Reply::OK, ('t', "xgroup-setid"))
         }
-        ("destroy", [name]) => return destroy((call.key, stream), name, state),
+        ("destroy", [name]) => return destroy((subcommand.key, stream), name, state),
         ("createconsumer", [group, name]) => {
-            let group = call.group(&stream, group, state)?;
+            let group = subcommand.group(&stream, group, state)?;
             let reply = create_consumer(&mut stream, group, name, state)?;
             (reply, CONSUMER_CREATED)
         }
         ("delconsumer", [group, name]) => {
-            let group = call.group(&stream, group, state)?;
-            return delete_consumer((call.key, stream), group, name, state);
+            let group = subcommand.group(&stream, group, state)?;
+            return delete_consumer((subcommand.key, stream), group, name, state);
         }
-        _ => return Ok(call.syntax_error()),
+        _ => return Ok(subcommand.syntax_error()),
     };
     state.save_as(stream, &[event])?;
     Ok(reply)
 }
 
 fn destroy(
-    (key, stream): (&Bytes, Open<'_, Stream>),
+    (key, stream): (&Bytes, OpenCollection<'_, Stream>),
     name: &Bytes,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
@@ -136,7 +147,7 @@ fn create_consumer(
 }
 
 fn delete_consumer(
-    (key, stream): (&Bytes, Open<'_, Stream>),
+    (key, stream): (&Bytes, OpenCollection<'_, Stream>),
     group: Group,
     name: &Bytes,
     state: &mut State<'_>,

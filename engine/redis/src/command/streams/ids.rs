@@ -1,4 +1,4 @@
-//! IDs as arguments.
+//! Parses stream IDs in arguments.
 
 use std::ops::RangeInclusive;
 
@@ -6,13 +6,13 @@ use bytes::Bytes;
 
 use super::super::Reply;
 use super::super::number::parse_integer;
-use super::shown;
+use super::c_string;
 use crate::collection::stream::Id;
 
 const INVALID: Reply = Reply::error("ERR Invalid stream ID specified as stream command argument");
-const TEXT_BYTES_MAX: usize = 127;
+const MAX_TEXT_BYTES: usize = 127;
 
-/// The ID that XADD is asked for.
+/// The ID argument of XADD.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NewId {
     /// `*`
@@ -23,13 +23,15 @@ pub(super) enum NewId {
 }
 
 impl NewId {
-    pub(super) fn parse(word: &[u8]) -> Result<Self, Reply> {
-        if word == b"*" {
+    pub(super) fn parse(arg: &[u8]) -> Result<Self, Reply> {
+        if arg == b"*" {
             return Ok(Self::Automatic);
         }
-        match shown(word).split_once('-') {
-            Some((ms, "*")) if word.len() <= TEXT_BYTES_MAX => part(ms).map(Self::InMillisecond),
-            _ => exact(word).map(Self::Exact),
+        match c_string(arg).split_once('-') {
+            Some((ms, "*")) if arg.len() <= MAX_TEXT_BYTES => {
+                parse_component(ms).map(Self::InMillisecond)
+            }
+            _ => parse_exact(arg).map(Self::Exact),
         }
     }
 
@@ -49,58 +51,58 @@ impl NewId {
     }
 }
 
-/// `ms-sequence`, or `ms` for `ms-0`.
-pub(super) fn exact(word: &[u8]) -> Result<Id, Reply> {
-    parse(word, 0)
+/// Parses `ms-sequence`, or `ms` for `ms-0`.
+pub(super) fn parse_exact(arg: &[u8]) -> Result<Id, Reply> {
+    parse(arg, 0)
 }
 
-pub(super) fn all_exact(words: &[Bytes]) -> Result<Vec<Id>, Reply> {
-    words.iter().map(|word| exact(word)).collect()
+pub(super) fn parse_all(args: &[Bytes]) -> Result<Vec<Id>, Reply> {
+    args.iter().map(|arg| parse_exact(arg)).collect()
 }
 
-/// An ID, `-` or `+`.
-pub(super) fn bound(word: &[u8], default_sequence: u64) -> Result<Id, Reply> {
-    match word {
+/// Parses an ID, `-` or `+`.
+pub(super) fn parse_bound(arg: &[u8], default_sequence: u64) -> Result<Id, Reply> {
+    match arg {
         b"-" => Ok(Id::MIN),
         b"+" => Ok(Id::MAX),
-        _ => parse(word, default_sequence),
+        _ => parse(arg, default_sequence),
     }
 }
 
-/// The lowest ID of an interval. A `(` excludes the ID after it.
-pub(super) fn start(word: &[u8]) -> Result<Id, Reply> {
-    let Some(excluded) = word.strip_prefix(b"(") else {
-        return bound(word, 0);
+/// Parses the start of an interval. A leading `(` makes it exclusive.
+pub(super) fn parse_start(arg: &[u8]) -> Result<Id, Reply> {
+    let Some(excluded) = arg.strip_prefix(b"(") else {
+        return parse_bound(arg, 0);
     };
-    let id = exact(excluded)?.successor();
+    let id = parse_exact(excluded)?.successor();
     id.ok_or(Reply::error("ERR invalid start ID for the interval"))
 }
 
-fn end(word: &[u8]) -> Result<Id, Reply> {
-    let Some(excluded) = word.strip_prefix(b"(") else {
-        return bound(word, u64::MAX);
+fn parse_end(arg: &[u8]) -> Result<Id, Reply> {
+    let Some(excluded) = arg.strip_prefix(b"(") else {
+        return parse_bound(arg, u64::MAX);
     };
     let id = parse(excluded, u64::MAX)?.predecessor();
     id.ok_or(Reply::error("ERR invalid end ID for the interval"))
 }
 
-pub(super) fn interval(low: &[u8], high: &[u8]) -> Result<RangeInclusive<Id>, Reply> {
-    Ok(start(low)?..=end(high)?)
+pub(super) fn parse_interval(low: &[u8], high: &[u8]) -> Result<RangeInclusive<Id>, Reply> {
+    Ok(parse_start(low)?..=parse_end(high)?)
 }
 
-fn parse(word: &[u8], default_sequence: u64) -> Result<Id, Reply> {
-    if word.len() > TEXT_BYTES_MAX {
+fn parse(arg: &[u8], default_sequence: u64) -> Result<Id, Reply> {
+    if arg.len() > MAX_TEXT_BYTES {
         return Err(INVALID);
     }
-    let text = shown(word);
+    let text = c_string(arg);
     Ok(match text.split_once('-') {
-        Some((ms, sequence)) => Id::new(part(ms)?, part(sequence)?),
-        None => Id::new(part(&text)?, default_sequence),
+        Some((ms, sequence)) => Id::new(parse_component(ms)?, parse_component(sequence)?),
+        None => Id::new(parse_component(&text)?, default_sequence),
     })
 }
 
-/// One number of an ID. Redis accepts what C's `strtoull` does, except for a negative number in its exact form.
-fn part(text: &str) -> Result<u64, Reply> {
+/// Parses one component of an ID. Redis accepts whatever C's `strtoull` does, except a negative number in canonical form.
+fn parse_component(text: &str) -> Result<u64, Reply> {
     if let Some(number) = parse_integer(text.as_bytes()) {
         return u64::try_from(number).map_err(|_| INVALID);
     }

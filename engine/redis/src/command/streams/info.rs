@@ -1,35 +1,40 @@
 //! XINFO.
 
-use super::super::args::is;
+use super::super::args::is_keyword;
 use super::super::number::parse_integer;
 use super::super::state::Stop;
 use super::super::{Reply, State, elements};
-use super::{Subcall, entry_reply, id_reply, open_existing};
+use super::{SubcommandArgs, entry_reply, id_reply, open_existing};
 use crate::archive::rdb::stream::MAX_BLOCK_ENTRIES;
-use crate::collection::stream::{Activity, Consumer, Group, Pending};
+use crate::collection::stream::{Activity, Consumer, Group, PendingEntry};
 use crate::collection::{Collection, End, Stream};
 
-/// The most entries, and pending entries of each list, that FULL shows without a COUNT.
+/// FULL's default COUNT, which limits the entries and each pending list.
 const DEFAULT_COUNT: u64 = 10;
 const NEVER: Reply = Reply::Int(-1);
 
 type Field = (&'static str, Reply);
 
-pub(in crate::command) fn xinfo(call: Subcall<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let stream = &*open_existing(call.key, state)?;
+pub(in crate::command) fn xinfo(
+    subcommand: SubcommandArgs<'_>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let stream = &*open_existing(subcommand.key, state)?;
     let info = Info { stream, state };
-    match (call.name, call.arguments) {
-        ("consumers", [group]) => info.consumers(&call.group(stream, group, state)?),
+    match (subcommand.name, subcommand.arguments) {
+        ("consumers", [group]) => info.consumers(&subcommand.group(stream, group, state)?),
         ("groups", []) => info.groups(),
         ("stream", []) => info.summary(),
-        ("stream", [full]) if is(full, "full") => info.full(DEFAULT_COUNT),
-        ("stream", [full, option, count]) if is(full, "full") && is(option, "count") => {
+        ("stream", [full]) if is_keyword(full, "full") => info.full(DEFAULT_COUNT),
+        ("stream", [full, option, count])
+            if is_keyword(full, "full") && is_keyword(option, "count") =>
+        {
             info.full(match parse_integer(count).ok_or(Reply::NOT_AN_INTEGER)? {
                 0 => u64::MAX,
                 count => u64::try_from(count).unwrap_or(DEFAULT_COUNT),
             })
         }
-        _ => Ok(call.syntax_error()),
+        _ => Ok(subcommand.syntax_error()),
     }
 }
 
@@ -43,7 +48,7 @@ impl Info<'_, '_> {
         self.each_consumer(group, |consumer| {
             let Activity { seen_ms, active_ms } = consumer.activity;
             let since = |ms| elements::count(self.state.now_ms().saturating_sub(ms));
-            Ok(map([
+            Ok(map_reply([
                 ("name", Reply::Bulk(consumer.name.clone())),
                 ("pending", elements::count(consumer.pending_len())),
                 ("idle", since(seen_ms)),
@@ -59,7 +64,7 @@ impl Info<'_, '_> {
                 ("consumers", elements::count(group.consumers_len())),
                 ("pending", elements::count(group.pending_len())),
             ];
-            Ok(map(sizes.into_iter().chain(self.position(group))))
+            Ok(map_reply(sizes.into_iter().chain(self.position(group))))
         })
     }
 
@@ -67,10 +72,10 @@ impl Info<'_, '_> {
         let mut fields = self.counters();
         fields.push(("groups", elements::count(self.stream.groups_len())));
         for (name, end) in [("first-entry", End::Front), ("last-entry", End::Back)] {
-            let entry = self.stream.edge(self.state, end)?;
+            let entry = self.stream.end_entry(self.state, end)?;
             fields.push((name, entry.map_or(Reply::Null, entry_reply)));
         }
-        Ok(map(fields))
+        Ok(map_reply(fields))
     }
 
     fn full(&self, count: u64) -> Result<Reply, Stop> {
@@ -79,13 +84,13 @@ impl Info<'_, '_> {
         let groups = self.each_group(|group| self.full_group(group, count))?;
         let mut fields = self.counters();
         fields.extend([("entries", entries), ("groups", groups)]);
-        Ok(map(fields))
+        Ok(map_reply(fields))
     }
 
     fn full_group(&self, group: &Group, count: u64) -> Result<Reply, Stop> {
         let consumers = self.each_consumer(group, |consumer| {
             let Activity { seen_ms, active_ms } = consumer.activity;
-            Ok(map([
+            Ok(map_reply([
                 ("name", Reply::Bulk(consumer.name.clone())),
                 ("seen-time", elements::count(seen_ms)),
                 ("active-time", active_ms.map_or(NEVER, elements::count)),
@@ -100,11 +105,11 @@ impl Info<'_, '_> {
             ("pending", self.pending(group, None, count)?),
             ("consumers", consumers),
         ]);
-        Ok(map(fields))
+        Ok(map_reply(fields))
     }
 
     fn pending(&self, group: &Group, owner: Option<&Consumer>, count: u64) -> Result<Reply, Stop> {
-        let row = |Pending { delivery, consumer }| {
+        let row = |PendingEntry { delivery, consumer }| {
             let mut row = vec![id_reply(delivery.id)];
             row.extend(owner.is_none().then_some(Reply::Bulk(consumer)));
             row.extend([
@@ -121,7 +126,7 @@ impl Info<'_, '_> {
 
     fn counters(&self) -> Vec<Field> {
         let counters = self.stream.counters();
-        // There is no radix tree. Clients expect its fields, so they get an estimate of Redis's.
+        // There is no radix tree, but clients expect these fields, so they are estimates of Redis's values.
         let blocks = self.stream.len().div_ceil(MAX_BLOCK_ENTRIES);
         vec![
             ("length", elements::count(self.stream.len())),
@@ -166,7 +171,7 @@ impl Info<'_, '_> {
     }
 }
 
-fn map(fields: impl IntoIterator<Item = Field>) -> Reply {
+fn map_reply(fields: impl IntoIterator<Item = Field>) -> Reply {
     let pairs = fields
         .into_iter()
         .map(|(name, value)| (Reply::fixed(name), value));

@@ -1,7 +1,7 @@
 //! Commands on streams.
 //!
-//! Redis checks some arguments before it looks at the key and others afterwards, which decides the error that a client
-//! gets. The latter are parsed when the command runs.
+//! Redis checks some arguments before it looks up the key and others afterwards, which determines the error that a client
+//! receives. The latter are parsed when the command runs.
 
 pub(super) mod add;
 pub(super) mod claim;
@@ -24,14 +24,14 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::args::Args;
-use super::state::{Open, Stop};
+use super::state::{OpenCollection, Stop};
 use super::{Reply, State, subcommand};
 use crate::collection::Stream;
 use crate::collection::stream::{Entry, Group, Id};
 
 const CONSUMER_CREATED: (char, &str) = ('t', "xgroup-createconsumer");
 
-/// Rejects an option that came with semantics 4 in an older log entry. Members that do not know it reject it too.
+/// Rejects an option from semantics 4 in an older log entry, as members on older versions do.
 fn check_upgraded(stream: &Stream, option: &str) -> Result<(), Reply> {
     if !stream.is_legacy() {
         return Ok(());
@@ -42,52 +42,55 @@ fn check_upgraded(stream: &Stream, option: &str) -> Result<(), Reply> {
     Err(Reply::Error(text.into()))
 }
 
-/// A subcommand of XGROUP or XINFO.
-pub(super) struct Subcall<'a> {
+/// An invocation of an XGROUP or XINFO subcommand.
+pub(super) struct SubcommandArgs<'a> {
     command: &'static str,
-    /// The subcommand's name in lower case, and as the client spelled it.
+    /// The subcommand's name in lower case; `raw_name` has the client's spelling.
     name: &'static str,
-    spelled: &'a Bytes,
+    raw_name: &'a Bytes,
     key: &'a Bytes,
-    /// The words after the key.
+    /// The arguments after the key.
     arguments: &'a [Bytes],
 }
 
-pub(super) fn read_subcall<'a>(args: &mut Args<'a>) -> Result<Subcall<'a>, Reply> {
-    let (command, words) = (args.command(), args.words());
-    let row = subcommand(&[&[Bytes::from(command)], words].concat())?;
-    let [spelled, key, arguments @ ..] = words else {
+pub(super) fn parse_subcommand<'a>(args: &mut Args<'a>) -> Result<SubcommandArgs<'a>, Reply> {
+    let (command, rest) = (args.command(), args.rest_ref());
+    let row = subcommand(&[&[Bytes::from(command)], rest].concat())?;
+    let [raw_name, key, arguments @ ..] = rest else {
         return Err(row.help());
     };
-    Ok(Subcall {
+    Ok(SubcommandArgs {
         command,
         name: row.name,
-        spelled,
+        raw_name,
         key,
         arguments,
     })
 }
 
-impl Subcall<'_> {
+impl SubcommandArgs<'_> {
     fn syntax_error(&self) -> Reply {
-        let (name, command) = (shown(self.spelled), self.command.to_ascii_uppercase());
+        let (name, command) = (c_string(self.raw_name), self.command.to_ascii_uppercase());
         let text = format!(
             "ERR unknown subcommand or wrong number of arguments for '{name}'. Try {command} HELP."
         );
         Reply::Error(text.into())
     }
 
-    /// A group of the stream, which must exist.
+    /// Looks up a consumer group, and fails with NOGROUP if it does not exist.
     fn group(&self, stream: &Stream, name: &Bytes, state: &State<'_>) -> Result<Group, Stop> {
         stream.group(state, name)?.ok_or_else(|| {
-            let (name, key) = (shown(name), shown(self.key));
+            let (name, key) = (c_string(name), c_string(self.key));
             let text = format!("NOGROUP No such consumer group '{name}' for key name '{key}'");
             Reply::Error(text.into()).into()
         })
     }
 }
 
-fn open_existing<'k>(key: &'k Bytes, state: &mut State<'_>) -> Result<Open<'k, Stream>, Stop> {
+fn open_existing<'k>(
+    key: &'k Bytes,
+    state: &mut State<'_>,
+) -> Result<OpenCollection<'k, Stream>, Stop> {
     let stream = state.open::<Stream>(key)?;
     if !stream.exists() {
         return Err(Reply::error("ERR no such key").into());
@@ -95,24 +98,24 @@ fn open_existing<'k>(key: &'k Bytes, state: &mut State<'_>) -> Result<Open<'k, S
     Ok(stream)
 }
 
-/// A stream and one of its groups. `suffix` ends the error if either is missing.
+/// Opens a stream and one of its groups. `suffix` is appended to the error if either is missing.
 fn open_group<'k>(
     key: &'k Bytes,
     name: &Bytes,
     suffix: &str,
     state: &mut State<'_>,
-) -> Result<(Open<'k, Stream>, Group), Stop> {
+) -> Result<(OpenCollection<'k, Stream>, Group), Stop> {
     let stream = state.open::<Stream>(key)?;
     let Some(group) = stream.group(state, name)? else {
-        let (key, name) = (shown(key), shown(name));
+        let (key, name) = (c_string(key), c_string(name));
         let text = format!("NOGROUP No such key '{key}' or consumer group '{name}'{suffix}");
         return Err(Reply::Error(text.into()).into());
     };
     Ok((stream, group))
 }
 
-/// The first `count` of some ranks.
-fn first(ranks: Range<u64>, count: u64) -> Range<u64> {
+/// The first `count` of `ranks`.
+fn first_ranks(ranks: Range<u64>, count: u64) -> Range<u64> {
     ranks.start..ranks.end.min(ranks.start.saturating_add(count))
 }
 
@@ -125,7 +128,7 @@ fn entry_reply(entry: Entry) -> Reply {
     Reply::Array(vec![id_reply(entry.id), Reply::Array(fields)])
 }
 
-/// A word as Redis reads IDs and quotes names: up to its first zero byte.
-fn shown(word: &[u8]) -> Cow<'_, str> {
-    String::from_utf8_lossy(word.split(|&byte| byte == 0).next().unwrap_or_default())
+/// Converts an argument to text up to its first zero byte, as Redis does when it parses IDs and quotes names.
+fn c_string(arg: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(arg.split(|&byte| byte == 0).next().unwrap_or_default())
 }

@@ -4,18 +4,18 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is};
+use super::super::args::{Args, is_keyword};
 use super::super::number::parse_integer;
 use super::super::state::Stop;
 use super::super::{Reply, State, elements};
-use super::{first, id_reply, ids, open_group, removals};
+use super::{first_ranks, id_reply, ids, open_group, removals};
 use crate::collection::Stream;
-use crate::collection::stream::{Delivery, Group, Id, Pending};
+use crate::collection::stream::{Delivery, Group, Id, PendingEntry};
 
-pub(in crate::command) fn read_xack<'a>(
+pub(in crate::command) fn parse_xack<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, &'a Bytes, &'a [Bytes]), Reply> {
-    Ok((args.word(), args.word(), args.words()))
+    Ok((args.take_ref(), args.take_ref(), args.rest_ref()))
 }
 
 pub(in crate::command) fn xack(
@@ -26,18 +26,19 @@ pub(in crate::command) fn xack(
     let Some(group) = stream.group(state, group)? else {
         return Ok(Reply::Int(0));
     };
-    removals::pending((key, stream), group, ids::all_exact(ids)?, state).map(elements::count)
+    removals::pending((key, stream), group, ids::parse_all(ids)?, state).map(elements::count)
 }
 
 /// The forms of XPENDING.
 pub(in crate::command) enum Query<'a> {
     Summary,
     List(Filter<'a>),
-    /// `CLAIMABLE min-idle-time`, the internal probe of a blocked XREADGROUP with CLAIM: 1 if it should try, otherwise 0.
+    /// `CLAIMABLE min-idle-time`, the internal probe of a blocked XREADGROUP with CLAIM. Replies 1 if the read should be
+    /// retried, otherwise 0.
     Claimable(u64),
 }
 
-/// Which entries the extended form of XPENDING lists.
+/// Selects the entries that the extended form of XPENDING lists.
 pub(in crate::command) struct Filter<'a> {
     min_idle_ms: i64,
     ids: RangeInclusive<Id>,
@@ -45,28 +46,28 @@ pub(in crate::command) struct Filter<'a> {
     consumer: Option<&'a Bytes>,
 }
 
-pub(in crate::command) fn read_xpending<'a>(
+pub(in crate::command) fn parse_xpending<'a>(
     args: &mut Args<'a>,
 ) -> Result<(&'a Bytes, &'a Bytes, Query<'a>), Reply> {
-    let (key, group) = (args.word(), args.word());
-    let integer = |word: &[u8]| parse_integer(word).ok_or(Reply::NOT_AN_INTEGER);
-    let (min_idle_ms, words) = match args.words() {
+    let (key, group) = (args.take_ref(), args.take_ref());
+    let integer = |arg: &[u8]| parse_integer(arg).ok_or(Reply::NOT_AN_INTEGER);
+    let (min_idle_ms, range_args) = match args.rest_ref() {
         [] => return Ok((key, group, Query::Summary)),
-        [option, idle] if is(option, "claimable") => {
+        [option, idle] if is_keyword(option, "claimable") => {
             let min_idle_ms = u64::try_from(integer(idle)?).unwrap_or(0);
             return Ok((key, group, Query::Claimable(min_idle_ms)));
         }
-        words if !(3..=6).contains(&words.len()) => return Err(Reply::SYNTAX),
-        [option, idle, rest @ ..] if is(option, "idle") => (integer(idle)?, rest),
-        words => (0, words),
+        rest if !(3..=6).contains(&rest.len()) => return Err(Reply::SYNTAX),
+        [option, idle, rest @ ..] if is_keyword(option, "idle") => (integer(idle)?, rest),
+        rest => (0, rest),
     };
-    let [low, high, count, rest @ ..] = words else {
+    let [low, high, count, rest @ ..] = range_args else {
         return Err(Reply::SYNTAX);
     };
     let filter = Filter {
         min_idle_ms,
         count: u64::try_from(integer(count)?).unwrap_or(0),
-        ids: ids::interval(low, high)?,
+        ids: ids::parse_interval(low, high)?,
         consumer: rest.first(),
     };
     Ok((key, group, Query::List(filter)))
@@ -122,15 +123,15 @@ fn list(
         Some(name) => Some(stream.consumer(state, group, name)?.unwrap_or_default()),
         None => None,
     };
-    let mut left = stream.pending_ranks(state, group, owner.as_ref(), filter.ids)?;
+    let mut remaining = stream.pending_ranks(state, group, owner.as_ref(), filter.ids)?;
     let (mut rows, mut page_len) = (Vec::new(), filter.count);
     let is_full = |rows: &[Reply]| rows.len() as u64 >= filter.count;
-    while !left.is_empty() && !is_full(&rows) {
-        let page = first(left.clone(), page_len);
-        left.start = page.end;
-        // A page that is not in memory restarts the command. Doubling keeps the total work linear.
+    while !remaining.is_empty() && !is_full(&rows) {
+        let page = first_ranks(remaining.clone(), page_len);
+        remaining.start = page.end;
+        // A cache miss restarts the command, so the page size doubles to keep the total work linear.
         page_len = page_len.saturating_mul(2);
-        for Pending { delivery, consumer } in
+        for PendingEntry { delivery, consumer } in
             stream.pending_range(state, group, owner.as_ref(), page)?
         {
             let idle_ms = idle_ms(&delivery, state);

@@ -4,13 +4,13 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is};
-use super::super::long::{self, Shape};
+use super::super::args::{Args, is_keyword};
+use super::super::long_reply::{self, Shape};
 use super::super::state::Stop;
 use super::super::{Reply, State, elements};
-use super::{entry_reply, first, ids};
+use super::{entry_reply, first_ranks, ids};
 use crate::collection::stream::Id;
-use crate::collection::{Collection, End, Nodes, Stream};
+use crate::collection::{Chunks, Collection, End, Stream};
 
 pub(in crate::command) fn xlen(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(elements::count(state.open::<Stream>(&key)?.len()))
@@ -23,16 +23,16 @@ pub(in crate::command) struct Query<'a> {
     count: u64,
 }
 
-/// Reads XRANGE or XREVRANGE.
-pub(in crate::command) fn read_xrange<'a>(args: &mut Args<'a>) -> Result<Query<'a>, Reply> {
-    let (key, near, far) = (args.word(), args.word(), args.word());
+/// Parses XRANGE or XREVRANGE.
+pub(in crate::command) fn parse_xrange<'a>(args: &mut Args<'a>) -> Result<Query<'a>, Reply> {
+    let (key, start, stop) = (args.take_ref(), args.take_ref(), args.take_ref());
     let (ids, from) = match args.command() {
-        "xrange" => (ids::interval(near, far)?, End::Front),
-        _ => (ids::interval(far, near)?, End::Back),
+        "xrange" => (ids::parse_interval(start, stop)?, End::Front),
+        _ => (ids::parse_interval(stop, start)?, End::Back),
     };
     let mut count = u64::MAX;
-    while let Some(word) = args.next_word() {
-        if !is(word, "count") {
+    while let Some(arg) = args.next_ref() {
+        if !is_keyword(arg, "count") {
             return Err(Reply::SYNTAX);
         }
         count = u64::try_from(args.option_integer()?).unwrap_or(0);
@@ -54,25 +54,25 @@ pub(in crate::command) fn xrange(query: Query<'_>, state: &mut State<'_>) -> Res
     let ranks = stream.ranks(state, query.ids)?;
     let len = query.count.min(ranks.end - ranks.start);
     let ranks = match from {
-        End::Front => first(ranks, len),
+        End::Front => first_ranks(ranks, len),
         End::Back => ranks.end - len..ranks.end,
     };
     entries_reply(stream, ranks, from, state)
 }
 
-/// The reply with the entries at some ranks, in order from one end.
+/// Replies with the entries at the given ranks, starting at the end `from`.
 pub(super) fn entries_reply(
     stream: Stream,
-    mut left: std::ops::Range<u64>,
+    mut remaining: std::ops::Range<u64>,
     from: End,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    long::reply(
+    long_reply::reply(
         state,
         Shape::Array,
-        left.end - left.start,
-        move |nodes: &dyn Nodes| {
-            let page = stream.page(nodes, &mut left, from)?;
+        remaining.end - remaining.start,
+        move |chunks: &dyn Chunks| {
+            let page = stream.page(chunks, &mut remaining, from)?;
             Ok(page.into_iter().map(entry_reply).collect())
         },
     )

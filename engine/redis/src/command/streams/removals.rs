@@ -4,25 +4,25 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::delete::References;
+use super::delete::ReferencePolicy;
 use crate::archive::rdb::stream::Piece;
 use crate::collection::stream::{Consumer, Group, Id};
-use crate::collection::{Collection, Nodes, Stream};
-use crate::command::state::Open;
+use crate::collection::{Chunks, Collection, Stream};
+use crate::command::state::OpenCollection;
 use crate::command::{State, Stop};
 use trilith_store::abort::Abort;
 use trilith_store::sorted::sort_cold;
 
-/// Removes entries. Returns how many were there.
+/// Removes entries, and returns how many existed.
 pub(super) fn entries(
-    (key, stream): (&Bytes, Open<'_, Stream>),
+    (key, stream): (&Bytes, OpenCollection<'_, Stream>),
     mut ids: Vec<Id>,
     state: &mut State<'_>,
 ) -> Result<u64, Stop> {
-    let in_place = |stream: &mut Stream, nodes: &dyn Nodes| {
-        stream.prefetch(nodes, &ids)?;
+    let in_place = |stream: &mut Stream, chunks: &dyn Chunks| {
+        stream.prefetch(chunks, &ids)?;
         ids.iter()
-            .map(|&id| stream.remove(nodes, id).map(u64::from))
+            .map(|&id| stream.remove(chunks, id).map(u64::from))
             .sum()
     };
     if let Some(removed) = state.try_in_place(stream, in_place)? {
@@ -56,35 +56,35 @@ pub(super) fn entries(
     )
 }
 
-/// Trims ascending runs of ranks, and returns the number of their entries.
+/// Trims ascending runs of ranks, and returns the number of entries removed.
 pub(super) fn trim_in_place(
     stream: &mut Stream,
     runs: &[Range<u64>],
-    references: References,
-    nodes: &dyn Nodes,
+    references: ReferencePolicy,
+    chunks: &dyn Chunks,
 ) -> Result<u64, Abort> {
-    if let (References::Delete, [front]) = (references, runs) {
-        stream.acknowledge_front(nodes, front.end)?;
+    if let (ReferencePolicy::Delete, [front]) = (references, runs) {
+        stream.acknowledge_front(chunks, front.end)?;
     }
-    stream.trim_runs(nodes, runs)?;
+    stream.trim_ranges(chunks, runs)?;
     Ok(runs.iter().map(|run| run.end - run.start).sum())
 }
 
-/// [`trim_in_place`], or a rebuild. With DELREF, a rebuild also drops references to entries that were deleted from among the
-/// trimmed ones earlier.
+/// Trims in place, or by rebuilding the stream. With DELREF, a rebuild also drops references to previously deleted entries
+/// within the trimmed span.
 pub(super) fn trim(
-    (key, stream): (&Bytes, Open<'_, Stream>),
+    (key, stream): (&Bytes, OpenCollection<'_, Stream>),
     runs: Vec<Range<u64>>,
-    references: References,
+    references: ReferencePolicy,
     state: &mut State<'_>,
 ) -> Result<u64, Stop> {
     let in_place =
-        |stream: &mut Stream, nodes: &dyn Nodes| trim_in_place(stream, &runs, references, nodes);
+        |stream: &mut Stream, chunks: &dyn Chunks| trim_in_place(stream, &runs, references, chunks);
     if let Some(removed) = state.try_in_place(stream, in_place)? {
         return Ok(removed);
     }
     let acknowledged = match (references, &runs[..]) {
-        (References::Delete, [front]) => {
+        (ReferencePolicy::Delete, [front]) => {
             Some(state.open::<Stream>(key)?.span(state, front.clone())?)
         }
         _ => None,
@@ -96,9 +96,9 @@ pub(super) fn trim(
             (Piece::Entries(entries), _) => {
                 entries.retain(|_| {
                     let next = runs.get(runs.partition_point(|run| run.end <= rank));
-                    let stays = next.is_none_or(|run| rank < run.start);
+                    let keep = next.is_none_or(|run| rank < run.start);
                     rank += 1;
-                    stays
+                    keep
                 });
                 has_entries |= !entries.is_empty();
             }
@@ -119,15 +119,15 @@ pub(super) fn trim(
     )
 }
 
-/// Removes pending entries of a group. Returns how many were there.
+/// Removes pending entries of a group, and returns how many existed.
 pub(super) fn pending(
-    (key, stream): (&Bytes, Open<'_, Stream>),
+    (key, stream): (&Bytes, OpenCollection<'_, Stream>),
     mut group: Group,
     mut ids: Vec<Id>,
     state: &mut State<'_>,
 ) -> Result<u64, Stop> {
-    if let Some(removed) = state.try_in_place(stream, |stream, nodes| {
-        stream.acknowledge(nodes, &mut group, &ids)
+    if let Some(removed) = state.try_in_place(stream, |stream, chunks| {
+        stream.acknowledge(chunks, &mut group, &ids)
     })? {
         return Ok(removed);
     }
@@ -155,7 +155,7 @@ pub(super) fn pending(
 
 /// Removes a consumer with its pending entries.
 pub(super) fn consumer(
-    (key, mut stream): (&Bytes, Open<'_, Stream>),
+    (key, mut stream): (&Bytes, OpenCollection<'_, Stream>),
     mut group: Group,
     consumer: Consumer,
     state: &mut State<'_>,
@@ -165,15 +165,15 @@ pub(super) fn consumer(
         (group.name.clone(), consumer.name.clone()),
     );
     if state
-        .attempt_removal(&mut *stream, |stream, nodes| {
-            stream.remove_consumer(nodes, &mut group, consumer)
+        .attempt_removal(&mut *stream, |stream, chunks| {
+            stream.remove_consumer(chunks, &mut group, consumer)
         })?
         .is_some()
     {
         return state.save_as(stream, &events);
     }
     let parameters = names.clone();
-    let stays = move |piece: &mut Piece| match piece {
+    let keep = move |piece: &mut Piece| match piece {
         Piece::Consumer { group, name, .. } => *group != names.0 || *name != names.1,
         _ => true,
     };
@@ -183,28 +183,28 @@ pub(super) fn consumer(
             &events,
             &parameters,
             &size_of_group(&group.name, Group::consumers_len),
-            Box::new(stays),
+            Box::new(keep),
         )
         .map(drop)
 }
 
 /// Removes a group with its consumers.
 pub(super) fn group(
-    (key, mut stream): (&Bytes, Open<'_, Stream>),
+    (key, mut stream): (&Bytes, OpenCollection<'_, Stream>),
     group: Group,
     state: &mut State<'_>,
 ) -> Result<(), Stop> {
     let (events, removed) = ([('t', "xgroup-destroy")], group.name.clone());
     if state
-        .attempt_removal(&mut *stream, |stream, nodes| {
-            stream.remove_group(nodes, group)
+        .attempt_removal(&mut *stream, |stream, chunks| {
+            stream.remove_group(chunks, group)
         })?
         .is_some()
     {
         return state.save_as(stream, &events);
     }
     let parameters = removed.clone();
-    let stays = move |piece: &mut Piece| match piece {
+    let keep = move |piece: &mut Piece| match piece {
         Piece::Group { name, .. } | Piece::Consumer { group: name, .. } => *name != removed,
         _ => true,
     };
@@ -214,7 +214,7 @@ pub(super) fn group(
             &events,
             &parameters,
             &|stream, _| Ok(stream.groups_len()),
-            Box::new(stays),
+            Box::new(keep),
         )
         .map(drop)
 }
@@ -222,6 +222,6 @@ pub(super) fn group(
 fn size_of_group(
     name: &Bytes,
     size: fn(&Group) -> u64,
-) -> impl Fn(&Stream, &dyn Nodes) -> Result<u64, Abort> {
-    move |stream, nodes| Ok(stream.group(nodes, name)?.as_ref().map_or(0, size))
+) -> impl Fn(&Stream, &dyn Chunks) -> Result<u64, Abort> {
+    move |stream, chunks| Ok(stream.group(chunks, name)?.as_ref().map_or(0, size))
 }

@@ -1,17 +1,18 @@
-//! What a comparison with Redis cannot show: time, approximate trimming, events and the journal.
+//! Stream tests for behaviour that a comparison with Redis cannot cover: time, approximate trimming, events and the
+//! journal.
 
 use super::super::Quota;
-use super::super::testing::{Store, words};
+use super::super::testing::{Store, split_args};
 use crate::archive::rdb::stream::rewrite_logged;
 use crate::collection::Limits;
 use trilith_store::random::Random;
 
 const TINY: Limits = Limits {
     packed_bytes: 0,
-    node_bytes: 64,
+    chunk_bytes: 64,
 };
 
-/// The stream `s` with the entries 1-0 to `len`-0, and the group `g` before them.
+/// Creates the stream `s` with the entries 1-0 to `len`-0, and the group `g` positioned before them.
 fn stream_of(len: u64) -> Store {
     let mut store = Store::at(1000).with_limits(TINY);
     store.run("XGROUP CREATE s g 0 MKSTREAM");
@@ -191,7 +192,7 @@ fn claims_and_trims_do_not_read_all_of_a_long_pending_list() {
 }
 
 #[test]
-fn events_have_the_names_of_redis() {
+fn event_names_match_redis() {
     let mut store = stream_of(4);
     for (line, events) in [
         ("XADD s MAXLEN 9 5 f v", "t xadd s"),
@@ -216,9 +217,9 @@ fn events_have_the_names_of_redis() {
     }
 }
 
-fn random_write(random: &mut Random, step: u64) -> String {
+fn random_write(random: &mut Random, round: u64) -> String {
     let [group, consumer, count] = [2, 3, 20].map(|bound| random.below(bound));
-    let [id, other] = [(); 2].map(|()| step.saturating_sub(random.below(30)));
+    let [id, other] = [(); 2].map(|()| round.saturating_sub(random.below(30)));
     let references = ["KEEPREF", "DELREF", "ACKED"][random.index(3)];
     match random.below(38) {
         0 => format!("XGROUP CREATE s {group} {id} MKSTREAM"),
@@ -240,7 +241,7 @@ fn random_write(random: &mut Random, step: u64) -> String {
         19 => format!("XACKDEL s {group} {references} IDS 2 {id} {other}"),
         20..22 => format!("XTRIM s MAXLEN {count} {references}"),
         22 => format!("XREADGROUP GROUP {group} {consumer} CLAIM {count} COUNT 3 STREAMS s >"),
-        _ => format!("XADD s {step}-* f {count}"),
+        _ => format!("XADD s {round}-* f {count}"),
     }
 }
 
@@ -253,10 +254,10 @@ fn the_journal_rebuilds_a_stream_and_its_copies() {
         let full = store.run(&format!("XINFO STREAM {key} FULL COUNT 0"));
         full.replace("$active-time=:-1", "$active-time=:1000")
     };
-    for step in 0..1500 {
-        let (line, key) = match step % 25 {
+    for round in 0..1500 {
+        let (line, key) = match round % 25 {
             0 => ("COPY s copy REPLACE".to_owned(), "copy"),
-            _ => (random_write(&mut random, step), "s"),
+            _ => (random_write(&mut random, round), "s"),
         };
         store.run(&line);
         for command in store.journal().split_terminator("; ") {
@@ -294,9 +295,9 @@ fn the_journal_of_a_trim_after_a_pending_entry_records_no_deletion() {
 /// Runs commands as an import does.
 fn load(store: &mut Store, log: &str) {
     for line in log.split("; ") {
-        let mut words = words(line);
-        rewrite_logged(&mut words);
-        let reply = store.run(&String::from_utf8(words.join(&b' ')).unwrap());
+        let mut args = split_args(line);
+        rewrite_logged(&mut args);
+        let reply = store.run(&String::from_utf8(args.join(&b' ')).unwrap());
         assert!(!reply.starts_with('-'), "{line}: {reply}");
     }
 }

@@ -1,23 +1,23 @@
-//! XTRIM, and the same options of XADD.
+//! XTRIM, and XADD's trimming options.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::super::args::{Args, is};
+use super::super::args::{Args, is_keyword};
 use super::super::number::parse_integer;
 use super::super::state::Stop;
 use super::super::{Reply, State, elements};
-use super::delete::References;
+use super::delete::ReferencePolicy;
 use super::{check_upgraded, ids, removals};
 use crate::archive::rdb::stream::{MAX_BLOCK_ENTRIES, block_len};
 use crate::collection::stream::Id;
 use crate::collection::{Collection, Stream};
 
-/// The most entries that `~` removes without a LIMIT.
+/// The maximum number of entries that `~` removes without a LIMIT.
 const DEFAULT_LIMIT: u64 = 100 * MAX_BLOCK_ENTRIES;
-/// With ACKED, XADD and `~` handle about this many entries after one that has to stay. Later calls remove the rest.
-const MAX_SCATTERED: u64 = 10_000;
+/// With ACKED, XADD and `~` examine about this many entries after one that must be kept. Later calls remove the rest.
+const MAX_SCATTERED_ENTRIES: u64 = 10_000;
 
 #[derive(Clone, Copy)]
 enum Threshold {
@@ -30,16 +30,16 @@ enum Threshold {
 pub(in crate::command) struct Trim {
     threshold: Option<Threshold>,
     is_approximate: bool,
-    /// 0 is no limit.
+    /// The LIMIT option; 0 means unlimited.
     limit: Option<u64>,
-    references: Option<References>,
+    references: Option<ReferencePolicy>,
 }
 
 impl Trim {
-    /// Reads the option that begins with `word`. Returns false if there is no such option.
-    pub(super) fn read_option(&mut self, word: &[u8], args: &mut Args<'_>) -> Result<bool, Reply> {
+    /// Parses the trimming option that begins with `arg`. Returns false if there is no such option.
+    pub(super) fn parse_option(&mut self, arg: &[u8], args: &mut Args<'_>) -> Result<bool, Reply> {
         if self.references.is_none()
-            && let Some(references) = References::parse(word)
+            && let Some(references) = ReferencePolicy::parse(arg)
         {
             self.references = Some(references);
             return Ok(true);
@@ -47,13 +47,13 @@ impl Trim {
         if args.len() == 0
             || !["maxlen", "minid", "limit"]
                 .iter()
-                .any(|name| is(word, name))
+                .any(|name| is_keyword(arg, name))
         {
             return Ok(false);
         }
-        let mut value = args.word();
-        if is(word, "limit") {
-            self.limit = Some(count(value, "ERR The LIMIT argument must be >= 0.")?);
+        let mut value = args.take_ref();
+        if is_keyword(arg, "limit") {
+            self.limit = Some(parse_count(value, "ERR The LIMIT argument must be >= 0.")?);
             return Ok(true);
         }
         if self.threshold.is_some() {
@@ -63,16 +63,16 @@ impl Trim {
         }
         if args.len() > 0 && (value == "~" || value == "=") {
             self.is_approximate = value == "~";
-            value = args.word();
+            value = args.take_ref();
         }
-        self.threshold = Some(match is(word, "maxlen") {
-            true => Threshold::MaxLen(count(value, "ERR The MAXLEN argument must be >= 0.")?),
-            false => Threshold::MinId(ids::exact(value)?),
+        self.threshold = Some(match is_keyword(arg, "maxlen") {
+            true => Threshold::MaxLen(parse_count(value, "ERR The MAXLEN argument must be >= 0.")?),
+            false => Threshold::MinId(ids::parse_exact(value)?),
         });
         Ok(true)
     }
 
-    /// Refuses options that do not go together.
+    /// Rejects incompatible options.
     pub(super) fn check(&self) -> Result<(), Reply> {
         match self.limit {
             Some(1..) if self.threshold.is_none() => Err(Reply::error(
@@ -120,7 +120,7 @@ impl Trim {
             _ => (0, 0),
         };
         if self.is_approximate && count > 0 {
-            // Blocks are not stored, so one entry stands for the size of all.
+            // Redis's blocks are not stored, so their length is estimated from the size of one entry.
             let block_len = match appended {
                 _ if stream.is_legacy() => MAX_BLOCK_ENTRIES,
                 Some(fields) => block_len(fields),
@@ -131,15 +131,19 @@ impl Trim {
             };
             count = self.approximate(stream, count, block_len);
         }
-        if count == 0 || self.references != Some(References::Acknowledged) {
+        if count == 0 || self.references != Some(ReferencePolicy::Acknowledged) {
             return Ok(Vec::from_iter((count > 0).then_some(0..count)));
         }
         let is_bounded = self.is_approximate || appended.is_some();
-        let effort = if is_bounded { MAX_SCATTERED } else { u64::MAX };
-        Ok(stream.unreferenced(state, end, count, effort)?)
+        let budget = if is_bounded {
+            MAX_SCATTERED_ENTRIES
+        } else {
+            u64::MAX
+        };
+        Ok(stream.unreferenced(state, end, count, budget)?)
     }
 
-    /// How many of `excess` entries `~` removes. With DELREF and ACKED, only the limit counts in whole blocks.
+    /// How many of `excess` entries `~` removes. With DELREF and ACKED, only the limit is rounded to whole blocks.
     fn approximate(&self, stream: &Stream, excess: u64, block_len: u64) -> u64 {
         // Blocks count from the first entry ever added, so an exact trim leaves their boundaries in place.
         let added = stream.counters().entries_added.unsigned_abs();
@@ -153,21 +157,21 @@ impl Trim {
             limit => limit,
         };
         match self.references.unwrap_or_default() {
-            References::Keep => whole_blocks(excess.min(limit)),
+            ReferencePolicy::Keep => whole_blocks(excess.min(limit)),
             _ => excess.min(whole_blocks(limit)),
         }
     }
 }
 
-fn count(word: &[u8], if_negative: &'static str) -> Result<u64, Reply> {
-    let number = parse_integer(word).ok_or(Reply::NOT_AN_INTEGER)?;
+fn parse_count(arg: &[u8], if_negative: &'static str) -> Result<u64, Reply> {
+    let number = parse_integer(arg).ok_or(Reply::NOT_AN_INTEGER)?;
     u64::try_from(number).map_err(|_| Reply::error(if_negative))
 }
 
-pub(in crate::command) fn read_xtrim<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Trim), Reply> {
-    let (key, mut trim) = (args.word(), Trim::default());
-    while let Some(word) = args.next_word() {
-        if !trim.read_option(word, args)? {
+pub(in crate::command) fn parse_xtrim<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Trim), Reply> {
+    let (key, mut trim) = (args.take_ref(), Trim::default());
+    while let Some(arg) = args.next_ref() {
+        if !trim.parse_option(arg, args)? {
             return Err(Reply::SYNTAX);
         }
     }
@@ -190,11 +194,11 @@ pub(in crate::command) fn xtrim(
     removals::trim((key, stream), runs, references, state).map(elements::count)
 }
 
-/// Whether an XTRIM has to examine pending entries. Any other detaches a range, however long.
-pub(in crate::command) fn searches(arguments: &[Bytes]) -> bool {
+/// Whether an XTRIM has to examine pending entries. Any other XTRIM just detaches a range, whatever its length.
+pub(in crate::command) fn examines_pending(arguments: &[Bytes]) -> bool {
     let mut options = arguments
         .iter()
         .skip(1)
-        .filter_map(|word| References::parse(word));
-    options.any(|references| references != References::Keep)
+        .filter_map(|arg| ReferencePolicy::parse(arg));
+    options.any(|references| references != ReferencePolicy::Keep)
 }

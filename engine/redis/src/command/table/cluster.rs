@@ -1,4 +1,4 @@
-//! The commands about the cluster.
+//! Cluster commands.
 
 use super::prelude::*;
 

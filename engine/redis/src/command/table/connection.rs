@@ -1,4 +1,4 @@
-//! The commands about the connection.
+//! Connection commands.
 
 use super::prelude::*;
 

@@ -1,7 +1,8 @@
-//! The one table of commands. It drives dispatch, checks of arity and keys, access control, keyspace events, the
-//! COMMAND replies and docs/reference/commands.md; a command that has no row does not exist.
+//! The command table. It drives dispatch, arity and key checks, access control, keyspace events, the COMMAND replies and
+//! docs/reference/commands.md; a command that has no row does not exist.
 //!
-//! Each family has its rows in a file here, and the compiler joins them. CONTRIBUTING.md says how to add a command.
+//! Each group has its rows in a file here, and they are joined at compile time. CONTRIBUTING.md explains how to add a
+//! command.
 
 mod bitmaps;
 mod cluster;
@@ -21,13 +22,13 @@ pub(super) mod streams;
 mod strings;
 mod transactions;
 
-pub use super::lookup::parse_any;
+pub use super::key_positions::{KeyPositions, MovableKeys};
+pub use super::lookup::parse_without_key_limit;
 pub use super::lookup::{Parsed, find, parse, unknown_command};
-pub use super::positions::{KeyWords, Movable};
 pub use super::session::Session;
 pub use super::spec::{Flag, Group, Handler, Spec};
 
-const FAMILIES: &[&[Spec]] = &[
+const GROUPS: &[&[Spec]] = &[
     bitmaps::ROWS,
     cluster::ROWS,
     connection::ROWS,
@@ -49,9 +50,9 @@ const FAMILIES: &[&[Spec]] = &[
 /// All commands, in order of name.
 pub static TABLE: &[Spec] = &ROWS;
 
-static ROWS: [Spec; total_len(FAMILIES)] = strip_docs(sorted(concat(FAMILIES)));
+static ROWS: [Spec; total_len(GROUPS)] = strip_docs(sorted(concat(GROUPS)));
 
-/// The simulated cluster has no COMMAND DOCS, so `web/build` leaves its text out of that module.
+/// The simulated cluster has no COMMAND DOCS, so `web/build` omits the documentation strings from its WebAssembly module.
 const fn strip_docs<const N: usize>(mut rows: [Spec; N]) -> [Spec; N] {
     let mut rest = rows.as_mut_slice();
     while cfg!(trilith_without_command_docs)
@@ -71,14 +72,14 @@ pub(super) const fn total_len<T>(parts: &[&[T]]) -> usize {
     }
 }
 
-/// The rows of all parts, which are `N` in all. The first part is not empty.
+/// Concatenates `parts`, which have `N` rows in total. The first part must not be empty.
 pub(super) const fn concat<T: Copy, const N: usize>(mut parts: &[&[T]]) -> [T; N] {
     let mut rows = [parts[0][0]; N];
     let mut free = rows.as_mut_slice();
     while let [part, rest @ ..] = parts {
-        let (filled, left) = free.split_at_mut(part.len());
+        let (filled, remaining) = free.split_at_mut(part.len());
         filled.copy_from_slice(part);
-        (parts, free) = (rest, left);
+        (parts, free) = (rest, remaining);
     }
     rows
 }

@@ -1,25 +1,25 @@
-//! The commands on messages.
+//! Pub/Sub commands.
 
 use super::prelude::*;
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
-    Spec { name: "psubscribe", arity: -2, group: Group::PubSub, flags: &[DenyOom, Messages, NoScript, Loading, Stale], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N patterns", handler: ForSession(Session::PSubscribe),
+    Spec { name: "psubscribe", arity: -2, group: Group::PubSub, flags: &[DenyOom, PubSub, NoScript, Loading, Stale], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N patterns", handler: ForSession(Session::PSubscribe),
         arguments: "pattern [pattern ...]", summary: "Subscribe to all channels whose names match the given glob patterns.", ..ROW },
-    Spec { name: "publish", arity: 3, group: Group::PubSub, flags: &[Messages, Loading, Stale, Fast], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N subscribers and patterns", handler: ForSession(Session::Publish),
+    Spec { name: "publish", arity: 3, group: Group::PubSub, flags: &[PubSub, Loading, Stale, Fast], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N subscribers and patterns", handler: ForSession(Session::Publish),
         arguments: "channel message", summary: "Send a message to a channel's subscribers on all nodes. Returns their number; in cluster mode, that on this node.", ..ROW },
     Spec { name: "pubsub", arity: -2, group: Group::PubSub, flags: &[], keys: NO_KEY, since: "2.8.0", complexity: "O(N) for N channels", handler: ForSession(Session::PubSub),
         arguments: "subcommand [argument ...]", summary: "Inspect the subscriptions; in cluster mode, those on this node.", ..ROW },
-    Spec { name: "punsubscribe", arity: -1, group: Group::PubSub, flags: &[Messages, NoScript, Loading, Stale], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N patterns", handler: ForSession(Session::PUnsubscribe),
+    Spec { name: "punsubscribe", arity: -1, group: Group::PubSub, flags: &[PubSub, NoScript, Loading, Stale], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N patterns", handler: ForSession(Session::PUnsubscribe),
         arguments: "[pattern ...]", summary: "Unsubscribe from the given patterns, or from all patterns if none is given.", ..ROW },
-    Spec { name: "spublish", arity: 3, group: Group::PubSub, flags: &[Messages, Loading, Stale, Fast], keys: ONE_KEY, since: "7.0.0", uses: &[SHARD_CHANNEL], semantics: 3, complexity: "O(N) for N subscribers", handler: ForSession(Session::SPublish),
+    Spec { name: "spublish", arity: 3, group: Group::PubSub, flags: &[PubSub, Loading, Stale, Fast], keys: ONE_KEY, since: "7.0.0", access: &[SHARD_CHANNEL], semantics: 3, complexity: "O(N) for N subscribers", handler: ForSession(Session::SPublish),
         arguments: "shardchannel message", summary: "Send a message to a shard channel's subscribers. Returns their number; in cluster mode, that on this node.", ..ROW },
-    Spec { name: "ssubscribe", arity: -2, group: Group::PubSub, flags: &[DenyOom, Messages, NoScript, Loading, Stale], keys: ALL_KEYS, since: "7.0.0", uses: &[SHARD_CHANNEL], semantics: 3, complexity: "O(N) for N channels", handler: ForSession(Session::SSubscribe),
+    Spec { name: "ssubscribe", arity: -2, group: Group::PubSub, flags: &[DenyOom, PubSub, NoScript, Loading, Stale], keys: ALL_KEYS, since: "7.0.0", access: &[SHARD_CHANNEL], semantics: 3, complexity: "O(N) for N channels", handler: ForSession(Session::SSubscribe),
         arguments: "shardchannel [shardchannel ...]", summary: "Subscribe to shard channels, which are assigned to slots in the same way as keys.", ..ROW },
-    Spec { name: "sunsubscribe", arity: -1, group: Group::PubSub, flags: &[Messages, NoScript, Loading, Stale], keys: ALL_KEYS, since: "7.0.0", uses: &[SHARD_CHANNEL], semantics: 3, complexity: "O(N) for N channels", handler: ForSession(Session::SUnsubscribe),
+    Spec { name: "sunsubscribe", arity: -1, group: Group::PubSub, flags: &[PubSub, NoScript, Loading, Stale], keys: ALL_KEYS, since: "7.0.0", access: &[SHARD_CHANNEL], semantics: 3, complexity: "O(N) for N channels", handler: ForSession(Session::SUnsubscribe),
         arguments: "[shardchannel ...]", summary: "Unsubscribe from the given shard channels, or from all shard channels if none is given.", ..ROW },
-    Spec { name: "subscribe", arity: -2, group: Group::PubSub, flags: &[DenyOom, Messages, NoScript, Loading, Stale], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N channels", handler: ForSession(Session::Subscribe),
+    Spec { name: "subscribe", arity: -2, group: Group::PubSub, flags: &[DenyOom, PubSub, NoScript, Loading, Stale], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N channels", handler: ForSession(Session::Subscribe),
         arguments: "channel [channel ...]", summary: "Subscribe to the given channels.", ..ROW },
-    Spec { name: "unsubscribe", arity: -1, group: Group::PubSub, flags: &[Messages, NoScript, Loading, Stale], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N channels", handler: ForSession(Session::Unsubscribe),
+    Spec { name: "unsubscribe", arity: -1, group: Group::PubSub, flags: &[PubSub, NoScript, Loading, Stale], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N channels", handler: ForSession(Session::Unsubscribe),
         arguments: "[channel ...]", summary: "Unsubscribe from the given channels, or from all channels if none is given.", ..ROW },
 ];

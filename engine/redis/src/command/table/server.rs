@@ -1,4 +1,4 @@
-//! The commands about the server.
+//! Server commands.
 
 use super::prelude::*;
 use crate::command::events::UNNAMED;
@@ -36,7 +36,7 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "subcommand [argument ...]", summary: "Report latency spikes above latency-monitor-threshold, and per-command latency histograms.", ..ROW },
     Spec { name: "lolwut", arity: -1, group: Group::Server, flags: &[ReadOnly, Fast], keys: NO_KEY, since: "5.0.0", complexity: "O(1)", handler: ForSession(Session::Lolwut),
         arguments: "[VERSION version]", summary: "Return a drawing and the server version.", ..ROW },
-    Spec { name: "memory", arity: -2, group: Group::Server, flags: &[], keys: SECOND_IS_KEY, since: "4.0.0", complexity: "O(1)", handler: ForSession(Session::Memory), uses: &[ASKED_ABOUT],
+    Spec { name: "memory", arity: -2, group: Group::Server, flags: &[], keys: SECOND_IS_KEY, since: "4.0.0", complexity: "O(1)", handler: ForSession(Session::Memory), access: &[READ_METADATA],
         arguments: "subcommand [argument ...]", summary: "Report memory usage.", ..ROW },
     Spec { name: "module", arity: -2, group: Group::Server, flags: &[], keys: NO_KEY, since: "4.0.0", complexity: "O(1)", handler: ForSession(Session::Module),
         arguments: "subcommand [argument ...]", summary: "List modules. Trilith cannot load any.", ..ROW },
@@ -54,7 +54,7 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "[NOSAVE | SAVE]", summary: "Stop this node. Acknowledged writes are kept with either SAVE or NOSAVE.", ..ROW },
     Spec { name: "slowlog", arity: -2, group: Group::Server, flags: &[], keys: NO_KEY, since: "2.2.12", complexity: "O(N) for N entries", handler: ForSession(Session::SlowLog),
         arguments: "subcommand [argument ...]", summary: "Read or clear the log of slow commands. Pipelined commands that run as one batch share an entry.", ..ROW },
-    Spec { name: "swapdb", arity: 3, group: Group::Server, flags: &[Write, Fast, Dangerous, InKeyspace], keys: NO_KEY, since: "4.0.0", complexity: "O(N) for N bytes in the two databases", handler: ForSession(Session::SwapDb), event: Some(UNNAMED), removal: UNNAMED,
+    Spec { name: "swapdb", arity: 3, group: Group::Server, flags: &[Write, Fast, Dangerous, InKeyspace], keys: NO_KEY, since: "4.0.0", complexity: "O(N) for N bytes in the two databases", handler: ForSession(Session::SwapDb), event: Some(UNNAMED), removal_event: UNNAMED,
         arguments: "index1 index2", summary: "Exchange the keys of two databases, in standalone mode only. It rewrites all of them, within the memory limit of one request.", ..ROW },
     Spec { name: "sync", arity: 1, group: Group::Server, flags: &[Admin, NoScript, NoAsyncLoading, NoMulti], keys: NO_KEY, since: "1.0.0", complexity: "O(N) for N keys", handler: ForSession(Session::Sync),
         arguments: "", summary: "Send an RDB snapshot and then all later writes, as PSYNC does but without offsets.", ..ROW },

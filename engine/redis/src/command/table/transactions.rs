@@ -1,4 +1,4 @@
-//! The commands about transactions.
+//! Transaction commands.
 
 use super::prelude::*;
 
@@ -12,6 +12,6 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "", summary: "Begin a transaction. Subsequent commands are queued until EXEC or DISCARD.", ..ROW },
     Spec { name: "unwatch", arity: 1, group: Group::Transactions, flags: &[NoScript, Loading, Stale, Fast, AllowBusy], keys: NO_KEY, since: "2.2.0", complexity: "O(1)", handler: ForSession(Session::Unwatch),
         arguments: "", summary: "Stop watching all keys on this connection.", ..ROW },
-    Spec { name: "watch", arity: -2, group: Group::Transactions, flags: &[NoScript, Loading, Stale, Fast, AllowBusy], keys: ALL_KEYS, since: "2.2.0", complexity: "O(N) in the total size of the values", handler: ForSession(Session::Watch), uses: &[ASKED_ABOUT],
+    Spec { name: "watch", arity: -2, group: Group::Transactions, flags: &[NoScript, Loading, Stale, Fast, AllowBusy], keys: ALL_KEYS, since: "2.2.0", complexity: "O(N) in the total size of the values", handler: ForSession(Session::Watch), access: &[READ_METADATA],
         arguments: "key [key ...]", summary: "Make the next EXEC abort if any of the given keys changes before it runs.", ..ROW },
 ];

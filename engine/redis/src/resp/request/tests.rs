@@ -1,35 +1,35 @@
-//! What a reader makes of requests, whole, in pieces and malformed.
+//! Parsing of complete, fragmented and malformed requests.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// Feeds `pieces` one after another; the requests, and the error if there was one.
+/// Feeds `pieces` to a parser in order, and returns the requests and any error.
 fn read(pieces: &[&[u8]]) -> (Vec<Vec<Vec<u8>>>, Option<String>) {
     let mut reader = RequestReader::default();
     let mut input = BytesMut::new();
     let mut requests = Requests::default();
-    let (mut all, mut words) = (Vec::new(), Vec::new());
+    let (mut parsed, mut args) = (Vec::new(), Vec::new());
     for piece in pieces {
         input.extend_from_slice(piece);
         reader.read(&input, usize::MAX);
         reader.take(&mut input, &mut requests);
-        while requests.next_into(&mut words) {
-            all.push(words.iter().map(|word| word.to_vec()).collect());
+        while requests.next_into(&mut args) {
+            parsed.push(args.iter().map(|arg| arg.to_vec()).collect());
         }
     }
-    (all, reader.error().map(ToString::to_string))
+    (parsed, reader.error().map(ToString::to_string))
 }
 
 fn text(requests: &[Vec<Vec<u8>>]) -> Vec<String> {
-    let words = |request: &Vec<Vec<u8>>| {
+    let join_args = |request: &Vec<Vec<u8>>| {
         request
             .iter()
-            .map(|word| String::from_utf8_lossy(word))
+            .map(|arg| String::from_utf8_lossy(arg))
             .collect::<Vec<_>>()
             .join("|")
     };
-    requests.iter().map(words).collect()
+    requests.iter().map(join_args).collect()
 }
 
 fn error_of(input: &[u8]) -> String {
@@ -49,7 +49,7 @@ fn requests_are_read_in_order() {
 }
 
 #[test]
-fn input_cut_anywhere_reads_the_same() {
+fn input_split_anywhere_parses_identically() {
     let whole = read(&[MIXED]);
     for cut in 0..MIXED.len() {
         assert_eq!(read(&[&MIXED[..cut], &MIXED[cut..]]), whole, "cut at {cut}");
@@ -59,13 +59,13 @@ fn input_cut_anywhere_reads_the_same() {
 }
 
 #[test]
-fn odd_lengths_read_the_same_whole_and_byte_by_byte() {
+fn unusual_lengths_parse_identically_whole_and_byte_by_byte() {
     let numbers = [
         "", "0", "00", "01", "1", "+1", "-1", "1x", "999999", "1000000",
     ];
-    for words in numbers {
+    for count in numbers {
         for len in numbers {
-            let input = format!("*{words}\r\n${len}\r\na\r\n*1\r\n$1\r\nb\r\n");
+            let input = format!("*{count}\r\n${len}\r\na\r\n*1\r\n$1\r\nb\r\n");
             let bytes: Vec<&[u8]> = input.as_bytes().chunks(1).collect();
             assert_eq!(read(&[input.as_bytes()]), read(&bytes), "{input:?}");
         }
@@ -73,7 +73,7 @@ fn odd_lengths_read_the_same_whole_and_byte_by_byte() {
 }
 
 #[test]
-fn a_limit_leaves_the_rest_for_later() {
+fn requests_beyond_the_limit_stay_buffered() {
     let mut reader = RequestReader::default();
     let mut input = BytesMut::from(&b"PING\r\nPING\r\nPING\r\n"[..]);
     let mut requests = Requests::default();
@@ -87,31 +87,31 @@ fn a_limit_leaves_the_rest_for_later() {
 }
 
 #[test]
-fn no_word_is_copied() {
+fn arguments_are_not_copied() {
     let mut reader = RequestReader::default();
     let mut input = BytesMut::from(&b"*2\r\n$4\r\nPING\r\n$2\r\nhi\r\n"[..]);
     let range = input.as_ptr_range();
     reader.read(&input, 1);
     let mut requests = Requests::default();
     reader.take(&mut input, &mut requests);
-    let mut words = Vec::new();
-    assert!(requests.next_into(&mut words));
-    assert_eq!(words, ["PING", "hi"]);
-    assert_eq!(words[0].as_ptr(), interned(b"PING").unwrap().as_ptr());
-    assert!(range.contains(&words[1].as_ptr()), "the word was copied");
+    let mut args = Vec::new();
+    assert!(requests.next_into(&mut args));
+    assert_eq!(args, ["PING", "hi"]);
+    assert_eq!(args[0].as_ptr(), interned(b"PING").unwrap().as_ptr());
+    assert!(range.contains(&args[1].as_ptr()), "the argument was copied");
 }
 
 #[test]
-fn bytes_and_not_words_limit_a_request() {
-    const WORDS: usize = 1_100_000;
-    let mut input = format!("*{WORDS}\r\n").into_bytes();
-    input.extend(b"$1\r\nk\r\n".repeat(WORDS));
+fn requests_are_limited_by_size_not_argument_count() {
+    const ARG_COUNT: usize = 1_100_000;
+    let mut input = format!("*{ARG_COUNT}\r\n").into_bytes();
+    input.extend(b"$1\r\nk\r\n".repeat(ARG_COUNT));
     let (requests, error) = read(&[&input]);
     assert_eq!(error, None);
-    assert_eq!(requests[0].len(), WORDS);
-    // A smaller limit takes no words away that were always allowed.
+    assert_eq!(requests[0].len(), ARG_COUNT);
+    // A lower size limit still allows `MIN_ARG_COUNT_LIMIT` arguments.
     let mut reader = RequestReader::default();
-    reader.limits.request_bytes = 1 << 20;
+    reader.limits.max_request_bytes = 1 << 20;
     reader.read(b"*1048576\r\n", 1);
     assert_eq!(reader.error(), None);
     reader.read(b"*1048576\r\n$1\r\nk\r\n", 1);
@@ -119,7 +119,7 @@ fn bytes_and_not_words_limit_a_request() {
 }
 
 #[test]
-fn malformed_requests_get_redis_texts() {
+fn malformed_requests_get_redis_error_messages() {
     assert_eq!(
         error_of(b"*x\r\n"),
         "Protocol error: invalid multibulk length"
@@ -157,46 +157,46 @@ fn malformed_requests_get_redis_texts() {
         "Protocol error: unbalanced quotes in request"
     );
     assert_eq!(
-        error_of(&[b'a'; LINE_BYTES_MAX + 1]),
+        error_of(&[b'a'; MAX_LINE_BYTES + 1]),
         "Protocol error: too big inline request"
     );
     let mut long = b"*".to_vec();
-    long.resize(LINE_BYTES_MAX + 2, b'1');
+    long.resize(MAX_LINE_BYTES + 2, b'1');
     assert_eq!(
         error_of(&long),
         "Protocol error: too big mbulk count string"
     );
     let mut long = b"*1\r\n$".to_vec();
-    long.resize(LINE_BYTES_MAX + 10, b'1');
+    long.resize(MAX_LINE_BYTES + 10, b'1');
     assert_eq!(error_of(&long), "Protocol error: too big bulk count string");
 }
 
 #[test]
-fn what_came_before_an_error_is_still_read() {
+fn requests_before_an_error_are_still_returned() {
     let (requests, error) = read(&[b"PING\r\n*1\r\n$4\r\nPING\r\n*1\r\n+\r\nPING\r\n"]);
     assert_eq!(text(&requests), ["PING", "PING"]);
     assert!(error.is_some());
 }
 
-/// What a browser sends for a page that has chosen the body.
-const POSTED: &[u8] = b"POST /it's HTTP/1.1\r\nHost: 127.0.0.1:6379\r\nContent-Length: 12\r\n\r\nx\r\nDEL keep\r\n*1\r\n$8\r\nFLUSHALL\r\n";
+/// A browser's request, with a body chosen by the web page.
+const HTTP_POST: &[u8] = b"POST /it's HTTP/1.1\r\nHost: 127.0.0.1:6379\r\nContent-Length: 12\r\n\r\nx\r\nDEL keep\r\n*1\r\n$8\r\nFLUSHALL\r\n";
 
 #[test]
-fn nothing_of_an_http_request_is_a_command_wherever_it_is_cut() {
-    for cut in 0..POSTED.len() {
-        let (requests, error) = read(&[&POSTED[..cut], &POSTED[cut..]]);
+fn an_http_request_yields_no_command_wherever_it_is_split() {
+    for cut in 0..HTTP_POST.len() {
+        let (requests, error) = read(&[&HTTP_POST[..cut], &HTTP_POST[cut..]]);
         assert!(requests.is_empty(), "cut at {cut}: {:?}", text(&requests));
         assert!(error.unwrap().contains("HTTP"), "cut at {cut}");
     }
-    // Should the first line ever be missed, the next one is known too.
-    let rest = POSTED.splitn(2, |byte| *byte == b'\n').nth(1).unwrap();
+    // If the request line were ever missed, the first header would be detected.
+    let rest = HTTP_POST.splitn(2, |byte| *byte == b'\n').nth(1).unwrap();
     assert!(read(&[rest]).0.is_empty());
 }
 
 #[test]
-fn an_http_request_is_refused_however_long_its_first_line_is() {
+fn an_http_request_with_an_overlong_first_line_is_rejected() {
     let mut long = b"DEL /".to_vec();
-    long.resize(LINE_BYTES_MAX + 10, b'a');
+    long.resize(MAX_LINE_BYTES + 10, b'a');
     assert!(error_of(&long).contains("HTTP"));
     long.extend_from_slice(b" HTTP/1.1\r\nDEL keep\r\n");
     let (requests, error) = read(&[&long]);
@@ -204,7 +204,7 @@ fn an_http_request_is_refused_however_long_its_first_line_is() {
 }
 
 #[test]
-fn words_of_http_are_words_like_others_within_an_array() {
+fn http_tokens_are_ordinary_arguments_in_an_array() {
     let (requests, error) =
         read(&[b"*3\r\n$3\r\nSET\r\n$5\r\nHost:\r\n$8\r\nHTTP/1.1\r\n*1\r\n$5\r\nHost:\r\n"]);
     assert_eq!(text(&requests), ["SET|Host:|HTTP/1.1", "Host:"]);
@@ -212,20 +212,20 @@ fn words_of_http_are_words_like_others_within_an_array() {
 }
 
 #[test]
-fn a_tls_handshake_is_refused_at_its_first_byte() {
+fn a_tls_handshake_is_rejected_at_its_first_byte() {
     assert!(error_of(b"\x16").contains("TLS"));
 }
 
 #[test]
-fn room_is_wanted_for_the_word_under_way() {
+fn bytes_needed_covers_the_rest_of_the_current_argument() {
     let mut reader = RequestReader::default();
     let input = b"*1\r\n$1000\r\nabc";
     reader.read(input, 1);
-    assert_eq!(reader.bytes_wanted(input.len()), 999);
+    assert_eq!(reader.bytes_needed(input.len()), 999);
 }
 
 #[test]
-fn a_large_word_in_small_pieces_takes_linear_time() {
+fn a_large_argument_in_small_pieces_takes_linear_time() {
     let mut reader = RequestReader::default();
     let mut input = BytesMut::from(&b"*1\r\n$16000000\r\n"[..]);
     for _ in 0..16_000 {
@@ -234,12 +234,12 @@ fn a_large_word_in_small_pieces_takes_linear_time() {
     }
     input.extend_from_slice(b"\r\n");
     reader.read(&input, 1);
-    assert_eq!(reader.complete(), 1);
+    assert_eq!(reader.complete_count(), 1);
 }
 
 proptest! {
     #[test]
-    fn any_bytes_cut_anywhere_read_the_same(
+    fn arbitrary_bytes_split_anywhere_parse_identically(
         input in proptest::collection::vec(
             proptest::sample::select(b"*$123\r\n\"'\\x aG\0".to_vec()), 0..80),
         cut in any::<proptest::sample::Index>(),

@@ -14,8 +14,8 @@ use crate::scripts::{Course, KILLED, Program, from_words, to_words};
 use crate::wire::Node;
 use crate::workload::{parse_line, split_line};
 use trilith_cluster::ring::driver::Consistency;
-use trilith_redis::command::testing::show;
-use trilith_redis::command::{Command, Parsed, Reply, Transaction, Volatile, parse};
+use trilith_redis::command::testing::format_reply;
+use trilith_redis::command::{Command, MemoryKeyspace, Parsed, Reply, Transaction, parse};
 use trilith_store::Runtime;
 use trilith_store::random::Random;
 
@@ -63,7 +63,10 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) async fn run(mut self) {
-        let (of, mut model) = (TYPES[self.random.index(TYPES.len())], Volatile::default());
+        let (of, mut model) = (
+            TYPES[self.random.index(TYPES.len())],
+            MemoryKeyspace::default(),
+        );
         let rounds = PIPELINES * (1 + usize::from(self.keys.is_private));
         'connection: for _ in 0..rounds {
             let mut requests = Vec::new();
@@ -189,7 +192,13 @@ impl Client {
     }
 
     /// Checks a reply against the model. Returns whether the model still describes the keys.
-    fn compare(&self, model: &mut Volatile, request: &Request, reply: Reply, of: char) -> bool {
+    fn compare(
+        &self,
+        model: &mut MemoryKeyspace,
+        request: &Request,
+        reply: Reply,
+        of: char,
+    ) -> bool {
         if reply == KILLED {
             return true;
         }
@@ -234,6 +243,6 @@ fn describe(reply: &Reply, is_unordered: bool) -> String {
             format!("[{}]", texts.join(" "))
         }
         Reply::Bulk(bytes) => bytes.escape_ascii().to_string(),
-        _ => show(reply),
+        _ => format_reply(reply),
     }
 }

@@ -8,8 +8,8 @@ use super::records::Records;
 use crate::machine::poll_now;
 use crate::wire::Node;
 use crate::workload::parse_line;
-use trilith_redis::command::testing::show;
-use trilith_redis::command::{Command, Reply, Volatile};
+use trilith_redis::command::testing::format_reply;
+use trilith_redis::command::{Command, MemoryKeyspace, Reply};
 
 /// A description of each live key, by database and name.
 #[derive(Default)]
@@ -18,7 +18,7 @@ pub(super) struct Contents(pub(super) BTreeMap<(u8, Bytes), String>);
 type Read<'a> = &'a mut dyn FnMut(&str) -> Reply;
 
 impl Contents {
-    pub(super) fn of_model(model: &mut Volatile, now_ms: u64) -> Self {
+    pub(super) fn of_model(model: &mut MemoryKeyspace, now_ms: u64) -> Self {
         let keys = model.keys().into_keys().collect();
         Self::read(keys, &mut |command| model.run(command, now_ms))
     }
@@ -69,19 +69,19 @@ pub(super) fn difference(expected: &str, actual: &str) -> Result<(), String> {
 }
 
 fn describe(read: Read<'_>) -> Option<String> {
-    let of = show(&read("TYPE @"));
+    let of = format_reply(&read("TYPE @"));
     let value = match &of[..] {
         "+none" => return None,
         "+string" => text(&read("GET @")),
-        "+list" => show(&read("LRANGE @ 0 -1")),
-        "+zset" => show(&read("ZRANGE @ 0 -1 WITHSCORES")),
+        "+list" => format_reply(&read("LRANGE @ 0 -1")),
+        "+zset" => format_reply(&read("ZRANGE @ 0 -1 WITHSCORES")),
         "+set" => sorted(read("SMEMBERS @")).join(" "),
         "+hash" => describe_hash(read)?,
         _ => describe_stream(read),
     };
     Some(format!(
         "{of} until {} {value}",
-        show(&read("PEXPIRETIME @"))
+        format_reply(&read("PEXPIRETIME @"))
     ))
 }
 
@@ -96,7 +96,7 @@ fn describe_hash(read: Read<'_>) -> Option<String> {
                 "{}={}{} ",
                 fields[at],
                 text(&values[at]),
-                show(&deadlines[at])
+                format_reply(&deadlines[at])
             )
         };
         (0..count).map(field).collect()
@@ -114,7 +114,7 @@ fn describe_stream(read: Read<'_>) -> String {
         let [id, consumer, _idle_ms, deliveries] = items(pending).try_into().unwrap();
         parts.extend([id, consumer, deliveries]);
     }
-    show(&Reply::Array(parts))
+    format_reply(&Reply::Array(parts))
 }
 
 fn items(reply: Reply) -> Vec<Reply> {
@@ -134,6 +134,6 @@ fn sorted(reply: Reply) -> Vec<String> {
 fn text(reply: &Reply) -> String {
     match reply {
         Reply::Bulk(bytes) => bytes.escape_ascii().to_string(),
-        other => show(other),
+        other => format_reply(other),
     }
 }

@@ -17,8 +17,8 @@ use crate::wire::Node;
 use trilith_cluster::restore::Sink;
 use trilith_redis::archive::rdb::{EncodeOptions, stream::rewrite_logged};
 use trilith_redis::archiver::ReplicaSnapshot;
-use trilith_redis::command::table::parse_any;
-use trilith_redis::command::{Command, Parsed, Reply, Volatile, parse_integer};
+use trilith_redis::command::table::parse_without_key_limit;
+use trilith_redis::command::{Command, MemoryKeyspace, Parsed, Reply, parse_integer};
 use trilith_redis::resp::read_reply;
 use trilith_store::{ErrorKind, FaultyStorage, Result, Runtime};
 
@@ -30,7 +30,7 @@ pub(super) const INTERVAL_MS: u64 = 400;
 
 /// The data of a consumer.
 #[derive(Default)]
-struct Replica(Volatile);
+struct Replica(MemoryKeyspace);
 
 impl Sink for Replica {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
@@ -61,7 +61,7 @@ impl Replica {
                     database = parse_integer(&words[1]).unwrap() as u8;
                     continue;
                 }
-                _ => match parse_any(&mut words.clone()) {
+                _ => match parse_without_key_limit(&mut words.clone()) {
                     Ok(Parsed::Store(command)) => {
                         self.0.run(&command.in_database(database), NEVER_EXPIRES_MS)
                     }
@@ -97,7 +97,7 @@ pub(super) struct Consumer {
     pub(super) process: TestRuntime,
     pub(super) findings: SharedFindings,
     /// Its data when it last caught up.
-    pub(super) data: Arc<Mutex<Volatile>>,
+    pub(super) data: Arc<Mutex<MemoryKeyspace>>,
 }
 
 impl Consumer {

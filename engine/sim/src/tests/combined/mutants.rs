@@ -8,7 +8,7 @@ use crate::Setup;
 use crate::machine::poll_now;
 use crate::workload::parse_line;
 use trilith_cluster::ring::driver::Consistency;
-use trilith_redis::collection::{Home, NodeKey};
+use trilith_redis::collection::{ChunkKey, Namespace};
 use trilith_redis::command::internal_key;
 
 /// The violations of three standalone nodes, if a record is written to the followers, and optionally to the leader.
@@ -48,7 +48,7 @@ fn violations_after_tampering(key: &[u8], includes_leader: bool) -> String {
 
 #[test]
 fn a_wrong_replica_and_its_backup_are_found() {
-    let found = violations_after_tampering(&internal_key(Home::default(), b"key"), false);
+    let found = violations_after_tampering(&internal_key(Namespace::default(), b"key"), false);
     assert!(
         found.contains("replica of") && found.contains("backup:"),
         "{found}"
@@ -57,7 +57,7 @@ fn a_wrong_replica_and_its_backup_are_found() {
 
 #[test]
 fn a_write_that_the_archive_and_the_feed_lack_is_found() {
-    let found = violations_after_tampering(&internal_key(Home::default(), b"key"), true);
+    let found = violations_after_tampering(&internal_key(Namespace::default(), b"key"), true);
     assert!(
         ["archive of", "AOF of", "feed of"]
             .iter()
@@ -68,10 +68,10 @@ fn a_write_that_the_archive_and_the_feed_lack_is_found() {
 
 #[test]
 fn a_leaked_node_is_found() {
-    let node = NodeKey {
-        home: Home::default(),
+    let node = ChunkKey {
+        namespace: Namespace::default(),
         collection: 1 << 40,
-        node: 1,
+        chunk: 1,
     };
     let found = violations_after_tampering(&node.internal_key(), true);
     assert!(found.contains("5 bytes of nodes have leaked"), "{found}");

@@ -7,20 +7,21 @@ use bytes::Bytes;
 use super::findings::Findings;
 use crate::wire::Node;
 use trilith_cluster::ring::RangeId;
-use trilith_redis::collection::{Home, NodeKey, Stored, Type, first_field_deadline};
+use trilith_redis::collection::{ChunkKey, Namespace, StoredValue, Type, first_field_deadline};
 use trilith_redis::command::{
-    Census, InternalKeyKind, KEYS_PREFIX_BYTES, STAMP_NODE, census_key, deadlines_of,
-    field_deadlines_of, garbage_of, internal_key_kind, pruning_of, split_deadline, split_garbage,
+    Census, InternalKeyKind, KEYS_PREFIX_BYTES, STAMP_CHUNK, census_key, deadline_index_bounds,
+    field_deadline_index_bounds, garbage_marker_bounds, internal_key_kind, pruning_marker_bounds,
+    split_deadline, split_garbage,
 };
 use trilith_store::Range;
 
 type Bounds = ([u8; KEYS_PREFIX_BYTES], [u8; KEYS_PREFIX_BYTES]);
 
 struct Key {
-    home: Home,
+    home: Namespace,
     name: Bytes,
     of: Type,
-    record: Stored,
+    record: StoredValue,
     deadline_ms: u64,
 }
 
@@ -39,7 +40,7 @@ pub(super) struct Records {
     range: u16,
     keys: Vec<Key>,
     /// The size of each collection node.
-    nodes: Vec<(NodeKey, u64)>,
+    nodes: Vec<(ChunkKey, u64)>,
     /// The census, the indexes of deadlines, and the notes of garbage.
     others: BTreeMap<Vec<u8>, Vec<u8>>,
 }
@@ -59,16 +60,16 @@ impl Records {
         while let Some((key, value)) = scan.next().await? {
             let (key, value) = (key.to_vec(), value.to_vec());
             if internal_key_kind(&key) == Some(InternalKeyKind::Key) {
-                let (of, is_large) = Type::of(scan.value_type())?;
+                let (of, is_large) = Type::decode(scan.value_type())?;
                 let (database, bytes) = (key[KEYS_PREFIX_BYTES - 1] / 2, value.into());
                 all.keys.push(Key {
-                    home: Home { range, database },
+                    home: Namespace { range, database },
                     name: Bytes::copy_from_slice(&key[KEYS_PREFIX_BYTES..]),
                     of,
-                    record: Stored { bytes, is_large },
+                    record: StoredValue { bytes, is_large },
                     deadline_ms: scan.deadline_ms(),
                 });
-            } else if let Some(node) = NodeKey::of(&key) {
+            } else if let Some(node) = ChunkKey::parse(&key) {
                 all.nodes.push((node, value.len() as u64));
             } else {
                 all.others.insert(key, value);
@@ -88,7 +89,11 @@ impl Records {
     }
 
     fn notes(&self) -> u64 {
-        let kinds = [garbage_of(self.range), pruning_of(self.range)].into_iter();
+        let kinds = [
+            garbage_marker_bounds(self.range),
+            pruning_marker_bounds(self.range),
+        ]
+        .into_iter();
         kinds.flat_map(|bounds| self.within(bounds)).count() as u64
     }
 
@@ -97,11 +102,14 @@ impl Records {
         for key in self.keys.iter().filter(|key| key.record.is_large) {
             findings.count(&format!("large {}", key.of.name()), 1);
         }
-        let stamps = self.nodes.iter().filter(|(key, _)| key.node == STAMP_NODE);
+        let stamps = self
+            .nodes
+            .iter()
+            .filter(|(key, _)| key.chunk == STAMP_CHUNK);
         findings.count("build in steps", stamps.count() as u64);
         findings.count(
             "removal in steps",
-            self.within(pruning_of(self.range)).count() as u64,
+            self.within(pruning_marker_bounds(self.range)).count() as u64,
         );
     }
 
@@ -114,21 +122,25 @@ impl Records {
         }
         self.check_nodes()?;
         self.keys.iter().try_for_each(|key| {
-            self.check_index(key, deadlines_of(key.home), key.deadline_ms)?;
-            self.check_index(key, field_deadlines_of(key.home), key.field_deadline_ms())
+            self.check_index(key, deadline_index_bounds(key.home), key.deadline_ms)?;
+            self.check_index(
+                key,
+                field_deadline_index_bounds(key.home),
+                key.field_deadline_ms(),
+            )
         })
     }
 
     /// Each node is either counted in the header of exactly one key, or will be swept.
     fn check_nodes(&self) -> Result<(), String> {
-        let garbage: BTreeMap<_, _> = (self.within(garbage_of(self.range)))
+        let garbage: BTreeMap<_, _> = (self.within(garbage_marker_bounds(self.range)))
             .map(|(key, value)| split_garbage(key, value).unwrap())
-            .map(|next| ((next.home, next.collection), next.node))
+            .map(|next| ((next.namespace, next.collection), next.chunk))
             .collect();
         let mut sizes = BTreeMap::new();
         for (key, bytes) in &self.nodes {
-            let value = (key.home, key.collection);
-            if garbage.get(&value).is_none_or(|&next| key.node < next) {
+            let value = (key.namespace, key.collection);
+            if garbage.get(&value).is_none_or(|&next| key.chunk < next) {
                 *sizes.entry(value).or_insert(0) += bytes;
             }
         }

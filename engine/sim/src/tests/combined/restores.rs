@@ -11,7 +11,7 @@ use trilith_cluster::ring::driver::{DriverOptions, NoPeers, Start};
 use trilith_cluster::ring::{Quorum, RangeId};
 use trilith_redis::Mode;
 use trilith_redis::archive::aof::names;
-use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Sizes};
+use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 use trilith_store::storage::{MemoryStorage, Object, Storage, Writer};
 use trilith_store::{FaultyStorage, Result, Runtime};
 
@@ -29,7 +29,7 @@ pub(super) enum Source {
 pub(super) async fn back_up(node: &Node, range: RangeId) -> Result<Vec<u8>> {
     let mut backup = node.backup(range).await?;
     let (mut encoder, mut file) = (Encoder::new(EncodeOptions::default())?, Vec::new());
-    encoder.header(&mut file, &[], Sizes::default());
+    encoder.header(&mut file, &[], KeyCounts::default());
     loop {
         let part = backup.next_rdb(512).await?;
         if part.bytes.is_empty() {

@@ -20,13 +20,13 @@ use trilith_cluster::ring::driver::{DataLimit, DriverOptions, EvictionPolicy};
 use trilith_redis::Mode;
 use trilith_redis::archive::ArchiveOptions;
 use trilith_redis::collection::Limits;
-use trilith_redis::command::Volatile;
+use trilith_redis::command::MemoryKeyspace;
 use trilith_store::random::Random;
 
 /// With these, a hundred elements are built in steps, and a string of 8 kB is chunked.
 const TINY: Limits = Limits {
     packed_bytes: 40,
-    node_bytes: 64,
+    chunk_bytes: 64,
 };
 /// By then the founding nodes have their cluster map.
 const START_MS: u64 = 300;
@@ -37,7 +37,7 @@ const TICK_MS: u64 = 5;
 pub(super) struct Process {
     life: u64,
     /// The data of the consumer of its replication feed.
-    pub(super) replicated: Arc<Mutex<Volatile>>,
+    pub(super) replicated: Arc<Mutex<MemoryKeyspace>>,
     /// The sequence number at the last tick, and the sizes that an appended record would change.
     memtable: (u64, [u64; 3]),
 }
@@ -265,7 +265,7 @@ impl Run {
         let mode = self.simulation.setup.mode;
         let mut ranges = match self.has_total_order() {
             true => [b"a", b"b"]
-                .map(|tag| mode.home_of(0, tag).range.into())
+                .map(|tag| mode.namespace_of(0, tag).range.into())
                 .to_vec(),
             false => vec![0, 1],
         };

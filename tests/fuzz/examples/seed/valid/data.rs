@@ -2,8 +2,8 @@
 
 use trilith::archive::aof::encode;
 use trilith::command::{
-    Author, Bounds, Command, Cursors, Position, Published, Quota, Receipt, Scope, State,
-    Transaction, Watched, apply, bounded_payload, effect_payloads, fuzz, with_receipts,
+    Author, Bounds, Command, Cursors, Position, PubSubMessage, Quota, Receipt, Scope, State,
+    Transaction, WatchedKey, apply, bounded_payload, effect_payloads, fuzz, with_receipts,
 };
 use trilith::db::Changes;
 use trilith::ring::Mode;
@@ -88,7 +88,7 @@ fn requests() -> Outcome {
 }
 
 fn publish() -> Command {
-    let published = Published {
+    let published = PubSubMessage {
         channel: "news".into(),
         message: "rain".into(),
         is_shard: false,
@@ -100,10 +100,10 @@ fn publish() -> Command {
 }
 
 pub fn transaction(commands: impl IntoIterator<Item = Command>) -> Command {
-    let watched = Watched {
+    let watched = WatchedKey {
         database: 1,
         key: "k".into(),
-        seen: None,
+        fingerprint: None,
     };
     Command::Exec(Transaction::new(vec![watched], commands.into_iter().collect()).into())
 }
@@ -131,7 +131,7 @@ fn logged_commands() -> Outcome {
     }
     let bounds = Bounds {
         limits: TINY,
-        ..Bounds::of(Quota::Memory(1 << 20))
+        ..Bounds::with_quota(Quota::Memory(1 << 20))
     };
     for (name, command) in all {
         write("command_decode", name, &[], encoded(&command))?;
@@ -174,7 +174,7 @@ fn entries() -> Outcome {
 
 fn effects() -> Outcome {
     let scope = Scope {
-        journals: true,
+        has_journal: true,
         logs_effects: true,
         ..Scope::at(Mode::Cluster, NOW_MS, 1)
     };

@@ -1,6 +1,6 @@
 //! Snapshots, DUMP payloads, manifests, settings and certificates.
 
-use trilith::archive::rdb::{EncodeOptions, Encoder, Sizes};
+use trilith::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
 use trilith::command::Reply;
 use trilith::lsm::levels::ValuesFile;
 use trilith::lsm::manifest::{Manifest, StagedSnapshot};
@@ -76,7 +76,7 @@ fn values() -> Outcome {
         encoder.header(
             &mut file,
             &[],
-            Sizes {
+            KeyCounts {
                 keys: 1,
                 keys_with_deadline: 0,
             },

@@ -19,7 +19,7 @@ use crate::ring::node::Packet;
 use crate::ring::replica::Replica;
 use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
 use trilith_redis::Mode;
-use trilith_redis::command::{Command, Encoder, Reply, Watch, Watcher};
+use trilith_redis::command::{Command, Encoder, KeyspaceListener, Reply, WatchResult};
 use trilith_store::{Result, Runtime, Storage};
 
 /// A running node. Clones share it.
@@ -91,8 +91,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// Registers a watcher, which is told of changes of keys in the replicas on this node.
-    pub fn watch(&self, watcher: Arc<dyn Watcher>) {
-        self.parts.env.store.commands().watch(watcher);
+    pub fn watch(&self, watcher: Arc<dyn KeyspaceListener>) {
+        self.parts.env.store.commands().add_listener(watcher);
     }
 
     /// Registers what serves the hosts of other nodes. Until then, their scripts wait. A second call is ignored.
@@ -115,7 +115,11 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     ///
     /// # Errors
     /// The client's reply. No key is watched then.
-    pub async fn watch_keys(&self, database: u8, keys: Vec<Bytes>) -> Result<Vec<Watch>, Reply> {
+    pub async fn watch_keys(
+        &self,
+        database: u8,
+        keys: Vec<Bytes>,
+    ) -> Result<Vec<WatchResult>, Reply> {
         self.parts.watches.watch_keys(database, keys).await
     }
 

@@ -22,7 +22,7 @@ use super::{Cluster, Consistency, Dispatcher, Env, Failure, Handles, Response, S
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::node::{OldestWaiter, Said};
 use trilith_redis::Mode;
-use trilith_redis::command::{Command, Reply, Source, Wait, Watcher};
+use trilith_redis::command::{BlockingCommand, Command, KeyspaceListener, Reply, Source};
 use trilith_store::{Runtime, Storage};
 
 use queues::{BlockedStats, Permit, Request};
@@ -51,7 +51,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         }
     }
 
-    pub fn watcher(&self) -> Arc<dyn Watcher> {
+    pub fn watcher(&self) -> Arc<dyn KeyspaceListener> {
         self.waiters.clone()
     }
 
@@ -71,7 +71,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         permit: Option<Arc<dyn Permit>>,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
-        let Some(mut wait) = Wait::of(&command) else {
+        let Some(mut wait) = BlockingCommand::from_command(&command) else {
             return into_reply(self.execute_one(command, how).await);
         };
         let began = self.env.runtime.monotonic();
@@ -79,7 +79,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         if Route::of(&command, self.env.mode, self.cluster.is_single_node()) == Route::CrossSlot {
             return CROSSSLOT;
         }
-        let id_reads = wait.id_reads();
+        let id_reads = wait.last_id_queries();
         if !id_reads.is_empty()
             && let Err(reply) = wait.resolve_ids(self.read(id_reads, how).await)
         {
@@ -149,7 +149,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             let probes = probes.collect();
             let lengths = self.read(probes, how).await;
             let (_, length) = lengths.into_iter().enumerate().find(|(position, length)| {
-                let supply = wait.source.supply(std::slice::from_ref(length));
+                let supply = wait.source.clients_to_wake(std::slice::from_ref(length));
                 ticket.is_within(*position, supply, request.since_ms) || length.is_error()
             })?;
             if length.is_error() {
@@ -166,7 +166,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         {
             return Some(reply);
         }
-        Wait::found(into_reply(self.execute_one(wait.command(), how).await))
+        BlockingCommand::non_null(into_reply(self.execute_one(wait.command(), how).await))
     }
 
     /// Runs the rounds that fall to a client until it has an answer, or `end` is ready with a reply.
@@ -186,7 +186,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             if probed.iter().any(is_transient) {
                 round.retry_later();
             } else {
-                let supply = queue.source.supply(&into_replies(probed));
+                let supply = queue.source.clients_to_wake(&into_replies(probed));
                 self.try_clients(&mut round, supply).await;
             }
             if may_be_stale || round.queue.source.depends_on_time() {
@@ -223,7 +223,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
                 let response = responses.next().unwrap_or(Err(Failure::Unknown));
                 let mut must_retry = is_transient(&response);
                 let (reply, mut type_reply) = (into_reply(response), None);
-                if let Some(read) = client.wait.type_read(&reply) {
+                if let Some(read) = client.wait.type_query(&reply) {
                     let response = self.execute_one(read, how).await;
                     must_retry = is_transient(&response);
                     type_reply = Some(into_reply(response));
@@ -232,7 +232,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
                     round.retry_later();
                     round.release_next(None);
                 } else {
-                    round.release_next(client.wait.answer(reply, type_reply.as_ref()));
+                    round.release_next(client.wait.unblocking_reply(reply, type_reply.as_ref()));
                 }
             }
         }

@@ -15,7 +15,7 @@ use super::fairness::{MAX_ANNOUNCED, MAX_ANNOUNCED_KEY_BYTES, MIN_WAIT_MS, Rival
 use crate::ring::driver::Consistency;
 use crate::ring::ids::RangeId;
 use crate::ring::node::OldestWaiter;
-use trilith_redis::command::{Reply, Source, Wait};
+use trilith_redis::command::{BlockingCommand, Reply, Source};
 use trilith_store::{MaybeSend, MaybeSync};
 
 /// Statistics of a node's blocked clients.
@@ -70,7 +70,7 @@ struct Queue {
 /// What a client has asked for.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
-    pub(super) wait: Arc<Wait>,
+    pub(super) wait: Arc<BlockingCommand>,
     pub(super) how: Consistency,
     /// When it arrived, by the monotonic clock.
     pub(super) since_ms: u64,

@@ -14,7 +14,7 @@ use crate::ring::driver::Failure;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::node::OldestWaiter;
 use trilith_redis::Mode;
-use trilith_redis::command::{Event, Reply, Watcher};
+use trilith_redis::command::{Event, KeyspaceListener, Reply};
 
 /// See the module.
 #[derive(Debug)]
@@ -100,14 +100,14 @@ impl Waiters {
 
     /// Makes the queues of some ranges ready, and those that are due for a retry.
     pub(super) fn poll(&self, is_polled: impl Fn(RangeId) -> bool) {
-        if !self.is_on() {
+        if !self.is_enabled() {
             return;
         }
         let ranges = self
             .mode
             .ranges()
             .filter(|&range| self.has_clients(range) && is_polled(range));
-        ranges.for_each(|range| self.saw_all(range));
+        ranges.for_each(|range| self.on_range_reset(range));
         self.change(|queues| {
             for id in std::mem::take(&mut queues.retries) {
                 queues.set_ready(&id);
@@ -116,12 +116,12 @@ impl Waiters {
     }
 }
 
-impl Watcher for Waiters {
-    fn is_on(&self) -> bool {
+impl KeyspaceListener for Waiters {
+    fn is_enabled(&self) -> bool {
         self.clients.load(SeqCst) > 0
     }
 
-    fn saw(&self, range: u32, event: Event<'_>) {
+    fn on_change(&self, range: u32, event: Event<'_>) {
         if !self.has_clients(range) {
             return;
         }
@@ -135,7 +135,7 @@ impl Watcher for Waiters {
         self.change(|queues| queues.set_ready_from(&first, is_of_key));
     }
 
-    fn saw_all(&self, range: u32) {
+    fn on_range_reset(&self, range: u32) {
         let first = QueueId {
             range,
             ..QueueId::default()

@@ -194,7 +194,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
                 self.env.store.note_commit(0);
             }
             // Keys of these ranges may have expired long ago.
-            self.env.store.commands().note_deadline(0);
+            self.env.store.commands().record_deadline(0);
         }
     }
 

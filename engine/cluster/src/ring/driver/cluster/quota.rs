@@ -22,7 +22,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         let semantics = self.semantics();
         let quota = match semantics {
             METERED_SINCE.. => self.cluster_quota(),
-            3 => Quota::Saved(self.env.store.entry_bytes()),
+            3 => Quota::SavedBytes(self.env.store.entry_bytes()),
             _ => return None,
         };
         Some(Bounds {

@@ -11,7 +11,7 @@ use crate::ring::driver::response::{ATOMIC_LIMIT, MAX_ATOMIC_BYTES, from_entry};
 use crate::ring::driver::route::{Route, ends_run};
 use crate::ring::driver::{Consistency, Failure, Op, Response};
 use crate::ring::ids::RangeId;
-use trilith_redis::command::{Answer, Author, Command, Reply, bounded_payload};
+use trilith_redis::command::{Author, Command, PipelineResult, Reply, bounded_payload};
 use trilith_store::db::Pin;
 use trilith_store::{Runtime, Storage};
 
@@ -77,12 +77,12 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
                 Executed::Read(Box::pin(self.read_pinned(command.clone(), at, how)))
             };
             let executed = match answers.next() {
-                Some(Answer::Reply(reply)) => Executed::Done(from_entry(reply)),
-                Some(Answer::Pinned(pin)) => read(&pins[pin]),
+                Some(PipelineResult::Reply(reply)) => Executed::Done(from_entry(reply)),
+                Some(PipelineResult::Pinned(pin)) => read(&pins[pin]),
                 None if !command.is_write() => {
                     (pins.first()).map_or(Executed::Done(Err(Failure::NoLeader)), read)
                 }
-                Some(Answer::Empty) | None => {
+                Some(PipelineResult::Empty) | None => {
                     self.env.counters.unknown.add(1);
                     Executed::Done(Err(Failure::Unknown))
                 }

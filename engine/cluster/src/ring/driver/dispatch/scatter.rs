@@ -31,7 +31,7 @@ pub(super) struct Part {
 impl Scattered {
     /// The parts of a command whose route is [`Scatter`](crate::ring::driver::route::Route::Scatter).
     pub(super) fn of(index: usize, command: &Command) -> Self {
-        let (database, command) = command.unwrapped();
+        let (database, command) = command.split_database();
         let mut slots: SortedMap<u16, Vec<usize>> = SortedMap::new();
         for (number, key) in command.keys().enumerate() {
             slots.entry(slot_of(key)).or_default().push(number);
@@ -58,7 +58,7 @@ impl Scattered {
             return error;
         }
         let replies = parts.into_iter().flatten();
-        Ok(match command.unwrapped().1 {
+        Ok(match command.split_database().1 {
             Command::MGet(keys) => {
                 let mut values = vec![Reply::Null; keys.len()];
                 for (part, reply) in self.parts.iter().zip(replies) {
@@ -104,25 +104,25 @@ fn part_of(command: &Command, numbers: &[usize]) -> Option<Command> {
 mod tests {
     use super::*;
     use crate::ring::driver::response::{Failure, HALF_DONE};
-    use trilith_redis::command::testing::words;
+    use trilith_redis::command::testing::split_args;
 
     #[test]
     fn keys_of_one_slot_stay_together_and_in_order() {
         // foo is in slot 12182, bar in 5061.
-        let command = Command::MSet(words("foo 1 bar 2 {foo}x 3"));
+        let command = Command::MSet(split_args("foo 1 bar 2 {foo}x 3"));
         let spread = Scattered::of(0, &command);
         let parts: Vec<_> = spread
             .parts
             .iter()
             .map(|part| part.command.clone())
             .collect();
-        let wanted = [words("bar 2"), words("foo 1 {foo}x 3")].map(Command::MSet);
+        let wanted = [split_args("bar 2"), split_args("foo 1 {foo}x 3")].map(Command::MSet);
         assert_eq!(parts, wanted);
     }
 
     #[test]
     fn values_come_back_in_the_order_of_the_keys() {
-        let command = Command::MGet(words("foo bar {foo}x"));
+        let command = Command::MGet(split_args("foo bar {foo}x"));
         let spread = Scattered::of(0, &command);
         let array = |values: &[i64]| {
             Ok(Reply::Array(
@@ -137,7 +137,7 @@ mod tests {
     fn a_write_that_is_half_done_is_not_called_undone() {
         let refused = Ok(Reply::error("NOREPLICAS not enough replicas to write"));
         let (one, unknown) = (Ok(Reply::Int(1)), Err(Failure::Unknown));
-        let command = Command::Del(words("foo bar"));
+        let command = Command::Del(split_args("foo bar"));
         let gather = |parts: [&Response; 2]| {
             Scattered::of(0, &command).gather(&command, parts.map(Clone::clone).into())
         };

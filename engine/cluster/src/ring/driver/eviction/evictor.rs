@@ -1,7 +1,7 @@
 //! Evicts keys from the ranges that are led here, in rounds of one entry for each range and database.
 
 use bytes::Bytes;
-use trilith_redis::collection::Home;
+use trilith_redis::collection::Namespace;
 use trilith_redis::command::{evict_payload, internal_key, stored_size};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Result, Runtime, Storage};
@@ -54,7 +54,10 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let sizes = self.env.store.commands().data_size();
         let held = self.shards.select(&|replica| replica.id() != META).len();
         let led = Vec::from_iter(self.shards.led().into_iter().map(|range| range as u16));
-        let led_bytes: u64 = led.iter().filter_map(|&range| sizes.of_range(range)).sum();
+        let led_bytes: u64 = led
+            .iter()
+            .filter_map(|&range| sizes.range_size(range))
+            .sum();
         let share = limit.saturating_mul(led.len() as u64) / held.max(1) as u64;
         let bytes =
             match self.limit().policy.is_volatile() && total > percent(limit, DELAY_DATA_PERCENT) {
@@ -93,17 +96,18 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         &self,
         led: &[u16],
         policy: EvictionPolicy,
-    ) -> Result<Vec<Home>> {
+    ) -> Result<Vec<Namespace>> {
         let mut homes = Vec::new();
         for &range in led {
             let all = self.env.store.ranges().counts(range.into());
-            for (database, counts) in (0..).zip(self.env.store.census(range).await?.databases(all))
+            for (database, counts) in
+                (0..).zip(self.env.store.census(range).await?.database_counts(all))
             {
                 let candidates = match policy.is_volatile() {
                     true => counts.with_deadline,
                     false => counts.keys,
                 };
-                homes.extend((candidates > 0).then_some(Home { range, database }));
+                homes.extend((candidates > 0).then_some(Namespace { range, database }));
             }
         }
         Ok(homes)
@@ -128,7 +132,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     async fn choose(
         &self,
         evictor: &mut Evictor,
-        homes: &[Home],
+        homes: &[Namespace],
         count: usize,
     ) -> Result<Vec<Victim>> {
         let (store, began_ms) = (&self.env.store, self.env.now_ms());
@@ -149,14 +153,14 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
 }
 
 fn entries<'a>(victims: Vec<Victim>) -> Vec<Op<'a>> {
-    let mut by_home: SortedMap<Home, Vec<(u64, Bytes)>> = SortedMap::new();
+    let mut by_home: SortedMap<Namespace, Vec<(u64, Bytes)>> = SortedMap::new();
     for victim in victims {
         by_home
             .entry(victim.home)
             .or_default()
             .push((victim.listed_ms, victim.key));
     }
-    let entry = |(home, keys): (Home, Vec<_>)| {
+    let entry = |(home, keys): (Namespace, Vec<_>)| {
         Op::write(home.range.into(), evict_payload(home.database, &keys))
     };
     by_home.into_iter().map(entry).collect()

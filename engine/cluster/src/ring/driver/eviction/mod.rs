@@ -165,7 +165,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     fn start_measuring(self: &Arc<Self>) {
         let sizes = self.env.store.commands().data_size();
         let ranges: Vec<u16> = (0..self.env.mode.range_count())
-            .filter(|&range| sizes.of_range(range).is_none())
+            .filter(|&range| sizes.range_size(range).is_none())
             .collect();
         if ranges.is_empty() || self.is_measuring.swap(true, SeqCst) {
             return;

@@ -1,16 +1,16 @@
-//! Carries out a [`Plan`]: reads a pinned state, and logs the nodes of the result in bounded steps.
+//! Carries out a [`BuildPlan`]: reads a pinned state, and logs the nodes of the result in bounded steps.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith_redis::archive::rdb::Piece;
 use trilith_redis::collection::{
-    Context, Draft, Home, MapDraft, Merge, NodeKey, NodeWrites, Nodes, Page, ReadPages, Stored,
-    Type,
+    ChunkKey, ChunkWrites, Chunks, Context, Draft, MapDraft, Merge, Namespace, Page, ReadPages,
+    StoredValue, Type,
 };
 use trilith_redis::command::{
-    BuildStep, Built, Content, ListOrder, Plan, Reply, STAMP_NODE, Stamp, WrittenNodes,
-    build_step_payload, internal_key,
+    BuildIncrement, BuildInput, BuildPlan, BuildStamp, BuiltValue, ListOrder, Reply, STAMP_CHUNK,
+    WrittenChunks, build_increment_payload, internal_key,
 };
 use trilith_store::abort::Abort;
 use trilith_store::db::{Pin, SortedRecords, Sorter};
@@ -45,10 +45,10 @@ struct Builder<'a, S: Storage, R: Runtime> {
     builders: &'a Builders<S, R>,
     /// The state that the plan was made on.
     pin: Pin<S, R>,
-    written: WrittenNodes,
-    sources: Vec<(Home, Bytes)>,
+    written: WrittenChunks,
+    sources: Vec<(Namespace, Bytes)>,
     draft: Draft,
-    stamp: Stamp,
+    stamp: BuildStamp,
 }
 
 /// Starts the builds of a node.
@@ -70,12 +70,12 @@ impl<S: Storage, R: Runtime> Builders<S, R> {
     /// Builds a value. It is swept unless it is linked while `owner` has its hold.
     pub(super) async fn build(
         self: Arc<Self>,
-        plan: Plan,
+        plan: BuildPlan,
         pin: Pin<S, R>,
         owner: u64,
-    ) -> Result<Built, Aborted> {
+    ) -> Result<BuiltValue, Aborted> {
         let context = Context {
-            home: plan.home,
+            namespace: plan.namespace,
             limits: self.env.store.limits(),
             seed: self.env.runtime.seed(),
             ..Context::default()
@@ -86,28 +86,31 @@ impl<S: Storage, R: Runtime> Builders<S, R> {
             written: plan.written,
             sources: plan.sources,
             draft: Draft {
-                of: plan.of,
+                kind: plan.kind,
                 context,
                 id: 0,
                 record: None,
                 len: 0,
             },
-            stamp: Stamp { owner, steps: 0 },
+            stamp: BuildStamp {
+                owner,
+                increments: 0,
+            },
         };
         builder.log(Vec::new()).await?;
-        let filled = match (plan.content, plan.of) {
-            (Content::Nodes(home, header), _) => builder.copy(home, header).await,
-            (Content::Pages(pages, merge), Type::Hash | Type::Set | Type::SortedSet) => {
+        let filled = match (plan.content, plan.kind) {
+            (BuildInput::Chunks(home, header), _) => builder.copy(home, header).await,
+            (BuildInput::Pages(pages, merge), Type::Hash | Type::Set | Type::SortedSet) => {
                 builder.fill_map(pages, merge).await
             }
-            (Content::Sorted(pages, order), _) => builder.fill_sorted(pages, &order).await,
-            (Content::Pages(pages, _), _) => builder.fill_sequence(pages).await,
+            (BuildInput::Sorted(pages, order), _) => builder.fill_sorted(pages, &order).await,
+            (BuildInput::Pages(pages, _), _) => builder.fill_sequence(pages).await,
         };
         let draft = match filled {
             Err(Aborted::Invalid) => None,
             filled => filled.map(|()| Some(builder.draft))?,
         };
-        Ok(Built {
+        Ok(BuiltValue {
             fingerprint: plan.fingerprint,
             draft,
             stamp: builder.stamp,
@@ -118,14 +121,14 @@ impl<S: Storage, R: Runtime> Builders<S, R> {
 impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     /// The size of an entry. Other writes wait while it is applied.
     fn entry_bytes(&self) -> u64 {
-        self.draft.context.limits.step_bytes() / 4
+        self.draft.context.limits.increment_bytes() / 4
     }
 
-    async fn copy(&mut self, home: Home, header: Stored) -> Result<(), Aborted> {
-        let mut next = Some(NodeKey {
-            home,
+    async fn copy(&mut self, home: Namespace, header: StoredValue) -> Result<(), Aborted> {
+        let mut next = Some(ChunkKey {
+            namespace: home,
             collection: header.id().unwrap_or(0),
-            node: STAMP_NODE + 1,
+            chunk: STAMP_CHUNK + 1,
         });
         while let Some(first) = next.take() {
             // A scan keeps memtables in memory, so it must not be open while a step waits for a flush.
@@ -133,12 +136,12 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             let (mut nodes, mut bytes) = (Vec::new(), 0);
             while next.is_none()
                 && let Some((key, value)) = records.next().await?
-                && let Some(key) = NodeKey::of(key)
+                && let Some(key) = ChunkKey::parse(key)
             {
-                nodes.push((key.node, Some(Bytes::copy_from_slice(value))));
+                nodes.push((key.chunk, Some(Bytes::copy_from_slice(value))));
                 bytes += ITEM_BYTES + value.len() as u64;
-                next = (bytes >= self.entry_bytes()).then_some(NodeKey {
-                    node: key.node + 1,
+                next = (bytes >= self.entry_bytes()).then_some(ChunkKey {
+                    chunk: key.chunk + 1,
                     ..key
                 });
             }
@@ -225,7 +228,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         while let Some(entries) = self.distinct(&mut sorted, &map, merge).await? {
             match map.may_be_packed() {
                 true => {
-                    self.append(&[map.page_of(&entries).map_err(Abort::into_error)?])
+                    self.append(&[map.to_page(&entries).map_err(Abort::into_error)?])
                         .await?
                 }
                 false => self.log(map.fill_table(&entries)).await?,
@@ -282,13 +285,16 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
 
     /// Logs the nodes that `step` derives from those that were logged before.
     async fn extend(&mut self, step: &mut Step<'_>) -> Result<(), Aborted> {
-        let (ranges, home) = (self.builders.env.store.ranges(), self.draft.context.home);
+        let (ranges, home) = (
+            self.builders.env.store.ranges(),
+            self.draft.context.namespace,
+        );
         let pin = ranges.pin();
         let nodes = ranges
             .lookups(pin.seq())
             .run(|nodes| {
                 self.stamp
-                    .is_on(nodes, home, self.draft.id)?
+                    .is_current(nodes, home, self.draft.id)?
                     .then(|| step(nodes))
                     .transpose()
             })
@@ -297,14 +303,14 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         self.log(nodes.ok_or(Aborted::Void)?).await
     }
 
-    async fn log(&mut self, nodes: NodeWrites) -> Result<(), Aborted> {
+    async fn log(&mut self, nodes: ChunkWrites) -> Result<(), Aborted> {
         self.proceed().await?;
-        let Home { range, database } = self.draft.context.home;
-        let payload = build_step_payload(&BuildStep {
+        let Namespace { range, database } = self.draft.context.namespace;
+        let payload = build_increment_payload(&BuildIncrement {
             database,
             id: self.draft.id,
             stamp: self.stamp,
-            nodes,
+            chunks: nodes,
         });
         let op = Op::write(range.into(), payload);
         match Box::pin(self.builders.rounds.run_one(op, Consistency::default())).await {
@@ -313,9 +319,10 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             Err(Failure::Unknown) => return Err(Aborted::Void),
             error => return Err(Aborted::Failed(into_reply(error))),
         }
-        self.stamp.steps += 1;
+        self.stamp.increments += 1;
         // Writes that were under way when the hold began arrive during the first steps.
-        match self.stamp.steps.is_power_of_two() && Box::pin(self.has_changed_source()).await? {
+        match self.stamp.increments.is_power_of_two() && Box::pin(self.has_changed_source()).await?
+        {
             true => Err(Aborted::Void),
             false => Ok(()),
         }
@@ -326,7 +333,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         let Builders { env, shards, .. } = self.builders;
         env.runtime.breathe().await;
         let is_wanted = env.store.holds_on_keys().has_owner(self.stamp.owner)
-            && shards.leads(self.draft.context.home.range.into())
+            && shards.leads(self.draft.context.namespace.range.into())
             && env.stop_reason().is_none();
         is_wanted.then_some(()).ok_or(Aborted::Void)
     }
@@ -348,4 +355,4 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     }
 }
 
-type Step<'a> = dyn FnMut(&dyn Nodes) -> Result<NodeWrites, Abort> + Send + 'a;
+type Step<'a> = dyn FnMut(&dyn Chunks) -> Result<ChunkWrites, Abort> + Send + 'a;

@@ -14,7 +14,7 @@ use crate::ring::driver::response::Abort;
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId, RequestId};
 use crate::ring::node::Origin;
-use trilith_redis::command::{Built, Command, Reply, SearchResult, SearchResults, Task};
+use trilith_redis::command::{BuiltValue, Command, Reply, SearchResult, SearchResults, Task};
 
 /// The keys that scripts may touch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub struct SlowJob {
     pub owner: Option<u64>,
     /// All runs make the same random choices, so that they arrive at the same plans.
     pub seed: Option<u64>,
-    pub built: Vec<Built>,
+    pub built: Vec<BuiltValue>,
     pub unused: usize,
     pub aborted: u64,
     pub has_waited: bool,
@@ -96,7 +96,7 @@ pub enum Need {
     Build {
         owner: u64,
         sources: Vec<Bytes>,
-        task: Pin<Box<dyn Task<Result<Built, Aborted>>>>,
+        task: Pin<Box<dyn Task<Result<BuiltValue, Aborted>>>>,
     },
 }
 

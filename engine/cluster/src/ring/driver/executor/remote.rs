@@ -30,7 +30,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         deadline_ms: u64,
     ) -> Result<Progress, Outcome> {
         let slow_script = commands[0].first_script().filter(|_| is_slow);
-        let _running = slow_script.map(|script| script.runs_remotely());
+        let _running = slow_script.map(|script| script.mark_running_remotely());
         for with_code in [false, true] {
             let job = match ExportedJob::new(commands, how, is_slow, with_code) {
                 Ok(job) => Procedure::Run(job),

@@ -14,8 +14,8 @@ use crate::ring::driver::log::Effects;
 use crate::ring::ids::RangeId;
 use crate::ring::store::Overlay;
 use trilith_redis::command::{
-    Author, Builds, Calls, Command, Interrupt, Paging, ReadSet, Reply, ReplyQuota, STORAGE_FULL,
-    Scanner, Scope, Search, State, effect_payloads, exec, step,
+    Author, BuildState, Command, Interrupt, Paging, ReadSet, Reply, ReplyQuota, STORAGE_FULL,
+    Scanner, Scope, ScriptContext, Search, State, apply_nested, effect_payloads, exec,
 };
 use trilith_store::abort::Abort;
 use trilith_store::ranges::{Changes, Records};
@@ -36,7 +36,7 @@ pub struct Ran {
     pub read_set: Option<Vec<u8>>,
     /// Whether it has scanned or counted keys, which shows later writes than its pinned state does.
     pub(super) has_used_all_keys: bool,
-    pub(super) builds: Option<Box<Builds>>,
+    pub(super) builds: Option<Box<BuildState>>,
     pub(super) search: Option<Box<Search>>,
     /// The owner of a hold that a command has met.
     pub(super) held_by: Option<u64>,
@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let scope = Scope {
             bounds: self.cluster.overlay_bounds(),
             // The AOF may be on where and when the effects are applied.
-            journals: true,
+            has_journal: true,
             logs_effects: true,
             is_delete_only: env.is_delete_only(),
             ..Scope::at(env.mode, now_ms, seed)
@@ -110,7 +110,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         }
         self.env.counters.note_reads(reads.hits, reads.misses);
         ran.effects.has_read = true;
-        ran.has_used_all_keys = command.parts().iter().any(Command::is_about_all);
+        ran.has_used_all_keys = command.parts().iter().any(Command::is_keyspace_wide);
         ran.progress.push(Progress {
             has_written: !ran.effects.payloads.is_empty(),
             ..Progress::repeat(reply, 1)
@@ -178,7 +178,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             let owner = holds.owner_of(key);
             owner.inspect(|_| held_by.set(owner)).is_some()
         };
-        let mut calls = Calls::new(&mut state, env.mode, first.reach == Reach::All, scanner);
+        let mut calls =
+            ScriptContext::new(&mut state, env.mode, first.reach == Reach::All, scanner);
         calls.set_speculative(records_reads);
         if holds.is_any() && first.slow.lock().respects_holds() {
             calls.set_held(&is_held);
@@ -206,9 +207,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 };
                 ran.effects.has_read |= result.is_ok();
                 match result {
-                    Ok(reply) | Err(Interrupt::Abort(reply)) => progress.replies.push(reply),
-                    Err(Interrupt::Halt(halt)) if may_halt => return Err(halt),
-                    Err(Interrupt::Halt(_) | Interrupt::Slow) => progress.is_slow = true,
+                    Ok(reply) | Err(Interrupt::Terminated(reply)) => progress.replies.push(reply),
+                    Err(Interrupt::Abort(halt)) if may_halt => return Err(halt),
+                    Err(Interrupt::Abort(_) | Interrupt::Slow) => progress.is_slow = true,
                 }
             }
             progress.has_written = calls.write_count() > writes_before;
@@ -235,8 +236,8 @@ fn run_with_scans(
     let mut run = |command: &Command, state: &mut State<'_>| {
         let before = command.scans().then(|| scanned.next()).flatten();
         match before {
-            Some(before) => state.scanned(command, before.clone()),
-            None => step(command, state),
+            Some(before) => state.finish_scan(command, before.clone()),
+            None => apply_nested(command, state),
         }
     };
     match command {

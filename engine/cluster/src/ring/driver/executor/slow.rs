@@ -11,7 +11,7 @@ use super::holds::Hold;
 use super::job::{Job, JobBatch, Need, Reach, SlowJob};
 use super::run::Ran;
 use crate::ring::store::Overlay;
-use trilith_redis::command::{Builds, Built, Script, State, Task};
+use trilith_redis::command::{BuildState, BuiltValue, Script, State, Task};
 use trilith_store::{Runtime, Storage, Work};
 
 /// After so many builds were aborted, or were complete and not used, a job has to fit in memory.
@@ -97,7 +97,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     async fn run_build(
         self: &Arc<Self>,
         job: &Arc<Job>,
-        task: Pin<Box<dyn Task<Result<Built, Aborted>>>>,
+        task: Pin<Box<dyn Task<Result<BuiltValue, Aborted>>>>,
     ) {
         let (this, job) = (Arc::clone(self), Arc::clone(job));
         let task = Box::pin(async move {
@@ -141,7 +141,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let slow = job.slow.lock();
         let may_build = slow.aborted < MAX_ABORTED && slow.unused < MAX_UNUSED;
         state.builds =
-            (may_build && self.cluster.is_upgraded()).then(|| Builds::new(slow.built.clone()));
+            (may_build && self.cluster.is_upgraded()).then(|| BuildState::new(slow.built.clone()));
         state.searches = Some(job.searches.lock().for_run());
     }
 
@@ -149,7 +149,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     pub(super) fn record_need(&self, job: &Job, ran: &mut Ran, overlay: &Overlay<'_, S, R>) {
         let mut slow = job.slow.lock();
         slow.need = ran.builds.take().and_then(|builds| {
-            let plan = builds.wanted?;
+            let plan = builds.requested?;
             slow.unused = builds.built.len();
             let owner = *slow.owner.get_or_insert_with(|| self.env.runtime.seed());
             Some(Need::Build {

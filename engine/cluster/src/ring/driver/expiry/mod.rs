@@ -81,7 +81,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
             drop(this.env.store.ranges().begin_apply().await);
             for range in this.shards.led() {
                 if let Some(next_ms) = this.sweep_range(range, from_ms).await {
-                    this.env.store.commands().note_deadline(next_ms);
+                    this.env.store.commands().record_deadline(next_ms);
                 }
             }
             this.is_sweeping.store(false, SeqCst);
@@ -127,7 +127,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         range: RangeId,
         first_ms: u64,
     ) {
-        let (database, Command::Call(_)) = command.unwrapped() else {
+        let (database, Command::Call(_)) = command.split_database() else {
             return;
         };
         let is_free = |key: &&Bytes| self.env.store.holds_on_keys().owner_of(key).is_none();

@@ -53,7 +53,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
             if (payloads.is_empty() && is_whole_scan) || skips {
                 self.shards.input(range, Input::StepBack(hold));
                 // What a sweep has noted by the old time may now lie far in the future.
-                self.env.store.commands().note_deadline(0);
+                self.env.store.commands().record_deadline(0);
                 break;
             }
             is_whole_scan = payloads.is_empty();

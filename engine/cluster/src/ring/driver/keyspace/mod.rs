@@ -23,7 +23,7 @@ use crate::ring::node::{ForwardedRead, Said};
 use crate::ring::replica::Replica;
 use crate::ring::store::KeyBudget;
 use trilith_redis::Mode;
-use trilith_redis::collection::Home;
+use trilith_redis::collection::Namespace;
 use trilith_redis::command::{
     Command, Cursors, Reply, ReplyQuota, Type, bounded_payload, command_payload, pattern,
 };
@@ -54,7 +54,11 @@ pub struct Keyspace<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> Keyspace<S, R> {
     pub fn new(handles: &Handles<S, R>, rounds: &Arc<Rounds<S, R>>) -> Self {
         let key_recorder = Arc::<KeyRecorder>::default();
-        handles.env.store.commands().watch(key_recorder.clone());
+        handles
+            .env
+            .store
+            .commands()
+            .add_listener(key_recorder.clone());
         Self {
             env: Arc::clone(&handles.env),
             cluster: Arc::clone(&handles.cluster),
@@ -67,12 +71,12 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     }
 
     pub async fn execute(&self, command: &Command, how: Consistency) -> Reply {
-        match command.unwrapped() {
+        match command.split_database() {
             // Members that know one database only know one command for both.
-            (0, Command::ClearDatabase) if self.cluster.semantics() < 3 => {
-                self.clear(&Command::Clear, how).await
+            (0, Command::FlushDb) if self.cluster.semantics() < 3 => {
+                self.clear(&Command::FlushAll, how).await
             }
-            (_, Command::Clear | Command::ClearDatabase) => self.clear(command, how).await,
+            (_, Command::FlushAll | Command::FlushDb) => self.clear(command, how).await,
             (database, Command::Explain { command, as_fields }) => {
                 let command = command.clone().in_database(database);
                 let explained = self.explain(&command, *as_fields).await;
@@ -87,7 +91,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         let deadline_ms = self.env.now_ms() + RETRY_TIMEOUT_MS;
         let mut tries = 0;
         loop {
-            let mut elsewhere = match command.unwrapped().1 {
+            let mut elsewhere = match command.split_database().1 {
                 Command::Scan(scan) => self.issuer_elsewhere(scan.cursor),
                 _ => None,
             };
@@ -122,7 +126,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
 
     /// Has another node count or scan the keys that it serves.
     async fn read_keys_at(&self, to: NodeId, command: &Command, level: ReadLevel) -> Outcome {
-        let timeout_ms = match command.unwrapped().1 {
+        let timeout_ms = match command.split_database().1 {
             Command::Keys(_) | Command::ScanRange(_) => UNBOUNDED_SCAN_MS,
             _ => REQUEST_TIMEOUT_MS,
         };
@@ -152,7 +156,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             return None;
         }
         let generation = self.shards.generation_of(0);
-        let done = match command.unwrapped() {
+        let done = match command.split_database() {
             (database, Command::DbSize) => self.count_keys(ranges, database).await.map(Reply::Int),
             (database, Command::Scan(scan)) => self.scan(ranges, scan, database).await,
             (database, Command::Keys(glob)) => self.keys_matching(ranges, glob, database).await,
@@ -245,7 +249,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 }
                 Ok(())
             };
-            let visited = self.try_for_each_key(Home { range, database }, glob, add);
+            let visited = self.try_for_each_key(Namespace { range, database }, glob, add);
             if let Err(refusal) = visited.await? {
                 return Ok(refusal);
             }
@@ -256,7 +260,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     /// Visits the live keys of a database in a range that may match a pattern, in order, until `visit` fails.
     async fn try_for_each_key<E>(
         &self,
-        home: Home,
+        home: Namespace,
         glob: &[u8],
         mut visit: impl FnMut(Bytes, Type) -> Result<(), E>,
     ) -> Result<Result<(), E>> {

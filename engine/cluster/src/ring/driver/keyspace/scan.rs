@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use trilith_redis::collection::Home;
+use trilith_redis::collection::Namespace;
 
 use super::Keyspace;
 use crate::ring::ids::{NodeId, RangeId};
@@ -53,7 +53,7 @@ impl HashPage {
 }
 
 fn is_wanted(scan: &ScanArgs, key: &[u8], of: Type) -> bool {
-    let (glob, of_type) = (scan.pattern.as_ref(), scan.of_type.as_deref());
+    let (glob, of_type) = (scan.pattern.as_ref(), scan.type_name.as_deref());
     of_type.is_none_or(|name| name == of.name().as_bytes())
         && glob.is_none_or(|glob| pattern::matches(glob, key))
 }
@@ -80,7 +80,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         let &node = issuers.get(&issuer_of(cursor)?)?;
         // A node without a number would take its own cursors for those of another.
         let is_numbered = issuers.values().any(|&other| other == self.env.id);
-        let is_own = node == self.env.id || self.cursors.lock().knows(cursor);
+        let is_own = node == self.env.id || self.cursors.lock().contains(cursor);
         (is_numbered && !is_own && !view.silent.contains(&node)).then_some(node)
     }
 
@@ -130,7 +130,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     ) -> Result<Option<Position>> {
         let (scan, database) = (page.scan, page.database);
         let (home, glob) = (
-            Home { range, database },
+            Namespace { range, database },
             scan.pattern.as_deref().unwrap_or_default(),
         );
         match *from {

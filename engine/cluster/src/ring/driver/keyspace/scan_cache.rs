@@ -54,7 +54,7 @@ impl ScanCache {
     fn take(&mut self, command: &Command, recorder: &KeyRecorder) -> Option<Candidates> {
         let recording = self.written.as_ref();
         let Some(written) =
-            recording.and_then(|keys| keys.lock().in_database(command.unwrapped().0))
+            recording.and_then(|keys| keys.lock().in_database(command.split_database().0))
         else {
             *self = Self::default();
             self.written = Some(recorder.record());
@@ -112,7 +112,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         // A full block cache admits a block at its second read.
         for (scan, keys) in scans.iter().chain(&scans) {
             let keys = keys[..keys.len().min(MAX_CHECKED_KEYS)].to_vec();
-            self.existing(scan.unwrapped().0, keys, usize::MAX).await?;
+            self.existing(scan.split_database().0, keys, usize::MAX)
+                .await?;
         }
         Ok(())
     }
@@ -138,7 +139,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             weak: true,
             ..Consistency::default()
         };
-        let (Command::Keys(_) | Command::ScanRange(_) | Command::RandomKey) = command.unwrapped().1
+        let (Command::Keys(_) | Command::ScanRange(_) | Command::RandomKey) =
+            command.split_database().1
         else {
             return self.execute(command, how).await;
         };
@@ -166,8 +168,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     async fn scan_among(&self, command: &Command, candidates: Candidates) -> Result<Option<Reply>> {
         let Candidates { found, mut written } = candidates;
         let bulks = |keys: Vec<Bytes>| Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
-        match command.unwrapped() {
-            // `State::scanned` drops those that no longer exist.
+        match command.split_database() {
+            // `State::finish_scan` drops those that no longer exist.
             (_, Command::Keys(glob)) => {
                 written.retain(|key| pattern::matches(glob, key));
                 Ok(Some(bulks(sorted_union(found, written))))
@@ -225,7 +227,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             if existing.len() == limit {
                 break;
             }
-            let home = self.env.mode.home_of(database, &key);
+            let home = self.env.mode.namespace_of(database, &key);
             let at = (home, self.logs.time_of(home.range.into()));
             if snapshot.contains(at, &internal_key(home, &key)).await? {
                 existing.push(key);

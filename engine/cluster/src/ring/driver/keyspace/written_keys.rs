@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use trilith_redis::command::{Event, Watcher};
+use trilith_redis::command::{Event, KeyspaceListener};
 
 /// A recording gives up at this much memory.
 const MAX_RECORDED_BYTES: usize = 8 << 20;
@@ -73,18 +73,18 @@ impl KeyRecorder {
     }
 }
 
-impl Watcher for KeyRecorder {
-    fn is_on(&self) -> bool {
+impl KeyspaceListener for KeyRecorder {
+    fn is_enabled(&self) -> bool {
         self.is_on.load(SeqCst)
     }
 
-    fn saw(&self, _range: u32, event: Event<'_>) {
-        if event.of.is_some() {
+    fn on_change(&self, _range: u32, event: Event<'_>) {
+        if event.kind.is_some() {
             self.update(|written| written.add(event.database, event.key));
         }
     }
 
-    fn saw_all(&self, _range: u32) {
+    fn on_range_reset(&self, _range: u32) {
         self.update(WrittenKeys::give_up);
     }
 }

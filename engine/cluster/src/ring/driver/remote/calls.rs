@@ -194,7 +194,7 @@ impl Exported {
         commands.extend(others);
         let registration = |id| Arc::new(id) as Arc<dyn WatchRegistration>;
         let transaction = Transaction::new(transaction.watched().into(), commands)
-            .registered(registrations.into_iter().map(registration).collect());
+            .with_registrations(registrations.into_iter().map(registration).collect());
         Ok(Command::Exec(transaction.into()))
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use trilith_redis::command::{Long, Pages, Reply, Shape, Task};
+use trilith_redis::command::{LongReply, Pages, Reply, Shape, Task};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -39,7 +39,7 @@ struct Replies {
 }
 
 struct Exported {
-    long: Long,
+    long: LongReply,
     lease_ms: u64,
     /// The number of pages that were asked for.
     asked: u64,
@@ -98,7 +98,7 @@ impl<S: Storage, R: Runtime> Drop for Imported<S, R> {
     }
 }
 
-async fn next_pages(long: &Long) -> Result<Vec<Reply>> {
+async fn next_pages(long: &LongReply) -> Result<Vec<Reply>> {
     let (mut all, mut bytes) = (Vec::new(), 0);
     while bytes < PAGE_BYTES
         && let Some(page) = long.next().await?
@@ -145,7 +145,7 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
         });
     }
 
-    fn keep(&self, long: &Long) -> u64 {
+    fn keep(&self, long: &LongReply) -> u64 {
         let exported = Exported {
             long: long.clone(),
             lease_ms: self.env.now_ms() + LEASE_MS,

@@ -85,7 +85,7 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
             // The command may be of a later version, which another node may know.
             return Outcome::NotLeader(None);
         };
-        if command.is_for_store() {
+        if command.bypasses_apply() {
             return match self.keyspace.read_keys_here(&command, level).await {
                 Some(reply) => done(reply, 0),
                 None => Outcome::NotLeader(None),

@@ -128,7 +128,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     ) -> Result<Op<'a>, Reply> {
         let is_too_new = match bounds.map(|bounds| bounds.quota) {
             None => command.semantics() >= 3,
-            Some(Quota::Saved(_)) => command.semantics() >= 4,
+            Some(Quota::SavedBytes(_)) => command.semantics() >= 4,
             Some(Quota::Memory(_)) => false,
         };
         if is_too_new {

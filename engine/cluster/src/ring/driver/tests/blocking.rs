@@ -1,7 +1,7 @@
 //! Blocking commands.
 
 use super::*;
-use trilith_redis::command::testing::show;
+use trilith_redis::command::testing::format_reply;
 use trilith_store::signal::Signal;
 
 /// A client that has sent a blocking command.
@@ -19,7 +19,10 @@ impl Blocked {
     }
 
     pub(super) fn state(&self) -> String {
-        self.reply.lock().as_ref().map_or("waits".to_owned(), show)
+        self.reply
+            .lock()
+            .as_ref()
+            .map_or("waits".to_owned(), format_reply)
     }
 }
 
@@ -190,7 +193,7 @@ fn an_entry_goes_to_every_reader_and_to_one_consumer_of_each_group() {
     ];
     let clients = clients.map(|line| cluster.block(0, line));
     cluster.write(&["XADD s 2 f new"]);
-    let entry = show(&cluster.ask(0, "XREAD STREAMS s 1"));
+    let entry = format_reply(&cluster.ask(0, "XREAD STREAMS s 1"));
     let states = clients.each_ref().map(|client| client.state());
     assert_eq!(states, ["waits", &entry, &entry, &entry, "waits", &entry]);
     cluster.write(&["XGROUP DESTROY s g"]);

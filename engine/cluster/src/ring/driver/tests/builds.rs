@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use trilith_redis::collection::{Limits, NodeKey};
-use trilith_redis::command::testing::show;
+use trilith_redis::collection::{ChunkKey, Limits};
+use trilith_redis::command::testing::format_reply;
 
 use super::*;
 
 const TINY: Limits = Limits {
     packed_bytes: 40,
-    node_bytes: 48,
+    chunk_bytes: 48,
 };
 
 /// `form` for each number, which `#` stands for.
@@ -34,7 +34,7 @@ impl Cluster {
         let mut values = BTreeSet::new();
         while let Some((key, _)) = self.runtime.block_on(records.next()).unwrap() {
             assert!(!matches!(key[2], 33 | 34 | 48..64), "a note is left");
-            values.extend(NodeKey::of(key).map(|key| (key.home, key.collection)));
+            values.extend(ChunkKey::parse(key).map(|key| (key.namespace, key.collection)));
         }
         values.len()
     }
@@ -126,8 +126,9 @@ fn a_write_to_the_source_at_any_step_is_not_lost() {
     };
     at_every_step("MOVE from 1", write, |cluster, reply| {
         assert_eq!(reply, Some(Reply::Int(1)));
-        let sizes = [0, 1]
-            .map(|database| show(&cluster.execute(0, command("ZCARD from").in_database(database))));
+        let sizes = [0, 1].map(|database| {
+            format_reply(&cluster.execute(0, command("ZCARD from").in_database(database)))
+        });
         assert!(
             sizes == [":0", ":151"] || sizes == [":1", ":150"],
             "{sizes:?}"
@@ -173,7 +174,7 @@ fn only_writers_of_the_source_wait_for_a_build() {
     );
     cluster.pass(3_000);
     assert_eq!(
-        show(&cluster.execute(0, request("ZMSCORE from m1 m2; GET runs"))),
+        format_reply(&cluster.execute(0, request("ZMSCORE from m1 m2; GET runs"))),
         "[[$101 $102] $1]"
     );
 }
@@ -188,7 +189,7 @@ fn pruning_follows_a_rename_and_is_no_change_for_watch() {
     );
     let before = (mark(), size());
     for read in ["ZSCAN to 0 COUNT 1000", "ZRANDMEMBER to 100"] {
-        assert_eq!(show(&cluster.ask(0, read)).matches('m').count(), 49);
+        assert_eq!(format_reply(&cluster.ask(0, read)).matches('m').count(), 49);
     }
     assert_eq!(cluster.values_with_nodes(0), 1);
     assert_eq!(mark(), before.0);
@@ -227,7 +228,7 @@ fn builds_that_replace_their_source_take_turns() {
         });
     });
     assert!((5 * one..8 * one).contains(&six), "{one} {six}");
-    assert_eq!(show(&cluster.ask(0, "ZSCORE from m1")), "$128");
+    assert_eq!(format_reply(&cluster.ask(0, "ZSCORE from m1")), "$128");
 }
 
 #[test]
@@ -262,7 +263,7 @@ fn only_a_removal_that_exceeds_its_quota_rebuilds_the_collection() {
         assert_eq!(entries > 1, rebuilds, "{line:.20}");
     }
     assert_eq!(
-        show(&cluster.execute(0, request("LRANGE l 0 5; SMEMBERS s"))),
+        format_reply(&cluster.execute(0, request("LRANGE l 0 5; SMEMBERS s"))),
         "[[$0 $x $1 $x $2 $3] [$0 $1]]"
     );
 }

@@ -1,6 +1,6 @@
 //! Random commands that run in steps, compared with a model and with the AOF.
 
-use trilith_redis::command::testing::{Store, show};
+use trilith_redis::command::testing::{Store, format_reply};
 use trilith_store::random::Random;
 
 use super::builds::each;
@@ -68,14 +68,14 @@ fn random_line(random: &mut Random, turn: u64) -> (usize, String) {
 fn sorted(reply: Reply) -> String {
     match reply {
         Reply::Set(mut items) => {
-            items.sort_by_cached_key(show);
-            show(&Reply::Set(items))
+            items.sort_by_cached_key(format_reply);
+            format_reply(&Reply::Set(items))
         }
         Reply::Map(mut pairs) => {
-            pairs.sort_by_cached_key(|pair| show(&pair.0));
-            show(&Reply::Map(pairs))
+            pairs.sort_by_cached_key(|pair| format_reply(&pair.0));
+            format_reply(&Reply::Map(pairs))
         }
-        reply => show(&reply),
+        reply => format_reply(&reply),
     }
 }
 
@@ -168,8 +168,8 @@ fn check_in_steps(fill: &str, lines: &[&str], read: &str) {
         let mut compare = |text: &str| {
             let command = request(text);
             assert_eq!(
-                show(&cluster.execute(0, command.clone())),
-                show(&model.apply(&command)),
+                format_reply(&cluster.execute(0, command.clone())),
+                format_reply(&model.apply(&command)),
                 "{line:.50}"
             );
         };

@@ -140,7 +140,8 @@ fn a_watch_and_its_transaction_keep_their_encoding() {
     let without_script = Transaction::new(watch.keys.clone(), vec![plain.clone()]);
     Command::Exec(without_script.into()).encode(&mut encoded);
     let commands = vec![plain, cluster.script(follower, "INCR n")];
-    let transaction = Transaction::new(watch.keys, commands).registered(vec![watch.registration]);
+    let transaction =
+        Transaction::new(watch.keys, commands).with_registrations(vec![watch.registration]);
     cluster.execute(follower, Command::Exec(transaction.into()));
     let call = [
         // `Procedure::Run` with one `Exported::Command`.

@@ -1,6 +1,6 @@
 //! Requests that meet many expired fields or dead keys, and the counters of expiry.
 
-use trilith_redis::command::testing::show;
+use trilith_redis::command::testing::format_reply;
 
 use super::builds::each;
 use super::*;
@@ -33,12 +33,12 @@ fn a_search_finds_the_live_fields_on_every_path() {
         let cluster = unswept(nodes);
         expire_most_fields(&cluster);
         for place in 0..nodes {
-            let run = |line| show(&cluster.execute(place, request(line)));
+            let run = |line| format_reply(&cluster.execute(place, request(line)));
             assert_eq!(run("HGETALL h"), "{$plain=$1 $timed=$2}");
             assert_eq!(run("SET k v; HKEYS h"), "[+OK [$plain $timed]]");
             assert_eq!(run("COPY h copy REPLACE; HLEN copy"), "[:1 :2]");
             let reply = cluster.eval(place, "HSET h own 3; HDEL h plain; HVALS h");
-            assert_eq!(show(&reply), "[$3 $2]");
+            assert_eq!(format_reply(&reply), "[$3 $2]");
             run("HDEL h own; HSET h plain 1");
         }
     }
@@ -49,7 +49,7 @@ fn overlapped(cluster: &Cluster, slow: Command, write: &str) -> String {
     let replies = cluster.client(0, vec![vec![slow]]);
     cluster.client(0, vec![vec![request(write)]]);
     cluster.await_that("the reply", |_| !replies.lock().is_empty());
-    show(&replies.lock()[0])
+    format_reply(&replies.lock()[0])
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn scans_omit_a_hash_whose_fields_have_all_expired() {
         ("SCANRANGE a z REV", "[$live]"),
         ("RANDOMKEY", "$live"),
     ] {
-        assert_eq!(show(&cluster.ask(0, line)), reply, "{line}");
+        assert_eq!(format_reply(&cluster.ask(0, line)), reply, "{line}");
     }
 }
 

@@ -204,7 +204,7 @@ fn leaders_share_the_evictions_and_replicas_agree() {
                 .store()
                 .commands()
                 .data_size()
-                .of_range(range)
+                .range_size(range)
                 .unwrap()
         };
         assert!(size(0) == size(1) && size(1) == size(2));

@@ -1,7 +1,7 @@
 //! EXPLAIN of collections and other databases.
 
 use super::*;
-use trilith_redis::command::testing::show;
+use trilith_redis::command::testing::format_reply;
 
 #[test]
 fn the_type_and_the_layout_of_a_key_are_explained() {
@@ -22,7 +22,7 @@ fn the_type_and_the_layout_of_a_key_are_explained() {
             panic!("{keys:?}")
         };
         let field = |name| {
-            show(
+            format_reply(
                 &fields
                     .iter()
                     .find(|(other, _)| *other == bulk(name))
@@ -38,5 +38,7 @@ fn the_type_and_the_layout_of_a_key_are_explained() {
     assert_eq!(explain(0, "small"), ":0 $hash $packed :1");
     assert_eq!(explain(0, "large"), ":0 $-1 $-1 $-1");
     assert_eq!(explain(2, "large"), ":2 $list $large :1000");
-    assert!(show(&cluster.ask(0, "EXPLAIN HGET small f")).contains("packed hash of length 1"));
+    assert!(
+        format_reply(&cluster.ask(0, "EXPLAIN HGET small f")).contains("packed hash of length 1")
+    );
 }

@@ -1,6 +1,6 @@
 //! Hash fields with deadlines: in every layout, in builds and in the AOF, and their removal in the background.
 
-use trilith_redis::command::testing::show;
+use trilith_redis::command::testing::format_reply;
 use trilith_store::random::Random;
 
 use super::builds::each;
@@ -135,7 +135,7 @@ fn packed_and_large_hashes_and_their_aof_agree_with_a_model() {
             cluster.step_clocks([0], TURN_MS as i64);
             model.retain(|_, field| field.1.is_none_or(|at_ms| at_ms > now_ms));
             cluster.pass(60);
-            assert_matches(&model, |line| show(&cluster.ask(0, line)));
+            assert_matches(&model, |line| format_reply(&cluster.ask(0, line)));
         }
         cluster.pass(2_000);
         let mut loaded = restore::testing::load_newest(
@@ -204,7 +204,7 @@ fn no_expired_field_comes_back_with_a_step_back() {
     for by_ms in [3_600_000, -3_600_000] {
         cluster.step_clocks(0..3, by_ms);
         cluster.pass(1_000);
-        assert_eq!(show(&cluster.ask(1, "HKEYS h")), "[$stays]");
+        assert_eq!(format_reply(&cluster.ask(1, "HKEYS h")), "[$stays]");
     }
-    assert!(show(&cluster.ask(1, "HTTL h FIELDS 1 stays")).starts_with("[:719"));
+    assert!(format_reply(&cluster.ask(1, "HTTL h FIELDS 1 stays")).starts_with("[:719"));
 }

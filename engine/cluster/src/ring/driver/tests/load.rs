@@ -1,6 +1,6 @@
 //! Snapshots that are written straight to the tables of a new node.
 
-use trilith_redis::command::testing::show;
+use trilith_redis::command::testing::format_reply;
 use trilith_store::{Object, Storage};
 
 use super::builds::each;
@@ -81,7 +81,9 @@ fn a_snapshot_that_is_loaded_twice_gives_its_keys_once_and_reaches_a_new_member(
     }
     target.pass(30_000);
     assert_eq!(
-        [0, 3].map(|database| show(&target.execute(1, command("DBSIZE").in_database(database)))),
+        [0, 3].map(|database| format_reply(
+            &target.execute(1, command("DBSIZE").in_database(database))
+        )),
         [":5003", ":1"]
     );
     assert_eq!(target.values_with_nodes(1), 3);

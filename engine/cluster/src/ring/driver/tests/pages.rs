@@ -1,6 +1,6 @@
 //! Replies that are read in pages: nested in others, and from other nodes.
 
-use trilith_redis::command::testing::show;
+use trilith_redis::command::testing::format_reply;
 use trilith_redis::command::{Encoder, Protocol, ReplyStream};
 
 use super::builds::each;
@@ -111,7 +111,7 @@ fn large_pops_reply_in_pages_with_what_they_remove() {
         );
     }
     assert_eq!(
-        show(&cluster.execute(0, request("LLEN {k}list; ZCARD {k}z"))),
+        format_reply(&cluster.execute(0, request("LLEN {k}list; ZCARD {k}z"))),
         "[:50 :100]"
     );
 }

@@ -2,7 +2,7 @@
 
 use super::super::Batch;
 use super::*;
-use trilith_redis::command::{Transaction, testing::show};
+use trilith_redis::command::{Transaction, testing::format_reply};
 
 /// Each read follows a write of its key, and is followed by another.
 fn alternating(pairs: usize) -> Vec<String> {
@@ -175,6 +175,6 @@ fn transactions_over_several_slots_share_a_batch() {
     assert_eq!(appends() - before, 1);
     for (n, reply) in (1..).zip(replies) {
         let expected = Reply::Array(vec![Reply::Int(n), Reply::WRONG_TYPE, Reply::Int(n)]);
-        assert_eq!(show(&reply), show(&expected));
+        assert_eq!(format_reply(&reply), format_reply(&expected));
     }
 }

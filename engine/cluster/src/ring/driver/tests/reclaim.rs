@@ -1,6 +1,6 @@
 //! Deleted data leaves the disk, and does not slow scans down.
 
-use trilith_redis::command::testing::show;
+use trilith_redis::command::testing::format_reply;
 use trilith_store::random::Random;
 
 use super::builds::each;
@@ -89,11 +89,14 @@ fn a_scan_examines_a_bounded_number_of_deleted_keys_and_seeks_a_prefix() {
             ],
         );
     }
-    let first = show(&cluster.ask(0, "SCAN 0"));
+    let first = format_reply(&cluster.ask(0, "SCAN 0"));
     let cursor = first
         .strip_prefix("[$")
         .and_then(|rest| rest.strip_suffix(" []]"))
         .unwrap();
-    assert!(show(&cluster.ask(0, &format!("SCAN {cursor}"))).contains("[$c0 $c1 "));
-    assert_eq!(show(&cluster.ask(0, "SCAN 0 MATCH c999*")), "[$0 [$c999]]");
+    assert!(format_reply(&cluster.ask(0, &format!("SCAN {cursor}"))).contains("[$c0 $c1 "));
+    assert_eq!(
+        format_reply(&cluster.ask(0, "SCAN 0 MATCH c999*")),
+        "[$0 [$c999]]"
+    );
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::super::{Imported, Service};
 use super::*;
-use trilith_redis::command::{Calls, Interrupt, Script, Task};
+use trilith_redis::command::{Interrupt, Script, ScriptContext, Task};
 
 /// Runs commands that are separated by `; `, and returns the last reply. The word `$` stands for the reply before. The
 /// line `SLOW` needs a thread of its own.
@@ -42,15 +42,15 @@ impl Script for Lines {
         &self.keys
     }
 
-    fn words(&self) -> Vec<Bytes> {
+    fn args(&self) -> Vec<Bytes> {
         vec![self.text.clone().into()]
     }
 
-    fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
+    fn run(&self, calls: &mut ScriptContext<'_, '_>) -> Result<Reply, Interrupt> {
         let mut reply = Reply::Null;
         for line in self.text.split("; ") {
             reply = match (line, &reply) {
-                ("SLOW", _) if calls.may_take_long() => continue,
+                ("SLOW", _) if calls.has_own_thread() => continue,
                 ("SLOW", _) => return Err(Interrupt::Slow),
                 (_, Reply::Int(number)) => {
                     calls.call(&command(&line.replace('$', &number.to_string())))?

@@ -1,7 +1,7 @@
 //! Standalone mode: every node serves every command, whatever its keys.
 
 use super::*;
-use trilith_redis::command::{Event, Watcher};
+use trilith_redis::command::{Event, KeyspaceListener};
 use trilith_store::storage::faulty::CrashMode;
 
 const NODES: usize = 4;
@@ -194,16 +194,16 @@ fn a_learner_keeps_up_whatever_the_rebalancing_rate() {
 /// Counts the changes that a server would publish.
 struct Published(Node, Mutex<usize>);
 
-impl Watcher for Published {
-    fn is_on(&self) -> bool {
+impl KeyspaceListener for Published {
+    fn is_enabled(&self) -> bool {
         true
     }
 
-    fn saw(&self, _range: u32, _event: Event<'_>) {
+    fn on_change(&self, _range: u32, _event: Event<'_>) {
         *self.1.lock() += usize::from(!self.0.store().is_replaying());
     }
 
-    fn saw_all(&self, _range: u32) {}
+    fn on_range_reset(&self, _range: u32) {}
 }
 
 impl std::fmt::Debug for Published {

@@ -1,10 +1,10 @@
 //! WATCH at any node.
 
 use super::*;
-use trilith_redis::command::{Transaction, Watch};
+use trilith_redis::command::{Transaction, WatchResult};
 
 impl Cluster {
-    fn watch(&self, place: usize, key: &str) -> Watch {
+    fn watch(&self, place: usize, key: &str) -> WatchResult {
         let watching = self.node(place).watch_keys(0, vec![key.to_owned().into()]);
         self.runtime.block_on(watching).unwrap().pop().unwrap()
     }
@@ -14,9 +14,13 @@ impl Cluster {
     }
 }
 
-fn exec(watch: Watch, line: &str) -> Command {
+fn exec(watch: WatchResult, line: &str) -> Command {
     let transaction = Transaction::new(watch.keys, vec![command(line)]);
-    Command::Exec(transaction.registered(vec![watch.registration]).into())
+    Command::Exec(
+        transaction
+            .with_registrations(vec![watch.registration])
+            .into(),
+    )
 }
 
 #[test]

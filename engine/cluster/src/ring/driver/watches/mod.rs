@@ -22,7 +22,7 @@ use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::node::Said;
 use registry::{Registry, Scope};
 use trilith_redis::command::{
-    Command, DATABASES, Reply, Watch, WatchRegistration, Watched, Watcher,
+    Command, DATABASES, KeyspaceListener, Reply, WatchRegistration, WatchResult, WatchedKey,
 };
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{Runtime, Storage};
@@ -108,7 +108,7 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
         }
     }
 
-    pub fn watcher(&self) -> Arc<dyn Watcher> {
+    pub fn watcher(&self) -> Arc<dyn KeyspaceListener> {
         self.registry.clone()
     }
 
@@ -126,7 +126,11 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
         SortedSet::from_vec(all).len()
     }
 
-    pub async fn watch_keys(&self, database: u8, keys: Vec<Bytes>) -> Result<Vec<Watch>, Reply> {
+    pub async fn watch_keys(
+        &self,
+        database: u8,
+        keys: Vec<Bytes>,
+    ) -> Result<Vec<WatchResult>, Reply> {
         let mut by_range: SortedMap<RangeId, Vec<Bytes>> = SortedMap::new();
         for key in keys {
             by_range
@@ -146,7 +150,7 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
         range: RangeId,
         database: u8,
         keys: Vec<Bytes>,
-    ) -> Result<Watch, Reply> {
+    ) -> Result<WatchResult, Reply> {
         let mut attempts = Attempts::default();
         loop {
             // Each attempt has its own id, so that one which arrives late cannot replace another.
@@ -179,8 +183,8 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
                     };
                     self.remote.lock().held.insert(number, watch);
                 }
-                let keys = Watched::from_reply(database, &keys, marks)?;
-                return Ok(Watch { keys, registration });
+                let keys = WatchedKey::from_reply(database, &keys, marks)?;
+                return Ok(WatchResult { keys, registration });
             }
             // A watch has no effect, so it can always be repeated.
             let retried = self.rounds.retry(&Outcome::NotLeader(None), &mut attempts);

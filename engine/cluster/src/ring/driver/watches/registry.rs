@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::ring::ids::{RangeId, Term};
-use trilith_redis::command::{DATABASES, Event, Watcher};
+use trilith_redis::command::{DATABASES, Event, KeyspaceListener};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -126,12 +126,12 @@ impl Tables {
     }
 }
 
-impl Watcher for Registry {
-    fn is_on(&self) -> bool {
+impl KeyspaceListener for Registry {
+    fn is_enabled(&self) -> bool {
         self.is_on.load(SeqCst)
     }
 
-    fn saw(&self, _range: u32, event: Event<'_>) {
+    fn on_change(&self, _range: u32, event: Event<'_>) {
         // Removing an expired key changes nothing. If it was still alive at WATCH, its fingerprint shows that.
         if event.name == "expired" {
             return;
@@ -142,5 +142,5 @@ impl Watcher for Registry {
     }
 
     /// As in Redis, a flush touches only keys that existed, and their fingerprints show that.
-    fn saw_all(&self, _range: u32) {}
+    fn on_range_reset(&self, _range: u32) {}
 }

@@ -96,7 +96,7 @@ fn only_what_changes_keys_moves_what_tells_changes_apart() {
     assert_eq!(changed(&process, 2), position(1, 1));
     process.commit(2, &[command(2, 5, &Command::Del(vec![key(2, 1)]))]);
     assert_eq!(changed(&process, 2), position(2, 5));
-    process.commit(2, &[command(2, 6, &Command::Clear)]);
+    process.commit(2, &[command(2, 6, &Command::FlushAll)]);
     assert!(changed(&process, 2).at.index >= 5);
 }
 
@@ -150,7 +150,7 @@ fn a_large_list_is_read_in_parts_as_it_was_and_never_taken_for_a_string() {
     assert_eq!(refused.kind(), ErrorKind::Invalid);
     let mut pinned = backup(&process, 2);
     assert_eq!(process.do_(pinned.next_rdb(1)).unwrap().keys, 1);
-    process.commit(2, &[command(1, 21, &Command::Clear)]);
+    process.commit(2, &[command(1, 21, &Command::FlushAll)]);
     process.flush();
     process.do_(process.store.db().compact()).unwrap();
     let parts = std::iter::repeat_with(|| process.do_(pinned.next_rdb(1)).unwrap().bytes);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::ring::store::{LocalEntry, Submission};
-use trilith_redis::command::Answer;
+use trilith_redis::command::PipelineResult;
 use trilith_store::Runtime;
 use trilith_store::storage::faulty::{Fault, When};
 
@@ -50,8 +50,11 @@ async fn write(
             }
         };
         store.ranges().finish(ticket).await?;
-        let answers = replies.take().requests.answers;
-        assert_eq!(answers, vec![Answer::Reply(Reply::OK); BATCH as usize]);
+        let answers = replies.take().requests.results;
+        assert_eq!(
+            answers,
+            vec![PipelineResult::Reply(Reply::OK); BATCH as usize]
+        );
         acknowledged
             .borrow_mut()
             .insert(range, (number + 1) * BATCH);
@@ -216,5 +219,5 @@ fn the_first_writer_applies_all_entries_that_share_its_write() {
             .unwrap()
     });
     process.do_(store.ranges().finish(tickets[0])).unwrap();
-    assert_eq!(replies.take().requests.answers.len(), RANGES.len());
+    assert_eq!(replies.take().requests.results.len(), RANGES.len());
 }

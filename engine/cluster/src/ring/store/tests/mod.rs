@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trilith_redis::collection::{Home, Type};
+use trilith_redis::collection::{Namespace, Type};
 
 use super::{KeyBudget, RangeStore};
 use crate::ring::Quorum;
@@ -72,7 +72,7 @@ fn crash_options(sync: Sync) -> Options {
 impl Process {
     fn keys(&self, range: RangeId, now_ms: u64) -> Vec<(Bytes, Type)> {
         let (home, mut found) = (
-            Home {
+            Namespace {
                 range: range as u16,
                 database: 0,
             },

@@ -78,7 +78,7 @@ fn a_snapshot_is_the_state_at_its_index() {
     assert!(!last && first.len() < 12_000);
     assert!(read(2).is_err(), "a part was skipped");
     // What is applied meanwhile is not in it, and reading again gives the same.
-    process.commit(8, &[command(2, 61, &Command::Clear)]);
+    process.commit(8, &[command(2, 61, &Command::FlushAll)]);
     process.flush();
     process.do_(process.store.db().compact()).unwrap();
     read(1).unwrap();

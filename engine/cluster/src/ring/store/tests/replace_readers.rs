@@ -43,7 +43,7 @@ fn nothing_is_read_while_the_hash_table_has_the_old_state_and_the_tables_the_new
     };
     let measure = || {
         target.do_(store.measure(8)).unwrap();
-        store.commands().data_size().of_range(8)
+        store.commands().data_size().range_size(8)
     };
     assert_eq!(read(), None);
     assert_eq!(store.get_in(8, &get, 60, || NOW_MS), None);

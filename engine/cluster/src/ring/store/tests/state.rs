@@ -19,7 +19,7 @@ fn a_clear_keeps_to_its_range() {
         process.commit(range, &entries);
     }
     assert_eq!(process.store.dbsize(), 6);
-    process.commit(3, &[command(1, 4, &Command::Clear)]);
+    process.commit(3, &[command(1, 4, &Command::FlushAll)]);
     assert_eq!(process.store.dbsize(), 3);
     assert_eq!(process.get(3, 1), None);
     assert_eq!(process.get(4, 1).unwrap(), b"x");

@@ -58,13 +58,13 @@ fn log_of(seed: u64) -> Vec<Arc<Entry>> {
     let bounds = Bounds {
         limits: Limits {
             packed_bytes: 300,
-            node_bytes: 128,
+            chunk_bytes: 128,
         },
-        ..Bounds::of(Quota::Memory(24 << 10))
+        ..Bounds::with_quota(Quota::Memory(24 << 10))
     };
     let next = |index| {
         let command = match random.below(400) {
-            0 => Command::Clear,
+            0 => Command::FlushAll,
             1..30 => {
                 let commands = (0..4).map(|_| draw(&mut random, &tag)).collect();
                 Command::Exec(Transaction::new(Vec::new(), commands).into())

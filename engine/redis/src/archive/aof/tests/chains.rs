@@ -1,6 +1,6 @@
-//! Which files are read.
+//! Tests of selecting chains of AOF files from a manifest.
 
-use crate::archive::aof::{Chain, Covered, Manifest};
+use crate::archive::aof::{Chain, Manifest, TimeSpan};
 use trilith_store::ErrorKind;
 
 fn names(chain: &Chain) -> Vec<String> {
@@ -13,7 +13,7 @@ fn chains(text: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn every_base_has_a_chain_that_goes_on_to_the_newest_file() {
+fn every_base_has_a_chain_up_to_the_newest_file() {
     let found = chains(
         "# of x.3.base.rdb: time 30 incr 5\n\
          file x.3.base.rdb seq 3 type b\n\
@@ -41,7 +41,7 @@ fn every_base_has_a_chain_that_goes_on_to_the_newest_file() {
 }
 
 #[test]
-fn what_was_replaced_has_no_chain_if_it_is_unknown_or_in_part_gone() {
+fn old_bases_with_unknown_or_missing_incrementals_are_skipped() {
     let found = chains(
         "# of x.3.base.rdb: incr 5\n\
          file x.3.base.rdb seq 3 type b\n\
@@ -55,7 +55,7 @@ fn what_was_replaced_has_no_chain_if_it_is_unknown_or_in_part_gone() {
 }
 
 #[test]
-fn a_hole_in_the_newest_chain_is_missing() {
+fn a_missing_file_in_the_newest_chain_is_an_error() {
     let text = "file x.1.base.rdb seq 1 type b\nfile x.3.incr.aof seq 3 type i\nfile x.5.incr.aof seq 5 type i\n";
     let error = Manifest::decode(text.as_bytes())
         .unwrap()
@@ -66,15 +66,15 @@ fn a_hole_in_the_newest_chain_is_missing() {
 }
 
 #[test]
-fn covered_seconds_that_touch_are_one() {
-    let covered = |from, to| Covered { from, to };
-    let merged = Covered::merged(vec![
-        covered(20, 30),
-        covered(5, 9),
-        covered(10, 12),
-        covered(25, 40),
-        covered(9, 3),
+fn adjacent_and_overlapping_time_spans_are_merged() {
+    let span = |from, to| TimeSpan { from, to };
+    let merged = TimeSpan::merged(vec![
+        span(20, 30),
+        span(5, 9),
+        span(10, 12),
+        span(25, 40),
+        span(9, 3),
     ]);
-    assert_eq!(merged, [covered(5, 12), covered(20, 40)]);
-    assert!(merged[0].has(12) && !merged[0].has(13));
+    assert_eq!(merged, [span(5, 12), span(20, 40)]);
+    assert!(merged[0].contains(12) && !merged[0].contains(13));
 }

@@ -1,7 +1,7 @@
-//! Files of commands.
+//! Tests of reading and scanning AOF files.
 
 use super::*;
-use crate::archive::aof::{Line, Positions, Scan, Scanner, Tear, encode};
+use crate::archive::aof::{AnnotationKind, Positions, Scan, Scanner, TornTailKind, encode};
 use trilith_store::random::Random;
 
 fn scan(bytes: &[u8], until: Option<u64>) -> Scan {
@@ -9,12 +9,12 @@ fn scan(bytes: &[u8], until: Option<u64>) -> Scan {
     block_on(scanner.run(|_| {})).unwrap()
 }
 
-/// Some commands, and where each begins and the last ends.
+/// Returns a sample AOF and the offsets of its item boundaries, including 0 and the end.
 fn sample() -> (Vec<u8>, Vec<usize>) {
     let mut out = Vec::new();
     let mut ends = vec![0];
-    let mut add = |make: &dyn Fn(&mut Vec<u8>)| {
-        make(&mut out);
+    let mut add = |write: &dyn Fn(&mut Vec<u8>)| {
+        write(&mut out);
         ends.push(out.len());
     };
     add(&|out| Positions::from_iter([(0, 1), (255, 7)]).encode_all(out));
@@ -29,11 +29,11 @@ fn sample() -> (Vec<u8>, Vec<usize>) {
 }
 
 #[test]
-fn what_was_written_is_read_in_order() {
+fn items_round_trip_in_order() {
     let (bytes, ends) = sample();
-    let (items, ending) = read(&bytes).unwrap();
+    let (items, end_state) = read(&bytes).unwrap();
     assert_eq!(
-        words(&items),
+        command_lines(&items),
         [
             "SET key value",
             "SET \r\n*1\r\n \0#TS:1\r\n$3\r\n PXAT 1800000000000",
@@ -53,73 +53,89 @@ fn what_was_written_is_read_in_order() {
     assert!(matches!(
         &items[1],
         Item::Annotation {
-            line: Line::Timestamp(1_700_000_000),
+            kind: AnnotationKind::Timestamp(1_700_000_000),
             ..
         }
     ));
     assert!(matches!(
         &items[6],
         Item::Annotation {
-            line: Line::Gap(1_700_000_001),
+            kind: AnnotationKind::Gap(1_700_000_001),
             ..
         }
     ));
-    let whole = bytes.len() as u64;
-    assert_eq!(ending, Ending { whole, tear: None });
+    let valid_len = bytes.len() as u64;
+    assert_eq!(
+        end_state,
+        EndState {
+            valid_len,
+            torn_tail: None
+        }
+    );
 }
 
 #[test]
-fn a_file_cut_at_any_byte_ends_at_its_last_whole_item() {
+fn a_truncated_file_is_valid_up_to_its_last_complete_item() {
     let (bytes, ends) = sample();
     for cut in 0..=bytes.len() {
-        let (_, ending) = read(&bytes[..cut]).unwrap();
-        let whole = *ends.iter().rfind(|&&end| end <= cut).unwrap();
-        let tear = (cut != whole).then_some(Tear::Command);
-        let whole = whole as u64;
-        assert_eq!(ending, Ending { whole, tear }, "cut at {cut}");
+        let (_, end_state) = read(&bytes[..cut]).unwrap();
+        let valid_len = *ends.iter().rfind(|&&end| end <= cut).unwrap();
+        let torn_tail = (cut != valid_len).then_some(TornTailKind::Command);
+        let valid_len = valid_len as u64;
+        assert_eq!(
+            end_state,
+            EndState {
+                valid_len,
+                torn_tail
+            },
+            "cut at {cut}"
+        );
     }
 }
 
 #[test]
-fn a_transaction_that_has_not_ended_is_torn_as_a_whole() {
+fn an_unterminated_transaction_is_entirely_in_the_torn_tail() {
     let mut bytes = Vec::new();
     encode::set(&mut bytes, b"a", b"1", 0);
-    let before = bytes.len();
+    let multi_offset = bytes.len();
     encode::command(&mut bytes, &["MULTI"]);
     encode::set(&mut bytes, b"b", b"2", 0);
-    let within = bytes.len();
+    let exec_offset = bytes.len();
     encode::command(&mut bytes, &["exec"]);
-    for cut in before + 1..bytes.len() {
-        let (_, ending) = read(&bytes[..cut]).unwrap();
-        assert_eq!(ending.whole, before as u64, "cut at {cut}");
-        assert!(ending.tear.is_some());
+    for cut in multi_offset + 1..bytes.len() {
+        let (_, end_state) = read(&bytes[..cut]).unwrap();
+        assert_eq!(end_state.valid_len, multi_offset as u64, "cut at {cut}");
+        assert!(end_state.torn_tail.is_some());
     }
-    let (_, ending) = read(&bytes[..within]).unwrap();
-    assert_eq!(ending.tear, Some(Tear::Transaction));
-    let (_, ending) = read(&bytes).unwrap();
-    assert_eq!((ending.whole, ending.tear), (bytes.len() as u64, None));
+    let (_, end_state) = read(&bytes[..exec_offset]).unwrap();
+    assert_eq!(end_state.torn_tail, Some(TornTailKind::Transaction));
+    let (_, end_state) = read(&bytes).unwrap();
+    assert_eq!(
+        (end_state.valid_len, end_state.torn_tail),
+        (bytes.len() as u64, None)
+    );
 }
 
 #[test]
-fn zeros_up_to_the_end_are_a_torn_tail_and_anything_behind_them_is_damage() {
+fn trailing_zeros_are_a_torn_tail_unless_data_follows() {
     let (bytes, ends) = sample();
     for cut in 0..=bytes.len() {
-        let whole = *ends.iter().rfind(|&&end| end <= cut).unwrap();
+        let valid_len = *ends.iter().rfind(|&&end| end <= cut).unwrap();
         let torn = [&bytes[..cut], &[0; 4096]].concat();
-        let (_, ending) = read(&torn).unwrap();
-        assert_eq!(ending.whole, whole as u64, "cut at {cut}");
-        assert!(ending.tear.is_some());
+        let (_, end_state) = read(&torn).unwrap();
+        assert_eq!(end_state.valid_len, valid_len as u64, "cut at {cut}");
+        assert!(end_state.torn_tail.is_some());
     }
     let start = bytes.len() as u64;
-    is_corrupt_at(&[&bytes[..], b"\0\0*"].concat(), start);
+    assert_corrupt_at(&[&bytes[..], b"\0\0*"].concat(), start);
 }
 
 #[test]
-fn what_is_no_command_is_damage_and_says_where() {
+fn invalid_syntax_is_reported_as_corruption_with_its_offset() {
     let mut bytes = Vec::new();
     encode::set(&mut bytes, b"a", b"1", 0);
     let start = bytes.len() as u64;
-    for (text, behind) in [
+    for (text, error_offset) in [
         ("x", 0),
         ("SET a b\r\n", 0),
         ("*0\r\n", 0),
@@ -136,42 +152,45 @@ fn what_is_no_command_is_damage_and_says_where() {
         ("#TS:x\r\n", 0),
         ("#GAP:\r\n", 0),
     ] {
-        is_corrupt_at(&[&bytes, text.as_bytes()].concat(), start + behind);
+        assert_corrupt_at(&[&bytes, text.as_bytes()].concat(), start + error_offset);
     }
     let nested = b"*1\r\n$5\r\nMULTI\r\n".repeat(2);
-    is_corrupt_at(&nested, 15);
+    assert_corrupt_at(&nested, 15);
 }
 
 #[test]
-fn a_line_longer_than_redis_reads_is_damage_even_if_it_does_not_end() {
+fn an_overlong_annotation_is_corrupt_even_if_unterminated() {
     let line = |length: usize| [b"#", "x".repeat(length - 3).as_bytes(), b"\r\n"].concat();
-    assert_eq!(read(&line(1023)).unwrap().1.whole, 1023);
-    is_corrupt_at(&line(1024), 0);
-    is_corrupt_at(&line(5000), 0);
+    assert_eq!(read(&line(1023)).unwrap().1.valid_len, 1023);
+    assert_corrupt_at(&line(1024), 0);
+    assert_corrupt_at(&line(5000), 0);
     let torn = &line(900)[..800];
-    assert_eq!(read(torn).unwrap().1.tear, Some(Tear::Command));
+    assert_eq!(read(torn).unwrap().1.torn_tail, Some(TornTailKind::Command));
 }
 
 #[test]
-fn reading_ends_however_many_digits_a_length_has() {
+fn lengths_with_too_many_digits_are_corrupt() {
     for digits in 21..40 {
         let length = "7".repeat(digits);
-        is_corrupt_at(format!("*{length}\r\n$4\r\nPING\r\n").as_bytes(), 0);
-        is_corrupt_at(format!("*1\r\n${length}\r\nPING\r\n").as_bytes(), 4);
+        assert_corrupt_at(format!("*{length}\r\n$4\r\nPING\r\n").as_bytes(), 0);
+        assert_corrupt_at(format!("*1\r\n${length}\r\nPING\r\n").as_bytes(), 4);
     }
 }
 
 #[test]
-fn a_length_that_the_file_does_not_have_is_a_torn_tail_and_takes_no_memory() {
+fn a_length_beyond_eof_is_a_torn_tail_and_is_not_allocated() {
     for text in [
         "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000000\r\nabc",
         "*3\r\n$3\r\nSET\r\n$18446744073709551615\r\nabc",
         "*18446744073709551615\r\n$1\r\na\r\n",
         "*1000000\r\n",
     ] {
-        let (items, ending) = read(text.as_bytes()).unwrap();
+        let (items, end_state) = read(text.as_bytes()).unwrap();
         assert_eq!(items, []);
-        assert_eq!((ending.whole, ending.tear), (0, Some(Tear::Command)));
+        assert_eq!(
+            (end_state.valid_len, end_state.torn_tail),
+            (0, Some(TornTailKind::Command))
+        );
     }
 }
 
@@ -193,10 +212,13 @@ fn commands_of_any_size_are_read_across_windows() {
         encode::set(&mut bytes, b"k", &value, 0);
         written.push(value);
     }
-    let many: Vec<String> = (0..100_000).map(|number| number.to_string()).collect();
-    encode::command(&mut bytes, &many);
-    let (items, ending) = read(&bytes).unwrap();
-    assert_eq!((ending.whole, ending.tear), (bytes.len() as u64, None));
+    let many_args: Vec<String> = (0..100_000).map(|number| number.to_string()).collect();
+    encode::command(&mut bytes, &many_args);
+    let (items, end_state) = read(&bytes).unwrap();
+    assert_eq!(
+        (end_state.valid_len, end_state.torn_tail),
+        (bytes.len() as u64, None)
+    );
     for (item, value) in items.iter().zip(&written) {
         let Item::Command(command) = item else {
             panic!("{item:?}")
@@ -206,26 +228,28 @@ fn commands_of_any_size_are_read_across_windows() {
     let Some(Item::Command(last)) = items.last() else {
         panic!()
     };
-    assert_eq!(last.args, many);
+    assert_eq!(last.args, many_args);
 }
 
 #[test]
-fn reading_begins_and_ends_where_it_is_told() {
+fn reader_respects_start_and_end_offsets() {
     let (bytes, ends) = sample();
-    let bounded = reader(&bytes).from(ends[2] as u64).upto(ends[4] as u64);
+    let bounded = reader(&bytes)
+        .start_at(ends[2] as u64)
+        .end_at(ends[4] as u64);
     let items = block_on(async {
         let (mut bounded, mut items) = (bounded, Vec::new());
         while let Some(item) = bounded.next().await.unwrap() {
             items.push(item);
         }
-        assert_eq!(bounded.ending().tear, None);
+        assert_eq!(bounded.end_state().torn_tail, None);
         items
     });
     assert_eq!(items.len(), 2);
 }
 
 #[test]
-fn a_scan_tells_times_gaps_positions_and_where_to_cut() {
+fn a_scan_reports_timestamps_gaps_positions_and_cutoff() {
     let mut bytes = Vec::new();
     Positions::from_iter([(3, 1)]).encode_all(&mut bytes);
     let mut starts = Vec::new();
@@ -237,12 +261,18 @@ fn a_scan_tells_times_gaps_positions_and_where_to_cut() {
     }
     let gap = bytes.len() as u64;
     encode::gap(&mut bytes, 16);
-    let all = scan(&bytes, None);
-    assert_eq!((all.commands, all.times), (3, Some((10, 15))));
-    assert_eq!(all.whole, bytes.len() as u64);
-    assert_eq!((all.gaps[0].offset, all.gaps[0].seconds), (gap, 16));
-    assert_eq!(all.positions.of(3), Some(15));
-    for (until, cut) in [
+    let full_scan = scan(&bytes, None);
+    assert_eq!(
+        (full_scan.commands, full_scan.time_span),
+        (3, Some((10, 15)))
+    );
+    assert_eq!(full_scan.valid_len, bytes.len() as u64);
+    assert_eq!(
+        (full_scan.gaps[0].offset, full_scan.gaps[0].seconds),
+        (gap, 16)
+    );
+    assert_eq!(full_scan.positions.get(3), Some(15));
+    for (until, cutoff) in [
         (9, Some(starts[0])),
         (10, Some(starts[1])),
         (11, Some(starts[1])),
@@ -252,18 +282,18 @@ fn a_scan_tells_times_gaps_positions_and_where_to_cut() {
         (16, None),
         (99, None),
     ] {
-        assert_eq!(scan(&bytes, Some(until)).cut, cut, "until {until}");
+        assert_eq!(scan(&bytes, Some(until)).cutoff, cutoff, "until {until}");
     }
 }
 
 #[test]
-fn a_cut_within_a_transaction_is_before_it() {
+fn a_cutoff_inside_a_transaction_moves_to_its_start() {
     let mut bytes = Vec::new();
     encode::timestamp(&mut bytes, 10);
-    let before = bytes.len() as u64;
+    let multi_offset = bytes.len() as u64;
     encode::command(&mut bytes, &["MULTI"]);
     encode::timestamp(&mut bytes, 11);
     encode::set(&mut bytes, b"k", b"v", 0);
     encode::command(&mut bytes, &["EXEC"]);
-    assert_eq!(scan(&bytes, Some(10)).cut, Some(before));
+    assert_eq!(scan(&bytes, Some(10)).cutoff, Some(multi_offset));
 }

@@ -1,4 +1,4 @@
-//! Manifests.
+//! Tests of encoding and parsing AOF manifests.
 
 use crate::archive::aof::{File, Kind, Manifest};
 use trilith_store::ErrorKind;
@@ -8,7 +8,7 @@ fn decode(text: &str) -> Manifest {
 }
 
 #[test]
-fn what_redis_writes_is_read() {
+fn a_redis_manifest_is_parsed() {
     let manifest = decode(
         "file appendonly.aof.2.base.rdb seq 2 type b\n\
          file appendonly.aof.1.base.rdb seq 1 type h\n\
@@ -24,27 +24,27 @@ fn what_redis_writes_is_read() {
     assert!(base.is_base() && base.is_rdb());
     assert_eq!(manifest.history.len(), 2);
     assert!(manifest.history[0].is_base() && !manifest.history[1].is_base());
-    let seqs: Vec<u64> = manifest.increments.iter().map(|file| file.seq).collect();
+    let seqs: Vec<u64> = manifest.incrementals.iter().map(|file| file.seq).collect();
     assert_eq!(seqs, [2, 3]);
 }
 
 #[test]
-fn quotes_comments_and_pairs_to_come_are_understood() {
+fn quotes_comments_and_unknown_keys_are_accepted() {
     let manifest = decode(
         "# Written by hand.\r\n\
          FILE \"a b\\x63\\\".aof\" seq 1 type b\r\n\
          seq 4 type i file 'it\\'s' startoffset 17\n",
     );
     assert_eq!(manifest.base.unwrap().name, "a bc\".aof");
-    assert_eq!(manifest.increments[0].name, "it's");
+    assert_eq!(manifest.incrementals[0].name, "it's");
 }
 
 #[test]
-fn names_of_any_kind_and_facts_read_as_they_were_written() {
+fn unusual_names_and_metadata_round_trip() {
     let mut manifest = Manifest {
         base: Some(File {
             time: Some(u64::MAX),
-            incr: Some(8),
+            first_incremental: Some(8),
             ..File::new("with blanks, \"quotes\" and ümlauts", 3, Kind::Base)
         }),
         ..Manifest::default()
@@ -53,13 +53,15 @@ fn names_of_any_kind_and_facts_read_as_they_were_written() {
         until: Some(1_700_000_000),
         ..File::new("old.base.rdb", 2, Kind::History)
     });
-    manifest.increments.push(File::new("x", 8, Kind::Increment));
+    manifest
+        .incrementals
+        .push(File::new("x", 8, Kind::Incremental));
     assert_eq!(Manifest::decode(&manifest.encode()).unwrap(), manifest);
 }
 
-/// Found by fuzzing: the comment on the first was used for both.
+/// Regression test from fuzzing: the first file's metadata comment was applied to both files.
 #[test]
-fn facts_are_of_one_file_where_two_have_a_name() {
+fn metadata_applies_to_only_one_of_two_files_with_the_same_name() {
     let manifest = decode(
         "# of old.base.rdb: until 9\n\
          file old.base.rdb seq 1 type h\n\
@@ -71,7 +73,7 @@ fn facts_are_of_one_file_where_two_have_a_name() {
 }
 
 #[test]
-fn facts_that_are_damaged_are_only_comments() {
+fn malformed_metadata_is_ignored() {
     for comment in [
         "# of a",
         "# of a: time",
@@ -91,7 +93,7 @@ fn facts_that_are_damaged_are_only_comments() {
 }
 
 #[test]
-fn what_redis_refuses_is_refused() {
+fn manifests_that_redis_rejects_are_rejected() {
     for text in [
         "",
         "# Nothing else.\n",

@@ -1,4 +1,4 @@
-//! The formats of the append-only log: written, read, cut anywhere and damaged.
+//! Tests of the AOF formats: round trips, truncation at any byte, and corruption.
 
 mod chains;
 mod files;
@@ -6,7 +6,7 @@ mod manifests;
 
 use futures_lite::future::block_on;
 
-use super::{Ending, Item, Reader};
+use super::{EndState, Item, Reader};
 use trilith_store::storage::{MemoryReader, MemoryStorage, Object, Storage, Writer};
 use trilith_store::{ErrorKind, Result};
 
@@ -14,12 +14,11 @@ fn object() -> Object {
     Object::Archive("file.aof".into())
 }
 
-/// A reader of these bytes.
 fn reader(bytes: &[u8]) -> Reader<MemoryReader> {
-    Reader::new(stored(bytes), object())
+    Reader::new(memory_reader(bytes), object())
 }
 
-fn stored(bytes: &[u8]) -> MemoryReader {
+fn memory_reader(bytes: &[u8]) -> MemoryReader {
     block_on(async {
         let storage = MemoryStorage::new();
         let mut writer = storage.create(object()).await.unwrap();
@@ -28,35 +27,35 @@ fn stored(bytes: &[u8]) -> MemoryReader {
     })
 }
 
-/// All items, and how the file ends.
-fn read(bytes: &[u8]) -> Result<(Vec<Item>, Ending)> {
+/// Reads all items, and returns them with the file's end state.
+fn read(bytes: &[u8]) -> Result<(Vec<Item>, EndState)> {
     block_on(async {
         let mut reader = reader(bytes);
         let mut items = Vec::new();
         while let Some(item) = reader.next().await? {
             items.push(item);
         }
-        Ok((items, reader.ending()))
+        Ok((items, reader.end_state()))
     })
 }
 
-/// The words of all commands, as text.
-fn words(items: &[Item]) -> Vec<String> {
+/// Formats each command as its space-separated arguments.
+fn command_lines(items: &[Item]) -> Vec<String> {
     let commands = items.iter().filter_map(|item| match item {
         Item::Command(command) => Some(command),
         Item::Annotation { .. } => None,
     });
     let text = |args: &[bytes::Bytes]| {
-        let words: Vec<_> = args
+        let parts: Vec<_> = args
             .iter()
             .map(|arg| String::from_utf8_lossy(arg))
             .collect();
-        words.join(" ")
+        parts.join(" ")
     };
     commands.map(|command| text(&command.args)).collect()
 }
 
-fn is_corrupt_at(bytes: &[u8], offset: u64) {
+fn assert_corrupt_at(bytes: &[u8], offset: u64) {
     let error = read(bytes).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Corrupt, "{error}");
     assert_eq!(error.offset(), Some(offset), "{error}");

@@ -6,174 +6,188 @@ pub use pieces::Pieces;
 
 use bytes::Bytes;
 
-use super::decode::{NO_TEMPLATE, Templates};
-use super::item::{Ending, Item};
+use super::decode::{MISSING_TEMPLATE, Templates};
+use super::item::{FileEnd, Item};
 use super::kind::{self, Layout};
 use super::long_string::LongString;
-use super::scan::{Scan, Stop, Text};
-use super::version::{Dialect, Unread, read_header};
+use super::scan::{EncodedString, ParseError, Scan};
+use super::version::{Dialect, HeaderError, read_header};
 use super::window::{READ_BYTES, Window};
-use super::{CHECKSUM_BYTES, HEADER_BYTES, Sizes, VERSION_CHECKED, ValueKind, opcode, skip};
+use super::{
+    CHECKSUM_BYTES, HEADER_BYTES, KeyCounts, MIN_CHECKSUM_VERSION, ValueKind, opcode, skip,
+};
 use trilith_store::storage::{self, Object};
 use trilith_store::{Error, ErrorKind, Result};
 
-/// The operation that errors name.
-pub(super) const READING: &str = "reading an RDB entry";
+/// The operation reported in errors.
+pub(super) const READ_OPERATION: &str = "reading an RDB entry";
 
-/// The most memory that is kept for the next string that has to be unpacked.
-const SCRATCH_BYTES: usize = 1 << 20;
+/// The capacity that the decompression buffer retains between strings.
+const MAX_SCRATCH_BYTES: usize = 1 << 20;
 
-/// Reads one file from its beginning to its end. Holds about a megabyte, or the longest element of a collection if that is more.
+/// Reads one RDB file sequentially. Buffers about 1 MiB, or the longest collection element if that is larger.
 ///
-/// Items that are returned before the end are not yet known to be sound: the checksum comes last.
+/// The checksum comes last, so the returned items are unverified until the end of the file.
 pub struct Reader<R> {
     window: Window<R>,
     dialect: Dialect,
     version: u16,
     database: u64,
-    /// When the next key expires; 0 is never.
+    /// The deadline of the next key, or 0 for none.
     deadline_ms: u64,
-    /// Where the next key's item began, if fields of it came before the key.
-    began: Option<u64>,
-    /// The layout of a value that is to be skipped before the next item.
-    pending: Option<Layout>,
-    /// The type of that value, if it is a collection.
+    /// The offset at which the next key's item starts, if metadata opcodes precede the key.
+    item_start: Option<u64>,
+    /// The layout of an unread value, which is skipped before the next item.
+    unread_value: Option<Layout>,
+    /// The type of the unread value, if it is a collection.
     collection: Option<ValueKind>,
-    /// A collection has been read in part.
+    /// Whether a collection has been partly read.
     is_within_value: bool,
-    /// The unread rest of the value of an [`Item::LongString`].
+    /// The unread part of an [`Item::LongString`]'s value.
     long_string: Option<LongString>,
-    has_whole_strings: bool,
+    reads_whole_strings: bool,
     templates: Templates,
     key: Vec<u8>,
     value: Vec<u8>,
-    ending: Option<Ending>,
-    failed: Option<Error>,
+    file_end: Option<FileEnd>,
+    first_error: Option<Error>,
 }
 
-/// An item whose bytes have just been read.
-struct Found {
-    what: What,
+/// An item that has just been parsed, with its position in the file.
+struct ParsedItem {
+    body: ItemBody,
     offset: u64,
-    bytes: usize,
+    len: usize,
     deadline_ms: u64,
 }
 
-enum What {
-    Aux { name: Text, value: Text },
+enum ItemBody {
+    Aux {
+        name: EncodedString,
+        value: EncodedString,
+    },
     Select,
-    Sizes(Sizes),
-    Entry { key: Text, value: Text },
-    LongString { key: Text },
-    Value { key: Text, kind: ValueKind },
-    Library(Text),
-    Functions,
+    KeyCounts(KeyCounts),
+    Entry {
+        key: EncodedString,
+        value: EncodedString,
+    },
+    LongString {
+        key: EncodedString,
+    },
+    Value {
+        key: EncodedString,
+        kind: ValueKind,
+    },
+    Library(EncodedString),
+    LegacyFunctions,
     Module([u8; 9]),
     Other(&'static str),
 }
 
-/// The result of one step.
-enum Step {
-    Item(What),
-    /// It read information about the next key.
-    On,
+/// The result of parsing one opcode or key.
+enum ParseOutcome {
+    Item(ItemBody),
+    /// Metadata for the next key was read; parsing continues.
+    Continue,
     End,
 }
 
 impl<R: storage::Reader> Reader<R> {
-    /// Begins to read; `object` is what errors name.
+    /// Opens an RDB file and reads its header. `object` identifies the file in errors.
     ///
     /// # Errors
-    /// `Corrupt` if this is no RDB file, `Newer` if its version is not known; those of the storage.
+    /// `Corrupt` if this is not an RDB file, `Newer` if its version is unknown, and any storage error.
     pub async fn open(reader: R, object: Object) -> Result<Self> {
-        Self::begin(Window::new(reader, object, READ_BYTES)).await
+        Self::from_window(Window::new(reader, object, READ_BYTES)).await
     }
 
-    pub(super) async fn begin(mut window: Window<R>) -> Result<Self> {
+    pub(super) async fn from_window(mut window: Window<R>) -> Result<Self> {
         window.fill(HEADER_BYTES).await?;
-        let header = window.rest().first_chunk().copied().unwrap_or_default();
-        let (dialect, version) = read_header(&header).map_err(|unread| match unread {
-            Unread::Alien => window.corrupt("not an RDB file"),
-            Unread::Newer(what) => window.error(ErrorKind::Newer, what),
+        let header = window.buffered().first_chunk().copied().unwrap_or_default();
+        let (dialect, version) = read_header(&header).map_err(|error| match error {
+            HeaderError::NotRdb => window.corrupt("not an RDB file"),
+            HeaderError::Newer(detail) => window.error(ErrorKind::Newer, detail),
         })?;
-        window.take(HEADER_BYTES);
+        window.consume(HEADER_BYTES);
         Ok(Self {
             window,
             dialect,
             version,
             database: 0,
             deadline_ms: 0,
-            began: None,
-            pending: None,
+            item_start: None,
+            unread_value: None,
             collection: None,
             is_within_value: false,
             long_string: None,
-            has_whole_strings: false,
+            reads_whole_strings: false,
             templates: Templates::new(),
             key: Vec::new(),
             value: Vec::new(),
-            ending: None,
-            failed: None,
+            file_end: None,
+            first_error: None,
         })
     }
 
-    /// Returns every string as an [`Item::Entry`], however long it is.
+    /// Makes the reader return every string as an [`Item::Entry`], regardless of its length.
     #[must_use]
     pub fn with_whole_strings(mut self) -> Self {
-        self.has_whole_strings = true;
+        self.reads_whole_strings = true;
         self
     }
 
-    /// The file's version.
+    /// The RDB version in the file's header.
     pub fn version(&self) -> u16 {
         self.version
     }
 
-    /// The present offset in the file.
+    /// The current offset in the file.
     pub fn offset(&self) -> u64 {
         self.window.offset()
     }
 
-    /// How the file ended, once [`next`](Self::next) has returned `None`.
-    pub fn ending(&self) -> Option<Ending> {
-        self.ending
+    /// The end offset and checksum status, once [`next`](Self::next) has returned `None`.
+    pub fn file_end(&self) -> Option<FileEnd> {
+        self.file_end
     }
 
-    /// The next item; `None` at the end of a file whose checksum is right. After an error it is the same error again.
+    /// Returns the next item, or `None` at the end of the file once any checksum is verified. After an error, every call
+    /// returns that error.
     ///
     /// # Errors
-    /// `Corrupt`, naming object and offset; `Invalid` for a string that is longer than a value may be, and for a value
-    /// that cannot be skipped; those of the storage.
+    /// `Corrupt`, with the object and offset; `Invalid` for a string over the value size limit or a value that cannot be
+    /// skipped; any storage error.
     pub async fn next(&mut self) -> Result<Option<Item<'_>>> {
-        if let Some(error) = &self.failed {
+        if let Some(error) = &self.first_error {
             return Err(error.clone());
         }
         match self.advance().await {
-            Ok(found) => Ok(found.map(|found| self.item(found))),
+            Ok(parsed) => Ok(parsed.map(|parsed| self.to_item(parsed))),
             Err(error) => {
-                self.failed = Some(error.clone());
+                self.first_error = Some(error.clone());
                 Err(error)
             }
         }
     }
 
-    /// The next part of the [`Item::LongString`] that [`next`](Self::next) has just returned; `None` after the last.
+    /// Returns the next part of the current [`Item::LongString`], or `None` after the last.
     ///
     /// # Errors
-    /// As [`Self::next`].
+    /// The same as [`Self::next`].
     pub async fn next_part(&mut self) -> Result<Option<Bytes>> {
         let Some(string) = &mut self.long_string else {
             return Ok(None);
         };
-        let part = skip::taken(&mut self.window, |scan| string.next_part(scan)).await;
+        let part = skip::parse_with_refill(&mut self.window, |scan| string.next_part(scan)).await;
         if !matches!(part, Ok(Some(_))) {
             self.long_string = None;
         }
-        part.inspect_err(|error| self.failed = Some(error.clone()))
+        part.inspect_err(|error| self.first_error = Some(error.clone()))
     }
 
-    async fn advance(&mut self) -> Result<Option<Found>> {
-        if self.ending.is_some() {
+    async fn advance(&mut self) -> Result<Option<ParsedItem>> {
+        if self.file_end.is_some() {
             return Ok(None);
         }
         if self.is_within_value {
@@ -187,252 +201,266 @@ impl<R: storage::Reader> Reader<R> {
             Box::pin(self.next_part()).await?;
         }
         // Releases the memory of a long string.
-        self.value.shrink_to(SCRATCH_BYTES);
-        if let Some(layout) = self.pending.take() {
+        self.value.shrink_to(MAX_SCRATCH_BYTES);
+        if let Some(layout) = self.unread_value.take() {
             skip::value(&mut self.window, layout).await?;
         }
         loop {
             let offset = self.window.offset();
-            let (step, bytes) = match self.step() {
-                Ok(step) => step,
-                Err(stop) => {
-                    skip::resolve(&mut self.window, stop).await?;
+            let (outcome, len) = match self.parse_next() {
+                Ok(parsed) => parsed,
+                Err(error) => {
+                    skip::refill_or_fail(&mut self.window, error).await?;
                     continue;
                 }
             };
-            self.window.take(bytes);
-            match step {
-                // It may stand between a key and the fields that come before that key.
-                Step::Item(What::Other(what)) => {
-                    return Ok(Some(Found {
-                        what: What::Other(what),
+            self.window.consume(len);
+            match outcome {
+                // Such an item may appear between a key and its preceding metadata, which must be kept.
+                ParseOutcome::Item(ItemBody::Other(description)) => {
+                    return Ok(Some(ParsedItem {
+                        body: ItemBody::Other(description),
                         offset,
-                        bytes,
+                        len,
                         deadline_ms: 0,
                     }));
                 }
-                Step::Item(what) => {
-                    return Ok(Some(Found {
-                        what,
-                        offset: self.began.take().unwrap_or(offset),
-                        bytes,
+                ParseOutcome::Item(body) => {
+                    return Ok(Some(ParsedItem {
+                        body,
+                        offset: self.item_start.take().unwrap_or(offset),
+                        len,
                         deadline_ms: std::mem::take(&mut self.deadline_ms),
                     }));
                 }
-                Step::On => _ = self.began.get_or_insert(offset),
-                Step::End => {
-                    self.end().await?;
+                ParseOutcome::Continue => _ = self.item_start.get_or_insert(offset),
+                ParseOutcome::End => {
+                    self.read_checksum().await?;
                     return Ok(None);
                 }
             }
         }
     }
 
-    /// Parses the next part, and returns how many bytes it has. Has no effect that could not be repeated.
+    /// Parses the next opcode or key, and returns the outcome and its length in bytes. Idempotent, so it can be retried
+    /// with more input.
     #[inline]
-    fn step(&mut self) -> Result<(Step, usize), Stop> {
-        let bytes = self.window.rest();
-        let mut scan = Scan::new(bytes, self.window.left());
-        let number = scan.byte()?;
-        if number != 0 {
-            return self.rare_step(number);
+    fn parse_next(&mut self) -> Result<(ParseOutcome, usize), ParseError> {
+        let bytes = self.window.buffered();
+        let mut scan = Scan::new(bytes, self.window.remaining());
+        let type_byte = scan.byte()?;
+        if type_byte != 0 {
+            return self.parse_non_string(type_byte);
         }
-        let key = scan.text()?;
-        key.unpack(bytes, &mut self.key)?;
-        if !self.has_whole_strings
+        let key = scan.encoded_string()?;
+        key.decode(bytes, &mut self.key)?;
+        if !self.reads_whole_strings
             && let Some(string) = scan.long_string(LongString::is_long_value)?
         {
             self.long_string = Some(string);
-            return Ok((Step::Item(What::LongString { key }), scan.at()));
+            return Ok((
+                ParseOutcome::Item(ItemBody::LongString { key }),
+                scan.offset(),
+            ));
         }
-        let value = scan.text()?;
-        value.unpack(bytes, &mut self.value)?;
-        Ok((Step::Item(What::Entry { key, value }), scan.at()))
+        let value = scan.encoded_string()?;
+        value.decode(bytes, &mut self.value)?;
+        Ok((
+            ParseOutcome::Item(ItemBody::Entry { key, value }),
+            scan.offset(),
+        ))
     }
 
-    /// Parses items that are not strings.
-    fn rare_step(&mut self, number: u8) -> Result<(Step, usize), Stop> {
-        let bytes = self.window.rest();
-        let mut scan = Scan::new(bytes, self.window.left());
+    /// Parses any item other than a string key.
+    fn parse_non_string(&mut self, type_byte: u8) -> Result<(ParseOutcome, usize), ParseError> {
+        let bytes = self.window.buffered();
+        let mut scan = Scan::new(bytes, self.window.remaining());
         scan.byte()?;
-        let step = match number {
+        let outcome = match type_byte {
             opcode::AUX => {
-                let (name, value) = (scan.text()?, scan.text()?);
-                name.unpack(bytes, &mut self.key)?;
-                value.unpack(bytes, &mut self.value)?;
-                Step::Item(What::Aux { name, value })
+                let (name, value) = (scan.encoded_string()?, scan.encoded_string()?);
+                name.decode(bytes, &mut self.key)?;
+                value.decode(bytes, &mut self.value)?;
+                ParseOutcome::Item(ItemBody::Aux { name, value })
             }
             opcode::SELECT => {
                 self.database = scan.number()?;
-                Step::Item(What::Select)
+                ParseOutcome::Item(ItemBody::Select)
             }
-            opcode::SIZES => {
+            opcode::RESIZE_DB => {
                 let (keys, keys_with_deadline) = (scan.number()?, scan.number()?);
-                Step::Item(What::Sizes(Sizes {
+                ParseOutcome::Item(ItemBody::KeyCounts(KeyCounts {
                     keys,
                     keys_with_deadline,
                 }))
             }
             opcode::DEADLINE_MS => {
-                self.deadline_ms = deadline_of(i64::from_le_bytes(scan.array()?));
-                Step::On
+                self.deadline_ms = to_deadline(i64::from_le_bytes(scan.array()?));
+                ParseOutcome::Continue
             }
             opcode::DEADLINE_S => {
                 let seconds = i64::from(i32::from_le_bytes(scan.array()?));
-                self.deadline_ms = deadline_of(seconds * 1000);
-                Step::On
+                self.deadline_ms = to_deadline(seconds * 1000);
+                ParseOutcome::Continue
             }
             opcode::IDLE => {
                 scan.number()?;
-                Step::On
+                ParseOutcome::Continue
             }
-            opcode::ENTERPRISE_USED | opcode::ENTERPRISE_SLOT => {
+            opcode::ENTERPRISE_LAST_ACCESS | opcode::ENTERPRISE_SLOT => {
                 scan.number()?;
-                Step::On
+                ParseOutcome::Continue
             }
             opcode::FREQUENCY => {
                 scan.byte()?;
-                Step::On
+                ParseOutcome::Continue
             }
             opcode::SLOT_INFO => {
-                // The slot, its keys, those of them that expire.
+                // The slot number, its key count, and its count of keys with a TTL.
                 for _ in 0..3 {
                     scan.number()?;
                 }
-                Step::On
+                ParseOutcome::Continue
             }
             opcode::FUNCTIONS => {
-                let code = scan.text()?;
-                code.unpack(bytes, &mut self.value)?;
-                Step::Item(What::Library(code))
+                let code = scan.encoded_string()?;
+                code.decode(bytes, &mut self.value)?;
+                ParseOutcome::Item(ItemBody::Library(code))
             }
-            opcode::OLD_FUNCTIONS => {
-                self.pending = Some(Layout::OldFunctions);
-                Step::Item(What::Functions)
+            opcode::LEGACY_FUNCTIONS => {
+                self.unread_value = Some(Layout::LegacyFunctions);
+                ParseOutcome::Item(ItemBody::LegacyFunctions)
             }
             opcode::MODULE_AUX => {
                 let name = kind::module_name(scan.number()?);
-                self.pending = Some(Layout::ModuleAux);
-                Step::Item(What::Module(name))
+                self.unread_value = Some(Layout::ModuleAux);
+                ParseOutcome::Item(ItemBody::Module(name))
             }
-            opcode::END => Step::End,
-            kind::SEALED => return Err(Stop::Sealed),
-            _ => return self.step_of(number),
+            opcode::END => ParseOutcome::End,
+            kind::LEGACY_MODULE_TYPE => return Err(ParseError::LegacyModule),
+            _ => return self.parse_by_dialect(type_byte),
         };
-        Ok((step, scan.at()))
+        Ok((outcome, scan.offset()))
     }
 
-    /// Parses items that only one of the servers has, and the keys of values that are no strings.
-    fn step_of(&mut self, number: u8) -> Result<(Step, usize), Stop> {
-        let bytes = self.window.rest();
-        let mut scan = Scan::new(bytes, self.window.left());
+    /// Parses dialect-specific opcodes, and the keys of non-string values.
+    fn parse_by_dialect(&mut self, type_byte: u8) -> Result<(ParseOutcome, usize), ParseError> {
+        let bytes = self.window.buffered();
+        let mut scan = Scan::new(bytes, self.window.remaining());
         scan.byte()?;
-        let step = match (self.dialect, number) {
-            (Dialect::Redis, opcode::KEPT) => Step::On,
+        let outcome = match (self.dialect, type_byte) {
+            (Dialect::Redis, opcode::NO_EVICT) => ParseOutcome::Continue,
             (Dialect::Redis, opcode::TEMPLATE) => {
                 let (template, fields) = (scan.number()?, scan.number()?);
                 let fields = (0..fields).map(|_| scan.string());
                 self.templates
                     .insert(template, fields.collect::<Result<_, _>>()?);
-                Step::On
+                ParseOutcome::Continue
             }
             (Dialect::Redis, opcode::KEY_META) => {
-                self.pending = Some(Layout::KeyMeta(scan.number()?));
-                Step::Item(What::Other("what modules keep with a key"))
+                self.unread_value = Some(Layout::KeyMeta(scan.number()?));
+                ParseOutcome::Item(ItemBody::Other("what modules keep with a key"))
             }
             (Dialect::Valkey, opcode::SLOT_IMPORT) => {
-                self.pending = Some(Layout::SlotImport);
-                Step::Item(What::Other("slots that were being imported"))
+                self.unread_value = Some(Layout::SlotImport);
+                ParseOutcome::Item(ItemBody::Other("slots that were being imported"))
             }
             _ => {
-                let (mut kind, mut layout) =
-                    kind::layout_of(number, self.dialect).ok_or(Stop::Unknown(number))?;
-                let key = scan.text()?;
-                key.unpack(bytes, &mut self.key)?;
+                let (mut kind, mut layout) = kind::layout_of(type_byte, self.dialect)
+                    .ok_or(ParseError::UnknownType(type_byte))?;
+                let key = scan.encoded_string()?;
+                key.decode(bytes, &mut self.key)?;
                 if layout == Layout::Module {
                     kind = ValueKind::Module(kind::module_name(scan.number()?));
                 }
                 if let Layout::ByTemplate { template, fields } = &mut layout {
                     *template = scan.number()?;
-                    *fields = self.templates.get(template).ok_or(NO_TEMPLATE)?.len() as u64;
+                    *fields = self.templates.get(template).ok_or(MISSING_TEMPLATE)?.len() as u64;
                 }
-                self.pending = Some(layout);
-                self.collection = kind.is_held().then_some(kind);
-                Step::Item(What::Value { key, kind })
+                self.unread_value = Some(layout);
+                self.collection = kind.is_supported().then_some(kind);
+                ParseOutcome::Item(ItemBody::Value { key, kind })
             }
         };
-        Ok((step, scan.at()))
+        Ok((outcome, scan.offset()))
     }
 
-    /// The item that was found, with its bytes.
+    /// Builds the public item from a parsed one, borrowing its strings from the buffers.
     #[inline]
-    fn item(&self, found: Found) -> Item<'_> {
-        let bytes = self.window.before(found.bytes);
-        let (offset, database) = (found.offset, self.database);
-        match found.what {
-            What::Entry { key, value } => Item::Entry {
+    fn to_item(&self, parsed: ParsedItem) -> Item<'_> {
+        let bytes = self.window.last_consumed(parsed.len);
+        let (offset, database) = (parsed.offset, self.database);
+        match parsed.body {
+            ItemBody::Entry { key, value } => Item::Entry {
                 offset,
                 database,
                 key: key.bytes(bytes, &self.key),
                 value: value.bytes(bytes, &self.value),
-                deadline_ms: found.deadline_ms,
+                deadline_ms: parsed.deadline_ms,
             },
-            What::LongString { key } => Item::LongString {
+            ItemBody::LongString { key } => Item::LongString {
                 offset,
                 database,
                 key: key.bytes(bytes, &self.key),
-                deadline_ms: found.deadline_ms,
+                deadline_ms: parsed.deadline_ms,
             },
-            What::Aux { name, value } => Item::Aux {
+            ItemBody::Aux { name, value } => Item::Aux {
                 name: name.bytes(bytes, &self.key),
                 value: value.bytes(bytes, &self.value),
             },
-            What::Select => Item::Select(database),
-            What::Sizes(sizes) => Item::Sizes(sizes),
-            What::Value { key, kind } if kind.is_held() => Item::Collection {
+            ItemBody::Select => Item::Select(database),
+            ItemBody::KeyCounts(counts) => Item::KeyCounts(counts),
+            ItemBody::Value { key, kind } if kind.is_supported() => Item::Collection {
                 offset,
                 database,
                 key: key.bytes(bytes, &self.key),
-                deadline_ms: found.deadline_ms,
+                deadline_ms: parsed.deadline_ms,
                 kind,
             },
-            What::Value { key, kind } => Item::Unsupported {
+            ItemBody::Value { key, kind } => Item::Unsupported {
                 offset,
                 database,
                 key: key.bytes(bytes, &self.key),
                 kind,
             },
-            What::Library(code) => Item::Library {
+            ItemBody::Library(code) => Item::Library {
                 code: code.bytes(bytes, &self.value),
             },
-            What::Functions => Item::Functions { offset },
-            What::Module(name) => Item::Module { offset, name },
-            What::Other(what) => Item::Other { offset, what },
+            ItemBody::LegacyFunctions => Item::LegacyFunctions { offset },
+            ItemBody::Module(name) => Item::Module { offset, name },
+            ItemBody::Other(description) => Item::Other {
+                offset,
+                description,
+            },
         }
     }
 
     /// Verifies the checksum, if there is one.
-    async fn end(&mut self) -> Result<()> {
-        let made = self.window.checksum();
-        let mut checked = false;
-        if self.version >= VERSION_CHECKED {
+    async fn read_checksum(&mut self) -> Result<()> {
+        let computed = self.window.checksum();
+        let mut has_checksum = false;
+        if self.version >= MIN_CHECKSUM_VERSION {
             self.window.fill(CHECKSUM_BYTES).await?;
-            let said = self.window.rest().first_chunk().copied();
-            let said = u64::from_le_bytes(said.unwrap_or_default());
-            if said != 0 && said != made {
-                let detail = format!("checksum mismatch: stored {said:016x}, computed {made:016x}");
+            let stored = self.window.buffered().first_chunk().copied();
+            let stored = u64::from_le_bytes(stored.unwrap_or_default());
+            if stored != 0 && stored != computed {
+                let detail =
+                    format!("checksum mismatch: stored {stored:016x}, computed {computed:016x}");
                 return Err(self.window.corrupt(detail));
             }
-            checked = said != 0;
-            self.window.take(CHECKSUM_BYTES);
+            has_checksum = stored != 0;
+            self.window.consume(CHECKSUM_BYTES);
         }
         let offset = self.window.offset();
-        self.ending = Some(Ending { offset, checked });
+        self.file_end = Some(FileEnd {
+            offset,
+            has_checksum,
+        });
         Ok(())
     }
 }
 
-/// A deadline as it is returned: never 0, and one before 1970 has passed like any other.
-fn deadline_of(ms: i64) -> u64 {
+/// Converts a stored expiry time to a deadline. Times before 1970 become 1, because 0 means no TTL.
+fn to_deadline(ms: i64) -> u64 {
     ms.max(1) as u64
 }

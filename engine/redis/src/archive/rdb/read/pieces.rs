@@ -1,22 +1,27 @@
-//! Reads the elements of a collection in a file. A program that never asks for them has none of the decoders.
+//! Reads the elements of a collection from a file. A program that never requests them does not link the decoders.
 
 use super::super::decode::Decoder;
 use super::super::{ElementDeadline, Piece, PieceSize, skip, stream};
 use super::Reader;
 use trilith_store::{Result, storage};
 
-/// The pieces of one collection. The file can be read on once all of them have been.
+/// Reads one collection in pieces. All pieces must be read before the reader can advance.
 pub struct Pieces<'a, R> {
     file: &'a mut Reader<R>,
     decoder: Option<Decoder>,
 }
 
 impl<R: storage::Reader> Reader<R> {
-    /// The pieces of the collection that [`next`](Self::next) has just returned; none after any other item.
+    /// Returns the pieces of the collection that [`next`](Self::next) has just returned. Empty after any other item.
     pub fn pieces(&mut self) -> Pieces<'_, R> {
         let kind = self.collection.take();
-        let decoder = kind
-            .and_then(|kind| Some(Decoder::new(kind, self.pending.take()?, PieceSize::Bounded)));
+        let decoder = kind.and_then(|kind| {
+            Some(Decoder::new(
+                kind,
+                self.unread_value.take()?,
+                PieceSize::Bounded,
+            ))
+        });
         self.is_within_value |= decoder.is_some();
         Pieces {
             file: self,
@@ -26,29 +31,29 @@ impl<R: storage::Reader> Reader<R> {
 }
 
 impl<R: storage::Reader> Pieces<'_, R> {
-    /// Adds [stand-ins](stream::StandIns) to the pieces of a stream. Call it before the first piece. It reads ahead, so
-    /// the file has to allow reads at any offset.
+    /// Adds [stand-in entries](stream::StandIns) to a stream's pieces. Call before reading the first piece. This reads
+    /// ahead, so the file must support random access.
     ///
     /// # Errors
-    /// As [`Reader::next`].
+    /// The same as [`Reader::next`].
     pub async fn add_stand_ins(&mut self) -> Result<()> {
         let Some(Decoder::Stream(decoder)) = &mut self.decoder else {
             return Ok(());
         };
-        let (mut window, mut ahead) = (self.file.window.fork(), decoder.restarted());
+        let (mut window, mut lookahead) = (self.file.window.fork(), decoder.restarted());
         let mut ids = Vec::new();
-        while !ahead.is_done() {
-            let piece = skip::taken(&mut window, |scan| ahead.step(scan)).await?;
+        while !lookahead.is_done() {
+            let piece = skip::parse_with_refill(&mut window, |scan| lookahead.step(scan)).await?;
             ids.extend(piece.iter().flat_map(stream::Piece::pending_ids));
         }
         decoder.add_stand_ins(ids);
         Ok(())
     }
 
-    /// The next piece; `None` after the last.
+    /// Returns the next piece, or `None` after the last.
     ///
     /// # Errors
-    /// As [`Reader::next`].
+    /// The same as [`Reader::next`].
     pub async fn next(&mut self) -> Result<Option<Piece>> {
         let Some(decoder) = &mut self.decoder else {
             return Ok(None);
@@ -56,12 +61,13 @@ impl<R: storage::Reader> Pieces<'_, R> {
         let Reader {
             window,
             templates,
-            failed,
+            first_error,
             ..
         } = &mut *self.file;
         while !decoder.is_done() {
-            let step = skip::taken(window, |scan| decoder.step(scan, templates)).await;
-            if let Some(piece) = step.inspect_err(|error| *failed = Some(error.clone()))? {
+            let result =
+                skip::parse_with_refill(window, |scan| decoder.step(scan, templates)).await;
+            if let Some(piece) = result.inspect_err(|error| *first_error = Some(error.clone()))? {
                 return Ok(Some(piece));
             }
         }
@@ -69,12 +75,12 @@ impl<R: storage::Reader> Pieces<'_, R> {
         Ok(None)
     }
 
-    /// The members of the last piece that have deadlines of their own.
+    /// The TTLs of the set members in the last piece.
     pub fn deadlines(&self) -> &[ElementDeadline] {
         self.decoder.as_ref().map_or(&[], Decoder::deadlines)
     }
 
-    /// Whether a set's member so far had a deadline of its own. Pieces lack these.
+    /// Whether any set member read so far has a TTL. Pieces do not carry member TTLs.
     pub fn has_deadlines(&self) -> bool {
         self.decoder.as_ref().is_some_and(Decoder::has_deadlines)
     }

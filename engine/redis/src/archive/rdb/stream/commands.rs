@@ -1,16 +1,16 @@
-//! The deterministic commands that record a stream's changes and rebuild its pieces. Redis 7.0 accepts them all.
+//! The deterministic commands that record a stream's changes and rebuild it from pieces. Redis 7.0 accepts all of them.
 
 use bytes::Bytes;
 
 use super::{Counters, Delivery, Id, Piece, Position};
 
-/// The words of a command.
-pub(crate) type Words = Vec<Bytes>;
+/// A command's name and arguments.
+pub(crate) type Argv = Vec<Bytes>;
 
 impl Piece {
-    /// The commands that add this piece to the stream at `key`, which the first piece creates. No command sets the
-    /// times of a consumer: they become the time of loading.
-    pub(crate) fn commands(&self, key: &Bytes) -> Vec<Words> {
+    /// Returns the commands that add this piece to the stream at `key`; the first piece creates it. No command can set a
+    /// consumer's seen and active times, so they become the load time.
+    pub(crate) fn commands(&self, key: &Bytes) -> Vec<Argv> {
         match self {
             Self::Entries(entries) => entries
                 .iter()
@@ -51,7 +51,7 @@ pub(crate) fn command(
     name: &'static str,
     key: &Bytes,
     arguments: impl IntoIterator<Item = Bytes>,
-) -> Words {
+) -> Argv {
     [name.into(), key.clone()]
         .into_iter()
         .chain(arguments)
@@ -64,17 +64,17 @@ pub(crate) fn xgroup(
     key: &Bytes,
     group: &Bytes,
     arguments: impl IntoIterator<Item = Bytes>,
-) -> Words {
-    let front = [
+) -> Argv {
+    let prefix = [
         "XGROUP".into(),
         subcommand.into(),
         key.clone(),
         group.clone(),
     ];
-    front.into_iter().chain(arguments).collect()
+    prefix.into_iter().chain(arguments).collect()
 }
 
-pub(crate) fn add(key: &Bytes, id: Id, fields: &[Bytes]) -> Words {
+pub(crate) fn add(key: &Bytes, id: Id, fields: &[Bytes]) -> Argv {
     command(
         "XADD",
         key,
@@ -82,12 +82,12 @@ pub(crate) fn add(key: &Bytes, id: Id, fields: &[Bytes]) -> Words {
     )
 }
 
-pub(crate) fn trim(key: &Bytes, len: u64) -> Words {
+pub(crate) fn trim(key: &Bytes, len: u64) -> Argv {
     command("XTRIM", key, ["MAXLEN".into(), number(len)])
 }
 
-/// Creates a stream by an entry that is trimmed at once. The counters have to be set afterwards.
-pub(crate) fn create_empty(key: &Bytes) -> Words {
+/// Creates an empty stream by adding an entry that is trimmed immediately. The counters must be set afterwards.
+pub(crate) fn create_empty(key: &Bytes) -> Argv {
     command(
         "XADD",
         key,
@@ -95,23 +95,23 @@ pub(crate) fn create_empty(key: &Bytes) -> Words {
     )
 }
 
-/// Options of XSETID that mean nothing to Redis. They make Trilith accept a last ID below the highest deleted ID, as
-/// Redis 7.0 always does.
-pub(super) const UNCHECKED: [&str; 4] = ["MAXDELETEDID", "0-0", "MAXDELETEDID", "0-0"];
+/// XSETID options that have no effect in Redis. They make Trilith accept a last ID below the highest deleted ID, as Redis
+/// 7.0 always does.
+pub(super) const SKIP_CHECK_OPTIONS: [&str; 4] = ["MAXDELETEDID", "0-0", "MAXDELETEDID", "0-0"];
 
-/// Sets the highest deleted ID back after an XDEL that stands for a trim. XSETID ignores 0-0, except that in Trilith it
+/// Restores the highest deleted ID after an XDEL that emulates a trim. XSETID ignores 0-0, except that in Trilith it
 /// overrides an earlier MAXDELETEDID.
-pub(crate) fn reset_max_deleted_id(key: &Bytes, counters: Counters) -> Vec<Words> {
+pub(crate) fn reset_max_deleted_id(key: &Bytes, counters: Counters) -> Vec<Argv> {
     if counters.max_deleted_id != Id::MIN {
         return set_counters(key, counters);
     }
-    let mut words = command("XSETID", key, [counters.last_id.text()]);
-    words.extend(["MAXDELETEDID", "0-1", "MAXDELETEDID", "0-0"].map(Bytes::from));
-    vec![words]
+    let mut args = command("XSETID", key, [counters.last_id.text()]);
+    args.extend(["MAXDELETEDID", "0-1", "MAXDELETEDID", "0-0"].map(Bytes::from));
+    vec![args]
 }
 
-/// XSETID refuses a last ID below the deleted ID that it is given, but a second XSETID may lower it.
-pub(crate) fn set_counters(key: &Bytes, counters: Counters) -> Vec<Words> {
+/// Sets a stream's counters. XSETID rejects a last ID below its MAXDELETEDID argument, but a second XSETID may lower it.
+pub(crate) fn set_counters(key: &Bytes, counters: Counters) -> Vec<Argv> {
     let Counters {
         last_id,
         max_deleted_id,
@@ -128,53 +128,53 @@ pub(crate) fn set_counters(key: &Bytes, counters: Counters) -> Vec<Words> {
     if last_id < max_deleted_id {
         let arguments = [last_id.text()]
             .into_iter()
-            .chain(UNCHECKED.map(Bytes::from));
+            .chain(SKIP_CHECK_OPTIONS.map(Bytes::from));
         commands.push(command("XSETID", key, arguments));
     }
     commands
 }
 
-pub(crate) fn create_group(key: &Bytes, group: &Bytes, position: Position) -> Words {
-    let mut words = xgroup("CREATE", key, group, position_words(position));
-    words.push("MKSTREAM".into());
-    words
+pub(crate) fn create_group(key: &Bytes, group: &Bytes, position: Position) -> Argv {
+    let mut args = xgroup("CREATE", key, group, position_args(position));
+    args.push("MKSTREAM".into());
+    args
 }
 
-pub(crate) fn set_position(key: &Bytes, group: &Bytes, position: Position) -> Words {
-    xgroup("SETID", key, group, position_words(position))
+pub(crate) fn set_position(key: &Bytes, group: &Bytes, position: Position) -> Argv {
+    xgroup("SETID", key, group, position_args(position))
 }
 
-/// One XCLAIM for each run of deliveries with the same time and count.
+/// Returns one XCLAIM for each run of deliveries with the same time and count.
 ///
-/// No command of Redis makes a deleted entry pending. Trilith does so if FORCE is given twice, which Redis reads as
-/// once: it drops such an entry, unless it has a [stand-in](super::StandIns).
+/// No Redis command can make a deleted entry pending. Trilith does so if FORCE is given twice. Redis treats that as a
+/// single FORCE and drops the entry, unless a [stand-in entry](super::StandIns) exists.
 pub(crate) fn claims(
     key: &Bytes,
     group: &Bytes,
     consumer: &Bytes,
     deliveries: &[Delivery],
-) -> Vec<Words> {
+) -> Vec<Argv> {
     let claim = |run: &[Delivery]| {
-        let mut words = command("XCLAIM", key, [group.clone(), consumer.clone(), "0".into()]);
-        words.extend(run.iter().map(|delivery| delivery.id.text()));
-        words.extend([
+        let mut args = command("XCLAIM", key, [group.clone(), consumer.clone(), "0".into()]);
+        args.extend(run.iter().map(|delivery| delivery.id.text()));
+        args.extend([
             "TIME".into(),
             number(run[0].time_ms),
             "RETRYCOUNT".into(),
             number(run[0].count),
         ]);
-        words.extend(["JUSTID", "FORCE", "FORCE"].map(Bytes::from));
-        words
+        args.extend(["JUSTID", "FORCE", "FORCE"].map(Bytes::from));
+        args
     };
     let runs = deliveries.chunk_by(|a, b| (a.time_ms, a.count) == (b.time_ms, b.count));
     runs.map(claim).collect()
 }
 
-/// The IDs among the arguments of an XCLAIM that restores pending entries. Any other XCLAIM has none.
+/// Returns the IDs in an XCLAIM that restores pending entries, or an empty slice for any other XCLAIM.
 pub fn restored_ids(arguments: &[Bytes]) -> &[Bytes] {
     match arguments {
-        [_, _, _, _, ids @ .., time, _, _, _, _, force, again]
-            if time == "TIME" && force == "FORCE" && again == "FORCE" =>
+        [_, _, _, _, ids @ .., time, _, _, _, _, force, second_force]
+            if time == "TIME" && force == "FORCE" && second_force == "FORCE" =>
         {
             ids
         }
@@ -182,7 +182,7 @@ pub fn restored_ids(arguments: &[Bytes]) -> &[Bytes] {
     }
 }
 
-fn position_words(position: Position) -> [Bytes; 3] {
+fn position_args(position: Position) -> [Bytes; 3] {
     let entries_read = number(position.entries_read.unwrap_or(-1));
     [position.last_id.text(), "ENTRIESREAD".into(), entries_read]
 }

@@ -1,4 +1,4 @@
-//! Decodes a stream's RDB value unit by unit, and refuses one that contradicts itself.
+//! Decodes a stream's RDB value unit by unit, and rejects inconsistent ones.
 //!
 //! | version | type | adds |
 //! |---|---|---|
@@ -14,17 +14,16 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::super::piece::{PIECE_BYTES, PieceSize};
-use super::super::scan::{Scan, Stop};
+use super::super::scan::{ParseError, Scan};
 use super::entries::Block;
 use super::pending::UnownedEntries;
 use super::{Activity, Counters, Delivery, Entry, Id, Piece, Position, StandIns};
 
-/// The most pending entries in a piece.
-const PIECE_PENDING_MAX: u64 = 1000;
+const MAX_PENDING_PER_PIECE: u64 = 1000;
 
-/// The unit that comes next. A number says how many of its kind are left.
+/// The decoder's state: the kind of unit to read next, and how many of that kind remain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Next {
+enum State {
     #[default]
     Start,
     Listpacks(u64),
@@ -41,28 +40,28 @@ enum Next {
     Done,
 }
 
-type Step = Result<(Next, Option<Piece>), Stop>;
+type Transition = Result<(State, Option<Piece>), ParseError>;
 
-/// The decoder of one stream.
+/// Incremental decoder of one stream.
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
     version: u8,
     size: PieceSize,
     stand_ins: Option<StandIns>,
-    next: Next,
-    /// The listpack that is being read.
+    state: State,
+    /// The current listpack.
     block: Option<Block>,
-    /// The entries for the next piece, and the memory that they take once they no longer share their fields.
+    /// The entries for the next piece, and their size in memory with shared field names expanded.
     entries: Vec<Entry>,
     entry_bytes: usize,
-    /// The number of entries so far, and their lowest and highest ID.
+    /// The number of entries read so far, and their lowest and highest IDs.
     len: u64,
     first_id: Id,
-    top_id: Id,
+    max_id: Id,
     counters: Counters,
     groups_left: u64,
-    /// Hashes, as the names may be long.
-    group_names: BTreeSet<u128>,
+    /// Hashes of the group names, which may be long, to detect duplicates.
+    group_name_hashes: BTreeSet<u128>,
     group: Bytes,
     pending: UnownedEntries,
     consumers_left: u64,
@@ -79,26 +78,29 @@ impl Decoder {
         }
     }
 
-    /// A decoder for another pass over the same stream.
+    /// Returns a new decoder for another pass over the same stream.
     pub(in super::super) fn restarted(&self) -> Self {
         Self::new(self.version, self.size)
     }
 
-    /// Adds stand-ins for those of the `pending` IDs that have no entry.
+    /// Adds a stand-in entry for each `pending` ID whose entry has been deleted.
     pub(in super::super) fn add_stand_ins(&mut self, pending: Vec<Id>) {
         self.stand_ins = (!pending.is_empty()).then(|| StandIns::new(pending));
     }
 
     pub(in super::super) fn is_done(&self) -> bool {
-        self.next == Next::Done && self.stand_ins.is_none()
+        self.state == State::Done && self.stand_ins.is_none()
     }
 
-    /// Reads one unit. It can be repeated after [`Stop::Needs`], with the bytes that it has not committed.
-    pub(in super::super) fn step(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
+    /// Reads one unit. After [`ParseError::Incomplete`], call again with the uncommitted bytes and more input.
+    pub(in super::super) fn step(
+        &mut self,
+        scan: &mut Scan<'_>,
+    ) -> Result<Option<Piece>, ParseError> {
         if let Some(piece) = self.stand_ins.as_mut().and_then(StandIns::pop) {
             return Ok(Some(piece));
         }
-        if self.next == Next::Done {
+        if self.state == State::Done {
             self.stand_ins = None;
         }
         let piece = self.read_unit(scan)?;
@@ -108,51 +110,51 @@ impl Decoder {
         if let Some(piece) = piece {
             stand_ins.push(piece);
         }
-        if self.next == Next::Done {
+        if self.state == State::Done {
             stand_ins.finish();
         }
         Ok(None)
     }
 
-    fn read_unit(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
-        let (next, piece) = match self.next {
-            Next::Start => (Next::Listpacks(scan.number()?), None),
-            Next::Listpacks(0) => self.read_counters(scan)?,
-            Next::Listpacks(left) => {
+    fn read_unit(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, ParseError> {
+        let (next, piece) = match self.state {
+            State::Start => (State::Listpacks(scan.number()?), None),
+            State::Listpacks(0) => self.read_counters(scan)?,
+            State::Listpacks(left) => {
                 let piece = self.read_entries(scan)?;
                 (
-                    Next::Listpacks(left - u64::from(self.block.is_none())),
+                    State::Listpacks(left - u64::from(self.block.is_none())),
                     piece,
                 )
             }
-            Next::Group => self.read_group(scan)?,
-            Next::Pending(left) => (self.read_pending(scan, left)?, None),
-            Next::Consumer => (self.read_consumer(scan)?, None),
-            Next::Owned(left) => match self.read_owned(scan, left)? {
-                (0, piece) => (Next::Consumer, Some(piece)),
-                (left, piece) => (Next::Owned(left), Some(piece)),
+            State::Group => self.read_group(scan)?,
+            State::Pending(left) => (self.read_pending(scan, left)?, None),
+            State::Consumer => (self.read_consumer(scan)?, None),
+            State::Owned(left) => match self.read_owned(scan, left)? {
+                (0, piece) => (State::Consumer, Some(piece)),
+                (left, piece) => (State::Owned(left), Some(piece)),
             },
-            Next::Unowned(0) => (Next::Group, None),
-            Next::Unowned(left) => {
+            State::Unowned(0) => (State::Group, None),
+            State::Unowned(left) => {
                 let (left, piece) = self.read_owned(scan, left)?;
-                (Next::Unowned(left), Some(piece))
+                (State::Unowned(left), Some(piece))
             }
-            Next::Producers(left) => (skip_producer(scan, left)?, None),
-            Next::Messages { left: 0, producers } => (Next::Producers(producers), None),
-            Next::Messages { left, producers } => {
+            State::Producers(left) => (skip_producer(scan, left)?, None),
+            State::Messages { left: 0, producers } => (State::Producers(producers), None),
+            State::Messages { left, producers } => {
                 scan.string()?;
                 read_id(scan)?;
                 let left = left - 1;
-                (Next::Messages { left, producers }, None)
+                (State::Messages { left, producers }, None)
             }
-            Next::Done => (Next::Done, None),
+            State::Done => (State::Done, None),
         };
-        self.next = next;
+        self.state = next;
         Ok(piece)
     }
 
     /// Reads entries until the piece is full or the listpack ends.
-    fn read_entries(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
+    fn read_entries(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, ParseError> {
         if self.block.is_none() {
             self.block = Some(Block::open(scan)?);
         }
@@ -169,14 +171,14 @@ impl Decoder {
         Ok((!entries.is_empty()).then_some(Piece::Entries(entries)))
     }
 
-    fn add_entry(&mut self, entry: Entry) -> Result<(), Stop> {
-        if entry.id <= self.top_id {
-            return Err(Stop::Damage("stream IDs are out of order"));
+    fn add_entry(&mut self, entry: Entry) -> Result<(), ParseError> {
+        if entry.id <= self.max_id {
+            return Err(ParseError::Corrupt("stream IDs are out of order"));
         }
         if self.len == 0 {
             self.first_id = entry.id;
         }
-        self.top_id = entry.id;
+        self.max_id = entry.id;
         self.len += 1;
         let bytes = entry
             .fields
@@ -187,15 +189,17 @@ impl Decoder {
         Ok(())
     }
 
-    fn read_counters(&mut self, scan: &mut Scan<'_>) -> Step {
+    fn read_counters(&mut self, scan: &mut Scan<'_>) -> Transition {
         let (len, last_id) = (scan.number()?, read_id(scan)?);
         let (_first_id, max_deleted_id, added) = match self.version {
             1 => (Id::MIN, Id::MIN, len),
             _ => (read_id(scan)?, read_id(scan)?, scan.number()?),
         };
         self.groups_left = scan.number()?;
-        if len != self.len || last_id < self.top_id || added < len {
-            return Err(Stop::Damage("stream counters do not match the entries"));
+        if len != self.len || last_id < self.max_id || added < len {
+            return Err(ParseError::Corrupt(
+                "stream counters do not match the entries",
+            ));
         }
         let counters = Counters {
             last_id,
@@ -204,28 +208,28 @@ impl Decoder {
         };
         self.counters = counters;
         let is_empty = len == 0;
-        Ok((Next::Group, Some(Piece::Counters { counters, is_empty })))
+        Ok((State::Group, Some(Piece::Counters { counters, is_empty })))
     }
 
-    fn read_group(&mut self, scan: &mut Scan<'_>) -> Step {
+    fn read_group(&mut self, scan: &mut Scan<'_>) -> Transition {
         if !self.pending.is_empty() {
-            return Err(Stop::Damage("a pending entry has no consumer"));
+            return Err(ParseError::Corrupt("a pending entry has no consumer"));
         }
         if self.groups_left == 0 && self.version < 4 {
-            return Ok((Next::Done, None));
+            return Ok((State::Done, None));
         }
         if self.groups_left == 0 {
             let (_duration, _capacity) = (scan.number()?, scan.number()?);
-            return Ok((Next::Producers(scan.number()?), None));
+            return Ok((State::Producers(scan.number()?), None));
         }
         let (name, last_id) = (scan.string()?, read_id(scan)?);
         let entries_read = match self.version {
             1 => self.counters.added_up_to(last_id, self.first_id, self.len),
             _ => i64::try_from(scan.number()?).ok(),
         };
-        let next = Next::Pending(scan.number()?);
-        if !self.group_names.insert(xxh3_128_with_seed(&name, 0)) {
-            return Err(Stop::Damage("duplicate consumer group name"));
+        let next = State::Pending(scan.number()?);
+        if !self.group_name_hashes.insert(xxh3_128_with_seed(&name, 0)) {
+            return Err(ParseError::Corrupt("duplicate consumer group name"));
         }
         self.groups_left -= 1;
         self.group = name.clone();
@@ -237,24 +241,24 @@ impl Decoder {
         Ok((next, Some(Piece::Group { name, position })))
     }
 
-    fn read_pending(&mut self, scan: &mut Scan<'_>, left: u64) -> Result<Next, Stop> {
+    fn read_pending(&mut self, scan: &mut Scan<'_>, left: u64) -> Result<State, ParseError> {
         if left == 0 {
             self.consumers_left = scan.number()?;
-            return Ok(Next::Consumer);
+            return Ok(State::Consumer);
         }
         let id = Id::from_bytes(scan.array()?);
         let (time_ms, count) = (read_time(scan)?, clamp(scan.number()?));
         match self.pending.insert(Delivery { id, time_ms, count }) {
-            true => Ok(Next::Pending(left - 1)),
-            false => Err(Stop::Damage("duplicate pending entry")),
+            true => Ok(State::Pending(left - 1)),
+            false => Err(ParseError::Corrupt("duplicate pending entry")),
         }
     }
 
-    fn read_consumer(&mut self, scan: &mut Scan<'_>) -> Result<Next, Stop> {
+    fn read_consumer(&mut self, scan: &mut Scan<'_>) -> Result<State, ParseError> {
         if self.consumers_left == 0 {
             let unowned = if self.version >= 5 { scan.number()? } else { 0 };
             (self.consumer, self.activity) = (Bytes::new(), Activity::default());
-            return Ok(Next::Unowned(unowned));
+            return Ok(State::Unowned(unowned));
         }
         let (name, seen_ms) = (scan.string()?, read_time(scan)?);
         let active_ms = match self.version {
@@ -264,17 +268,17 @@ impl Decoder {
         let owned = scan.number()?;
         self.consumers_left -= 1;
         (self.consumer, self.activity) = (name, Activity { seen_ms, active_ms });
-        Ok(Next::Owned(owned))
+        Ok(State::Owned(owned))
     }
 
-    /// Reads some of the current consumer's IDs. Returns how many are still left.
-    fn read_owned(&mut self, scan: &mut Scan<'_>, left: u64) -> Result<(u64, Piece), Stop> {
+    /// Reads up to one piece of the current consumer's pending IDs. Returns the number that remain, and the piece.
+    fn read_owned(&mut self, scan: &mut Scan<'_>, left: u64) -> Result<(u64, Piece), ParseError> {
         // Each pending entry is stored with the name of its owner.
-        let fitting = match self.size {
+        let max_by_size = match self.size {
             PieceSize::Bounded => PIECE_BYTES.div_ceil(self.consumer.len().max(1)) as u64,
             PieceSize::WholePacks => u64::MAX,
         };
-        let count = left.min(fitting).min(PIECE_PENDING_MAX);
+        let count = left.min(max_by_size).min(MAX_PENDING_PER_PIECE);
         let ids = (0..count).map(|_| scan.array().map(Id::from_bytes));
         let ids = ids.collect::<Result<Vec<_>, _>>()?;
         let pending: Option<Vec<_>> = ids.iter().map(|&id| self.pending.remove(id)).collect();
@@ -282,33 +286,35 @@ impl Decoder {
             group: self.group.clone(),
             name: self.consumer.clone(),
             activity: self.activity,
-            pending: pending.ok_or(Stop::Damage("a consumer owns an entry that is not pending"))?,
+            pending: pending.ok_or(ParseError::Corrupt(
+                "a consumer owns an entry that is not pending",
+            ))?,
         };
         Ok((left - count, piece))
     }
 }
 
-fn skip_producer(scan: &mut Scan<'_>, left: u64) -> Result<Next, Stop> {
+fn skip_producer(scan: &mut Scan<'_>, left: u64) -> Result<State, ParseError> {
     if left == 0 {
         let (_messages, _duplicates) = (scan.number()?, scan.number()?);
-        return Ok(Next::Done);
+        return Ok(State::Done);
     }
     scan.string()?;
-    Ok(Next::Messages {
+    Ok(State::Messages {
         left: scan.number()?,
         producers: left - 1,
     })
 }
 
-fn read_id(scan: &mut Scan<'_>) -> Result<Id, Stop> {
+fn read_id(scan: &mut Scan<'_>) -> Result<Id, ParseError> {
     Ok(Id::new(scan.number()?, scan.number()?))
 }
 
-fn read_time(scan: &mut Scan<'_>) -> Result<u64, Stop> {
+fn read_time(scan: &mut Scan<'_>) -> Result<u64, ParseError> {
     Ok(i64::from_le_bytes(scan.array()?).max(0) as u64)
 }
 
-/// A count as commands can express it.
+/// Clamps a count to the range that commands can express.
 fn clamp(count: u64) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }

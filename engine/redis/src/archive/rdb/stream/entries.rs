@@ -1,4 +1,4 @@
-//! The entries of one listpack.
+//! The encoding of stream entries in a listpack.
 //!
 //! ```text
 //! live count · deleted count · number of shared fields · shared fields · 0
@@ -10,43 +10,44 @@ use bytes::Bytes;
 use trilith_store::record::MAX_VALUE_BYTES;
 
 use super::super::listpack::{self, BackLength, Builder, Element};
-use super::super::packed::{Packed, Packing};
-use super::super::scan::{Scan, Stop};
+use super::super::packed::{PackedReader, Packing};
+use super::super::scan::{ParseError, Scan};
 use super::{Entry, Id};
 
 const DELETED: i64 = 1;
 const SHARES_FIELDS: i64 = 2;
-/// The flags and both parts of the ID. The header begins with as many counts.
-const HEAD_ELEMENTS: usize = 3;
+/// The elements that start an entry: the flags and both parts of the ID. The listpack's header starts with as many counts.
+const PREFIX_ELEMENTS: usize = 3;
 
-/// Shorter strings are copied, so that a few of them do not keep a whole buffer in memory.
+/// Shorter strings are copied, so that they do not keep a whole buffer alive.
 const MIN_SHARED_BYTES: usize = 16 << 10;
 
-const MALFORMED: Stop = Stop::Damage("malformed stream entries");
+const MALFORMED: ParseError = ParseError::Corrupt("malformed stream entries");
 
 /// The defaults of Redis's `stream-node-max-entries` and `stream-node-max-bytes`.
 pub(crate) const MAX_BLOCK_ENTRIES: u64 = 100;
 pub(crate) const MAX_BLOCK_BYTES: u64 = 4096;
 
-/// How many entries with these fields and values Redis keeps in one listpack.
+/// Returns how many entries with these fields and values Redis stores in one listpack.
 pub(crate) fn block_len(fields: &[Bytes]) -> u64 {
-    // The listpack's header and end mark, and four small integers.
+    // The listpack's header and terminator, and four small integers.
     const BLOCK_OVERHEAD: u64 = 15;
     const ENTRY_OVERHEAD: u64 = 8;
     let [names, values] = [0, 1].map(|first| {
-        let words = fields.iter().skip(first).step_by(2);
-        words
-            .map(|word| listpack::string_bytes(word.len()) as u64)
+        let strings = fields.iter().skip(first).step_by(2);
+        strings
+            .map(|string| listpack::string_bytes(string.len()) as u64)
             .sum::<u64>()
     });
     // Redis tests whether the next entry fits by its unencoded size.
-    let unencoded: u64 = fields.iter().map(|word| word.len() as u64).sum();
-    let room = MAX_BLOCK_BYTES.saturating_sub(BLOCK_OVERHEAD + names + unencoded);
-    room.div_ceil(ENTRY_OVERHEAD + values)
+    let unencoded: u64 = fields.iter().map(|string| string.len() as u64).sum();
+    let available = MAX_BLOCK_BYTES.saturating_sub(BLOCK_OVERHEAD + names + unencoded);
+    available
+        .div_ceil(ENTRY_OVERHEAD + values)
         .clamp(1, MAX_BLOCK_ENTRIES)
 }
 
-/// The listpack of `entries`. The ID of `first` is the base, and its fields are the shared ones.
+/// Encodes `entries` as a listpack. `first` supplies the base ID and the shared fields.
 pub(super) fn encode(first: &Entry, entries: &[Entry], form: BackLength) -> Vec<u8> {
     let shared = || first.fields.iter().step_by(2);
     let mut pack = Builder::new(form);
@@ -58,23 +59,23 @@ pub(super) fn encode(first: &Entry, entries: &[Entry], form: BackLength) -> Vec<
     }
     pack.integer(0);
     for Entry { id, fields } in entries {
-        let shares = fields.iter().step_by(2).eq(shared());
-        pack.integer(if shares { SHARES_FIELDS } else { 0 });
+        let shares_fields = fields.iter().step_by(2).eq(shared());
+        pack.integer(if shares_fields { SHARES_FIELDS } else { 0 });
         pack.integer(id.ms.wrapping_sub(first.id.ms) as i64);
         pack.integer(id.sequence.wrapping_sub(first.id.sequence) as i64);
-        let content_elements = if shares {
+        let content_elements = if shares_fields {
             for value in fields.iter().skip(1).step_by(2) {
                 pack.string(value);
             }
             fields.len() / 2
         } else {
             pack.integer((fields.len() / 2) as i64);
-            for word in fields {
-                pack.string(word);
+            for string in fields {
+                pack.string(string);
             }
             fields.len() + 1
         };
-        pack.integer((HEAD_ELEMENTS + content_elements) as i64);
+        pack.integer((PREFIX_ELEMENTS + content_elements) as i64);
     }
     pack.finish()
 }
@@ -83,10 +84,10 @@ pub(super) fn encode(first: &Entry, entries: &[Entry], form: BackLength) -> Vec<
 #[derive(Debug)]
 pub(super) struct Block {
     base: Id,
-    packed: Packed,
-    /// `None` until it has been read.
+    packed: PackedReader,
+    /// `None` until the header has been read.
     header: Option<Header>,
-    /// The elements so far of the header or of the next entry, and the memory that they take.
+    /// The elements read so far of the header or the next entry, and their size in memory.
     elements: Vec<Element>,
     element_bytes: usize,
 }
@@ -95,25 +96,27 @@ pub(super) struct Block {
 struct Header {
     live_left: usize,
     deleted_left: usize,
-    shared: Vec<Bytes>,
+    shared_fields: Vec<Bytes>,
 }
 
 impl Block {
-    /// Begins to read a listpack and the ID before it.
-    pub(super) fn open(scan: &mut Scan<'_>) -> Result<Self, Stop> {
+    /// Reads the base ID, and opens the listpack that follows it.
+    pub(super) fn open(scan: &mut Scan<'_>) -> Result<Self, ParseError> {
         let base = <[u8; 16]>::try_from(&scan.string()?[..]);
-        let base = base.map_err(|_| Stop::Damage("stream listpack key is not a valid ID"))?;
+        let base =
+            base.map_err(|_| ParseError::Corrupt("stream listpack key is not a valid ID"))?;
         Ok(Self {
             base: Id::from_bytes(base),
-            packed: Packed::open(Packing::Listpack, scan)?,
+            packed: PackedReader::open(Packing::Listpack, scan)?,
             header: None,
             elements: Vec::new(),
             element_bytes: 0,
         })
     }
 
-    /// The next entry that is not marked as deleted; `None` after the last. It can be repeated after [`Stop::Needs`].
-    pub(super) fn next(&mut self, scan: &mut Scan<'_>) -> Result<Option<Entry>, Stop> {
+    /// Returns the next entry that is not marked as deleted, or `None` after the last. Can be retried after
+    /// [`ParseError::Incomplete`].
+    pub(super) fn next(&mut self, scan: &mut Scan<'_>) -> Result<Option<Entry>, ParseError> {
         loop {
             let Some(header) = &self.header else {
                 self.header = Some(self.read_header(scan)?);
@@ -122,32 +125,36 @@ impl Block {
             if header.live_left == 0 && header.deleted_left == 0 {
                 return self.packed.next(scan)?.map_or(Ok(None), |_| Err(MALFORMED));
             }
-            if let Some(entry) = self.read_entry(scan, header.shared.len())? {
+            if let Some(entry) = self.read_entry(scan, header.shared_fields.len())? {
                 return Ok(Some(entry));
             }
         }
     }
 
-    fn read_header(&mut self, scan: &mut Scan<'_>) -> Result<Header, Stop> {
-        self.collect(scan, HEAD_ELEMENTS)?;
+    fn read_header(&mut self, scan: &mut Scan<'_>) -> Result<Header, ParseError> {
+        self.buffer_elements(scan, PREFIX_ELEMENTS)?;
         let (live_left, deleted_left) = (self.count(0)?, self.count(1)?);
-        let shared = self.take_strings(scan, HEAD_ELEMENTS, self.count(2)?)?;
+        let shared_fields = self.take_strings(scan, PREFIX_ELEMENTS, self.count(2)?)?;
         Ok(Header {
             live_left,
             deleted_left,
-            shared,
+            shared_fields,
         })
     }
 
     /// Reads an entry, and returns it unless it is marked as deleted.
-    fn read_entry(&mut self, scan: &mut Scan<'_>, shared: usize) -> Result<Option<Entry>, Stop> {
-        self.collect(scan, HEAD_ELEMENTS + 1)?;
+    fn read_entry(
+        &mut self,
+        scan: &mut Scan<'_>,
+        shared_count: usize,
+    ) -> Result<Option<Entry>, ParseError> {
+        self.buffer_elements(scan, PREFIX_ELEMENTS + 1)?;
         let flags = self.integer(0)?;
         let ms = self.base.ms.wrapping_add_signed(self.integer(1)?);
         let id = Id::new(ms, self.base.sequence.wrapping_add_signed(self.integer(2)?));
         let mut fields = match flags & SHARES_FIELDS {
-            0 => self.take_strings(scan, HEAD_ELEMENTS + 1, 2 * self.count(HEAD_ELEMENTS)?)?,
-            _ => self.take_strings(scan, HEAD_ELEMENTS, shared)?,
+            0 => self.take_strings(scan, PREFIX_ELEMENTS + 1, 2 * self.count(PREFIX_ELEMENTS)?)?,
+            _ => self.take_strings(scan, PREFIX_ELEMENTS, shared_count)?,
         };
         let header = self.header.as_mut().filter(|_| !fields.is_empty());
         let header = header.ok_or(MALFORMED)?;
@@ -157,14 +164,14 @@ impl Block {
         }
         header.live_left = header.live_left.checked_sub(1).ok_or(MALFORMED)?;
         if flags & SHARES_FIELDS != 0 {
-            let pairs = header.shared.iter().zip(fields);
+            let pairs = header.shared_fields.iter().zip(fields);
             fields = Vec::from_iter(pairs.flat_map(|(field, value)| [field.clone(), value]));
         }
         Ok(Some(Entry { id, fields }))
     }
 
-    /// Reads on until there are `len` elements.
-    fn collect(&mut self, scan: &mut Scan<'_>, len: usize) -> Result<(), Stop> {
+    /// Reads elements until `len` are buffered.
+    fn buffer_elements(&mut self, scan: &mut Scan<'_>, len: usize) -> Result<(), ParseError> {
         while self.elements.len() < len {
             let mut element = self.packed.next(scan)?.ok_or(MALFORMED)?;
             self.element_bytes += size_of::<Element>();
@@ -180,26 +187,27 @@ impl Block {
         Ok(())
     }
 
-    /// Ends the header or an entry, which has `len` strings from the element `first` on, and then an integer.
+    /// Completes the header or an entry, and returns its `len` strings, which start at element `first` and precede a final
+    /// integer.
     fn take_strings(
         &mut self,
         scan: &mut Scan<'_>,
         first: usize,
         len: usize,
-    ) -> Result<Vec<Bytes>, Stop> {
-        self.collect(scan, first + len + 1)?;
+    ) -> Result<Vec<Bytes>, ParseError> {
+        self.buffer_elements(scan, first + len + 1)?;
         self.integer(first + len)?;
         self.element_bytes = 0;
         let strings = self.elements.drain(..).skip(first).take(len);
         Ok(strings.map(Element::into_bytes).collect())
     }
 
-    fn integer(&self, index: usize) -> Result<i64, Stop> {
+    fn integer(&self, index: usize) -> Result<i64, ParseError> {
         self.elements[index].integer().ok_or(MALFORMED)
     }
 
-    /// A count, which cannot exceed the length of a listpack.
-    fn count(&self, index: usize) -> Result<usize, Stop> {
+    /// Parses the element at `index` as a count, which cannot exceed the maximum length of a listpack.
+    fn count(&self, index: usize) -> Result<usize, ParseError> {
         let count = usize::try_from(self.integer(index)?).ok();
         count
             .filter(|&count| count <= MAX_VALUE_BYTES)

@@ -1,4 +1,4 @@
-//! The ID of a stream's entry.
+//! Stream entry IDs.
 
 use bytes::Bytes;
 
@@ -17,32 +17,32 @@ impl Id {
     /// The highest ID.
     pub const MAX: Self = Self::new(u64::MAX, u64::MAX);
 
-    /// The ID of these parts.
+    /// Creates the ID `ms-sequence`.
     pub const fn new(ms: u64, sequence: u64) -> Self {
         Self { ms, sequence }
     }
 
     /// The next higher ID.
     pub fn successor(self) -> Option<Self> {
-        self.number().checked_add(1).map(Self::from_number)
+        self.to_u128().checked_add(1).map(Self::from_u128)
     }
 
     /// The next lower ID.
     pub fn predecessor(self) -> Option<Self> {
-        self.number().checked_sub(1).map(Self::from_number)
+        self.to_u128().checked_sub(1).map(Self::from_u128)
     }
 
-    /// Both parts big-endian, so that the bytes sort as the IDs do.
+    /// Encodes both parts big-endian, so that byte order matches ID order.
     pub fn to_bytes(self) -> [u8; 16] {
-        self.number().to_be_bytes()
+        self.to_u128().to_be_bytes()
     }
 
     /// The inverse of [`to_bytes`](Self::to_bytes).
     pub fn from_bytes(bytes: [u8; 16]) -> Self {
-        Self::from_number(u128::from_be_bytes(bytes))
+        Self::from_u128(u128::from_be_bytes(bytes))
     }
 
-    /// As commands and replies have it.
+    /// Formats the ID as `ms-sequence`, as in commands and replies.
     pub fn text(self) -> Bytes {
         let (mut ms, mut sequence) = (itoa::Buffer::new(), itoa::Buffer::new());
         [ms.format(self.ms), "-", sequence.format(self.sequence)]
@@ -50,11 +50,11 @@ impl Id {
             .into()
     }
 
-    fn number(self) -> u128 {
+    fn to_u128(self) -> u128 {
         (u128::from(self.ms) << 64) | u128::from(self.sequence)
     }
 
-    fn from_number(number: u128) -> Self {
+    fn from_u128(number: u128) -> Self {
         Self::new((number >> 64) as u64, number as u64)
     }
 }

@@ -1,7 +1,7 @@
 //! Streams in Redis's formats. A stream is read in bounded [`Piece`]s, each of which can be restored by commands.
 //!
-//! An RDB value has the entries in listpacks, then the counters, then the groups. A group lists its pending entries,
-//! and then its consumers with the IDs that each of them owns.
+//! An RDB value stores the entries in listpacks, then the counters, then the groups. Each group lists its pending entries,
+//! and then its consumers with the IDs that they own.
 
 pub(crate) mod commands;
 mod decode;
@@ -27,16 +27,16 @@ pub use stand_ins::StandIns;
 /// An entry of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its ID.
+    /// The entry's ID.
     pub id: Id,
-    /// Field, value, field, value, and so on. A field may occur more than once.
+    /// Alternating field names and values. A field may occur more than once.
     pub fields: Vec<Bytes>,
 }
 
-/// What a stream records about its history, including entries that it no longer has.
+/// A stream's counters, which also account for deleted and trimmed entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// New entries have higher IDs than this.
+    /// The last generated ID. New entries must have a higher one.
     pub last_id: Id,
     /// The highest ID that XDEL has removed, or 0-0.
     pub max_deleted_id: Id,
@@ -44,37 +44,37 @@ pub struct Counters {
     pub entries_added: i64,
 }
 
-/// How far a consumer group has read.
+/// The read position of a consumer group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
-    /// The last ID that was delivered.
+    /// The last delivered ID.
     pub last_id: Id,
-    /// The number of entries that were ever added up to that ID, if it is known.
+    /// The number of entries ever added up to `last_id`, if known.
     pub entries_read: Option<i64>,
 }
 
-/// An entry that was delivered and not yet acknowledged. The entry itself may have been deleted since.
+/// A pending entry: delivered but not yet acknowledged. The entry itself may have been deleted since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivery {
     /// The entry's ID.
     pub id: Id,
-    /// When it was last delivered, in milliseconds since 1970.
+    /// The time of the last delivery, in Unix milliseconds.
     pub time_ms: u64,
-    /// How often it was delivered.
+    /// The number of deliveries.
     pub count: i64,
 }
 
-/// The times of a consumer, in milliseconds since 1970.
+/// A consumer's last seen and last active times, in Unix milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Activity {
-    /// When it last tried to read or claim.
+    /// The time of the last attempt to read or claim.
     pub seen_ms: u64,
-    /// When an entry last became pending for it.
+    /// The last time that an entry became pending for the consumer.
     pub active_ms: Option<u64>,
 }
 
 impl Activity {
-    /// An attempt to read or claim, which has or has not made entries pending.
+    /// Returns the times after an attempt to read or claim at `now_ms`. `is_active` is whether it made any entry pending.
     pub fn at(now_ms: u64, is_active: bool) -> Self {
         Self {
             seen_ms: now_ms,
@@ -86,52 +86,52 @@ impl Activity {
 /// A bounded part of a stream. Entries come first, then the counters, then each group with its consumers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
-    /// Entries, whose IDs are above all earlier ones.
+    /// Entries with IDs above those of all earlier pieces.
     Entries(Vec<Entry>),
-    /// The end of the entries.
+    /// The counters, which follow the last entry.
     Counters {
         /// The stream's counters.
         counters: Counters,
-        /// Whether there were no entries.
+        /// Whether the stream has no entries.
         is_empty: bool,
     },
     /// A consumer group.
     Group {
-        /// Its name.
+        /// The group's name.
         name: Bytes,
-        /// How far it has read.
+        /// The group's read position.
         position: Position,
     },
-    /// A consumer. One with many pending entries comes in several pieces.
+    /// A consumer. A long list of pending entries is split over several pieces.
     Consumer {
-        /// The name of its group.
+        /// The name of the consumer's group.
         group: Bytes,
-        /// Its name.
+        /// The consumer's name.
         name: Bytes,
-        /// When it was last seen and active.
+        /// The consumer's last seen and last active times.
         activity: Activity,
-        /// Some of its pending entries.
+        /// A part of the consumer's pending entries.
         pending: Vec<Delivery>,
     },
-    /// Deletes [stand-ins](StandIns) between or after the entries.
+    /// Deletes the [stand-in entries](StandIns) that follow the first real entry.
     Delete {
-        /// Their IDs.
+        /// The IDs to delete.
         ids: Vec<Id>,
-        /// The counters afterwards.
+        /// The counters to set after the deletion.
         counters: Counters,
     },
-    /// Removes the [stand-ins](StandIns) before the first entry.
+    /// Trims the [stand-in entries](StandIns) that precede the first real entry.
     Trim {
-        /// The number of entries that stay.
+        /// The number of entries to keep.
         len: u64,
-        /// The counters afterwards.
+        /// The counters to set after the trim.
         counters: Counters,
     },
 }
 
 impl Counters {
-    /// The number of entries that were ever added up to `id`, in a stream of `len` entries from `first_id` on. It is
-    /// known only at the ends of the stream, and at the front only if no later entry was deleted.
+    /// Returns the number of entries ever added up to `id`, in a stream of `len` entries that starts at `first_id`. It can
+    /// be derived only at either end of the stream, and at the start only if no later entry was deleted.
     pub(crate) fn added_up_to(&self, id: Id, first_id: Id, len: u64) -> Option<i64> {
         if self.entries_added == 0 || id == self.last_id || (len == 0 && id < self.last_id) {
             return Some(self.entries_added);

@@ -1,5 +1,5 @@
-//! The pending entries of a group while it is decoded. The format names their owners only after the last of them, so all
-//! have to be held. They take about six bytes each here.
+//! Compact storage for a group's pending entries during decoding, at about six bytes each. The format lists their owners
+//! only after the last entry, so all must be held in memory.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,17 @@ use super::{Delivery, Id};
 /// A lookup decodes up to this many entries.
 const BLOCK_LEN: usize = u32::BITS as usize;
 
-/// Pending entries whose owners are still to come.
+/// Pending entries whose owners have not been read yet.
 #[derive(Debug, Default)]
 pub(super) struct UnownedEntries {
-    /// The entries that arrived in ascending order, as every server writes them.
+    /// Blocks of the entries that arrived in ascending ID order, as every server writes them.
     blocks: Vec<Block>,
-    /// For each of those: milliseconds of the ID and time, both relative to the entry before; sequence; count.
+    /// Per ordered entry: the ID's milliseconds and the delivery time as deltas from the previous entry, the sequence, and
+    /// the count.
     encoded: Vec<u8>,
     encoded_len: usize,
     last: Option<Delivery>,
-    /// `None` once removed.
+    /// Entries that arrived out of order; `None` once removed.
     unordered: BTreeMap<Id, Option<Delivery>>,
     len: usize,
 }
@@ -38,17 +39,17 @@ impl UnownedEntries {
         self.len == 0
     }
 
-    /// Adds an entry. Returns false if its ID is there already.
+    /// Adds an entry. Returns false if its ID is already present.
     pub(super) fn insert(&mut self, delivery: Delivery) -> bool {
         self.len += 1;
         if self.last.is_some_and(|last| delivery.id <= last.id) {
             return self.find(delivery.id).is_none()
                 && self.unordered.insert(delivery.id, Some(delivery)).is_none();
         }
-        let place = self.encoded_len % BLOCK_LEN;
-        let before = self.last.filter(|_| place > 0).unwrap_or(delivery);
+        let position = self.encoded_len % BLOCK_LEN;
+        let previous = self.last.filter(|_| position > 0).unwrap_or(delivery);
         match self.blocks.last_mut() {
-            Some(block) if place > 0 => block.present |= 1 << place,
+            Some(block) if position > 0 => block.present |= 1 << position,
             _ => self.blocks.push(Block {
                 first: delivery.id,
                 first_time_ms: delivery.time_ms,
@@ -57,8 +58,8 @@ impl UnownedEntries {
             }),
         }
         let out = &mut self.encoded;
-        put_varint(out, delivery.id.ms - before.id.ms);
-        put_signed(out, delivery.time_ms.wrapping_sub(before.time_ms) as i64);
+        put_varint(out, delivery.id.ms - previous.id.ms);
+        put_signed(out, delivery.time_ms.wrapping_sub(previous.time_ms) as i64);
         put_varint(out, delivery.id.sequence);
         put_varint(out, delivery.count as u64);
         self.encoded_len += 1;
@@ -68,8 +69,8 @@ impl UnownedEntries {
 
     pub(super) fn remove(&mut self, id: Id) -> Option<Delivery> {
         let delivery = match self.find(id) {
-            Some((block, place, delivery)) => {
-                self.blocks[block].present &= !(1 << place);
+            Some((block, position, delivery)) => {
+                self.blocks[block].present &= !(1 << position);
                 delivery
             }
             None => self.unordered.get_mut(&id)?.take()?,
@@ -78,7 +79,7 @@ impl UnownedEntries {
         Some(delivery)
     }
 
-    /// An encoded entry, with the index of its block and its place in that.
+    /// Looks up an encoded entry. Returns its block's index, its position in the block, and the entry.
     fn find(&self, id: Id) -> Option<(usize, usize, Delivery)> {
         let index = self
             .blocks
@@ -87,13 +88,13 @@ impl UnownedEntries {
         let block = &self.blocks[index];
         let mut decoder = Decoder::new(&self.encoded[block.offset..]);
         let (mut ms, mut time_ms) = (block.first.ms, block.first_time_ms);
-        for place in 0..BLOCK_LEN {
+        for position in 0..BLOCK_LEN {
             ms += decoder.varint()?;
             time_ms = time_ms.wrapping_add_signed(decoder.signed()?);
             let (sequence, count) = (decoder.varint()?, decoder.varint()? as i64);
             if Id::new(ms, sequence) == id {
-                let is_present = block.present & (1 << place) != 0;
-                return is_present.then_some((index, place, Delivery { id, time_ms, count }));
+                let is_present = block.present & (1 << position) != 0;
+                return is_present.then_some((index, position, Delivery { id, time_ms, count }));
             }
         }
         None
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_is_noticed() {
+    fn a_duplicate_is_rejected() {
         let delivery = |ms| Delivery {
             id: Id::new(ms, 0),
             time_ms: 0,

@@ -1,37 +1,39 @@
-//! Keeps the pending entries of deleted messages when a stream is recreated by commands.
+//! Preserves the pending entries of deleted messages when a stream is recreated by commands.
 //!
-//! Redis makes an entry pending only while it exists. So a *stand-in* is added for each such message, in the order of
-//! the IDs, and removed after the last consumer.
+//! Redis can make an entry pending only while it exists. So a *stand-in*, a temporary dummy entry, is added for each such
+//! message in ID order, and removed after the last consumer.
 
 use std::collections::VecDeque;
 
 use trilith_store::sorted::sort_long;
 
-use super::super::piece::PIECE_ELEMENTS;
+use super::super::piece::MAX_PIECE_ELEMENTS;
 use super::{Counters, Entry, Id, Piece};
 
-/// Adds stand-ins to the pieces of a stream: [`push`](Self::push) each piece, and then [`pop`](Self::pop) all results.
+/// Inserts temporary entries for deleted but pending messages into a stream's pieces. [`push`](Self::push) each piece, and
+/// then [`pop`](Self::pop) all results.
 #[derive(Debug, Default)]
 pub struct StandIns {
-    /// The pending IDs above the entries so far, in ascending order.
+    /// The pending IDs above the entries returned so far, in ascending order.
     pending: VecDeque<Id>,
-    /// Entries that were pushed and not popped yet, and the pieces after them.
+    /// Entries that were pushed but not yet popped, and the pieces that follow them.
     entries: VecDeque<Entry>,
     pieces: VecDeque<Piece>,
     /// The number of real entries.
     len: u64,
-    /// The number of stand-ins, and the highest ID of one.
+    /// The number of stand-in entries, and their highest ID.
     added: u64,
-    top_id: Id,
-    /// The stand-ins after the first real entry. Those before it are trimmed, which does not count as a deletion.
-    inner: Vec<Id>,
-    /// The stream's real counters, from when they are pushed until they are popped.
+    max_id: Id,
+    /// The IDs of the stand-in entries after the first real entry. Earlier ones are trimmed, which does not count as a
+    /// deletion.
+    to_delete: Vec<Id>,
+    /// The stream's real counters, held until the stand-in entries have been removed.
     counters: Option<Counters>,
     is_finished: bool,
 }
 
 impl StandIns {
-    /// `pending` has at least the IDs of the deleted messages that are pending in any group, in any order.
+    /// `pending` must include the IDs of all deleted messages that are pending in any group, in any order.
     pub fn new(mut pending: Vec<Id>) -> Self {
         // No entry can have this ID.
         pending.retain(|&id| id != Id::MIN);
@@ -43,7 +45,7 @@ impl StandIns {
         }
     }
 
-    /// Takes the stream's next piece.
+    /// Queues the stream's next piece.
     pub fn push(&mut self, piece: Piece) {
         match piece {
             Piece::Entries(entries) => self.entries.extend(entries),
@@ -51,14 +53,15 @@ impl StandIns {
         }
     }
 
-    /// Notes that the stream has no more pieces.
+    /// Marks the end of the stream's pieces.
     pub fn finish(&mut self) {
         self.is_finished = true;
     }
 
-    /// The next piece to write, if there is one yet.
+    /// Returns the next piece to write, if one is ready.
     pub fn pop(&mut self) -> Option<Piece> {
-        let entries = Vec::from_iter(std::iter::from_fn(|| self.next_entry()).take(PIECE_ELEMENTS));
+        let entries =
+            Vec::from_iter(std::iter::from_fn(|| self.next_entry()).take(MAX_PIECE_ELEMENTS));
         if !entries.is_empty() {
             return Some(Piece::Entries(entries));
         }
@@ -82,8 +85,8 @@ impl StandIns {
             Some(id) if next_id == Some(id) => drop(self.pending.pop_front()),
             Some(id) if next_id.map_or(has_ended, |next_id| id < next_id) => {
                 self.pending.pop_front();
-                (self.added, self.top_id) = (self.added + 1, id);
-                self.inner.extend((self.len > 0).then_some(id));
+                (self.added, self.max_id) = (self.added + 1, id);
+                self.to_delete.extend((self.len > 0).then_some(id));
                 let fields = vec!["deleted".into(), "1".into()];
                 return Some(Entry { id, fields });
             }
@@ -92,10 +95,10 @@ impl StandIns {
         self.entries.pop_front().inspect(|_| self.len += 1)
     }
 
-    /// The counters that are valid while the stand-ins exist.
+    /// Adjusts the counters so that they are valid while the stand-in entries exist.
     fn with_stand_ins(&self, counters: Counters) -> Counters {
         Counters {
-            last_id: counters.last_id.max(self.top_id),
+            last_id: counters.last_id.max(self.max_id),
             entries_added: counters.entries_added.max((self.len + self.added) as i64),
             ..counters
         }
@@ -103,11 +106,11 @@ impl StandIns {
 
     fn next_removal(&mut self) -> Option<Piece> {
         let counters = self.counters?;
-        if !self.inner.is_empty() {
+        if !self.to_delete.is_empty() {
             return Some(Piece::Delete {
                 ids: self
-                    .inner
-                    .split_off(self.inner.len().saturating_sub(PIECE_ELEMENTS)),
+                    .to_delete
+                    .split_off(self.to_delete.len().saturating_sub(MAX_PIECE_ELEMENTS)),
                 counters: self.with_stand_ins(counters),
             });
         }
@@ -120,7 +123,7 @@ impl StandIns {
 }
 
 impl Piece {
-    /// The IDs that it makes pending.
+    /// The IDs of the pending entries in this piece.
     pub fn pending_ids(&self) -> impl Iterator<Item = Id> {
         let pending = match self {
             Self::Consumer { pending, .. } => &pending[..],

@@ -1,10 +1,11 @@
-//! The decoder on a value of Redis 7.0, on the other versions, and on damage.
+//! Tests the stream decoder with a value from Redis 7.0, the other encoding versions, and corrupt input.
 
 use super::super::piece::PieceSize;
-use super::super::scan::{Scan, Stop};
+use super::super::scan::{ParseError, Scan};
 use super::*;
 
-/// What redis-server 7.0 dumps of the stream that [`COMMANDS`] rebuild. Its listpack has the deleted entry 2-0.
+/// The DUMP value from redis-server 7.0 for the stream that [`COMMANDS`] rebuild. Its listpack contains the deleted entry
+/// 2-0.
 const VALUE: &[u8] = b"\
     \x01\x10\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x05\x40\x40\x40\x00\x00\x00\x18\x00\x02\x01\
     \x01\x01\x01\x01\x81\x66\x02\x00\x01\x02\x01\x00\x01\x00\x01\x81\x61\x02\x04\x01\x03\x01\x01\x01\xdf\xfb\x02\x81\
@@ -23,26 +24,26 @@ const COMMANDS: [&str; 6] = [
     "XCLAIM s g c 0 1-5 2-0 TIME 9 RETRYCOUNT 4 JUSTID FORCE FORCE",
 ];
 
-/// The commands for a value that arrives a byte at a time.
-fn decode(version: u8, value: &[u8]) -> Result<Vec<String>, Stop> {
+/// Decodes a value that is fed one byte at a time, and returns the commands that rebuild it.
+fn decode(version: u8, value: &[u8]) -> Result<Vec<String>, ParseError> {
     let mut decoder = Decoder::new(version, PieceSize::Bounded);
     let (mut start, mut end, mut pieces) = (0, 0, Vec::new());
     while !decoder.is_done() {
         let mut scan = Scan::new(&value[start..end], (value.len() - start) as u64);
         match decoder.step(&mut scan) {
-            Err(Stop::Needs(_)) if end < value.len() => end += 1,
+            Err(ParseError::Incomplete(_)) if end < value.len() => end += 1,
             piece => {
                 pieces.extend(piece?);
-                start += scan.at();
+                start += scan.offset();
             }
         }
     }
     if start < value.len() {
-        return Err(Stop::Damage("bytes are left"));
+        return Err(ParseError::Corrupt("bytes are left"));
     }
     let commands = pieces.iter().flat_map(|piece| piece.commands(&"s".into()));
     Ok(commands
-        .map(|words| words.join(&b' ').escape_ascii().to_string())
+        .map(|args| args.join(&b' ').escape_ascii().to_string())
         .collect())
 }
 
@@ -56,12 +57,12 @@ fn replaced(old: &[u8], new: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_value_of_redis_becomes_the_commands_that_rebuild_it() {
+fn a_redis_value_decodes_to_commands_that_rebuild_it() {
     assert_eq!(decode(2, VALUE).unwrap(), COMMANDS);
 }
 
 #[test]
-fn the_counters_that_the_first_version_lacks_are_derived() {
+fn counters_missing_from_version_1_are_derived() {
     let value = replaced(
         b"\x01\x05\x02\x00\x03\x01\x01g\x03\x00\x03",
         b"\x01\x01g\x03\x00",
@@ -72,23 +73,23 @@ fn the_counters_that_the_first_version_lacks_are_derived() {
 }
 
 #[test]
-fn the_additions_of_later_versions_are_read() {
-    let third = replaced(b"\x01\x01c", b"\x01\x01c\0\0\0\0\0\0\0\0");
-    assert_eq!(decode(3, &third).unwrap(), COMMANDS);
+fn fields_added_in_later_versions_are_decoded() {
+    let version_3 = replaced(b"\x01\x01c", b"\x01\x01c\0\0\0\0\0\0\0\0");
+    assert_eq!(decode(3, &version_3).unwrap(), COMMANDS);
     let producers = b"\x09\x09\x01\x01p\x01\x01m\x03\x00\x01\x00";
     assert_eq!(
-        decode(4, &[&third[..], producers].concat()).unwrap(),
+        decode(4, &[&version_3[..], producers].concat()).unwrap(),
         COMMANDS
     );
-    let (front, owned) = third.split_at(third.len() - 33);
+    let (front, owned) = version_3.split_at(version_3.len() - 33);
     let unowned = decode(5, &[front, b"\0", owned, producers].concat()).unwrap();
     assert_eq!(unowned[6], COMMANDS[5].replace(" c ", "  "));
 }
 
 #[test]
-fn contradictions_are_refused() {
+fn inconsistent_values_are_rejected() {
     let (front, owned) = VALUE.split_at(VALUE.len() - 33);
-    for (value, why) in [
+    for (value, reason) in [
         (replaced(b"\xff\x02\x03", b"\xff\x01\x03"), "counters"),
         (replaced(b"\xff\x02\x03", b"\xff\x02\x02"), "counters"),
         ([front, b"\0"].concat(), "no consumer"),
@@ -96,14 +97,14 @@ fn contradictions_are_refused() {
     ] {
         let result = decode(2, &value);
         assert!(
-            matches!(result, Err(Stop::Damage(text)) if text.contains(why)),
+            matches!(result, Err(ParseError::Corrupt(text)) if text.contains(reason)),
             "{result:?}"
         );
     }
 }
 
 #[test]
-fn damage_never_panics() {
+fn corrupt_input_never_panics() {
     for at in 0..VALUE.len() {
         assert!(decode(2, &VALUE[..at]).is_err());
         for byte in [0, 1, 0x3f, 0x7f, 0x81, 0xc3, 0xf4, 0xff] {
@@ -115,7 +116,7 @@ fn damage_never_panics() {
 }
 
 #[test]
-fn entries_survive_a_listpack_however_far_apart_their_ids_are() {
+fn entries_with_distant_ids_round_trip_through_a_listpack() {
     let entry = |id, fields: &'static str| Entry {
         id,
         fields: fields.split(' ').map(Bytes::from).collect(),

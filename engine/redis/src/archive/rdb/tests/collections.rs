@@ -1,30 +1,30 @@
-//! Collections in every encoding, made by the formats' descriptions: what they decode to, and what is refused.
+//! Decoding and rejection of collections in every encoding, with inputs built from the format specifications.
 
 use super::super::listpack::Builder;
 use super::*;
 use trilith_store::ErrorKind;
 
-/// The commands that make the collections in a file, with `!` behind one whose elements have deadlines.
-fn decoded_in(file: &[u8], read_bytes: usize) -> Result<String> {
+/// Returns the commands that rebuild a file's collections, with `!` after a set whose members have TTLs.
+fn decode_to_commands(file: &[u8], read_bytes: usize) -> Result<String> {
     block_on(async {
         let mut file = open(file, read_bytes).await?;
-        let mut words = Vec::new();
+        let mut args = Vec::new();
         while file.next().await?.is_some() {
             let mut pieces = file.pieces();
             while let Some(piece) = pieces.next().await? {
-                words.extend(piece.commands(&"k".into()).concat());
+                args.extend(piece.commands(&"k".into()).concat());
             }
-            words.extend(pieces.has_deadlines().then(|| "!".into()));
+            args.extend(pieces.has_deadlines().then(|| "!".into()));
         }
-        Ok(words.join(&b' ').escape_ascii().to_string())
+        Ok(args.join(&b' ').escape_ascii().to_string())
     })
 }
 
-/// A file with one value, behind a template of the fields `f` and `g`.
-fn file_with(number: u8, value: &[u8]) -> Vec<u8> {
-    file_of(
+/// Builds a file with one value, preceded by a hash template with the fields `f` and `g`.
+fn file_with(type_byte: u8, value: &[u8]) -> Vec<u8> {
+    raw_file(
         17,
-        &[b"\xf2\x03\x02\x01f\x01g", &[number, 1, b'k'][..], value].concat(),
+        &[b"\xf2\x03\x02\x01f\x01g", &[type_byte, 1, b'k'][..], value].concat(),
     )
 }
 
@@ -34,12 +34,12 @@ fn string(bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-fn listpack(words: &str) -> Vec<u8> {
+fn listpack(elements: &str) -> Vec<u8> {
     let mut builder = Builder::default();
-    for word in words.split_whitespace() {
-        match word.parse() {
+    for element in elements.split_whitespace() {
+        match element.parse() {
             Ok(integer) => builder.integer(integer),
-            Err(_) => builder.string(word.as_bytes()),
+            Err(_) => builder.string(element.as_bytes()),
         }
     }
     string(&builder.finish())
@@ -93,13 +93,13 @@ fn values() -> Vec<(u8, Vec<u8>, &'static str)> {
 }
 
 #[test]
-fn every_encoding_is_decoded_however_its_bytes_arrive() {
-    for (number, value, expected) in values() {
+fn every_encoding_is_decoded_at_any_read_size() {
+    for (type_byte, value, expected) in values() {
         for read_bytes in [1, 7, READ_BYTES] {
             assert_eq!(
-                decoded_in(&file_with(number, &value), read_bytes).unwrap(),
+                decode_to_commands(&file_with(type_byte, &value), read_bytes).unwrap(),
                 expected,
-                "{number}"
+                "{type_byte}"
             );
         }
     }
@@ -114,26 +114,26 @@ fn every_encoding_is_decoded_however_its_bytes_arrive() {
             &[0; 8],
         ]
         .concat();
-        assert_eq!(decoded_in(&file, 1).unwrap(), expected);
+        assert_eq!(decode_to_commands(&file, 1).unwrap(), expected);
     }
 }
 
 #[test]
 fn no_changed_byte_causes_a_panic() {
-    for (number, value, _) in values() {
-        for place in 0..value.len() {
+    for (type_byte, value, _) in values() {
+        for offset in 0..value.len() {
             for byte in [0, 1, 0x40, 0x80, 0xc0, 0xe0, 0xf0, 0xf4, 0xfe, 0xff] {
                 let mut changed = value.clone();
-                changed[place] = byte;
-                let _ = decoded_in(&file_with(number, &changed), READ_BYTES);
+                changed[offset] = byte;
+                let _ = decode_to_commands(&file_with(type_byte, &changed), READ_BYTES);
             }
         }
     }
 }
 
 #[test]
-fn what_no_server_writes_is_corrupt() {
-    for (number, value) in [
+fn malformed_values_are_corrupt() {
+    for (type_byte, value) in [
         (3, b"\x01\x01a\xfd".into()),
         (11, string(b"\x02\0\0\0\xff\xff\xff\xff\x07\0")),
         (16, listpack("f v g")),
@@ -143,13 +143,13 @@ fn what_no_server_writes_is_corrupt() {
         (23, listpack("f v")),
         (30, listpack("3 v")),
     ] {
-        let error = decoded_in(&file_with(number, &value), READ_BYTES).unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Corrupt, "{number}");
+        let error = decode_to_commands(&file_with(type_byte, &value), READ_BYTES).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Corrupt, "{type_byte}");
     }
 }
 
 #[test]
-fn a_long_collection_comes_in_pieces_all_of_which_have_to_be_read() {
+fn a_long_collection_is_split_into_pieces_that_must_all_be_read() {
     let file = file_with(1, &[b"\x50\0".into(), b"\x01a".repeat(4096)].concat());
     block_on(async {
         let mut file = open(&file, READ_BYTES).await.unwrap();

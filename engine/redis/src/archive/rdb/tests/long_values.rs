@@ -1,19 +1,19 @@
-//! Values that are far longer than what a reader holds.
+//! Values that are far longer than the reader's buffer.
 
 use bytes::Bytes;
 use trilith_store::ErrorKind;
 use trilith_store::random::Random;
 
 use super::super::listpack::Builder;
-use super::super::piece::{PIECE_BYTES, PIECE_ELEMENTS};
+use super::super::piece::{MAX_PIECE_ELEMENTS, PIECE_BYTES};
 use super::super::stream::{self, BackLength, Id};
-use super::super::{Piece, Strings, put_lzf_head};
+use super::super::{Piece, StringEncoder, put_lzf_header};
 use super::*;
 use crate::archive::lzf::Compressor;
 use crate::archive::sparse::STRING_PART_BYTES;
 use crate::collection::Page;
 
-/// Text with literals, and with copies from near and from far.
+/// Generates compressible data, with literals and both near and far back-references.
 fn text(len: usize) -> Vec<u8> {
     let (mut random, mut text) = (Random::new(1), Vec::new());
     while text.len() < len {
@@ -25,7 +25,7 @@ fn text(len: usize) -> Vec<u8> {
     text
 }
 
-/// The parts of the long string that a file begins with.
+/// Reads the parts of the first long string in a file.
 fn parts(file: &[u8], read_bytes: usize) -> Result<Vec<Bytes>> {
     block_on(async {
         let (mut file, mut parts) = (open(file, read_bytes).await?, Vec::new());
@@ -60,13 +60,13 @@ fn a_long_string_is_read_in_parts() {
 }
 
 #[test]
-fn a_long_string_of_another_length_than_stated_is_corrupt_even_if_it_is_skipped() {
+fn a_long_string_with_a_wrong_declared_length_is_corrupt_even_if_skipped() {
     let (value, mut compressed) = (text(2 << 20), Vec::new());
     assert!(Compressor::default().compress(&value, &mut compressed));
     for len in [0, value.len() - 1000, value.len() - 1, value.len() + 1] {
         let mut item = b"\0\x01k".to_vec();
-        put_lzf_head(&mut item, compressed.len(), len);
-        let file = file_of(9, &[item, compressed.clone()].concat());
+        put_lzf_header(&mut item, compressed.len(), len);
+        let file = raw_file(9, &[item, compressed.clone()].concat());
         let skipped = block_on(async {
             let mut file = open(&file, READ_BYTES).await?;
             while file.next().await?.is_some() {}
@@ -76,9 +76,9 @@ fn a_long_string_of_another_length_than_stated_is_corrupt_even_if_it_is_skipped(
     }
 }
 
-/// The pieces of a value, each of which has to be small.
-fn pieces(of: u8, value: &[u8]) -> Vec<Piece> {
-    let file = file_of(12, &[&[of, 1, b'k'], value].concat());
+/// Reads the pieces of a value, and asserts that each is small.
+fn pieces(type_byte: u8, value: &[u8]) -> Vec<Piece> {
+    let file = raw_file(12, &[&[type_byte, 1, b'k'], value].concat());
     block_on(async {
         let (mut file, mut all) = (open(&file, 1000).await.unwrap(), Vec::new());
         file.next().await.unwrap();
@@ -94,30 +94,30 @@ fn pieces(of: u8, value: &[u8]) -> Vec<Piece> {
 
 #[test]
 fn a_long_packed_string_is_read_in_pieces() {
-    let words = Vec::from_iter((0..40_000).map(|n| match n % 10_000 {
+    let elements = Vec::from_iter((0..40_000).map(|n| match n % 10_000 {
         7 => Bytes::from(text(100_000)),
         _ => Bytes::from(format!("word {n}")),
     }));
     let mut listpack = Builder::default();
-    words.iter().for_each(|word| listpack.string(word));
+    elements.iter().for_each(|element| listpack.string(element));
     let listpack = listpack.finish();
     for compress in [true, false] {
         let mut value = Vec::new();
-        Strings::new(compress).put(&mut value, &listpack);
+        StringEncoder::new(compress).put(&mut value, &listpack);
         let commands = pieces(16, &value)
             .into_iter()
             .flat_map(|piece| piece.commands(&"k".into()));
         assert!(
             commands
                 .flat_map(|command| command[2..].to_vec())
-                .eq(words.iter().cloned())
+                .eq(elements.iter().cloned())
         );
     }
 }
 
 #[test]
 fn a_long_intset_is_read_in_pieces() {
-    let len = 100 * PIECE_ELEMENTS as u32;
+    let len = 100 * MAX_PIECE_ELEMENTS as u32;
     let intset = Vec::from_iter(
         [4, len]
             .into_iter()
@@ -125,7 +125,7 @@ fn a_long_intset_is_read_in_pieces() {
             .flat_map(u32::to_le_bytes),
     );
     let mut value = Vec::new();
-    Strings::new(true).put(&mut value, &intset);
+    StringEncoder::new(true).put(&mut value, &intset);
     let members = pieces(11, &value)
         .into_iter()
         .flat_map(|piece| Page::Elements(piece).into_members());

@@ -1,10 +1,10 @@
-//! The output follows the format, and reads back.
+//! The encoder's output follows the format and round-trips through the reader.
 
 use proptest::prelude::*;
 
 use super::*;
 
-fn plain(version: u16) -> EncodeOptions {
+fn uncompressed(version: u16) -> EncodeOptions {
     EncodeOptions {
         version,
         compress: false,
@@ -12,14 +12,14 @@ fn plain(version: u16) -> EncodeOptions {
 }
 
 #[test]
-fn a_file_is_byte_for_byte_what_the_documentation_says() {
+fn output_matches_the_documented_format_byte_for_byte() {
     let mut encoder = Encoder::new(EncodeOptions::default()).unwrap();
     let mut out = Vec::new();
-    let sizes = Sizes {
+    let counts = KeyCounts {
         keys: 2,
         keys_with_deadline: 1,
     };
-    encoder.header(&mut out, &[("ctime", b"1700000000")], sizes);
+    encoder.header(&mut out, &[("ctime", b"1700000000")], counts);
     encoder.entry(&mut out, b"key", b"value", 0);
     encoder.entry(&mut out, b"12", &[b'a'; 30], 0x0123_4567_89ab);
     encoder.end(&mut out);
@@ -30,7 +30,7 @@ fn a_file_is_byte_for_byte_what_the_documentation_says() {
     expected.extend(b"\xfe\x00\xfb\x02\x01");
     expected.extend(b"\x00\x03key\x05value");
     expected.extend(b"\xfc\xab\x89\x67\x45\x23\x01\x00\x00");
-    // 30 times the same byte: the byte, and 29 copies of it from one byte back.
+    // 30 identical bytes: one literal, then a back-reference of length 29 at distance 1.
     expected.extend(b"\x00\xc0\x0c\xc3\x05\x1e\x00a\xe0\x14\x00");
     expected.push(0xff);
     let crc = crate::archive::crc64::update(0, &expected);
@@ -39,9 +39,9 @@ fn a_file_is_byte_for_byte_what_the_documentation_says() {
 }
 
 #[test]
-fn every_version_that_is_written_has_the_same_content() {
+fn versions_9_to_11_have_the_same_content() {
     let entries = vec![(b"key".to_vec(), b"value".to_vec(), 5)];
-    let files = [9, 10, 11].map(|version| encoded(plain(version), &entries));
+    let files = [9, 10, 11].map(|version| encoded(uncompressed(version), &entries));
     for (file, version) in files.iter().zip([9, 10, 11]) {
         assert_eq!(file[..9], *format!("REDIS{version:04}").as_bytes());
         assert_eq!(file[9..file.len() - 8], files[0][9..files[0].len() - 8]);
@@ -50,7 +50,7 @@ fn every_version_that_is_written_has_the_same_content() {
 }
 
 #[test]
-fn only_a_number_that_can_be_written_in_one_way_is_stored_as_one() {
+fn only_canonical_integers_use_the_integer_encoding() {
     for (text, stored) in [
         ("0", 2),
         ("-1", 2),
@@ -63,7 +63,7 @@ fn only_a_number_that_can_be_written_in_one_way_is_stored_as_one() {
         ("32768", 5),
         ("2147483647", 5),
         ("-2147483648", 5),
-        // Too large, or with another way to write it, or not a number.
+        // Too large, not canonical, or not a number.
         ("2147483648", 11),
         ("-2147483649", 12),
         ("99999999999", 12),
@@ -77,15 +77,15 @@ fn only_a_number_that_can_be_written_in_one_way_is_stored_as_one() {
         ("", 1),
     ] {
         let entries = vec![(b"key".to_vec(), text.into(), 0)];
-        let file = encoded(plain(9), &entries);
-        let without = encoded(plain(9), &[]);
-        assert_eq!(file.len() - without.len(), 5 + stored, "{text:?}");
+        let file = encoded(uncompressed(9), &entries);
+        let empty_file = encoded(uncompressed(9), &[]);
+        assert_eq!(file.len() - empty_file.len(), 5 + stored, "{text:?}");
         assert_eq!(read(&file).unwrap().entries, entries, "{text:?}");
     }
 }
 
 #[test]
-fn lengths_of_every_form_come_back() {
+fn every_length_encoding_round_trips() {
     for len in [
         0,
         1,
@@ -109,28 +109,28 @@ fn lengths_of_every_form_come_back() {
                 ..EncodeOptions::default()
             };
             let file = encoded(options, &entries);
-            assert_eq!(read_in(&file, READ_BYTES).unwrap().entries, entries);
-            assert_eq!(read_in(&file, 1000).unwrap().entries, entries);
+            assert_eq!(read_with_size(&file, READ_BYTES).unwrap().entries, entries);
+            assert_eq!(read_with_size(&file, 1000).unwrap().entries, entries);
         }
     }
 }
 
 #[test]
-fn a_deadline_that_readers_would_take_for_negative_is_the_latest_there_is() {
+fn a_deadline_above_i64_max_is_clamped() {
     let entries = [(b"k".to_vec(), b"v".to_vec(), u64::MAX)];
-    let content = read(&encoded(plain(9), &entries)).unwrap();
+    let content = read(&encoded(uncompressed(9), &entries)).unwrap();
     assert_eq!(content.entries[0].2, i64::MAX as u64);
 }
 
 #[test]
-fn a_file_is_read_in_its_order_with_offsets() {
-    let mut encoder = Encoder::new(plain(10)).unwrap();
+fn items_are_returned_in_file_order_with_offsets() {
+    let mut encoder = Encoder::new(uncompressed(10)).unwrap();
     let mut file = Vec::new();
-    let sizes = Sizes {
+    let counts = KeyCounts {
         keys: 70,
         keys_with_deadline: 1 << 40,
     };
-    encoder.header(&mut file, &[("redis-ver", b"7.0.15"), ("n", b"5")], sizes);
+    encoder.header(&mut file, &[("redis-ver", b"7.0.15"), ("n", b"5")], counts);
     let first = file.len() as u64;
     encoder.entry(&mut file, b"a", b"1", 9);
     let second = file.len() as u64;
@@ -147,7 +147,7 @@ fn a_file_is_read_in_its_order_with_offsets() {
             value: b"5",
         },
         Item::Select(0),
-        Item::Sizes(sizes),
+        Item::KeyCounts(counts),
         Item::Entry {
             offset: first,
             database: 0,
@@ -166,20 +166,20 @@ fn a_file_is_read_in_its_order_with_offsets() {
     assert_eq!(content.items, expected.map(|item| format!("{item:?}")));
     let offset = file.len() as u64;
     assert_eq!(
-        content.ending,
-        Ending {
+        content.file_end,
+        FileEnd {
             offset,
-            checked: true
+            has_checksum: true
         }
     );
 }
 
 #[test]
-fn what_stands_behind_the_end_is_not_read() {
-    let mut file = encoded(plain(9), &[(b"k".to_vec(), b"v".to_vec(), 0)]);
+fn trailing_data_is_ignored() {
+    let mut file = encoded(uncompressed(9), &[(b"k".to_vec(), b"v".to_vec(), 0)]);
     let offset = file.len() as u64;
     file.extend(b"*1\r\n$4\r\nPING\r\n");
-    assert_eq!(read(&file).unwrap().ending.offset, offset);
+    assert_eq!(read(&file).unwrap().file_end.offset, offset);
 }
 
 fn bytes() -> impl Strategy<Value = Vec<u8>> {
@@ -194,7 +194,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn what_is_written_comes_back(
+    fn arbitrary_entries_round_trip(
         entries in prop::collection::vec(
             (bytes(), bytes(), prop_oneof![Just(0), 0..=i64::MAX as u64]),
             0..20,
@@ -204,9 +204,9 @@ proptest! {
         read_bytes in 1usize..2000,
     ) {
         let file = encoded(EncodeOptions { version, compress }, &entries);
-        let content = read_in(&file, read_bytes).unwrap();
+        let content = read_with_size(&file, read_bytes).unwrap();
         prop_assert_eq!(content.entries, entries);
         let offset = file.len() as u64;
-        prop_assert_eq!(content.ending, Ending { offset, checked: true });
+        prop_assert_eq!(content.file_end, FileEnd { offset, has_checksum: true });
     }
 }

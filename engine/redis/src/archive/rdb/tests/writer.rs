@@ -1,4 +1,4 @@
-//! A file gets its name when it is complete and synced, and not before.
+//! A file is renamed into place only once it is complete and synced.
 
 use super::super::Writer;
 use super::*;
@@ -15,7 +15,7 @@ fn value(generation: u8, number: usize) -> Vec<u8> {
 }
 
 async fn write<S: Storage>(storage: &S, generation: u8, keys: usize) -> Result<()> {
-    let mut file = begin(storage).await?;
+    let mut file = create_writer(storage).await?;
     for number in 0..keys {
         let key = number.to_string();
         let value = value(generation, number);
@@ -24,23 +24,30 @@ async fn write<S: Storage>(storage: &S, generation: u8, keys: usize) -> Result<(
     let bytes = file.bytes();
     let written = file.finish().await?;
     assert_eq!(written.keys, keys as u64);
-    // The end and the checksum.
+    // The end-of-file opcode and the checksum.
     assert_eq!(written.bytes, bytes + 9);
     Ok(())
 }
 
-async fn begin<S: Storage>(storage: &S) -> Result<Writer<S>> {
+async fn create_writer<S: Storage>(storage: &S) -> Result<Writer<S>> {
     let options = EncodeOptions {
         version: 10,
         compress: false,
     };
-    Writer::create(storage.clone(), "dump.rdb", options, &[], Sizes::default()).await
+    Writer::create(
+        storage.clone(),
+        "dump.rdb",
+        options,
+        &[],
+        KeyCounts::default(),
+    )
+    .await
 }
 
-/// How many keys the file has, and of which generation they are.
+/// Verifies a file's entries, and returns their generation and count.
 fn generation_of(bytes: &[u8]) -> (u8, usize) {
-    let content = read_in(bytes, READ_BYTES).unwrap();
-    assert!(content.ending.checked);
+    let content = read_with_size(bytes, READ_BYTES).unwrap();
+    assert!(content.file_end.has_checksum);
     let generation = content.entries[0].1[0];
     for (number, (key, found, _)) in content.entries.iter().enumerate() {
         assert_eq!(*key, number.to_string().as_bytes());
@@ -51,28 +58,28 @@ fn generation_of(bytes: &[u8]) -> (u8, usize) {
 
 #[test]
 fn after_a_crash_at_any_operation_the_file_is_the_old_one_or_the_new_one() {
-    let both = async |storage: FaultyStorage| {
+    let write_both = async |storage: FaultyStorage| {
         storage.load().await?;
         write(&storage, 1, 3).await?;
         write(&storage, 2, 25).await
     };
-    let calm = FaultyStorage::new();
-    block_on(both(calm.clone())).unwrap();
-    assert!(calm.count(OpKind::SettleWritten) > 2);
+    let fault_free = FaultyStorage::new();
+    block_on(write_both(fault_free.clone())).unwrap();
+    assert!(fault_free.count(OpKind::SettleWritten) > 2);
     let mut seen = [0; 3];
-    for point in Plan::every_crash(calm.operations()) {
+    for point in Plan::every_crash(fault_free.operations()) {
         let storage = FaultyStorage::with_plan(point.plan());
-        block_on(both(storage.clone())).unwrap_err();
-        let old_is_there = storage
+        block_on(write_both(storage.clone())).unwrap_err();
+        let old_file_exists = storage
             .log()
             .iter()
             .any(|op| op.kind == OpKind::Replace && op.failed.is_none());
         for mode in CrashMode::all(0..4) {
-            let found = storage.restart(mode).bytes_of(&dump());
+            let found = storage.restart(mode).bytes_of(&dump_object());
             match found.map(|bytes| generation_of(&bytes)) {
                 Some((1, 3)) => seen[1] += 1,
                 Some((2, 25)) => seen[2] += 1,
-                None if !old_is_there => seen[0] += 1,
+                None if !old_file_exists => seen[0] += 1,
                 other => panic!("{point:?}, {mode:?}: {other:?}"),
             }
         }
@@ -89,16 +96,16 @@ fn long_files_are_synced_as_they_grow() {
     let appends = log.iter().filter(|op| op.kind == OpKind::Append);
     let largest = appends.map(|op| op.bytes).max().unwrap();
     assert!(largest <= 1 << 20, "{largest}");
-    let bytes = storage.bytes_of(&dump()).unwrap();
+    let bytes = storage.bytes_of(&dump_object()).unwrap();
     assert_eq!(generation_of(&bytes), (1, 400));
 }
 
 #[test]
-fn a_file_that_is_given_up_leaves_nothing() {
+fn an_abandoned_file_leaves_no_draft() {
     let storage = FaultyStorage::new();
     block_on(async {
         write(&storage, 1, 2).await?;
-        let mut file = begin(&storage).await?;
+        let mut file = create_writer(&storage).await?;
         file.entry(b"0", &[2], 0).await?;
         file.abandon().await
     })
@@ -108,18 +115,27 @@ fn a_file_that_is_given_up_leaves_nothing() {
         .into_iter()
         .map(|(name, _)| name)
         .collect();
-    assert_eq!(names, [dump()]);
-    assert_eq!(generation_of(&storage.bytes_of(&dump()).unwrap()), (1, 2));
+    assert_eq!(names, [dump_object()]);
+    assert_eq!(
+        generation_of(&storage.bytes_of(&dump_object()).unwrap()),
+        (1, 2)
+    );
 }
 
 #[test]
-fn a_version_that_is_not_written_touches_nothing() {
+fn an_unsupported_version_fails_before_any_io() {
     let storage = FaultyStorage::new();
     let options = EncodeOptions {
         version: 13,
         compress: true,
     };
-    let writer = Writer::create(storage.clone(), "dump.rdb", options, &[], Sizes::default());
+    let writer = Writer::create(
+        storage.clone(),
+        "dump.rdb",
+        options,
+        &[],
+        KeyCounts::default(),
+    );
     let error = block_on(writer).err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Invalid);
     assert_eq!(storage.operations(), 0);

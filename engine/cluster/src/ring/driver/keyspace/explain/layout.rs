@@ -19,7 +19,7 @@ pub(super) struct Layout {
 impl Layout {
     /// `None` unless the key holds a collection. Reads no nodes.
     pub(super) fn read(key: &Bytes, state: &mut State<'_>) -> Result<Option<Self>, Abort> {
-        let read = match state.meta(key)?.map(|meta| meta.of) {
+        let read = match state.meta(key)?.map(|meta| meta.kind) {
             None | Some(Type::String) => return Ok(None),
             Some(Type::List) => Self::read_as::<List>(key, state),
             Some(Type::Set) => Self::read_as::<Set>(key, state),
@@ -28,7 +28,7 @@ impl Layout {
             Some(Type::Stream) => Self::read_as::<Stream>(key, state),
         };
         match read {
-            Err(Stop::Halt(halt)) => Err(halt),
+            Err(Stop::Abort(halt)) => Err(halt),
             read => Ok(read.ok()),
         }
     }

@@ -54,7 +54,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     }
 
     async fn path_of(&self, key: &Bytes, command: &Command) -> Result<Path> {
-        let (database, _) = command.unwrapped();
+        let (database, _) = command.split_database();
         let range = self.env.mode.range_of(key);
         let (leader, replica) = self.replica_of(range);
         let mut path = Path {
@@ -75,7 +75,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             path.outcome = Some(outcome);
         }
         if path.is_looked_up() && self.shards.generation_of(range).is_some() {
-            let record = internal_key(self.env.mode.home_of(database, key), key);
+            let record = internal_key(self.env.mode.namespace_of(database, key), key);
             path.found = Some(self.env.store.db().explain_steps(&record).await?);
             let scope = Scope::at(self.env.mode, self.logs.time_of(range), 0);
             let read = |state: &mut State<'_>| {

@@ -15,7 +15,7 @@ use crate::ring::effect::Outcome;
 use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
 use crate::ring::store::{LocalEntry, Submission, Ticket};
-use trilith_redis::command::Answer;
+use trilith_redis::command::PipelineResult;
 use trilith_store::{Result, Runtime, Storage};
 
 /// The range of an entry, its content, and whether it takes effect atomically with the next one.
@@ -134,11 +134,11 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
         let submitted = self.replicas.submit(ops, how).await;
         if let Some((ticket, submission, appended)) = appended.flatten() {
             let finished = self.finish(ticket, &submission).await;
-            let mut answers = submission.take().requests.answers.into_iter();
+            let mut answers = submission.take().requests.results.into_iter();
             for (index, range) in appended {
                 ops[index].outcome = Some(match (finished, answers.next()) {
-                    (Finished::Applied, Some(Answer::Reply(reply))) => done(reply, 0),
-                    (Finished::Applied, Some(Answer::Empty)) => self.applied(range),
+                    (Finished::Applied, Some(PipelineResult::Reply(reply))) => done(reply, 0),
+                    (Finished::Applied, Some(PipelineResult::Empty)) => self.applied(range),
                     (Finished::Void, _) => NOT_WRITTEN,
                     _ => Outcome::Unknown,
                 });

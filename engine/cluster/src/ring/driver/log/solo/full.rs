@@ -18,8 +18,8 @@ const MAX_OVERDRAFT_BYTES: u64 = 16 << 10;
 impl Op<'_> {
     /// Whether it is accepted when deletes have nearly used up the reserve.
     fn may_overdraw(&self, overdraft: u64) -> bool {
-        match self.command.map(|command| command.unwrapped().1) {
-            Some(Command::Clear | Command::ClearDatabase) => true,
+        match self.command.map(|command| command.split_database().1) {
+            Some(Command::FlushAll | Command::FlushDb) => true,
             Some(Command::Del(_)) | None => overdraft < MAX_OVERDRAFT_BYTES,
             Some(_) => self.kind != Kind::Write,
         }

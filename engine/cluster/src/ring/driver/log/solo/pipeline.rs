@@ -15,7 +15,7 @@ use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
 use crate::ring::store::{Submission, Ticket};
 use trilith_redis::command::{
-    Answer, Bounds, Command, Pipeline, ReadOptions, bounded_payload, put_payload,
+    Bounds, Command, Pipeline, PipelineResult, ReadOptions, bounded_payload, put_payload,
 };
 use trilith_store::db::Pin;
 use trilith_store::{Runtime, Storage};
@@ -39,7 +39,7 @@ pub struct Plan {
 
 /// The answers to the commands of a pipeline, the states that they refer to, and the time of its reads. If the outcome of
 /// the writes is unknown, there are no answers, and at most one state: from before all of them.
-type Answers<S, R> = (Vec<Answer>, Vec<Pin<S, R>>, u64);
+type Answers<S, R> = (Vec<PipelineResult>, Vec<Pin<S, R>>, u64);
 
 impl<S: Storage, R: Runtime> Solo<S, R> {
     /// Encodes the writes among commands for these ranges. `None` if a command cannot be logged as it is.
@@ -111,11 +111,11 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
         let (answers, pins) = match finished {
             Finished::Applied => {
                 (env.counters).note_reads(pipeline.reads.hits, pipeline.reads.misses);
-                (pipeline.answers, submitted.pins)
+                (pipeline.results, submitted.pins)
             }
             Finished::Void => return None,
             Finished::Interrupted => {
-                let before = before.filter(|_| pipeline.answers.is_empty());
+                let before = before.filter(|_| pipeline.results.is_empty());
                 (Vec::new(), before.into_iter().collect())
             }
         };
@@ -140,7 +140,7 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
             mode: self.env.mode,
             time_ms,
             seed: seed.unwrap_or(0),
-            streams: how.streams,
+            can_stream: how.streams,
         };
         let submission = Submission::new(Pipeline::new(std::mem::take(commands), run, options));
         // A range that is only read must not be reclaimed before the pipeline has run either.

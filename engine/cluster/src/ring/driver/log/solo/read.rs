@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::Solo;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
-use trilith_redis::collection::Home;
+use trilith_redis::collection::Namespace;
 use trilith_redis::command::{Command, Encoder};
 use trilith_store::{Runtime, Storage};
 
@@ -36,10 +36,11 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
         let now_ms = || env.runtime.wall_ms().max(slot.time_ms.load(Relaxed));
         // If it was reclaimed meanwhile, the range may have moved to other nodes and been destroyed here.
         let is_valid = || slot.epoch() == Some(epoch);
-        let (hits, misses) = match command.unwrapped() {
+        let (hits, misses) = match command.split_database() {
             (database, Command::Get(key)) => {
                 let (range, mut value) = (range as u16, Vec::new());
-                let found = (env.store).get_now(Home { range, database }, key, now_ms, &mut value);
+                let found =
+                    (env.store).get_now(Namespace { range, database }, key, now_ms, &mut value);
                 let found = found.filter(|_| is_valid())?;
                 match found {
                     true => out.bulk(&value),

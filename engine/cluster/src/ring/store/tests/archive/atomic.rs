@@ -71,7 +71,7 @@ impl History {
         let store = &mut self.store;
         let mut entries = Vec::new();
         for (nth, range) in RANGES.into_iter().enumerate() {
-            let mut commands = Vec::from_iter(flushes.then_some(Command::ClearDatabase));
+            let mut commands = Vec::from_iter(flushes.then_some(Command::FlushDb));
             commands.extend([0, 1].map(|n| set(range, n, value)));
             store.index[nth] += 1;
             let transaction = Command::Exec(Transaction::new(Vec::new(), commands).into());
@@ -101,8 +101,8 @@ impl History {
         assert!(Some(&recovered(&self.survivor())) == self.states.last());
         let storage = self.survivor();
         let manifest = Manifest::decode(&storage.bytes_of(&names::manifest()).unwrap()).unwrap();
-        for file in manifest.increments.iter().rev() {
-            let object = names::in_folder(&file.name);
+        for file in manifest.incrementals.iter().rev() {
+            let object = names::in_directory(&file.name);
             let bytes = storage.bytes_of(&object).unwrap();
             let is_start = |&at: &usize| bytes[at - 1] == b'\n' && b"*#".contains(&bytes[at]);
             for cut in (1..bytes.len()).rev().filter(is_start) {
@@ -113,7 +113,7 @@ impl History {
             }
             // The file before it becomes the newest.
             let mut shorter = manifest.clone();
-            shorter.increments.retain(|other| other.seq < file.seq);
+            shorter.incrementals.retain(|other| other.seq < file.seq);
             storage.tamper(&names::manifest(), |bytes| *bytes = shorter.encode());
         }
     }

@@ -109,7 +109,9 @@ impl Workload<'_> {
     }
 
     async fn flush_all(&mut self) -> Result<()> {
-        let entries = (0..3).map(|nth| self.next(nth, &Command::Clear)).collect();
+        let entries = (0..3)
+            .map(|nth| self.next(nth, &Command::FlushAll))
+            .collect();
         self.begin(Model::clear);
         self.append_local(entries).await?;
         self.done();

@@ -1,7 +1,7 @@
 //! Files of the archive that cannot be written or read: the store goes on, says so, and begins them anew when it can.
 
 use super::*;
-use trilith_redis::archive::aof::{Item, Kind, Line, Reader, names};
+use trilith_redis::archive::aof::{AnnotationKind, Item, Kind, Reader, names};
 use trilith_store::Storage;
 use trilith_store::storage::Reader as _;
 use trilith_store::storage::faulty::{Fault, Op, OpKind, When};
@@ -34,7 +34,7 @@ fn without_room_for_the_archive_the_store_goes_on_and_the_archive_comes_back() {
     let last = store
         .files()
         .manifest
-        .increments
+        .incrementals
         .last()
         .unwrap()
         .name
@@ -52,7 +52,7 @@ fn without_room_for_the_archive_the_store_goes_on_and_the_archive_comes_back() {
     assert!(store.stats().aof.rewrites.failures > 0);
     store.process.storage.set_plan(Plan::new());
     check_healed(&store);
-    let ended = Object::Archive(format!("{}/{last}", names::FOLDER).into());
+    let ended = Object::Archive(format!("{}/{last}", names::DIRECTORY).into());
     assert!(
         ends_with_gap(&store.process.storage, &ended),
         "what the files before cover ends there"
@@ -79,7 +79,8 @@ pub(super) fn ends_with_gap(storage: &FaultyStorage, object: &Object) -> bool {
         while let Some(item) = reader.next().await.unwrap() {
             match item {
                 Item::Annotation {
-                    line: Line::Gap(_), ..
+                    kind: AnnotationKind::Gap(_),
+                    ..
                 } => has_gap = true,
                 Item::Command(_) => has_gap = false,
                 Item::Annotation { .. } => {}
@@ -190,16 +191,16 @@ fn what_cannot_be_read_is_laid_aside_and_begun_anew() {
             storage.tamper(&names::manifest(), |bytes| bytes.truncate(7));
         },
         |storage, manifest| {
-            let object = names::in_folder(&manifest.increments[0].name);
+            let object = names::in_directory(&manifest.incrementals[0].name);
             storage.tamper(&object, |bytes| bytes[3] = b'!');
         },
         |storage, manifest| {
-            let object = names::in_folder(&manifest.base.as_ref().unwrap().name);
+            let object = names::in_directory(&manifest.base.as_ref().unwrap().name);
             futures_lite::future::block_on(storage.remove(vec![object])).unwrap();
             futures_lite::future::block_on(storage.commit(storage.meta().unwrap())).unwrap();
         },
         |storage, manifest| {
-            let object = names::in_folder(&manifest.increments[0].name);
+            let object = names::in_directory(&manifest.incrementals[0].name);
             storage.tamper(&object, Vec::clear);
         },
     ];
@@ -232,7 +233,7 @@ fn damage_behind_which_more_follows_is_cut_off_with_it() {
         store.set(0, n, b"some value");
         store.sleep(Duration::from_millis(1_100));
     }
-    let object = names::in_folder(&store.files().manifest.increments[0].name);
+    let object = names::in_directory(&store.files().manifest.incrementals[0].name);
     // A bit of a value, which nothing but a checksum tells.
     let text = store.process.storage.bytes_of(&object).unwrap();
     let at = text

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_lite::future::block_on;
 
-use trilith_redis::archive::aof::{Item, Line, Manifest, Reader, names};
+use trilith_redis::archive::aof::{AnnotationKind, Item, Manifest, Reader, names};
 use trilith_redis::archive::rdb;
 use trilith_store::storage::faulty::CrashMode;
 use trilith_store::{FaultyStorage, Object, Storage};
@@ -50,13 +50,13 @@ fn read_files(storage: &FaultyStorage, may_be_torn: bool) -> Archived {
     let manifest = Manifest::decode(&text).unwrap();
     let mut archived = Archived::default();
     if let Some(base) = &manifest.base {
-        archived.model = snapshot(&storage, &names::in_folder(&base.name));
+        archived.model = snapshot(&storage, &names::in_directory(&base.name));
     }
-    let last = manifest.increments.last().map(|file| file.seq);
-    for file in &manifest.increments {
+    let last = manifest.incrementals.last().map(|file| file.seq);
+    for file in &manifest.incrementals {
         let is_last = Some(file.seq) == last;
         let may_be_torn = may_be_torn && is_last;
-        archived.read_commands(&storage, &names::in_folder(&file.name), may_be_torn);
+        archived.read_commands(&storage, &names::in_directory(&file.name), may_be_torn);
     }
     archived.manifest = manifest;
     archived
@@ -100,14 +100,14 @@ impl Archived {
                     let words = command.args.iter().map(|word| word.to_vec()).collect();
                     self.run(words);
                 }
-                Item::Annotation { line, .. } => match line {
-                    Line::Timestamp(second) => self.times.push(second),
-                    Line::Gap(_) => self.has_gap = true,
+                Item::Annotation { kind: line, .. } => match line {
+                    AnnotationKind::Timestamp(second) => self.times.push(second),
+                    AnnotationKind::Gap(_) => self.has_gap = true,
                     _ => {}
                 },
             }
         }
-        let is_torn = reader.ending().tear.is_some();
+        let is_torn = reader.end_state().torn_tail.is_some();
         assert!(may_be_torn || !is_torn, "{object} is torn");
     }
 

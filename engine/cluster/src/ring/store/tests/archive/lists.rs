@@ -3,14 +3,14 @@
 use super::*;
 use crate::restore::{Recovery, Sink};
 use trilith_redis::archive::aof::names;
-use trilith_redis::command::testing::words;
-use trilith_redis::command::{Parsed, Transaction, Volatile, parse};
+use trilith_redis::command::testing::split_args;
+use trilith_redis::command::{MemoryKeyspace, Parsed, Transaction, parse};
 use trilith_store::random::Random;
 
 /// A line whose `KEY` is a list of the `nth` range, in a database.
 pub(super) fn line(nth: usize, database: u8, line: &str) -> Command {
     let key = String::from_utf8(key(RANGES[nth], 0).to_vec()).unwrap();
-    match parse(&mut words(&line.replace("KEY", &key))) {
+    match parse(&mut split_args(&line.replace("KEY", &key))) {
         Ok(Parsed::Store(command)) => command.in_database(database),
         other => panic!("{other:?}"),
     }
@@ -18,10 +18,10 @@ pub(super) fn line(nth: usize, database: u8, line: &str) -> Command {
 
 /// A keyspace for each range, as an entry that clears a database means only its own.
 #[derive(Default)]
-struct Expected([Volatile; 3]);
+struct Expected([MemoryKeyspace; 3]);
 
 #[derive(Default)]
-pub(super) struct Recovered(pub Volatile);
+pub(super) struct Recovered(pub MemoryKeyspace);
 
 impl From<FaultyStorage> for Recovered {
     fn from(storage: FaultyStorage) -> Self {
@@ -54,7 +54,7 @@ impl Expected {
             Command::Exec(Transaction::new(Vec::new(), commands).into())
         };
         let command = match random.below(40) {
-            0 => amid(Command::Clear),
+            0 => amid(Command::FlushAll),
             1..8 => amid(line(nth, 1, "FLUSHDB")),
             8 => line(nth, 1, "FLUSHDB"),
             other => push(other as u8 % 2),
@@ -109,7 +109,7 @@ fn a_recovery_from_the_snapshot_repeats_no_push_that_it_has() {
         (0..5).for_each(|_| expected.write(&mut store, &mut random));
         store.settle();
         let storage = store.process.storage.survivor(CrashMode::ProcessKilled);
-        let base = names::in_folder(&names::base(1));
+        let base = names::in_directory(&names::base(1));
         futures_lite::future::block_on(trilith_store::Storage::remove(&storage, vec![base]))
             .unwrap();
         expected.assert_recovered(storage);

@@ -137,7 +137,7 @@ fn where_no_key_is_left_a_flush_is_one_command() {
     let mut entries = Vec::new();
     for nth in 0..3 {
         store.index[nth] += 1;
-        entries.push(store.entry(nth, &Command::Clear));
+        entries.push(store.entry(nth, &Command::FlushAll));
     }
     let ticket = store
         .process
@@ -239,7 +239,7 @@ fn a_torn_tail_is_cut_and_written_again() {
     store.sleep(Duration::from_millis(1_100));
     let object = {
         let manifest = store.files().manifest;
-        names::in_folder(&manifest.increments.last().unwrap().name)
+        names::in_directory(&manifest.incrementals.last().unwrap().name)
     };
     let len = store.process.storage.bytes_of(&object).unwrap().len();
     for cut in [1, 6, 9, 20, 40] {
@@ -288,8 +288,8 @@ fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
             .count(),
         3
     );
-    let first = manifest.base.as_ref().unwrap().incr.unwrap();
-    for (seq, file) in (first..).zip(&manifest.increments) {
+    let first = manifest.base.as_ref().unwrap().first_incremental.unwrap();
+    for (seq, file) in (first..).zip(&manifest.incrementals) {
         assert_eq!(file.seq, seq);
     }
     assert_eq!(store.stats().aof.rewrites.successes, 3 + 1);

@@ -103,8 +103,8 @@ impl Archiving {
         self.process
             .do_(self.process.store.ranges().finish(ticket.unwrap()))
             .unwrap();
-        match replies.take().requests.answers.pop() {
-            Some(trilith_redis::command::Answer::Reply(reply)) => reply,
+        match replies.take().requests.results.pop() {
+            Some(trilith_redis::command::PipelineResult::Reply(reply)) => reply,
             other => panic!("{other:?}"),
         }
     }
@@ -142,7 +142,7 @@ impl Archiving {
 
     /// Removes all keys of a range.
     fn clear(&mut self, nth: usize) {
-        self.run(nth, &Command::Clear);
+        self.run(nth, &Command::FlushAll);
         let range = RANGES[nth];
         self.model
             .retain(|key, _| u32::from(range_of_slot(slot_of(key))) != range);

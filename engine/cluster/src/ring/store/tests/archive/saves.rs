@@ -82,7 +82,7 @@ fn recovery_has_the_writes_after_a_snapshot_whose_clock_was_ahead() {
         store.settle();
         let disk = store.process.storage.survivor(CrashMode::ProcessKilled);
         // Without the first file, no commands continue the snapshot.
-        let first = names::in_folder(&names::increment(1));
+        let first = names::in_directory(&names::incremental(1));
         assert!(disk.tamper(&first, Vec::clear));
         store.process.do_(disk.load()).unwrap();
         let recovery = store.process.do_(Recovery::look(disk, |_| {}));

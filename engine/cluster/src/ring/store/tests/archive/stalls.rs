@@ -70,11 +70,11 @@ impl Archiving {
             .process
             .do_(log.unwrap().survey(Depth::Whole, None, |_| {}));
         let covered = survey.unwrap().covered();
-        seconds.map(|second| covered.iter().any(|span| span.has(second)))
+        seconds.map(|second| covered.iter().any(|span| span.contains(second)))
     }
 
     fn last_increment(&self) -> Object {
-        names::in_folder(&self.files().manifest.increments.last().unwrap().name)
+        names::in_directory(&self.files().manifest.incrementals.last().unwrap().name)
     }
 }
 

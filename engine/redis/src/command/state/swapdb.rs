@@ -9,18 +9,21 @@ use crate::command::{Command, Reply};
 use trilith_store::abort::Abort;
 
 impl State<'_> {
-    /// Swaps two databases. `before` has the keys of both as they were before anything was written.
+    /// Swaps two databases. `before` lists the keys of both, before any writes to this state.
     pub(super) fn swap(
         &mut self,
         command: &Command,
         pair: [u8; 2],
         before: &[Reply],
     ) -> Result<Reply, Abort> {
-        let mark = self.begin(command.spec());
-        match self.swap_all(pair, before).inspect_err(|_| self.undo(mark)) {
+        let undo_point = self.begin(command.spec());
+        match self
+            .swap_all(pair, before)
+            .inspect_err(|_| self.undo(undo_point))
+        {
             Ok(()) => Ok(Reply::OK),
             Err(Stop::Reply(reply)) => Ok(reply),
-            Err(Stop::Halt(halt)) => Err(halt),
+            Err(Stop::Abort(abort)) => Err(abort),
         }
     }
 
@@ -28,12 +31,12 @@ impl State<'_> {
         let mut keys = BTreeSet::new();
         for database in pair {
             self.select(database);
-            // A halt for each key would take quadratic time.
+            // Aborting once for each key would take quadratic time.
             self.prefetch_keys(before.iter().filter_map(|key| match key {
                 Reply::Bulk(key) => Some(&key[..]),
                 _ => None,
             }))?;
-            keys.extend(self.matching(b"*", before)?);
+            keys.extend(self.matching_keys(b"*", before)?);
         }
         for key in &keys {
             self.swap_key(pair, key)?;
@@ -43,14 +46,14 @@ impl State<'_> {
         Ok(())
     }
 
-    fn swap_key(&mut self, [one, other]: [u8; 2], key: &Bytes) -> Result<(), Stop> {
+    fn swap_key(&mut self, [first, second]: [u8; 2], key: &Bytes) -> Result<(), Stop> {
         let mut taken = Vec::with_capacity(2);
-        for (from, to) in [(one, other), (other, one)] {
+        for (from, to) in [(first, second), (second, first)] {
             self.select(from);
             if let Some(value) = self.get(key)? {
-                // The nodes of a large collection stay until they are swept.
+                // The chunks of a large collection remain until they are swept.
                 self.delete(key)?;
-                taken.push((self.home(key), value, to));
+                taken.push((self.namespace(key), value, to));
             }
         }
         for (from, value, to) in taken {

@@ -1,4 +1,4 @@
-//! What clients wait for in a key, and the reads that tell whether it is there.
+//! The kinds of elements that blocked clients wait for, and the probes that check whether any are available.
 //!
 //! Probes are ordinary commands, so they can be forwarded to another node, and they add nothing to a log.
 
@@ -7,38 +7,38 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{Command, Parsed, Reply, parse};
 
-/// What a client takes from a key. Clients with the same source compete for its elements.
+/// The kind of elements that a blocked client waits for in a key. Clients with the same source compete for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Source {
-    /// The elements of a list. The default is the least.
+    /// The elements of a list. This is the default, and sorts first.
     #[default]
     List,
     /// The members of a sorted set.
     SortedSet,
-    /// The entries of a stream, which every client gets.
+    /// The entries of a stream, which every client receives.
     Stream,
     /// The entries of a stream that this consumer group has not delivered yet.
     Group(Bytes),
-    /// The same, and its pending entries that have been idle for this many milliseconds.
+    /// Like `Group`, plus the group's pending entries that have been idle for this many milliseconds.
     Claim(Bytes, u64),
 }
 
 impl Source {
-    /// Whether elements can appear by the passing of time, without a change of the key.
+    /// Whether elements can become available over time, without a write to the key.
     pub fn depends_on_time(&self) -> bool {
         matches!(self, Self::Claim(..))
     }
 
-    /// The reads whose replies [`Self::supply`] takes.
+    /// The read commands whose replies are passed to [`Self::clients_to_wake`].
     pub fn probe(&self, database: u8, key: &Bytes) -> Vec<Command> {
         let reads = match self {
-            Self::List => [read(database, &["LLEN"], key, &[]), None],
-            Self::SortedSet => [read(database, &["ZCARD"], key, &[]), None],
-            // XREAD is a read itself.
+            Self::List => [read_command(database, &["LLEN"], key, &[]), None],
+            Self::SortedSet => [read_command(database, &["ZCARD"], key, &[]), None],
+            // XREAD is itself a read, so it needs no probe.
             Self::Stream => [None, None],
             Self::Group(_) | Self::Claim(..) => [
-                read(database, &["XINFO", "GROUPS"], key, &[]),
-                read(database, &["XREVRANGE"], key, &["+", "-", "COUNT", "1"]),
+                read_command(database, &["XINFO", "GROUPS"], key, &[]),
+                read_command(database, &["XREVRANGE"], key, &["+", "-", "COUNT", "1"]),
             ],
         };
         let claimable = match self {
@@ -60,9 +60,10 @@ impl Source {
         reads.into_iter().flatten().chain(claimable).collect()
     }
 
-    /// How many clients should try their commands. After an error all do, and each gets an error of its own.
-    pub fn supply(&self, probed: &[Reply]) -> usize {
-        let elements = match (self, probed) {
+    /// The number of clients that should retry their commands. After an error all of them do, so that each gets its own
+    /// error.
+    pub fn clients_to_wake(&self, replies: &[Reply]) -> usize {
+        let elements = match (self, replies) {
             (Self::List | Self::SortedSet, [Reply::Int(len)]) => Some(*len),
             (Self::List | Self::SortedSet, [reply]) if *reply == Reply::WRONG_TYPE => Some(0),
             (Self::Group(name), [Reply::Array(groups), Reply::Array(last)]) => {
@@ -79,7 +80,8 @@ impl Source {
     }
 }
 
-/// About how many entries a group has yet to deliver, and 0 only if there are none. `None` if the group is gone.
+/// An estimate of the entries that a group has yet to deliver; 0 only if there are none. `None` if the group does not
+/// exist.
 fn undelivered(name: &Bytes, groups: &[Reply], last_entry: Option<&Reply>) -> Option<i64> {
     let name = Reply::Bulk(name.clone());
     let group = groups
@@ -91,7 +93,7 @@ fn undelivered(name: &Bytes, groups: &[Reply], last_entry: Option<&Reply>) -> Op
     if entry_id(last_entry.first()?)? <= entry_id(field(group, "last-delivered-id")?)? {
         return Some(0);
     }
-    // The lag is unknown or wrong after XDEL and XGROUP SETID.
+    // The lag is unknown or inaccurate after XDEL and XGROUP SETID.
     match field(group, "lag") {
         Some(&Reply::Int(lag @ 1..)) => Some(lag),
         _ => Some(1),
@@ -106,7 +108,7 @@ fn entry_id(reply: &Reply) -> Option<(u64, u64)> {
     Some((ms.parse().ok()?, sequence.parse().ok()?))
 }
 
-/// A field of a reply of XINFO.
+/// Looks up a field in an XINFO reply.
 pub(super) fn field<'a>(reply: &'a Reply, name: &'static str) -> Option<&'a Reply> {
     let Reply::Map(fields) = reply else {
         return None;
@@ -117,21 +119,21 @@ pub(super) fn field<'a>(reply: &'a Reply, name: &'static str) -> Option<&'a Repl
         .find_map(|(other, value)| (*other == name).then_some(value))
 }
 
-/// The command that has these words around its key.
-pub(super) fn read(
+/// Builds a command from `key` and the arguments `before` and `after` it.
+pub(super) fn read_command(
     database: u8,
     before: &[&'static str],
     key: &Bytes,
     after: &[&'static str],
 ) -> Option<Command> {
-    let mut words: Vec<Bytes> = before.iter().copied().map(Bytes::from).collect();
-    words.push(key.clone());
-    words.extend(after.iter().copied().map(Bytes::from));
-    command(database, words)
+    let mut args: Vec<Bytes> = before.iter().copied().map(Bytes::from).collect();
+    args.push(key.clone());
+    args.extend(after.iter().copied().map(Bytes::from));
+    command(database, args)
 }
 
-fn command(database: u8, mut words: Vec<Bytes>) -> Option<Command> {
-    match parse(&mut words) {
+fn command(database: u8, mut args: Vec<Bytes>) -> Option<Command> {
+    match parse(&mut args) {
         Ok(Parsed::Store(command)) => Some(command.in_database(database)),
         _ => None,
     }

@@ -1,29 +1,29 @@
-//! A blocking command, taken apart for the driver.
+//! Blocking commands, parsed for the driver.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::read_timeout;
-use super::source::{Source, field, read};
+use super::parse_timeout;
+use super::source::{Source, field, read_command};
 use crate::command::{Call, Command, Flag, Reply, parse_integer};
 
-/// A command whose client waits until one of its keys has something for it.
+/// A command that blocks its client until one of its keys has data.
 #[derive(Debug)]
-pub struct Wait {
+pub struct BlockingCommand {
     pub database: u8,
     pub source: Source,
-    /// 0 for ever.
+    /// 0 means no timeout.
     pub timeout_ms: u64,
     call: Call,
-    form: Form,
-    /// The positions among the arguments of the keys that it waits on.
+    layout: ArgLayout,
+    /// The argument positions of the keys to block on.
     keys: Range<usize>,
 }
 
 /// The order of a command's arguments.
 #[derive(Clone, Copy, Debug)]
-enum Form {
+enum ArgLayout {
     /// `key... timeout`
     Pop,
     /// `timeout numkeys key... options`
@@ -35,53 +35,54 @@ enum Form {
 }
 
 impl Command {
-    /// Whether its client has to wait if there is nothing to answer: see
-    /// `Driver::execute_blocking`.
+    /// Whether the command blocks its client when there is no data. See `Driver::execute_blocking`.
     #[inline]
     pub fn may_block(&self) -> bool {
-        blocking_call(self).is_some() && Wait::of(self).is_some()
+        blocking_call(self).is_some() && BlockingCommand::from_command(self).is_some()
     }
 }
 
 #[inline]
 fn blocking_call(command: &Command) -> Option<(u8, &Call)> {
-    match command.unwrapped() {
-        (database, Command::Call(call)) if call.spec().is(Flag::Blocking) => Some((database, call)),
+    match command.split_database() {
+        (database, Command::Call(call)) if call.spec().has_flag(Flag::Blocking) => {
+            Some((database, call))
+        }
         _ => None,
     }
 }
 
-impl Wait {
-    /// `None` if the command never waits.
-    pub fn of(command: &Command) -> Option<Self> {
+impl BlockingCommand {
+    /// Returns `None` if the command never blocks.
+    pub fn from_command(command: &Command) -> Option<Self> {
         let (database, call) = blocking_call(command)?;
-        let (form, source) = match call.name() {
-            "blpop" | "brpop" => (Form::Pop, Source::List),
-            "bzpopmin" | "bzpopmax" => (Form::Pop, Source::SortedSet),
-            "blmpop" => (Form::MultiPop, Source::List),
-            "bzmpop" => (Form::MultiPop, Source::SortedSet),
-            "blmove" | "brpoplpush" => (Form::Move, Source::List),
-            "xread" | "xreadgroup" => (Form::Streams, Source::Stream),
+        let (layout, source) = match call.name() {
+            "blpop" | "brpop" => (ArgLayout::Pop, Source::List),
+            "bzpopmin" | "bzpopmax" => (ArgLayout::Pop, Source::SortedSet),
+            "blmpop" => (ArgLayout::MultiPop, Source::List),
+            "bzmpop" => (ArgLayout::MultiPop, Source::SortedSet),
+            "blmove" | "brpoplpush" => (ArgLayout::Move, Source::List),
+            "xread" | "xreadgroup" => (ArgLayout::Streams, Source::Stream),
             _ => return None,
         };
         let arguments = call.arguments();
-        let (timeout, keys) = match form {
-            Form::Pop => (arguments.last()?, 0..arguments.len() - 1),
-            Form::MultiPop => (arguments.first()?, 2..2 + command.keys().count()),
-            Form::Move => (arguments.last()?, 0..1),
-            Form::Streams => return Self::of_streams(database, call),
+        let (timeout, keys) = match layout {
+            ArgLayout::Pop => (arguments.last()?, 0..arguments.len() - 1),
+            ArgLayout::MultiPop => (arguments.first()?, 2..2 + command.keys().count()),
+            ArgLayout::Move => (arguments.last()?, 0..1),
+            ArgLayout::Streams => return Self::from_stream_read(database, call),
         };
         Some(Self {
             database,
             source,
-            timeout_ms: read_timeout(timeout).ok()?,
+            timeout_ms: parse_timeout(timeout).ok()?,
             call: call.clone(),
-            form,
+            layout,
             keys,
         })
     }
 
-    fn of_streams(database: u8, call: &Call) -> Option<Self> {
+    fn from_stream_read(database: u8, call: &Call) -> Option<Self> {
         let arguments = call.arguments();
         let (mut source, mut timeout_ms) = (Source::Stream, None);
         let (mut at, mut min_idle_ms) = (0, None);
@@ -114,38 +115,38 @@ impl Wait {
             source,
             timeout_ms: timeout_ms?,
             call: call.clone(),
-            form: Form::Streams,
+            layout: ArgLayout::Streams,
             keys: first..first + (arguments.len() - first) / 2,
         })
     }
 
-    /// The keys that it waits on, the most urgent first.
+    /// The keys to block on, in priority order.
     pub fn keys(&self) -> &[Bytes] {
         &self.call.arguments()[self.keys.clone()]
     }
 
-    /// The command with all its keys.
+    /// The original command, with all keys.
     pub fn command(&self) -> Command {
         Command::Call(self.call.clone()).in_database(self.database)
     }
 
-    /// The command with one of its keys. The others may have values of other types by now, which must not end the wait.
+    /// The command restricted to `key`. The other keys may have changed type meanwhile, which must not unblock the client.
     pub fn command_for(&self, key: &Bytes) -> Command {
         let arguments = self.call.arguments();
         let (before, mut after) = (&arguments[..self.keys.start], &arguments[self.keys.end..]);
-        if let Form::Streams = self.form {
+        if let ArgLayout::Streams = self.layout {
             let position = self.keys().iter().position(|other| other == key);
             after = position.map_or(after, |position| &after[position..=position]);
         }
         let mut arguments = [before, std::slice::from_ref(key), after].concat();
-        if let Form::MultiPop = self.form {
+        if let ArgLayout::MultiPop = self.layout {
             arguments[1] = Bytes::from_static(b"1");
         }
         Command::Call(self.with_arguments(arguments)).in_database(self.database)
     }
 
     fn with_arguments(&self, arguments: Vec<Bytes>) -> Call {
-        Call::logged(self.call.spec(), arguments).unwrap_or_else(|| self.call.clone())
+        Call::from_log(self.call.spec(), arguments).unwrap_or_else(|| self.call.clone())
     }
 
     /// The keys of an XREAD whose ID is `$`, each with the position of that ID.
@@ -154,13 +155,13 @@ impl Wait {
         ids.filter(|&(_, at)| self.source == Source::Stream && self.call.arguments()[at] == "$")
     }
 
-    /// The reads whose replies [`Self::resolve_ids`] takes.
-    pub fn id_reads(&self) -> Vec<Command> {
-        let info = |(key, _)| read(self.database, &["XINFO", "STREAM"], key, &[]);
+    /// The XINFO commands whose replies must be passed to [`Self::resolve_ids`].
+    pub fn last_id_queries(&self) -> Vec<Command> {
+        let info = |(key, _)| read_command(self.database, &["XINFO", "STREAM"], key, &[]);
         self.unresolved().filter_map(info).collect()
     }
 
-    /// Replaces each `$` by the last ID that its stream has now.
+    /// Replaces each `$` with the current last ID of its stream.
     pub fn resolve_ids(&mut self, replies: Vec<Reply>) -> Result<(), Reply> {
         let mut arguments = self.call.arguments().to_vec();
         for ((_, at), reply) in self.unresolved().zip(replies) {
@@ -174,31 +175,34 @@ impl Wait {
         Ok(())
     }
 
-    /// A TYPE command, if [`Self::answer`] needs its reply to tell what an error of [`Self::command_for`] is about.
-    pub fn type_read(&self, reply: &Reply) -> Option<Command> {
-        let key = match (self.form, reply) {
-            (Form::Move, reply) if *reply == Reply::WRONG_TYPE => self.call.arguments().get(1)?,
+    /// Returns a TYPE command if [`Self::unblocking_reply`] needs one to determine which key caused a WRONGTYPE error from
+    /// [`Self::command_for`].
+    pub fn type_query(&self, reply: &Reply) -> Option<Command> {
+        let key = match (self.layout, reply) {
+            (ArgLayout::Move, reply) if *reply == Reply::WRONG_TYPE => {
+                self.call.arguments().get(1)?
+            }
             _ => return None,
         };
-        read(self.database, &["TYPE"], key, &[])
+        read_command(self.database, &["TYPE"], key, &[])
     }
 
-    /// What the waiting client is told of a reply of [`Self::command_for`]; `None` if it goes on waiting.
-    pub fn answer(&self, reply: Reply, type_reply: Option<&Reply>) -> Option<Reply> {
+    /// Converts the reply to [`Self::command_for`] into the client's reply; `None` if the client stays blocked.
+    pub fn unblocking_reply(&self, reply: Reply, type_reply: Option<&Reply>) -> Option<Reply> {
         let type_name = match type_reply {
             Some(Reply::Simple(name)) => Some(name.as_ref()),
             _ => None,
         };
         match (&self.source, type_name) {
-            (Source::Group(_) | Source::Claim(..), _) => Self::found(reply),
-            // Of a move, only a destination of another type ends the wait.
+            (Source::Group(_) | Source::Claim(..), _) => Self::non_null(reply),
+            // For a move, WRONGTYPE unblocks the client only if the destination has the wrong type.
             (_, None | Some("list" | "none")) if reply == Reply::WRONG_TYPE => None,
-            _ => Self::found(reply),
+            _ => Self::non_null(reply),
         }
     }
 
-    /// The reply of a try, unless it says that there was nothing.
-    pub fn found(reply: Reply) -> Option<Reply> {
+    /// Returns the reply to an attempt, unless it is null (no data).
+    pub fn non_null(reply: Reply) -> Option<Reply> {
         (!matches!(reply, Reply::Null | Reply::NullArray)).then_some(reply)
     }
 }

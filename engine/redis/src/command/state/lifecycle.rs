@@ -1,4 +1,4 @@
-//! Begins, ends and undoes commands, and the transactions and scripts around them.
+//! Begins, ends and rolls back commands, and their enclosing transactions and scripts.
 
 use super::State;
 use crate::command::payload::{Bounds, Quota};
@@ -6,9 +6,9 @@ use crate::command::{Command, Reply, SEMANTICS_0_3, Spec};
 use trilith_store::abort::Abort;
 use trilith_store::ranges::Savepoint;
 
-/// A point to which the state can be undone.
+/// A point to which the state can be rolled back.
 #[derive(Clone, Copy)]
-pub(in crate::command) struct Mark {
+pub(in crate::command) struct UndoPoint {
     changes: Savepoint,
     saved_bytes: usize,
     journal_bytes: u64,
@@ -30,15 +30,15 @@ impl State<'_> {
         match run(self) {
             Err(Abort::OverQuota) => {
                 self.undo(before);
-                Ok(self.scope.bounds.quota.refusal())
+                Ok(self.scope.bounds.quota.rejection())
             }
-            ended => ended,
+            result => result,
         }
     }
 
-    /// Begins a command, transaction or script that takes effect as a whole or not at all.
+    /// Begins an atomic unit: a command, transaction or script.
     #[inline]
-    pub(in crate::command) fn begin_unit(&mut self, command: &Command) -> Mark {
+    pub(in crate::command) fn begin_unit(&mut self, command: &Command) -> UndoPoint {
         if self.meter.quota().is_some() {
             self.meter
                 .allow_arguments(match self.scope.bounds.semantics {
@@ -52,9 +52,9 @@ impl State<'_> {
 
     /// Begins one command of a unit.
     #[inline]
-    pub(in crate::command) fn begin(&mut self, row: Option<&'static Spec>) -> Mark {
-        self.row = row;
-        Mark {
+    pub(in crate::command) fn begin(&mut self, spec: Option<&'static Spec>) -> UndoPoint {
+        self.spec = spec;
+        UndoPoint {
             changes: self.changes.savepoint(),
             saved_bytes: self.saved_bytes,
             journal_bytes: self.journal_bytes,
@@ -69,11 +69,11 @@ impl State<'_> {
     #[inline]
     pub(in crate::command) fn end(&mut self, reply: &Reply) -> Result<(), Abort> {
         self.release();
-        self.meter.settle(|| reply.logical_bytes())
+        self.meter.charge_reply(|| reply.logical_bytes())
     }
 
     /// Undoes the latest command or unit.
-    pub(in crate::command) fn undo(&mut self, to: Mark) {
+    pub(in crate::command) fn undo(&mut self, to: UndoPoint) {
         self.changes.undo(to.changes);
         self.saved_bytes = to.saved_bytes;
         self.journal_bytes = to.journal_bytes;
@@ -90,13 +90,13 @@ impl State<'_> {
             .release(self.changes.logical_bytes() + self.journal_bytes);
     }
 
-    /// Stops charging for the replies since a mark, which are no longer held.
-    pub(in crate::command) fn forget_replies(&mut self, since: Mark) {
+    /// Releases the charge for the replies after `since`, which are no longer in memory.
+    pub(in crate::command) fn release_replies(&mut self, since: UndoPoint) {
         self.meter.replies = since.replies;
     }
 
-    /// Charges memory that the command is about to allocate, and holds until it ends. Records and the elements of
-    /// collections are charged when they are read; this is for what a command computes from them.
+    /// Charges memory that the command is about to allocate and keep until it ends. Records and collection elements are
+    /// charged when they are read; this is for data that a command computes from them.
     ///
     /// # Errors
     /// The command would exceed its quota.
@@ -110,39 +110,39 @@ impl State<'_> {
         self.scope.bounds
     }
 
-    /// The most memory that the command, transaction or script may take.
+    /// The memory limit of the command, transaction or script.
     pub(in crate::command) fn memory_limit(&self) -> u64 {
         self.meter.limit()
     }
 
-    /// Grants a chunked string of this size the allowance that a whole one gets when it is read.
+    /// Grants a chunked string of this size the same allowance as reading an unchunked string.
     pub(in crate::command) fn allow_value(&self, bytes: u64) {
         self.meter.allow_value(bytes);
     }
 
-    /// The memory that is held for what has been read, written and answered so far.
+    /// The memory retained for the reads, writes and replies so far.
     pub fn retained_bytes(&self) -> u64 {
         self.meter.retained()
     }
 
-    /// Checks what the collections saved so far take, for an entry from before semantics 4. There the limit fails the
-    /// one command, and its transaction continues.
+    /// Checks the total size of the collections saved so far, for an entry from before semantics 4. In such an entry,
+    /// exceeding the limit fails only the current command, and its transaction continues.
     pub(super) fn check_saved(
         &mut self,
         lengths: impl Iterator<Item = usize>,
     ) -> Result<(), Reply> {
-        /// What a record counted besides its value.
-        const RECORD_BYTES: usize = 128;
-        /// Longer values counted as this long.
-        const INLINE_BYTES: usize = 4096;
-        let quota @ Quota::Saved(max_bytes) = self.scope.bounds.quota else {
+        /// The charge for each record, in addition to its value.
+        const RECORD_OVERHEAD_BYTES: usize = 128;
+        /// The charge for a value is capped at this length.
+        const MAX_CHARGED_BYTES: usize = 4096;
+        let quota @ Quota::SavedBytes(max_bytes) = self.scope.bounds.quota else {
             return Ok(());
         };
         for len in lengths {
-            self.saved_bytes += len.min(INLINE_BYTES) + RECORD_BYTES;
+            self.saved_bytes += len.min(MAX_CHARGED_BYTES) + RECORD_OVERHEAD_BYTES;
         }
         match self.saved_bytes > max_bytes {
-            true => Err(quota.refusal()),
+            true => Err(quota.rejection()),
             false => Ok(()),
         }
     }

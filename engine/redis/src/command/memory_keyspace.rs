@@ -1,4 +1,4 @@
-//! A keyspace in a map: what commands do, without a store. Tests compare stores with it.
+//! An in-memory keyspace that runs commands without a store. Tests use it as a reference model.
 
 use std::collections::BTreeMap;
 
@@ -13,24 +13,25 @@ use trilith_store::abort::Abort;
 use trilith_store::db::Meta;
 use trilith_store::ranges::{Changes, Counts, Records, WriteOp};
 
-/// See the module. Expired keys and the nodes of removed collections are never swept.
+/// A keyspace in a `BTreeMap`. Expired keys and the chunks of removed collections are never swept.
 #[derive(Clone, Debug, Default)]
-pub struct Volatile {
+pub struct MemoryKeyspace {
     pub(super) records: BTreeMap<Bytes, (Bytes, Meta)>,
-    /// The sizes that collections aim at.
+    /// The size limits of packed collections and chunks.
     pub limits: Limits,
-    /// The commands so far, which seed the next one.
+    /// The number of commands run so far, which seeds the next one.
     runs: u64,
 }
 
-impl Volatile {
-    /// Runs a command at a time, in milliseconds since the Unix epoch.
+impl MemoryKeyspace {
+    /// Runs a command at `now_ms`, in milliseconds since the Unix epoch.
     pub fn run(&mut self, command: &Command, now_ms: u64) -> Reply {
-        self.run_within(command, now_ms, Quota::Memory(u64::MAX)).0
+        self.run_with_quota(command, now_ms, Quota::Memory(u64::MAX))
+            .0
     }
 
-    /// The same with a quota. Also returns what it has done.
-    pub(super) fn run_within(
+    /// Like [`Self::run`], with a quota. Also returns the command's changes.
+    pub(super) fn run_with_quota(
         &mut self,
         command: &Command,
         now_ms: u64,
@@ -40,15 +41,15 @@ impl Volatile {
         let scope = Scope {
             bounds: Bounds {
                 limits: self.limits,
-                ..Bounds::of(quota)
+                ..Bounds::with_quota(quota)
             },
-            journals: true,
+            has_journal: true,
             ..Scope::at(Mode::Cluster, now_ms, self.runs)
         };
         let mut changes = Changes::default();
         let reply = apply(command, &mut State::new(self, &mut changes, scope));
         self.commit(&changes);
-        let reply = reply.unwrap_or_else(|halt| Reply::Error(format!("ERR {halt:?}").into()));
+        let reply = reply.unwrap_or_else(|abort| Reply::Error(format!("ERR {abort:?}").into()));
         (reply, changes)
     }
 
@@ -67,37 +68,43 @@ impl Volatile {
         }
     }
 
-    /// Each key with its database and its record or whole string, expired ones included, in order.
+    /// All keys by database and name, including expired ones, each with its record or its whole string.
     pub fn keys(&self) -> BTreeMap<(u8, Bytes), Value> {
-        let keys = self.records.iter().filter_map(|(place, (bytes, meta))| {
-            let (database, key) = split_key(place)?;
-            let mut value = Value::stored(bytes.clone(), *meta).ok()?;
-            if value.of == Type::String {
-                let mut changes = Changes::default();
-                let state = State::new(self, &mut changes, Scope::at(Mode::Cluster, 0, 0));
-                value = state
-                    .assemble(Mode::Cluster.home_of(database, key), value)
-                    .ok()?;
-            }
-            Some(((database, place.slice_ref(key)), value))
-        });
+        let keys = self
+            .records
+            .iter()
+            .filter_map(|(record_key, (bytes, meta))| {
+                let (database, key) = split_key(record_key)?;
+                let mut value = Value::from_stored(bytes.clone(), *meta).ok()?;
+                if value.kind == Type::String {
+                    let mut changes = Changes::default();
+                    let state = State::new(self, &mut changes, Scope::at(Mode::Cluster, 0, 0));
+                    value = state
+                        .assemble(Mode::Cluster.namespace_of(database, key), value)
+                        .ok()?;
+                }
+                Some(((database, record_key.slice_ref(key)), value))
+            });
         keys.collect()
     }
 }
 
-impl Records for Volatile {
+impl Records for MemoryKeyspace {
     fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort> {
         Ok(self.records.get(key).cloned())
     }
 
     fn counts(&self, range: u32) -> Result<Counts, Abort> {
         let start = span_of(range).start;
-        let places = self.records.range(start.clone()..).map(|(place, _)| place);
-        let places = places.take_while(|place| place.starts_with(&start));
+        let record_keys = self
+            .records
+            .range(start.clone()..)
+            .map(|(record_key, _)| record_key);
+        let record_keys = record_keys.take_while(|record_key| record_key.starts_with(&start));
         let count = |kind| {
-            places
+            record_keys
                 .clone()
-                .filter(|place| internal_key_kind(place) == Some(kind))
+                .filter(|record_key| internal_key_kind(record_key) == Some(kind))
                 .count() as i64
         };
         Ok(Counts {

@@ -1,4 +1,4 @@
-//! Invalid files are refused, with an error that names the place, and without taking much memory.
+//! Invalid files are rejected without large allocations, and the error gives the offset.
 
 use proptest::prelude::*;
 
@@ -17,7 +17,7 @@ fn sample() -> Vec<u8> {
 }
 
 #[test]
-fn a_version_that_is_not_written_is_refused() {
+fn the_encoder_rejects_unsupported_versions() {
     for version in [0, 8, 13, u16::MAX] {
         let options = EncodeOptions {
             version,
@@ -29,15 +29,18 @@ fn a_version_that_is_not_written_is_refused() {
 }
 
 #[test]
-fn a_newer_version_is_refused_as_newer_and_other_files_as_none() {
+fn newer_versions_are_rejected_as_newer_and_bad_headers_as_corrupt() {
     for version in [18, 80, 9999] {
-        assert_eq!(refused(&file_of(version, &[])).kind(), ErrorKind::Newer);
+        assert_eq!(
+            expect_rejected(&raw_file(version, &[])).kind(),
+            ErrorKind::Newer
+        );
     }
-    for head in ["VALKEY082", "VALKEY999"] {
-        let error = refused(format!("{head}\u{ff}").as_bytes());
-        assert_eq!(error.kind(), ErrorKind::Newer, "{head}");
+    for header in ["VALKEY082", "VALKEY999"] {
+        let error = expect_rejected(format!("{header}\u{ff}").as_bytes());
+        assert_eq!(error.kind(), ErrorKind::Newer, "{header}");
     }
-    for head in [
+    for header in [
         "REDIS0000",
         "REDIS+009",
         "REDIS 009",
@@ -49,54 +52,54 @@ fn a_newer_version_is_refused_as_newer_and_other_files_as_none() {
         "REDIS000",
         "",
     ] {
-        let error = refused(format!("{head}\u{ff}").as_bytes());
-        assert_eq!(error.kind(), ErrorKind::Corrupt, "{head}");
+        let error = expect_rejected(format!("{header}\u{ff}").as_bytes());
+        assert_eq!(error.kind(), ErrorKind::Corrupt, "{header}");
     }
     for version in 1..=17 {
-        let ending = read(&file_of(version, &[])).unwrap().ending;
-        assert!(!ending.checked);
-        assert_eq!(ending.offset, if version < 5 { 10 } else { 18 });
+        let file_end = read(&raw_file(version, &[])).unwrap().file_end;
+        assert!(!file_end.has_checksum);
+        assert_eq!(file_end.offset, if version < 5 { 10 } else { 18 });
     }
 }
 
 #[test]
-fn a_file_that_was_cut_anywhere_is_corrupt() {
+fn a_file_truncated_at_any_offset_is_corrupt() {
     let file = sample();
     for len in 0..file.len() {
-        let error = refused(&file[..len]);
+        let error = expect_rejected(&file[..len]);
         assert_eq!(error.kind(), ErrorKind::Corrupt, "cut at {len}: {error}");
     }
 }
 
 #[test]
-fn no_flipped_bit_changes_what_is_given_out_unnoticed() {
+fn no_bit_flip_silently_changes_the_content() {
     let file = sample();
-    let sound = read(&file).unwrap();
+    let intact = read(&file).unwrap();
     for bit in 0..file.len() * 8 {
         let mut flipped = file.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
-        // Where the version is changed to one without a checksum, the content is unchanged.
-        if let Ok(content) = read_in(&flipped, READ_BYTES) {
-            assert_eq!(content.items, sound.items, "bit {bit}");
-            assert!(content.ending.offset < file.len() as u64, "bit {bit}");
+        // A flip may select a version without a checksum, which leaves the content unchanged.
+        if let Ok(content) = read_with_size(&flipped, READ_BYTES) {
+            assert_eq!(content.items, intact.items, "bit {bit}");
+            assert!(content.file_end.offset < file.len() as u64, "bit {bit}");
         }
     }
 }
 
 #[test]
-fn a_wrong_checksum_is_reported_and_none_is_accepted() {
+fn a_wrong_checksum_is_rejected_and_a_zero_checksum_is_accepted() {
     let mut file = sample();
     let at = file.len() - 8;
     file[at] ^= 1;
-    let error = refused(&file);
+    let error = expect_rejected(&file);
     assert!(error.to_string().contains("checksum"), "{error}");
     file[at..].fill(0);
-    assert!(!read(&file).unwrap().ending.checked);
+    assert!(!read(&file).unwrap().file_end.has_checksum);
 }
 
 #[test]
-fn an_error_names_the_object_and_where_the_item_began() {
-    let error = refused(&file_of(9, b"\x00\x01k\x01v\x00\x01k\xc4"));
+fn an_error_reports_the_object_and_the_item_offset() {
+    let error = expect_rejected(&raw_file(9, b"\x00\x01k\x01v\x00\x01k\xc4"));
     assert_eq!(
         error.to_string(),
         "reading an RDB entry: archive dump.rdb at offset 14: corrupt: unknown length encoding"
@@ -104,29 +107,32 @@ fn an_error_names_the_object_and_where_the_item_began() {
 }
 
 #[test]
-fn lengths_beyond_the_file_take_no_memory() {
+fn lengths_beyond_the_file_are_rejected_without_allocating() {
     for string in [
         &b"\x80\xff\xff\xff\xff"[..],
         b"\x81\xff\xff\xff\xff\xff\xff\xff\xff",
         b"\x7f\xff",
         b"\xc3\x80\xff\xff\xff\xff\x01",
         b"\xc3\x81\xff\xff\xff\xff\xff\xff\xff\xff\x01",
-        // Declares a length that so few bytes cannot hold.
+        // Declares an uncompressed length that is impossible for so few bytes.
         b"\xc3\x02\x80\x1f\xff\xff\xff\x00a",
     ] {
         let mut items = b"\x00\x01k".to_vec();
         items.extend_from_slice(string);
-        assert_eq!(refused(&file_of(9, &items)).kind(), ErrorKind::Corrupt);
-        // As a key of any type, and within a value of another.
-        for before in [
+        assert_eq!(
+            expect_rejected(&raw_file(9, &items)).kind(),
+            ErrorKind::Corrupt
+        );
+        // The same string as the key of various types, and inside non-string values.
+        for prefix in [
             &b"\x00"[..],
             b"\x01",
             b"\x02\x01k\x02\x01a",
             b"\x0f\x01k\x01",
         ] {
-            let mut items = before.to_vec();
+            let mut items = prefix.to_vec();
             items.extend_from_slice(string);
-            let content = read(&file_of(9, &items));
+            let content = read(&raw_file(9, &items));
             if string[0] != 0xc3 || content.is_err() {
                 assert_eq!(content.unwrap_err().kind(), ErrorKind::Corrupt);
             }
@@ -135,16 +141,16 @@ fn lengths_beyond_the_file_take_no_memory() {
 }
 
 #[test]
-fn a_string_that_is_longer_than_a_value_may_be_is_refused_as_invalid() {
+fn a_string_over_the_value_size_limit_is_rejected_as_invalid() {
     let mut items = b"\x00\x01k\xc3\x02\x80".to_vec();
     items.extend((MAX_VALUE_BYTES as u32 + 1).to_be_bytes());
     items.extend(b"\x00a");
-    let error = refused(&file_of(9, &items));
+    let error = expect_rejected(&raw_file(9, &items));
     assert_eq!(error.kind(), ErrorKind::Invalid, "{error}");
 }
 
 #[test]
-fn deadlines_that_have_passed_long_ago_are_not_taken_for_none() {
+fn zero_or_negative_expiry_times_are_not_read_as_no_ttl() {
     for (bytes, deadline_ms) in [
         (&b"\xfd\x00\x00\x00\x00"[..], 1),
         (b"\xfd\xff\xff\xff\xff", 1),
@@ -155,7 +161,7 @@ fn deadlines_that_have_passed_long_ago_are_not_taken_for_none() {
     ] {
         let mut items = bytes.to_vec();
         items.extend(b"\x00\x01k\x01v\x00\x01l\x01v");
-        let content = read(&file_of(9, &items)).unwrap();
+        let content = read(&raw_file(9, &items)).unwrap();
         let deadlines: Vec<u64> = content.entries.iter().map(|entry| entry.2).collect();
         assert_eq!(deadlines, [deadline_ms, 0]);
     }
@@ -163,15 +169,15 @@ fn deadlines_that_have_passed_long_ago_are_not_taken_for_none() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_taken_without_panic(
+    fn arbitrary_bytes_never_panic(
         version in 1u16..=17,
         items in prop::collection::vec(any::<u8>(), 0..300),
     ) {
-        let _ = read(&file_of(version, &items));
+        let _ = read(&raw_file(version, &items));
     }
 
     #[test]
-    fn bytes_that_look_like_items_are_taken_without_panic(
+    fn arbitrary_opcode_sequences_never_panic(
         version in 1u16..=17,
         items in prop::collection::vec(
             prop_oneof![
@@ -185,6 +191,6 @@ proptest! {
             0..100,
         ),
     ) {
-        let _ = read(&file_of(version, &items));
+        let _ = read(&raw_file(version, &items));
     }
 }

@@ -1,5 +1,5 @@
-//! Parses replies that another node has encoded. Lists may be nested, and the sender chooses the depth: it is limited
-//! to what the stack can take.
+//! Deserialises replies that another node has encoded. The sender controls how deeply lists are nested, so the depth is
+//! limited to prevent a stack overflow.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,16 +11,16 @@ use serde::{Deserialize, Deserializer};
 
 use super::reply::Reply;
 
-/// The deepest nesting of lists. A script's reply may have 128 levels, and be part of a transaction's.
-pub(super) const DEPTH_MAX: usize = 130;
+/// A script's reply may have 128 levels of nesting, and be part of a transaction's reply.
+pub(super) const MAX_DEPTH: usize = 130;
 
 /// RESP2 sends pairs as an array of twice their number, which must not overflow.
 const MAX_PAGED_LEN: u64 = usize::MAX as u64 / 2;
 
-/// Room for elements that is allocated before they arrive.
-const ELEMENTS_AHEAD: usize = 1024;
+/// Limits the capacity that is allocated for a list before its elements are read.
+const MAX_PREALLOCATED_ELEMENTS: usize = 1024;
 
-/// The kinds, in the order of [`Reply`]'s.
+/// The variants of [`Reply`], in the same order.
 #[derive(Deserialize)]
 #[serde(variant_identifier)]
 enum Kind {
@@ -65,19 +65,19 @@ const KINDS: &[&str] = &[
 
 impl<'de> Deserialize<'de> for Reply {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        One { depth: 0 }.deserialize(deserializer)
+        ReplySeed { depth: 0 }.deserialize(deserializer)
     }
 }
 
-/// A reply at this depth of nesting.
+/// Deserialises one reply at a given nesting depth.
 #[derive(Clone, Copy)]
-struct One {
+struct ReplySeed {
     depth: usize,
 }
 
-impl One {
-    fn deeper<E: Error>(self) -> Result<Self, E> {
-        if self.depth == DEPTH_MAX {
+impl ReplySeed {
+    fn nested<E: Error>(self) -> Result<Self, E> {
+        if self.depth == MAX_DEPTH {
             return Err(E::custom("reply is nested too deeply"));
         }
         Ok(Self {
@@ -86,7 +86,7 @@ impl One {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for One {
+impl<'de> DeserializeSeed<'de> for ReplySeed {
     type Value = Reply;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Reply, D::Error> {
@@ -94,7 +94,7 @@ impl<'de> DeserializeSeed<'de> for One {
     }
 }
 
-impl<'de> Visitor<'de> for One {
+impl<'de> Visitor<'de> for ReplySeed {
     type Value = Reply;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -103,9 +103,11 @@ impl<'de> Visitor<'de> for One {
 
     fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Reply, A::Error> {
         let (kind, content) = data.variant::<Kind>()?;
-        let items = |content: A::Variant| content.newtype_variant_seed(Many::of(self.deeper()?));
-        let pairs =
-            |content: A::Variant| content.newtype_variant_seed(Many::of(Pair(self.deeper()?)));
+        let items =
+            |content: A::Variant| content.newtype_variant_seed(ListSeed::new(self.nested()?));
+        let pairs = |content: A::Variant| {
+            content.newtype_variant_seed(ListSeed::new(PairSeed(self.nested()?)))
+        };
         Ok(match kind {
             Kind::Simple => Reply::Simple(content.newtype_variant::<Cow<'static, str>>()?),
             Kind::Error => Reply::Error(content.newtype_variant::<Cow<'static, str>>()?),
@@ -137,11 +139,11 @@ impl<'de> Visitor<'de> for One {
     }
 }
 
-/// A key with its value.
+/// Deserialises a key-value pair.
 #[derive(Clone, Copy)]
-struct Pair(One);
+struct PairSeed(ReplySeed);
 
-impl<'de> DeserializeSeed<'de> for Pair {
+impl<'de> DeserializeSeed<'de> for PairSeed {
     type Value = (Reply, Reply);
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -149,38 +151,38 @@ impl<'de> DeserializeSeed<'de> for Pair {
     }
 }
 
-impl<'de> Visitor<'de> for Pair {
+impl<'de> Visitor<'de> for PairSeed {
     type Value = (Reply, Reply);
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a pair of replies")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut all: A) -> Result<Self::Value, A::Error> {
-        let mut next = |number| {
-            let found = all.next_element_seed(self.0)?;
-            found.ok_or_else(|| A::Error::invalid_length(number, &self))
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Self::Value, A::Error> {
+        let mut next = |index| {
+            let found = elements.next_element_seed(self.0)?;
+            found.ok_or_else(|| A::Error::invalid_length(index, &self))
         };
         Ok((next(0)?, next(1)?))
     }
 }
 
-/// A list whose elements are all read in the same way.
-struct Many<S, T> {
-    each: S,
-    read: PhantomData<T>,
+/// Deserialises a list, using the same seed for every element.
+struct ListSeed<S, T> {
+    element_seed: S,
+    marker: PhantomData<T>,
 }
 
-impl<S, T> Many<S, T> {
-    fn of(each: S) -> Self {
+impl<S, T> ListSeed<S, T> {
+    fn new(element_seed: S) -> Self {
         Self {
-            each,
-            read: PhantomData,
+            element_seed,
+            marker: PhantomData,
         }
     }
 }
 
-impl<'de, T, S: DeserializeSeed<'de, Value = T> + Copy> DeserializeSeed<'de> for Many<S, T> {
+impl<'de, T, S: DeserializeSeed<'de, Value = T> + Copy> DeserializeSeed<'de> for ListSeed<S, T> {
     type Value = Vec<T>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Vec<T>, D::Error> {
@@ -188,7 +190,7 @@ impl<'de, T, S: DeserializeSeed<'de, Value = T> + Copy> DeserializeSeed<'de> for
     }
 }
 
-impl<'de, T, S: DeserializeSeed<'de, Value = T> + Copy> Visitor<'de> for Many<S, T> {
+impl<'de, T, S: DeserializeSeed<'de, Value = T> + Copy> Visitor<'de> for ListSeed<S, T> {
     type Value = Vec<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -196,12 +198,12 @@ impl<'de, T, S: DeserializeSeed<'de, Value = T> + Copy> Visitor<'de> for Many<S,
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<T>, A::Error> {
-        let announced = elements.size_hint().unwrap_or(0);
-        let mut all = Vec::with_capacity(announced.min(ELEMENTS_AHEAD));
-        while let Some(element) = elements.next_element_seed(self.each)? {
-            all.push(element);
+        let declared_len = elements.size_hint().unwrap_or(0);
+        let mut list = Vec::with_capacity(declared_len.min(MAX_PREALLOCATED_ELEMENTS));
+        while let Some(element) = elements.next_element_seed(self.element_seed)? {
+            list.push(element);
         }
-        Ok(all)
+        Ok(list)
     }
 }
 
@@ -209,12 +211,12 @@ impl<'de, T, S: DeserializeSeed<'de, Value = T> + Copy> Visitor<'de> for Many<S,
 mod tests {
     use super::*;
 
-    fn again(reply: &Reply) -> Result<Reply, postcard::Error> {
+    fn round_trip(reply: &Reply) -> Result<Reply, postcard::Error> {
         postcard::from_bytes(&postcard::to_allocvec(reply).unwrap())
     }
 
     #[test]
-    fn every_kind_of_reply_is_read_as_it_was_written() {
+    fn replies_round_trip() {
         let flat = vec![
             Reply::OK,
             Reply::SYNTAX,
@@ -227,33 +229,33 @@ mod tests {
         let pairs = vec![(Reply::Int(1), Reply::Array(flat.clone()))];
         let set = Reply::Set(flat.clone());
         for reply in flat.into_iter().chain([Reply::Map(pairs), set]) {
-            assert_eq!(again(&reply).unwrap(), reply);
+            assert_eq!(round_trip(&reply).unwrap(), reply);
         }
     }
 
     #[test]
-    fn lists_within_lists_are_followed_so_far_only() {
+    fn nesting_depth_is_limited() {
         let mut reply = Reply::Null;
-        for _ in 0..DEPTH_MAX {
+        for _ in 0..MAX_DEPTH {
             reply = Reply::Array(vec![reply]);
         }
-        assert_eq!(again(&reply).unwrap(), reply);
-        assert!(again(&Reply::Array(vec![reply.clone()])).is_err());
-        assert!(again(&Reply::Map(vec![(Reply::Null, reply)])).is_err());
+        assert_eq!(round_trip(&reply).unwrap(), reply);
+        assert!(round_trip(&Reply::Array(vec![reply.clone()])).is_err());
+        assert!(round_trip(&Reply::Map(vec![(Reply::Null, reply)])).is_err());
     }
 
     #[test]
-    fn lists_without_end_do_not_take_the_stack() {
-        // An array of one array of one, a million levels deep.
+    fn deep_nesting_does_not_overflow_the_stack() {
+        // Single-element arrays, nested a million levels deep.
         let bytes = [6, 1].repeat(1 << 20);
         assert!(postcard::from_bytes::<Reply>(&bytes).is_err());
-        // And maps whose keys are maps.
+        // Maps whose keys are maps, nested equally deeply.
         let bytes = [7, 1].repeat(1 << 20);
         assert!(postcard::from_bytes::<Reply>(&bytes).is_err());
     }
 
     #[test]
-    fn a_list_that_is_announced_takes_no_room() {
+    fn a_huge_declared_length_is_not_preallocated() {
         // An array of 2^60 elements, none of which follows.
         let bytes = [6, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10];
         assert!(postcard::from_bytes::<Reply>(&bytes).is_err());

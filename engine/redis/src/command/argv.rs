@@ -1,4 +1,4 @@
-//! A command in text form: the words that a client would send.
+//! Converts a command back to the arguments that a client would send.
 
 use bytes::Bytes;
 
@@ -6,21 +6,21 @@ use super::table::find;
 use super::{Command, Condition, Deadline, ExpireCondition, Expiry, Set, Spec};
 
 impl Command {
-    /// The words that [`parse`](super::parse) parses into this command, in its database.
+    /// Returns the arguments that [`parse`](super::parse) parses into this command, ignoring its database.
     ///
     /// ```
     /// use trilith_redis::command::{Command, Parsed, parse};
-    /// let mut words = ["SET", "k", "v", "EX", "5"].map(|word| word.into());
-    /// let Ok(Parsed::Store(command)) = parse(&mut words) else { panic!() };
-    /// assert_eq!(command.words(), ["SET", "k", "v", "PX", "5000"]);
+    /// let mut args = ["SET", "k", "v", "EX", "5"].map(|arg| arg.into());
+    /// let Ok(Parsed::Store(command)) = parse(&mut args) else { panic!() };
+    /// assert_eq!(command.to_args(), ["SET", "k", "v", "PX", "5000"]);
     /// ```
-    pub fn words(&self) -> Vec<Bytes> {
-        let mut words = Vec::with_capacity(5);
-        self.add_words(&mut words);
-        words
+    pub fn to_args(&self) -> Vec<Bytes> {
+        let mut args = Vec::with_capacity(5);
+        self.append_args(&mut args);
+        args
     }
 
-    /// Its row of the table.
+    /// The command's row in the command table.
     pub(super) fn spec(&self) -> Option<&'static Spec> {
         match self {
             Self::Call(call) => Some(call.spec()),
@@ -28,10 +28,10 @@ impl Command {
         }
     }
 
-    /// The name that its words begin with.
+    /// The command name, which is the first argument.
     fn name(&self) -> &'static str {
         match self {
-            Self::In { command, .. } => command.name(),
+            Self::InDatabase { command, .. } => command.name(),
             Self::Call(call) => call.name(),
             Self::Get(_) => "GET",
             Self::Set(_) | Self::SetIf(_) => "SET",
@@ -45,8 +45,8 @@ impl Command {
                 Deadline::In(_) => "PEXPIRE",
                 Deadline::At(_) => "PEXPIREAT",
             },
-            Self::Clear => "FLUSHALL",
-            Self::ClearDatabase => "FLUSHDB",
+            Self::FlushAll => "FLUSHALL",
+            Self::FlushDb => "FLUSHDB",
             Self::Publish { published, .. } => match published.is_shard {
                 true => "SPUBLISH",
                 false => "PUBLISH",
@@ -70,54 +70,59 @@ impl Command {
         }
     }
 
-    fn add_words(&self, out: &mut Vec<Bytes>) {
-        let (_, command) = self.unwrapped();
+    fn append_args(&self, out: &mut Vec<Bytes>) {
+        let (_, command) = self.split_database();
         out.push(match command {
             Self::Call(call) => Bytes::from(call.name().to_ascii_uppercase()),
-            command => fixed(command.name()),
+            command => static_arg(command.name()),
         });
         match command {
             Self::Call(call) => out.extend_from_slice(call.arguments()),
             Self::Get(key) | Self::Keys(key) => out.push(key.clone()),
             Self::Script(script) => {
-                // Its own words say which of the commands for scripts it is.
+                // The script's own arguments include the actual command name.
                 out.pop();
-                out.extend(script.0.words());
+                out.extend(script.0.args());
             }
             Self::Set(set) => add_set(out, set, &[]),
             Self::SetIf(command) => {
-                let comparison = [fixed(command.comparison.name()), command.operand.clone()];
+                let comparison = [
+                    static_arg(command.comparison.name()),
+                    command.operand.clone(),
+                ];
                 add_set(out, &command.set, &comparison);
             }
             Self::GetEx { key, expiry } => {
                 out.push(key.clone());
                 match expiry {
                     Expiry::Keep => {}
-                    Expiry::Clear => out.push(fixed("PERSIST")),
+                    Expiry::Clear => out.push(static_arg("PERSIST")),
                     Expiry::Set(deadline) => add_deadline(out, *deadline),
                 }
             }
-            Self::IncrBy { key, by } => out.extend([key.clone(), number(*by)]),
-            Self::MGet(words)
-            | Self::MSet(words)
-            | Self::Del(words)
-            | Self::Exists(words)
-            | Self::Watch(words) => out.extend_from_slice(words),
+            Self::IncrBy { key, by } => out.extend([key.clone(), integer_arg(*by)]),
+            Self::MGet(args)
+            | Self::MSet(args)
+            | Self::Del(args)
+            | Self::Exists(args)
+            | Self::Watch(args) => out.extend_from_slice(args),
             Self::Expire(expire) => {
                 let (Deadline::In(ms) | Deadline::At(ms)) = expire.deadline;
-                out.extend([expire.key.clone(), number(ms)]);
+                out.extend([expire.key.clone(), integer_arg(ms)]);
                 add_conditions(out, expire.condition);
             }
             Self::Scan(scan) => {
                 out.push(Bytes::from(scan.cursor.to_string()));
                 add_option(out, "MATCH", scan.pattern.clone());
                 add_option(out, "COUNT", Some(scan.count.to_string().into()));
-                add_option(out, "TYPE", scan.of_type.clone());
+                add_option(out, "TYPE", scan.type_name.clone());
             }
             Self::Publish { published, .. } => {
                 out.extend([published.channel.clone(), published.message.clone()]);
             }
-            Self::SwapDatabases(pair) => out.extend(pair.map(|database| number(database.into()))),
+            Self::SwapDatabases(pair) => {
+                out.extend(pair.map(|database| integer_arg(database.into())))
+            }
             Self::Rename { keys, .. } => out.extend_from_slice(keys),
             Self::Copy {
                 keys,
@@ -125,29 +130,33 @@ impl Command {
                 database,
             } => {
                 out.extend_from_slice(keys);
-                add_option(out, "DB", database.map(|database| number(database.into())));
-                out.extend(replace.then(|| fixed("REPLACE")));
+                add_option(
+                    out,
+                    "DB",
+                    database.map(|database| integer_arg(database.into())),
+                );
+                out.extend(replace.then(|| static_arg("REPLACE")));
             }
-            Self::Restore(restore) => restore.add_words(out),
-            // All commands of the transaction, in one line.
+            Self::Restore(restore) => restore.append_args(out),
+            // All commands of the transaction, concatenated.
             Self::Exec(transaction) => {
                 let commands = transaction.commands().iter();
-                commands.for_each(|command| command.add_words(out));
-                out.push(fixed("EXEC"));
+                commands.for_each(|command| command.append_args(out));
+                out.push(static_arg("EXEC"));
             }
             Self::ScanRange(range) => {
                 out.extend([range.start.clone(), range.end.clone()]);
                 let limit = range.limit.map(|limit| limit.to_string().into());
                 add_option(out, "LIMIT", limit);
-                out.extend(range.is_reversed.then(|| fixed("REV")));
+                out.extend(range.is_reversed.then(|| static_arg("REV")));
             }
             Self::Explain { command, as_fields } => {
-                out.extend(as_fields.then(|| fixed("FIELDS")));
-                command.add_words(out);
+                out.extend(as_fields.then(|| static_arg("FIELDS")));
+                command.append_args(out);
             }
-            Self::Clear
-            | Self::ClearDatabase
-            | Self::In { .. }
+            Self::FlushAll
+            | Self::FlushDb
+            | Self::InDatabase { .. }
             | Self::RandomKey
             | Self::DbSize => {}
         }
@@ -159,31 +168,31 @@ fn add_set(out: &mut Vec<Bytes>, set: &Set, comparison: &[Bytes]) {
     out.extend_from_slice(comparison);
     match set.condition {
         Condition::Always => {}
-        Condition::Absent => out.push(fixed("NX")),
-        Condition::Present => out.push(fixed("XX")),
+        Condition::Absent => out.push(static_arg("NX")),
+        Condition::Present => out.push(static_arg("XX")),
     }
-    out.extend(set.get.then(|| fixed("GET")));
+    out.extend(set.get.then(|| static_arg("GET")));
     match set.expiry {
         Expiry::Clear => {}
-        Expiry::Keep => out.push(fixed("KEEPTTL")),
+        Expiry::Keep => out.push(static_arg("KEEPTTL")),
         Expiry::Set(deadline) => add_deadline(out, deadline),
     }
 }
 
-pub(super) fn fixed(word: &'static str) -> Bytes {
-    Bytes::from_static(word.as_bytes())
+pub(super) fn static_arg(text: &'static str) -> Bytes {
+    Bytes::from_static(text.as_bytes())
 }
 
 fn add_option(out: &mut Vec<Bytes>, name: &'static str, value: Option<Bytes>) {
     out.extend(
         value
-            .map(|value| [fixed(name), value])
+            .map(|value| [static_arg(name), value])
             .into_iter()
             .flatten(),
     );
 }
 
-pub(super) fn number(number: i64) -> Bytes {
+pub(super) fn integer_arg(number: i64) -> Bytes {
     Bytes::from(number.to_string())
 }
 
@@ -193,20 +202,21 @@ fn add_deadline(out: &mut Vec<Bytes>, deadline: Deadline) {
         Deadline::In(ms) => ("PX", ms),
         Deadline::At(ms) => ("PXAT", ms),
     };
-    out.extend([fixed(name), number(ms)]);
+    out.extend([static_arg(name), integer_arg(ms)]);
 }
 
 fn add_conditions(out: &mut Vec<Bytes>, condition: ExpireCondition) {
-    let all = [
+    let options = [
         (condition.absent, "NX"),
         (condition.present, "XX"),
         (condition.later, "GT"),
         (condition.earlier, "LT"),
     ];
     out.extend(
-        all.into_iter()
+        options
+            .into_iter()
             .filter(|(is_set, _)| *is_set)
-            .map(|(_, name)| fixed(name)),
+            .map(|(_, name)| static_arg(name)),
     );
 }
 
@@ -216,14 +226,14 @@ mod tests {
     use super::super::{Parsed, table};
 
     #[test]
-    fn every_command_reads_from_its_words() {
-        for line in super::super::testing::LINES {
+    fn every_command_round_trips_through_its_args() {
+        for line in super::super::testing::SAMPLE_COMMANDS {
             let command = parse(line).unwrap();
-            let mut words = command.words();
-            let Ok(Parsed::Store(again)) = table::parse(&mut words) else {
-                panic!("{line}: {words:?}");
+            let mut args = command.to_args();
+            let Ok(Parsed::Store(reparsed)) = table::parse(&mut args) else {
+                panic!("{line}: {args:?}");
             };
-            assert_eq!(again, command, "{line}");
+            assert_eq!(reparsed, command, "{line}");
         }
     }
 }
