@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use trilith::Durability;
 use trilith::ring::NodeId;
 use trilith::ring::driver::View;
-use trilith::ring::meta::Map;
+use trilith::ring::meta::ClusterMap;
 
 use crate::files::DataDir;
 use crate::node_files;
@@ -27,7 +27,7 @@ const NAME: &str = "cluster";
 const EVERY: Duration = Duration::from_millis(200);
 
 /// What is in the file; `None` if there is none that can be read.
-pub fn read(data: &Path) -> Option<Map> {
+pub fn read(data: &Path) -> Option<ClusterMap> {
     node_files::read(data, NAME, "the saved cluster map")
 }
 
@@ -45,8 +45,9 @@ pub struct LastMap {
 impl LastMap {
     /// The file beside the store of this node, and the map in it. A map that does not know the node is of another
     /// store. Must run within tokio.
-    pub(crate) fn open(dir: Arc<DataDir>, node: NodeId) -> (Self, Option<Map>) {
-        let knows = |map: &Map| map.members.contains_key(&node) || map.removed.contains(&node);
+    pub(crate) fn open(dir: Arc<DataDir>, node: NodeId) -> (Self, Option<ClusterMap>) {
+        let knows =
+            |map: &ClusterMap| map.members.contains_key(&node) || map.removed.contains(&node);
         let map = read(dir.path()).filter(knows);
         let this = Self {
             dir,
@@ -58,7 +59,7 @@ impl LastMap {
     }
 
     /// Makes a map durable, unless one is that is as new. May wait for the disk.
-    fn write(&self, map: &Map) -> io::Result<()> {
+    fn write(&self, map: &ClusterMap) -> io::Result<()> {
         let _writing = self.writing.lock();
         if map.version > self.kept.load(SeqCst) {
             write_in(&self.dir, map)?;
@@ -69,7 +70,7 @@ impl LastMap {
 
     /// Ready when a map is durable, or one that is as new. A disk that takes nothing keeps no node from going by the
     /// map: that is logged, and [`follow`](Self::follow) tries again.
-    pub async fn keep(self: Arc<Self>, map: Map) {
+    pub async fn keep(self: Arc<Self>, map: ClusterMap) {
         if map.version <= self.kept.load(SeqCst) {
             return;
         }
@@ -97,11 +98,11 @@ impl LastMap {
 }
 
 /// Replaces the file as a whole, so that after a crash either map is there.
-pub fn write(data: &Path, map: &Map) -> io::Result<()> {
+pub fn write(data: &Path, map: &ClusterMap) -> io::Result<()> {
     write_in(&DataDir::open(data)?, map)
 }
 
-fn write_in(dir: &DataDir, map: &Map) -> io::Result<()> {
+fn write_in(dir: &DataDir, map: &ClusterMap) -> io::Result<()> {
     node_files::write(dir, NAME, map, Durability::Synced)
 }
 
@@ -118,9 +119,9 @@ mod tests {
         Arc::new(DataDir::open(directory.path()).unwrap())
     }
 
-    fn map(members: u64) -> Map {
+    fn map(members: u64) -> ClusterMap {
         let quorum = Quorum::new(3, 2, 2).unwrap();
-        let mut map = Map::alone(ME, "127.0.0.1:1".into(), "a".into(), quorum);
+        let mut map = ClusterMap::single_node(ME, "127.0.0.1:1".into(), "a".into(), quorum);
         for id in 1..members {
             let join = Proposal::join(NodeId(id), format!("127.0.0.1:1{id}"), "a".into());
             map.apply(&join).unwrap();

@@ -1,4 +1,4 @@
-//! Trilith's ring: replicas and their placement, the driver that runs a node, and restoring one from an archive.
+//! Trilith's cluster layer: replication, placement, the driver that runs a node, and restore from archives.
 //!
 //! This crate serves Trilith's server and npm package, and its interface may change in any version.
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::disallowed_types))]
@@ -6,7 +6,7 @@
     target_arch = "wasm32",
     allow(
         clippy::arc_with_non_send_sync,
-        reason = "there is one thread, and what is shared need not be Send there (MaybeSend)"
+        reason = "wasm32 is single-threaded, so shared values need not be Send (MaybeSend)"
     )
 )]
 
@@ -15,7 +15,7 @@ pub mod restore;
 #[doc(hidden)]
 pub mod ring;
 
-// The tests would spend over a tenth of their time in the system's allocator.
+// With the system allocator, the tests would spend over 10% of their time on allocation.
 #[cfg(all(test, not(target_family = "wasm")))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -71,7 +71,7 @@ pub async fn follow<H: Host>(host: H, shared: Arc<Shared<H>>) {
         let view = host.view();
         channels.retain_nodes(|node| {
             let is_member = (view.map.iter()).all(|map| map.members.contains_key(&NodeId(node)));
-            is_member && !view.silent.contains(&NodeId(node))
+            is_member && !view.unreachable.contains(&NodeId(node))
         });
         match host.is_standalone_cluster() {
             true => announce(&shared, &host).await,

@@ -51,7 +51,7 @@ impl Broadcast {
     /// Returns the replies of the nodes that are reachable.
     pub async fn send<H: Platform>(&self, host: &H) -> Vec<Reply> {
         let request = postcard::to_allocvec(self).unwrap_or_default();
-        host.ask_hosts(request.into()).await
+        host.query_hosts(request.into()).await
     }
 
     /// Sends it if the nodes act as one server.

@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_lite::future::or;
-use trilith_cluster::ring::driver::{Batch, View};
+use trilith_cluster::ring::driver::{CommandBatch, View};
 use trilith_redis::command::table::find;
 use trilith_redis::command::{Command, Flag, Protocol, Reply};
 use trilith_redis::resp::{ProtocolError, RequestLimits, RequestReader, Requests};
@@ -58,7 +58,7 @@ pub struct Connection<H: Host> {
     wire: Wire<H>,
     reader: RequestReader,
     /// Commands that wait to be run.
-    batch: Batch,
+    batch: CommandBatch,
     /// Where their replies go, and the replies of others among them.
     slots: Vec<Slot<H>>,
     /// The cluster as it was when the first command of the batch was looked at.

@@ -32,7 +32,7 @@ pub async fn answer<H: Host>(words: &[Bytes], host: &H) -> Reply {
         }
         ("set-active-expire", [switch]) => match &switch[..] {
             b"0" | b"1" => {
-                host.remove_expired(**switch == *b"1");
+                host.set_active_expiry(**switch == *b"1");
                 Reply::OK
             }
             _ => Reply::SYNTAX,

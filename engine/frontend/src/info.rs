@@ -165,7 +165,7 @@ fn clients<H: Host>(shared: &Shared<H>) -> Lines {
 fn waits<H: Host>(host: &H) -> Lines {
     let (blocked, view) = (host.blocked_stats(), host.view());
     let members = view.map.as_ref().map_or(0, |map| map.members.len());
-    let peers = members.saturating_sub(1 + view.silent.len());
+    let peers = members.saturating_sub(1 + view.unreachable.len());
     numbers([
         // Each of two nodes connects to the other.
         ("cluster_connections", 2 * peers),

@@ -21,7 +21,7 @@ const MAX_POLLS: u32 = 20;
 
 /// The leader of a standalone cluster, if this node knows one and hears from it.
 pub fn leader(view: &View) -> Option<NodeId> {
-    let is_led = view.led.first() == Some(&true);
+    let is_led = view.has_leader.first() == Some(&true);
     view.routes.first().copied().filter(|_| is_led)
 }
 

@@ -23,7 +23,7 @@ pub fn attach<H: Host>(shared: &Shared<H>, host: &H) {
         Mode::Standalone => !driver.store().is_replaying(),
     };
     let (events, notifier) = KeyEvents::new(&shared.hub, host.mode(), publishes);
-    host.watch(notifier);
+    host.add_listener(notifier);
     if shared.key_events.set(events).is_err() {
         tracing::error!(
             "server is already attached to a node; ignoring keyspace events from the second"
@@ -86,7 +86,11 @@ async fn sample<H: Host>(host: &H, shared: &Shared<H>) {
 pub async fn follow_stale_ranges<H: Host>(host: H, shared: Arc<Shared<H>>) {
     while shared.sleep(&host, STALE_CHECK_INTERVAL).await {
         if shared.hub.tracked_keys.clients() > 0 {
-            for range in host.mode().ranges().filter(|&range| host.holds(range)) {
+            for range in host
+                .mode()
+                .ranges()
+                .filter(|&range| host.has_replica(range))
+            {
                 shared.stale_ranges.check(range, &host, &shared.hub);
             }
         }

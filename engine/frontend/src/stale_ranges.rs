@@ -25,14 +25,15 @@ impl Default for StaleRanges {
 impl StaleRanges {
     /// Whether this node sees the changes of a range, so that its keys can be tracked.
     pub fn is_current<H: Platform>(&self, range: RangeId, host: &H, hub: &Hub) -> bool {
-        host.holds(range) && (!self.0[range as usize].load(SeqCst) || self.check(range, host, hub))
+        host.has_replica(range)
+            && (!self.0[range as usize].load(SeqCst) || self.check(range, host, hub))
     }
 
     /// Updates the flag of a range, and returns whether its replica is current.
     pub(crate) fn check<H: Platform>(&self, range: RangeId, host: &H, hub: &Hub) -> bool {
         let (view, index) = (host.view(), range as usize);
-        let has_leader = view.led.get(index) == Some(&true)
-            && (view.routes.get(index)).is_some_and(|leader| !view.silent.contains(leader));
+        let has_leader = view.has_leader.get(index) == Some(&true)
+            && (view.routes.get(index)).is_some_and(|leader| !view.unreachable.contains(leader));
         let is_current = (has_leader && !may_miss_changes(host)) || host.leads(range);
         let was_stale = self.0[index].swap(!is_current, SeqCst);
         if !is_current && !was_stale {

@@ -17,10 +17,10 @@ use super::network::Network;
 use super::proposals::Proposals;
 use super::wire::{Node, Output, Outputs, Wire};
 use trilith_cluster::ring::driver::{
-    Driver, DriverOptions, HealthOptions, Opened, Start, Transport,
+    Driver, DriverOptions, HealthOptions, OpenedStore, StartMode, Transport,
 };
 use trilith_cluster::ring::lineage::Lineage;
-use trilith_cluster::ring::meta::{Map, Proposal};
+use trilith_cluster::ring::meta::{ClusterMap, Proposal};
 use trilith_cluster::ring::placement::Table;
 #[cfg(not(target_os = "unknown"))]
 use trilith_cluster::ring::replica::{InvariantChecks, Violations};
@@ -130,20 +130,25 @@ impl<C: Controller> Cluster<C> {
     }
 
     /// Starts the initial nodes with a common cluster map, and returns that map.
-    pub(super) fn bootstrap(&mut self, nodes: u32, quorum: Quorum, ranges: u16) -> Result<Map> {
+    pub(super) fn bootstrap(
+        &mut self,
+        nodes: u32,
+        quorum: Quorum,
+        ranges: u16,
+    ) -> Result<ClusterMap> {
         let mut stores = Vec::new();
         for number in 1..=nodes {
             let mut machine = Machine::new(number, &self.runtime, self.options.start.clone());
             let disk = machine.paced_disk(self.random.next());
-            let open = Opened::open(disk, machine.process.clone(), self.options.store.clone());
+            let open = OpenedStore::open(disk, machine.process.clone(), self.options.store.clone());
             let store = self.runtime.block_on(open)?;
             machine.id = Some(store.id());
             stores.push(store);
             self.machines.push(machine);
         }
-        let map = initial_map(&self.machines, quorum, ranges)?.in_mode(self.mode());
+        let map = initial_map(&self.machines, quorum, ranges)?.with_mode(self.mode());
         for (index, store) in stores.into_iter().enumerate() {
-            self.machines[index].start = Start::FoundTogether { map: map.clone() };
+            self.machines[index].start = StartMode::BootstrapWithPeers { map: map.clone() };
             let (wire, options) = (Arc::new(self.wire(index)), self.node_options(index));
             let start = start_opened(store, wire, options, self.lineage(index));
             let result = self.runtime.block_on(start);
@@ -174,7 +179,7 @@ impl<C: Controller> Cluster<C> {
     pub(super) fn node_options(&self, index: usize) -> DriverOptions {
         DriverOptions {
             health: HealthOptions {
-                replaces: self.machines[index].replaces,
+                replaces_predecessor: self.machines[index].replaces,
                 sightings: self.machines[index].directory.sightings.clone(),
                 ..self.options.health.clone()
             },
@@ -205,8 +210,8 @@ impl<C: Controller> Cluster<C> {
         let contacts = self.contacts(index);
         let machine = &mut self.machines[index];
         // The contacts of the first start may be gone by now.
-        if matches!(machine.start, Start::Join { .. }) && !contacts.is_empty() {
-            machine.start = Start::Join { contacts };
+        if matches!(machine.start, StartMode::Join { .. }) && !contacts.is_empty() {
+            machine.start = StartMode::Join { contacts };
         }
         machine.life += 1;
         machine.is_starting = true;
@@ -231,7 +236,7 @@ impl<C: Controller> Cluster<C> {
             let entries = [1, 2, 5, 256][(index + machine.life as usize) % 4];
             node.store().ranges().set_max_apply_batch_entries(entries);
             if let Some(map) = (machine.directory.map.as_ref()).filter(|_| C::KEEPS_DIRECTORIES) {
-                node.remind(map);
+                node.restore_map(map);
             }
             (machine.id, machine.node) = (Some(node.id()), Some(node.clone()));
         }
@@ -300,7 +305,7 @@ impl<C: Controller> Cluster<C> {
     }
 
     /// Returns the newest cluster map that a running node knows.
-    pub(super) fn newest_map(&self) -> Option<Map> {
+    pub(super) fn newest_map(&self) -> Option<ClusterMap> {
         let views = self.nodes().map(Node::view);
         let newest = views.max_by_key(|view| view.map.as_ref().map_or(0, |map| map.version))?;
         newest.map.clone()
@@ -359,12 +364,12 @@ pub(super) async fn start(
     options: DriverOptions,
     lineage: Option<Arc<Mutex<Lineage>>>,
 ) -> Result<Node> {
-    let store = Opened::open(disk, process, options.store.clone()).await?;
+    let store = OpenedStore::open(disk, process, options.store.clone()).await?;
     start_opened(store, transport, options, lineage).await
 }
 
 fn start_opened(
-    store: Opened<FaultyStorage, TestRuntime>,
+    store: OpenedStore<FaultyStorage, TestRuntime>,
     transport: Arc<dyn Transport>,
     mut options: DriverOptions,
     lineage: Option<Arc<Mutex<Lineage>>>,
@@ -377,13 +382,13 @@ fn start_opened(
     Driver::start(store, transport, options)
 }
 
-fn initial_map(machines: &[Machine], quorum: Quorum, ranges: u16) -> Result<Map> {
+fn initial_map(machines: &[Machine], quorum: Quorum, ranges: u16) -> Result<ClusterMap> {
     let zone = String::new;
     let mut nodes = machines
         .iter()
         .filter_map(|machine| Some((machine.id?, machine.address())));
     let (first, address) = nodes.next().unwrap_or_default();
-    let mut map = Map::alone(first, address, zone(), quorum);
+    let mut map = ClusterMap::single_node(first, address, zone(), quorum);
     map.table = Table::with_ranges(first, ranges)?;
     for (node, address) in nodes {
         // A node that joins for the first time is never rejected.

@@ -3,7 +3,7 @@
 use trilith_cluster::ring::LogId;
 use trilith_cluster::ring::entry::EntryExt as _;
 use trilith_cluster::ring::message::{Body, Message};
-use trilith_cluster::ring::node::{Packet, Said};
+use trilith_cluster::ring::mux::{Packet, PeerMessage};
 use trilith_redis::command::Reply;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -42,34 +42,41 @@ impl Digest {
     }
 
     pub(super) fn add_packet(&mut self, now_us: u64, packet: &Packet) {
-        self.add_all([now_us, packet.from.0, packet.to.0, packet.said.len() as u64]);
-        for said in &packet.said {
+        self.add_all([
+            now_us,
+            packet.from.0,
+            packet.to.0,
+            packet.messages.len() as u64,
+        ]);
+        for said in &packet.messages {
             match said {
-                Said::Replica(message) => self.add_message(message),
-                Said::Asked(asked)
-                | Said::AskedInTerm { asked, .. }
-                | Said::Request { asked, .. } => {
-                    self.add_all([1, asked.request, u64::from(asked.range)])
+                PeerMessage::Replica(message) => self.add_message(message),
+                PeerMessage::Request(asked)
+                | PeerMessage::RequestInTerm {
+                    forwarded: asked, ..
                 }
-                Said::Answered { request, .. } => self.add_all([2, *request]),
-                Said::Map(_) | Said::Greeting => self.add(3),
+                | PeerMessage::RequestWithDeadline {
+                    forwarded: asked, ..
+                } => self.add_all([1, asked.request, u64::from(asked.range)]),
+                PeerMessage::Response { request, .. } => self.add_all([2, *request]),
+                PeerMessage::Map(_) | PeerMessage::MapGossip => self.add(3),
                 // These are left out of the digest.
-                Said::Led(_)
-                | Said::Health(_)
-                | Said::Extend { .. }
-                | Said::Quota(_)
-                | Said::LargeTransfer(_)
-                | Said::Hold { .. }
-                | Said::Pages(_)
-                | Said::Inquiry(_)
-                | Said::Status { .. }
-                | Said::Watches { .. }
-                | Said::AskedHost { .. }
-                | Said::Waiting(_)
-                | Said::AskedToRead(_)
-                | Said::AskedToPage(_)
-                | Said::AnsweredRead { .. } => {}
-                Said::Probe(range, member) => {
+                PeerMessage::LedRanges(_)
+                | PeerMessage::Health(_)
+                | PeerMessage::ExtendDeadline { .. }
+                | PeerMessage::Quota(_)
+                | PeerMessage::LargeTransfer(_)
+                | PeerMessage::Hold { .. }
+                | PeerMessage::Pages(_)
+                | PeerMessage::Inquiry(_)
+                | PeerMessage::Status { .. }
+                | PeerMessage::Watches { .. }
+                | PeerMessage::HostRequest { .. }
+                | PeerMessage::Waiters(_)
+                | PeerMessage::ReadRequest(_)
+                | PeerMessage::PagedReadRequest(_)
+                | PeerMessage::ReadResponse { .. } => {}
+                PeerMessage::Probe(range, member) => {
                     let LogId { term, index } = member.incarnation;
                     self.add_all([4, u64::from(*range), term, index])
                 }
@@ -88,9 +95,9 @@ impl Digest {
                 let last = append
                     .entries
                     .last()
-                    .map_or(append.before, |entry| entry.id());
+                    .map_or(append.prev, |entry| entry.id());
                 self.add_all([
-                    append.before.index,
+                    append.prev.index,
                     last.index,
                     last.term,
                     append.commit,
@@ -98,7 +105,7 @@ impl Digest {
                 ]);
             }
             Body::Report(report) => {
-                let missing = report.missing.map_or(0, |missing| missing.behind + 1);
+                let missing = report.mismatch.map_or(0, |missing| missing.match_hint + 1);
                 self.add_all([
                     report.stored,
                     report.applied,
@@ -107,8 +114,12 @@ impl Digest {
                     report.wall_ms,
                 ]);
             }
-            Body::Ballot { asked, granted, .. } => self.add_all([*asked, u64::from(*granted)]),
-            Body::Chunk(chunk) => {
+            Body::VoteResponse {
+                request_term: asked,
+                granted,
+                ..
+            } => self.add_all([*asked, u64::from(*granted)]),
+            Body::SnapshotPart(chunk) => {
                 self.add_all([chunk.head.at.index, chunk.number, chunk.bytes.len() as u64])
             }
             _ => {}

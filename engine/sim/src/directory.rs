@@ -6,11 +6,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use trilith_cluster::ring::NodeId;
-use trilith_cluster::ring::lineage::{Lineage, Sighting};
-use trilith_cluster::ring::meta::Map;
+use trilith_cluster::ring::lineage::{LastSeenRun, Lineage};
+use trilith_cluster::ring::meta::ClusterMap;
 use trilith_store::sorted::SortedMap;
 
-pub(super) type Sightings = SortedMap<NodeId, Sighting>;
+pub(super) type Sightings = SortedMap<NodeId, LastSeenRun>;
 
 /// See the module.
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub(super) struct Directory {
     pub(super) sightings: Sightings,
     /// Sightings are not synced, so a power failure brings back these earlier ones.
     pub(super) synced_sightings: Sightings,
-    pub(super) map: Option<Map>,
+    pub(super) map: Option<ClusterMap>,
 }
 
 impl Directory {

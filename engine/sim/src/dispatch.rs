@@ -3,7 +3,7 @@
 //! that may block. No client may call `Driver::execute`, which the server does not use for its clients' commands.
 
 use super::wire::Node;
-use trilith_cluster::ring::driver::{Batch, Client, Consistency};
+use trilith_cluster::ring::driver::{Client, CommandBatch, Consistency};
 use trilith_redis::command::{Command, Encoder, Protocol, Reply, ReplyStream};
 use trilith_redis::resp::read_reply;
 
@@ -24,7 +24,7 @@ pub(super) async fn execute_observed(
 
 /// Like [`execute_observed`], for a client that may hang up, and the batch that its connection began with.
 pub(super) async fn execute_for(
-    (client, mut batch): (&dyn Client, Batch),
+    (client, mut batch): (&dyn Client, CommandBatch),
     node: &Node,
     pipeline: Vec<Command>,
     how: Consistency,
@@ -38,7 +38,7 @@ pub(super) async fn execute_for(
         }
     }
     let how = Consistency {
-        streams: true,
+        accepts_streaming: true,
         ..how
     };
     while !batch.is_empty() {
@@ -70,7 +70,7 @@ pub(super) async fn execute_unencoded(node: &Node, command: Command, how: Consis
         let never = std::future::pending();
         return node.execute_blocking(command, how, never).await;
     }
-    let mut batch = Batch::default();
+    let mut batch = CommandBatch::default();
     batch.push(command);
     let mut replies = node.execute_some(&mut batch, how, &()).await;
     replies.pop().unwrap_or(Reply::Null)

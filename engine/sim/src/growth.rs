@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::rolling::Rolling;
 use super::simulation::Simulation;
-use trilith_cluster::ring::meta::{Map, Proposal};
+use trilith_cluster::ring::meta::{ClusterMap, Proposal};
 use trilith_cluster::ring::placement::{Table, moves};
 use trilith_cluster::ring::{NodeId, Quorum};
 use trilith_store::storage::faulty::CrashMode;
@@ -194,7 +194,7 @@ impl Simulation {
         ]
     }
 
-    fn begin_step(&mut self, step: Step, map: &Map) -> Current {
+    fn begin_step(&mut self, step: Step, map: &ClusterMap) -> Current {
         let (since_ms, counts) = (self.cluster.now_ms(), self.counts());
         let second = |nth: usize| map.members.keys().copied().nth(nth);
         let (joins, goes) = match step {
@@ -232,7 +232,7 @@ impl Simulation {
     }
 
     /// Proposes the next change that the present step needs for a node that is drained.
-    fn drain(&mut self, node: NodeId, map: &Map) {
+    fn drain(&mut self, node: NodeId, map: &ClusterMap) {
         let holds_something = |index: usize| {
             let node = self.cluster.machines[index].node.as_ref();
             node.is_none_or(|node| !node.ranges().is_empty())
@@ -246,7 +246,7 @@ impl Simulation {
         self.cluster.proposals.add_if_absent(proposal);
     }
 
-    fn is_done(&mut self, current: &mut Current, map: &Map) -> bool {
+    fn is_done(&mut self, current: &mut Current, map: &ClusterMap) -> bool {
         let now_ms = self.cluster.now_ms();
         if current.step == Step::Drain
             && let Some(node) = current.goes.filter(|node| map.members.contains_key(node))
@@ -285,7 +285,7 @@ impl Simulation {
         }
     }
 
-    fn phase(&self, current: &Current, map: &Map) -> Option<Phase> {
+    fn phase(&self, current: &Current, map: &ClusterMap) -> Option<Phase> {
         let (before, after) = (current.nodes, map.members.len());
         let name = match current.step {
             Step::Settle => return None,

@@ -8,7 +8,7 @@ use super::faults::{Fault, FaultKind};
 use super::machine::poll_now;
 use super::network::{ALL_MACHINES, LinkFault};
 use super::simulation::{Event, Simulation};
-use trilith_cluster::ring::meta::{Map, Proposal};
+use trilith_cluster::ring::meta::{ClusterMap, Proposal};
 use trilith_cluster::ring::placement::Table;
 use trilith_cluster::ring::{NodeId, Quorum, RangeId};
 use trilith_redis::command::internal_key;
@@ -377,13 +377,13 @@ impl Simulation {
 }
 
 /// The map with another table, and the next version.
-fn replaced(map: Map, rows: Vec<Vec<NodeId>>) -> Option<Proposal> {
-    let newer = Map {
+fn replaced(map: ClusterMap, rows: Vec<Vec<NodeId>>) -> Option<Proposal> {
+    let newer = ClusterMap {
         version: map.version + 1,
         table: Table::try_from(rows).ok()?,
         ..map
     };
-    Some(Proposal::Found(Box::new(newer)))
+    Some(Proposal::Bootstrap(Box::new(newer)))
 }
 
 /// Another quorum with the same promise.

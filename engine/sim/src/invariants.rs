@@ -9,8 +9,8 @@ use super::digest::hash_reply;
 use super::rot::Rot;
 use trilith_cluster::ring::effect::{HardState, Outcome, Record};
 use trilith_cluster::ring::entry::{Content, Entry, EntryExt as _};
-use trilith_cluster::ring::node::{Packet, Said};
-use trilith_cluster::ring::replica::Recovered;
+use trilith_cluster::ring::mux::{Packet, PeerMessage};
+use trilith_cluster::ring::replica::RecoveredReplica;
 use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{Index, LogId, NodeId, RangeId, RequestId, Term};
 use trilith_redis::command::{Reply, is_clock_step_back};
@@ -266,7 +266,7 @@ impl Invariants {
     }
 
     /// Records a replica as its store has found it.
-    pub(super) fn restored(&mut self, recovered: &Recovered) {
+    pub(super) fn restored(&mut self, recovered: &RecoveredReplica) {
         let (node, range) = (recovered.me.node, recovered.range);
         let facts = self.ranges.entry(range).or_default();
         let chain = chain_at(&facts.applied, recovered.applied);
@@ -277,14 +277,14 @@ impl Invariants {
                 .entries
                 .last()
                 .map(|entry| entry.id())
-                .or(Some(recovered.before)),
+                .or(Some(recovered.base)),
             state: found,
             durable: found,
             applied: recovered.applied,
             chain,
             ..Copy::default()
         };
-        if !found.amnesiac && goes_back(durable, found) {
+        if !found.flagged && goes_back(durable, found) {
             self.violate(format!(
                 "range {range}: {node} persisted {durable:?} but recovered {found:?}"
             ));
@@ -364,15 +364,19 @@ impl Invariants {
 
     /// Checks that a forwarded write has been applied before the leader acknowledges it.
     pub(super) fn sent(&mut self, packet: &Packet) {
-        for message in &packet.said {
+        for message in &packet.messages {
             match message {
-                Said::Asked(asked)
-                | Said::AskedInTerm { asked, .. }
-                | Said::Request { asked, .. } => {
+                PeerMessage::Request(asked)
+                | PeerMessage::RequestInTerm {
+                    forwarded: asked, ..
+                }
+                | PeerMessage::RequestWithDeadline {
+                    forwarded: asked, ..
+                } => {
                     let sender = (packet.from, asked.request);
                     self.forwarded.insert(sender, asked.range);
                 }
-                Said::Answered { request, outcome } => {
+                PeerMessage::Response { request, outcome } => {
                     let range = self.forwarded.remove(&(packet.to, *request));
                     match (range, outcome) {
                         (Some(range), Outcome::Done { at, .. }) => self.acknowledged(range, *at),

@@ -161,7 +161,7 @@ impl Simulation {
             return Vec::new();
         }
         let running = self.cluster.nodes();
-        let files = running.filter_map(|node| poll_now(node.store().lost())?.ok());
+        let files = running.filter_map(|node| poll_now(node.store().lost_writes())?.ok());
         let mut lines: Vec<String> = files.flatten().collect();
         let (mut unnamed, mut named) = (Vec::new(), SortedSet::new());
         for lost in lost {

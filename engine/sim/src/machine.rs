@@ -10,9 +10,9 @@ use super::directory::Directory;
 use super::disk::paced;
 use super::named_enum::named_enum;
 use super::wire::Node;
-use trilith_cluster::ring::driver::Start;
+use trilith_cluster::ring::driver::StartMode;
 use trilith_cluster::ring::health::Condition;
-use trilith_cluster::ring::node::Packet;
+use trilith_cluster::ring::mux::Packet;
 use trilith_cluster::ring::{NodeId, RangeId};
 use trilith_redis::command::{Command, Reply};
 use trilith_store::storage::faulty::CrashMode;
@@ -45,7 +45,7 @@ pub(super) struct Machine {
     /// Packets for a paused process.
     pub(super) backlog: Vec<Packet>,
     /// How its node starts on a disk that belongs to no cluster.
-    pub(super) start: Start,
+    pub(super) start: StartMode,
     /// Whether such a node replaces the member that had its address.
     pub(super) replaces: bool,
 }
@@ -59,7 +59,7 @@ fn blank_disk() -> FaultyStorage {
 
 impl Machine {
     /// A machine that has not been started.
-    pub(super) fn new(number: u32, runtime: &TestRuntime, start: Start) -> Self {
+    pub(super) fn new(number: u32, runtime: &TestRuntime, start: StartMode) -> Self {
         Self {
             number,
             id: None,
@@ -186,7 +186,7 @@ impl Machine {
     pub(super) fn wipe(&mut self, contacts: Vec<NodeId>) -> Option<NodeId> {
         self.disk = blank_disk();
         self.slowness.store(1, Relaxed);
-        self.start = Start::Join { contacts };
+        self.start = StartMode::Join { contacts };
         self.is_draining = false;
         self.id.take()
     }

@@ -1,7 +1,7 @@
 //! The network between machines: a link may delay, lose, duplicate, reorder or hold back packets, or be cut. The
 //! network decides when a packet arrives and never reads its contents.
 
-use trilith_cluster::ring::node::Packet;
+use trilith_cluster::ring::mux::Packet;
 use trilith_store::random::Random;
 
 /// A fault of some links.
@@ -179,7 +179,7 @@ mod tests {
         Packet {
             from: NodeId(1),
             to: NodeId(2),
-            said: Vec::new(),
+            messages: Vec::new(),
             map_version: 0,
         }
     }

@@ -37,7 +37,7 @@ impl ReplicaStatus {
             lags_by_scrub: !replica.is_leader()
                 && matches!(&unapplied[..], [entry] if matches!(entry.content, Content::Empty)),
             state: replica.state(),
-            has_ended: replica.has_ended(),
+            has_ended: replica.is_terminated(),
             configuration: replica.configuration().clone(),
         }
     }
@@ -50,7 +50,7 @@ impl ReplicaStatus {
 
     /// Whether this replica lacks something that a promise depends on.
     pub(super) fn forgets(&self) -> bool {
-        self.state.amnesiac || self.state.void || self.has_ended
+        self.state.flagged || self.state.void || self.has_ended
     }
 }
 

@@ -14,7 +14,7 @@ use super::apps::take_turn;
 use super::machine::poll_now;
 use super::named_enum::named_enum;
 use super::workload::parse_line;
-use trilith_cluster::ring::driver::{Imported, Service};
+use trilith_cluster::ring::driver::{ImportResult, Service};
 use trilith_redis::command::{Interrupt, Reply, Script, ScriptContext, Task};
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::{Runtime, Work};
@@ -148,12 +148,12 @@ impl Script for Invocation {
 pub(super) struct ScriptHost(pub(super) TestRuntime);
 
 impl Service for ScriptHost {
-    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<Imported>>> {
+    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<ImportResult>>> {
         let mut from = Decoder::new(&exported);
         let words = std::iter::from_fn(|| from.bytes()).map(|word| exported.slice_ref(word));
         let imported = match from_words(&words.collect::<Vec<_>>(), &self.0) {
-            Some(script) => Imported::Script(script),
-            None => Imported::Rejected(Reply::error("ERR unknown script")),
+            Some(script) => ImportResult::Script(script),
+            None => ImportResult::Rejected(Reply::error("ERR unknown script")),
         };
         Box::pin(async { imported })
     }

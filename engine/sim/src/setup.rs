@@ -72,7 +72,7 @@ impl Default for Setup {
             seed: 1,
             millis: 20_000,
             nodes: 5,
-            quorum: Quorum::new(3, 2, 2).unwrap_or(Quorum::ALONE),
+            quorum: Quorum::new(3, 2, 2).unwrap_or(Quorum::SINGLE),
             arcs: 8,
             faults: Vec::new(),
             beyond: false,

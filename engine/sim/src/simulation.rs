@@ -17,8 +17,8 @@ use super::setup::{Scenario, Setup};
 use super::steward::Steward;
 use super::transactions::Transactions;
 use super::wire::Output;
-use trilith_cluster::ring::driver::{DriverOptions, HealthOptions, Start};
-use trilith_cluster::ring::node::Packet;
+use trilith_cluster::ring::driver::{DriverOptions, HealthOptions, StartMode};
+use trilith_cluster::ring::mux::Packet;
 use trilith_cluster::ring::{META, NodeId, replica};
 use trilith_redis::command::{Command, Reply};
 use trilith_store::db;
@@ -107,7 +107,7 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
             unapplied_bytes: 8 << 10,
             scrub_bytes: 64 << 10,
             message_bytes: 4 << 10,
-            inflight: 8,
+            max_inflight: 8,
             trace: true,
             #[cfg(feature = "mutations")]
             mutation: setup.mutation,
@@ -117,12 +117,12 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
             stall_timeout: Duration::from_secs(1),
             ..HealthOptions::default()
         },
-        scrub_every: Duration::from_millis(500),
+        scrub_interval: Duration::from_millis(500),
         wal_retention: [1 << 30, 0, 0, 64 << 10][(setup.seed % 4) as usize],
         // Small, so that there are several.
-        part_bytes: 512,
+        snapshot_part_bytes: 512,
         mode: setup.mode,
-        ..DriverOptions::new("", Start::Join { contacts })
+        ..DriverOptions::new("", StartMode::Join { contacts })
     }
 }
 

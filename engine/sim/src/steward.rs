@@ -7,7 +7,7 @@ use super::simulation::{Event, Simulation};
 use super::wire::Node;
 use trilith_cluster::ring::membership::Member;
 use trilith_cluster::ring::meta::Proposal;
-use trilith_cluster::ring::meta::mover::is_in_place;
+use trilith_cluster::ring::meta::mover::is_at_target;
 use trilith_cluster::ring::{META, NodeId, RangeId};
 use trilith_redis::command::Command;
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -125,7 +125,8 @@ impl Simulation {
         let steward = &self.steward;
         let is_sound = |(index, machine): (usize, &Machine)| {
             // The repair of a log can outlast the disk's fault, and a crash before its end loses entries.
-            let is_healthy = |node: &Node| node.failure().or_else(|| node.trouble()).is_none();
+            let is_healthy =
+                |node: &Node| node.failure().or_else(|| node.transient_error()).is_none();
             let is_there = machine.node.as_ref().is_some_and(is_healthy);
             machine.is_gone || (is_there && !steward.failing.contains(&index))
         };
@@ -171,9 +172,9 @@ impl Simulation {
         let replicas = self.cluster.replicas(range);
         let no_leader = || format!("range {range} has no leader: {replicas:#?}");
         let leader = self.cluster.leader_of(range).ok_or_else(no_leader)?;
-        let (target, quorum) = map.wanted(range);
+        let (target, quorum) = map.target_placement(range);
         let configuration = &leader.configuration;
-        if !is_in_place(configuration, &target, quorum) {
+        if !is_at_target(configuration, &target, quorum) {
             return Err(format!(
                 "range {range} has configuration {configuration:?}; expected {target:?} with {quorum}"
             ));

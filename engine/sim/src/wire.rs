@@ -9,9 +9,9 @@ use super::TestRuntime;
 use trilith_cluster::ring::driver::{Driver, Exchange, Observer, Transport};
 use trilith_cluster::ring::effect::{Effect, Input, Record};
 use trilith_cluster::ring::entry::Entry;
-use trilith_cluster::ring::meta::Map;
-use trilith_cluster::ring::node::Packet;
-use trilith_cluster::ring::replica::Recovered;
+use trilith_cluster::ring::meta::ClusterMap;
+use trilith_cluster::ring::mux::Packet;
+use trilith_cluster::ring::replica::RecoveredReplica;
 use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{Index, LogId, NodeId, RangeId};
 use trilith_redis::command::Reply;
@@ -26,7 +26,7 @@ pub(super) enum Output {
     Packet(Packet),
     Event(RangeId, Event),
     /// The exchange between a replica and its driver, if that is observed. First: the store found it, or it begins.
-    Restored(Box<Recovered>),
+    Restored(Box<RecoveredReplica>),
     Begun(RangeId),
     /// It appends records to the log, and they are durable.
     Logs(RangeId, u64, Vec<Record>),
@@ -118,35 +118,35 @@ impl Transport for Wire {
         self.emit(Output::Packet(packet));
     }
 
-    fn learn(&self, _map: &Map) {}
+    fn on_map_change(&self, _map: &ClusterMap) {}
 
     /// A process that has ended refuses connections; one that is out of reach does not answer.
-    fn is_cut(&self, node: NodeId) -> bool {
+    fn is_disconnected(&self, node: NodeId) -> bool {
         !self.outputs.up.lock().contains(&node)
             || (self.outputs.unconnected.lock()).contains(&(self.index, node))
     }
 }
 
 impl Observer for Wire {
-    fn saw(&self, range: RangeId, event: Event) {
+    fn on_event(&self, range: RangeId, event: Event) {
         // If exchanges are observed, the event was reported there, in its order.
         if !self.outputs.observes_replicas {
             self.emit(Output::Event(range, event));
         }
     }
 
-    fn exchanged(&self, range: RangeId, exchange: Exchange<'_>) {
+    fn on_exchange(&self, range: RangeId, exchange: Exchange<'_>) {
         if !self.outputs.observes_replicas {
             return;
         }
         self.emit(match exchange {
             Exchange::Restored(recovered) => Output::Restored(Box::new(recovered.clone())),
-            Exchange::Begun(_) => Output::Begun(range),
+            Exchange::Created(_) => Output::Begun(range),
             Exchange::Effect(Effect::Append {
                 append, records, ..
             }) => Output::Logs(range, *append, records.clone()),
             Exchange::Effect(Effect::Apply(entries)) => Output::Applies(range, entries.clone()),
-            Exchange::Input(Input::Settled { append }) => Output::Settled(range, *append),
+            Exchange::Input(Input::Persisted { append }) => Output::Settled(range, *append),
             Exchange::Input(Input::Applied { upto, replies }) => {
                 Output::Applied(range, *upto, replies.clone())
             }

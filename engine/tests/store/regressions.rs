@@ -404,13 +404,13 @@ fn keys_that_expire_through_the_log_do_not_trigger_compaction() {
         node.store().db().compact().await?;
         node.store().db().quiesce().await?;
         // Disable active expiry for now.
-        node.remove_expired(false);
+        node.set_active_expiry(false);
         runtime.sleep(Duration::from_secs(120)).await;
         let compactions = node.store().db().stats().compactions;
         node.store().db().compact().await?;
         node.store().db().quiesce().await?;
         assert_eq!(node.store().db().stats().compactions, compactions);
-        node.remove_expired(true);
+        node.set_active_expiry(true);
         runtime.sleep(Duration::from_secs(5)).await;
         assert_eq!(node.stats().store.keys, 0);
         node.close().await

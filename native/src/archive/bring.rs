@@ -89,7 +89,7 @@ impl Bringing<'_> {
         let moment = self.wanted.to.map(timestamp::show);
         let missing = match source {
             Source::Backup(_) => Default::default(),
-            _ => report.missing(mode),
+            _ => report.missing_ranges(mode),
         };
         text.extend(part::warning(self.from, &missing, moment.as_deref()));
         self.conclude(text, report.lost, &installed)
@@ -123,7 +123,7 @@ impl Bringing<'_> {
         destination: &mut Destination,
     ) -> Installed {
         // Only the files of a node have positions.
-        if matches!(source, Source::Backup(_)) || report.reached.is_none() {
+        if matches!(source, Source::Backup(_)) || report.positions.is_none() {
             return destination.install(&report.libraries).await;
         }
         match libraries::to_restore(self.from, &report.libraries, self.wanted.to.is_none()) {

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 use trilith::archive::aof::Scan;
 use trilith::restore::{
-    Depth, Found, Log, Mended, Survey, describe_skipped, inspect, mend, sound_bytes,
+    AofDir, FileSummary, Inventory, ScanDepth, Truncation, describe_skipped, inspect,
+    truncate_tail, valid_len,
 };
 use trilith::ring::Mode;
 use trilith::{ErrorKind, Object, Reader as _, Result, Storage};
@@ -25,10 +26,10 @@ struct Checked {
     name: String,
     kind: &'static str,
     bytes: u64,
-    found: Result<Found>,
+    found: Result<FileSummary>,
     /// Whether it is the newest, whose tail may be torn.
     is_newest: bool,
-    mended: Option<Mended>,
+    mended: Option<Truncation>,
 }
 
 /// What was found in one place.
@@ -36,7 +37,7 @@ struct Place {
     source: Source,
     mode: Mode,
     files: Vec<Checked>,
-    survey: Option<Survey>,
+    survey: Option<Inventory>,
 }
 
 /// Runs `trilith check-archive` and prints the report.
@@ -105,9 +106,9 @@ async fn look(source: Source, mends: bool) -> Result<Place, Problem> {
     let bar = Bar::new("Reading");
     if let Source::Log(_) = source {
         let fail = |error| failed(&source, &error);
-        let log = Log::open(folder.clone(), object).await.map_err(fail)?;
+        let log = AofDir::open(folder.clone(), object).await.map_err(fail)?;
         let found = log
-            .survey(Depth::Whole, None, |progress| bar.show(progress))
+            .scan(ScanDepth::Full, None, |progress| bar.show(progress))
             .await;
         let found = found.map_err(fail)?;
         let newest = log.manifest().incrementals.last();
@@ -120,7 +121,7 @@ async fn look(source: Source, mends: bool) -> Result<Place, Problem> {
                     trilith::archive::aof::Kind::History => "replaced",
                 },
                 bytes: surveyed.bytes,
-                found: surveyed.found.clone(),
+                found: surveyed.summary.clone(),
                 is_newest: newest == Some(&surveyed.file),
                 mended: None,
             });
@@ -134,7 +135,7 @@ async fn look(source: Source, mends: bool) -> Result<Place, Problem> {
         let tell = |bytes| {
             bar.show(trilith::restore::Progress {
                 bytes,
-                of_bytes,
+                total_bytes: of_bytes,
                 items: 0,
             });
         };
@@ -178,7 +179,7 @@ async fn mend_file(source: &Source, folder: &Folder, file: &mut Checked) -> Resu
         file.commands().map_or(0, |scan| scan.valid_len)
     } else if file.ends_in_damage() {
         let reader = folder.open(object.clone()).await.map_err(fail)?;
-        let sound = sound_bytes(reader, object.clone()).await;
+        let sound = valid_len(reader, object.clone()).await;
         // Nothing is cut from a file that is no log from its first byte on.
         match sound {
             Ok(sound) if sound > 0 => sound,
@@ -187,7 +188,7 @@ async fn mend_file(source: &Source, folder: &Folder, file: &mut Checked) -> Resu
     } else {
         return Ok(());
     };
-    let mended = mend(folder, object, whole).await;
+    let mended = truncate_tail(folder, object, whole).await;
     file.mended = Some(mended.map_err(|error| failed(source, &error))?);
     Ok(())
 }
@@ -236,8 +237,8 @@ impl Checked {
         if let Some(mended) = &self.mended {
             let text = format!(
                 "fixed: truncated {} bytes, saved in {}",
-                mended.cut,
-                name_of(&mended.kept)
+                mended.removed_bytes,
+                name_of(&mended.saved_tail)
             );
             return Cell::new(text, Tone::Warn);
         }
@@ -266,9 +267,9 @@ impl Checked {
         let snapshot = found
             .snapshot
             .as_ref()
-            .and_then(|snapshot| snapshot.whole.as_ref());
+            .and_then(|snapshot| snapshot.counts.as_ref());
         match (snapshot, &found.commands) {
-            (Some(whole), _) if !whole.checked => plain("OK, no checksum"),
+            (Some(whole), _) if !whole.has_checksum => plain("OK, no checksum"),
             (Some(_), _) => Cell::new("OK, checksum verified", Tone::Good),
             (None, Some(scan)) if !scan.gaps.is_empty() => {
                 Cell::new(format!("OK, gaps: {}", scan.gaps.len()), Tone::Warn)
@@ -279,7 +280,7 @@ impl Checked {
 
     fn keys(&self) -> Option<u64> {
         let snapshot = self.found.as_ref().ok()?.snapshot.as_ref()?;
-        Some(snapshot.whole.as_ref()?.keys)
+        Some(snapshot.counts.as_ref()?.keys)
     }
 }
 
@@ -333,7 +334,7 @@ fn place_text(place: &Place) -> String {
 
 fn unsupported(file: &Checked) -> Vec<(String, u64)> {
     let found = file.found.as_ref().ok();
-    let snapshot = found.and_then(|found| found.snapshot.as_ref()?.whole.clone());
+    let snapshot = found.and_then(|found| found.snapshot.as_ref()?.counts.clone());
     snapshot.map_or_else(Vec::new, |whole| whole.unsupported.into_iter().collect())
 }
 
@@ -357,8 +358,8 @@ fn place_json(place: &Place) -> Value {
                 "bytes": file.bytes - scan.valid_len,
                 "why": tear.name(),
             })),
-            "mended": file.mended.as_ref().map(|mended| name_of(&mended.kept)),
-            "checksum": file.found.as_ref().ok().and_then(|found| Some(found.snapshot.as_ref()?.whole.as_ref()?.checked)),
+            "mended": file.mended.as_ref().map(|mended| name_of(&mended.saved_tail)),
+            "checksum": file.found.as_ref().ok().and_then(|found| Some(found.snapshot.as_ref()?.counts.as_ref()?.has_checksum)),
             "unsupported": unsupported(file).into_iter().map(|(what, count)| (what, Value::from(count))).collect::<serde_json::Map<_, _>>(),
             "error": file.found.as_ref().err().map(ToString::to_string),
             "newer": file.has_error(ErrorKind::Newer),

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use trilith::command::{Command, Reply};
-use trilith::restore::{Bulk, Libraries, NewNode, Sink};
+use trilith::restore::{BulkSink, Libraries, NewNode, Sink};
 use trilith::ring::Mode;
 
 use super::live::Live;
@@ -93,7 +93,7 @@ impl Sink for Destination {
         }
     }
 
-    fn bulk(&mut self) -> Option<&mut dyn Bulk> {
+    fn bulk(&mut self) -> Option<&mut dyn BulkSink> {
         match self {
             Self::Directory { node, .. } => node.bulk(),
             Self::Server(_) => None,

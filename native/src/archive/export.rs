@@ -5,7 +5,7 @@ use std::path::Path;
 
 use trilith::archive::aof::{File, Kind, Manifest, names};
 use trilith::archive::rdb::EncodeOptions;
-use trilith::restore::{Exported, export_rdb};
+use trilith::restore::{ExportStats, export_rdb};
 use trilith::ring::entry::EntryExt as _;
 use trilith::ring::replica::Replica;
 use trilith::{Durability, Error, Object, Result, Runtime, Storage, Writer};
@@ -63,7 +63,7 @@ pub fn export(args: &ExportArgs) -> Result<(), Problem> {
     })
 }
 
-async fn run(args: &ExportArgs, to_file: bool) -> Result<Exported, Problem> {
+async fn run(args: &ExportArgs, to_file: bool) -> Result<ExportStats, Problem> {
     let draft = match to_file {
         true => None,
         false => Some(Draft::begin(&args.to).map_err(Problem::of)?),
@@ -106,12 +106,12 @@ async fn run(args: &ExportArgs, to_file: bool) -> Result<Exported, Problem> {
 fn has_unapplied_writes(node: &Node) -> bool {
     let has_some = |replica: &Replica| {
         let entries = replica.entries_from(replica.applied().index + 1);
-        !replica.votes_alone() && entries.iter().any(|entry| entry.is_command())
+        !replica.is_sole_voter() && entries.iter().any(|entry| entry.is_command())
     };
     (node.mode().ranges()).any(|range| node.inspect(range, has_some) == Some(true))
 }
 
-async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
+async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats> {
     let name = to.file_name().unwrap_or_default().to_string_lossy();
     let options = EncodeOptions {
         version: args.rdb_version,
@@ -140,7 +140,7 @@ async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
 }
 
 /// A base, an incremental file that holds nothing yet, and the manifest, which is written last.
-async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
+async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<ExportStats> {
     let folder = to.join(names::DIRECTORY);
     fs::create_dir_all(&folder).map_err(|error| {
         Error::new(

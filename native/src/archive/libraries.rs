@@ -21,7 +21,7 @@ const ARCHIVE_DEPTH: usize = 3;
 /// A node's `cluster.json` is synced before a change is acknowledged, so it is preferred for the newest state of a whole
 /// directory. It is also the fallback for archives of older versions.
 pub fn to_restore(from: &Path, archived: &Libraries, is_newest: bool) -> Option<Libraries> {
-    let of_directory = |directory| last_map::read(directory).map(|map| Libraries::of_map(&map));
+    let of_directory = |directory| last_map::read(directory).map(|map| Libraries::from_map(&map));
     let newest = is_newest.then(|| of_directory(from)).flatten();
     let archived = || archived.is_recorded().then(|| archived.clone());
     let beside = || {

@@ -12,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use trilith::archive::aof::Manifest;
 use trilith::archive::{POSITIONS_FIELD, RDB_FILE, rdb};
-use trilith::restore::{Depth, Found, Log, inspect};
+use trilith::restore::{AofDir, FileSummary, ScanDepth, inspect};
 use trilith::{Result, Storage};
 
 use super::source::Source;
@@ -180,19 +180,19 @@ async fn told(log: &Source) -> Result<Option<Told>> {
         )
     })?;
     let found = if let Source::Log(_) = log {
-        let log = Log::open(folder, object).await?;
-        let survey = log.survey(Depth::Newest, None, |_| {}).await?;
+        let log = AofDir::open(folder, object).await?;
+        let survey = log.scan(ScanDepth::Newest, None, |_| {}).await?;
         let files = survey.files.into_iter();
-        files.filter_map(|file| file.found.ok()).collect()
+        files.filter_map(|file| file.summary.ok()).collect()
     } else {
         let reader = folder.open(object.clone()).await?;
         vec![inspect(reader, object, false, |_| {}).await?]
     };
     let snapshots = || found.iter().filter_map(|found| found.snapshot.as_ref());
-    let newest = found.iter().filter_map(Found::last).max();
+    let newest = found.iter().filter_map(FileSummary::last_timestamp).max();
     Ok(newest.map(|seconds| Told {
         seconds,
-        is_ours: snapshots().any(|snapshot| snapshot.at.is_some()),
+        is_ours: snapshots().any(|snapshot| snapshot.positions.is_some()),
     }))
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use trilith::ring::driver::{DriverOptions, Start};
+use trilith::ring::driver::{DriverOptions, StartMode};
 use trilith::ring::{Mode, Quorum};
 use trilith::{ErrorKind, Options};
 
@@ -39,7 +39,7 @@ pub async fn open_in(
         store,
         mode,
         shards: processors(),
-        ..DriverOptions::new(ADDRESS, Start::Found { quorum })
+        ..DriverOptions::new(ADDRESS, StartMode::Bootstrap { quorum })
     };
     alone::open_in(storage, options).await.map_err(of_open)
 }

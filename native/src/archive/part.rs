@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use trilith::ring::meta::Map;
-use trilith::ring::{Named, NodeId};
+use trilith::ring::meta::ClusterMap;
+use trilith::ring::{ManifestNodes, NodeId};
 use trilith::slot::RANGE_COUNT;
 
 use crate::last_map;
@@ -15,14 +15,14 @@ pub struct Origin {
     /// The node.
     pub node: Option<NodeId>,
     /// The last map of its cluster that it knew.
-    pub map: Option<Map>,
+    pub map: Option<ClusterMap>,
 }
 
 impl Origin {
     /// Of a directory, which need not be a node's.
     pub fn of(directory: &Path) -> Self {
         let meta = fs::read(directory.join("META")).ok();
-        let named = meta.and_then(|meta| Named::by(&meta).ok());
+        let named = meta.and_then(|meta| ManifestNodes::decode(&meta).ok());
         Self {
             node: named.map(|named| named.node),
             map: last_map::read(directory),

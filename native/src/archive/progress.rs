@@ -44,7 +44,7 @@ impl Bar {
 
     /// Shows how far it is.
     pub fn show(&self, progress: Progress) {
-        self.bar.set_length(progress.of_bytes);
+        self.bar.set_length(progress.total_bytes);
         self.bar.set_position(progress.bytes);
         if progress.items > 0 {
             self.bar

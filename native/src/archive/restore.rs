@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use trilith::Runtime;
 use trilith::archive::aof::Chain;
-use trilith::restore::{Depth, Log, Options, Report, Sink, Survey, load_aof, load_rdb};
+use trilith::restore::{AofDir, Inventory, Options, Report, ScanDepth, Sink, load_aof, load_rdb};
 use trilith::{Error, ErrorKind, Storage};
 
 use super::args::RestoreArgs;
@@ -103,7 +103,7 @@ pub async fn load<K: Sink>(
     let fail = |error: Error| failed(source, &error);
     let options = Options {
         skip_unsupported: wanted.skip_unsupported,
-        to: wanted.to,
+        until: wanted.to,
         now_ms: NativeRuntime::new().wall_ms(),
     };
     if let (Some(to), Source::Rdb(path) | Source::Aof(path)) = (wanted.to, source) {
@@ -118,11 +118,11 @@ pub async fn load<K: Sink>(
     }
     let reader = folder.open(object.clone()).await.map_err(fail)?;
     if let Source::Log(_) = source {
-        let log = Log::open(folder, object).await.map_err(fail)?;
-        let depth = wanted.to.map_or(Depth::Newest, |_| Depth::Times);
+        let log = AofDir::open(folder, object).await.map_err(fail)?;
+        let depth = wanted.to.map_or(ScanDepth::Newest, |_| ScanDepth::Times);
         let survey = {
             let bar = Bar::new("Scanning");
-            log.survey(depth, wanted.to, |progress| bar.show(progress))
+            log.scan(depth, wanted.to, |progress| bar.show(progress))
                 .await
                 .map_err(fail)?
         };
@@ -152,14 +152,14 @@ pub async fn load<K: Sink>(
 }
 
 /// Whether commands tell everything up to the newest state.
-fn has_newest(survey: &Survey) -> bool {
+fn has_newest(survey: &Inventory) -> bool {
     let files = survey.chain(None).into_iter().flat_map(Chain::files);
-    let found = files.filter_map(|file| survey.of(&file.name)?.found.as_ref().ok());
+    let found = files.filter_map(|file| survey.file(&file.name)?.summary.as_ref().ok());
     let mut scans = found.filter_map(|found| found.commands.as_ref());
     scans.all(|scan| scan.gaps.iter().all(|gap| gap.offset >= scan.end()))
 }
 
-fn not_covered(from: &Path, source: &Source, to: Option<u64>, survey: &Survey) -> Problem {
+fn not_covered(from: &Path, source: &Source, to: Option<u64>, survey: &Inventory) -> Problem {
     let lacks = match to {
         Some(to) => format!("to {}", timestamp::show(to)),
         None => "to the latest state because the AOF has a gap".to_owned(),

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use serde_json::{Value, json};
 use trilith::Runtime;
 use trilith::archive::aof::TimeSpan;
-use trilith::restore::{FileReport, Loaded, Report, Survey, describe_skipped};
+use trilith::restore::{FileFormat, FileReport, Inventory, Report, describe_skipped};
 use trilith::ring::Mode;
 
 use super::source::Source;
@@ -20,9 +20,9 @@ const CLOCK_SKEW_SECONDS: u64 = 60;
 
 /// Warns on standard error if an archive ends in the future. Its timestamps never decrease, so a clock that was briefly
 /// ahead hides all later writes from point-in-time restores.
-pub fn warn_of_future_timestamps(source: &Source, survey: &Survey) {
+pub fn warn_of_future_timestamps(source: &Source, survey: &Inventory) {
     let limit = NativeRuntime::new().wall_ms() / 1000 + CLOCK_SKEW_SECONDS;
-    let Some(last) = survey.last().filter(|last| *last > limit) else {
+    let Some(last) = survey.last_timestamp().filter(|last| *last > limit) else {
         return;
     };
     let _ = writeln!(
@@ -64,7 +64,7 @@ pub fn report(source: &Source, report: &Report, keys: u64, where_to: &str) -> St
         source.path().display(),
         count(keys, "key")
     );
-    if let Some(last) = report.last {
+    if let Some(last) = report.last_timestamp {
         text.push_str(&format!("Last write: {}.\n", timestamp::show(last)));
     }
     if !report.covered.is_empty() {
@@ -127,9 +127,9 @@ fn name(file: &FileReport) -> String {
 }
 
 fn holds(file: &FileReport) -> &'static str {
-    match file.loaded {
-        Loaded::Rdb { .. } => "snapshot",
-        Loaded::Aof => "commands",
+    match file.format {
+        FileFormat::Rdb { .. } => "snapshot",
+        FileFormat::Aof => "commands",
     }
 }
 
@@ -143,9 +143,14 @@ fn note(file: &FileReport) -> Cell {
         );
         return Cell::new(text, Tone::Warn);
     }
-    match (file.cut, file.loaded) {
+    match (file.cutoff, file.format) {
         (Some(cut), _) => plain(format!("stopped at byte {cut} (restore point)")),
-        (None, Loaded::Rdb { checked: false }) => plain("no checksum"),
+        (
+            None,
+            FileFormat::Rdb {
+                has_checksum: false,
+            },
+        ) => plain("no checksum"),
         _ => plain(""),
     }
 }
@@ -165,19 +170,19 @@ pub fn report_json(source: &Source, mode: Mode, report: &Report, keys: u64) -> V
                 "bytes": torn.bytes,
                 "why": torn.tear.name(),
             })),
-            "cut": file.cut,
+            "cut": file.cutoff,
         })
     };
     json!({
         "source": source.path().display().to_string(),
         "keys": keys,
         "expired": report.expired,
-        "last": report.last,
+        "last": report.last_timestamp,
         "covered": covered_json(&report.covered),
         "skipped": report.skipped(),
         "missing_ranges": match source {
             Source::Backup(_) => Value::Array(Vec::new()),
-            _ => json!(report.missing(mode)),
+            _ => json!(report.missing_ranges(mode)),
         },
         "files": report.files.iter().map(file).collect::<Value>(),
     })

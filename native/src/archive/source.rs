@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use trilith::Object;
-use trilith::restore::{Log, mode_in};
+use trilith::restore::{AofDir, detect_mode};
 use trilith::ring::Mode;
 use trilith::sorted::sort_cold;
 
@@ -62,8 +62,8 @@ impl Source {
         }
         let (folder, object) = self.open().ok()?;
         match self {
-            Self::Log(_) => Log::open(folder, object).await.ok()?.mode().await,
-            _ => mode_in(&folder, vec![object]).await,
+            Self::Log(_) => AofDir::open(folder, object).await.ok()?.mode().await,
+            _ => detect_mode(&folder, vec![object]).await,
         }
     }
 

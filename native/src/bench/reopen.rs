@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use trilith::command::{Command, Condition, Expiry, Reply, Set};
 use trilith::ring::Quorum;
-use trilith::ring::driver::{Consistency, DriverOptions, Start};
+use trilith::ring::driver::{Consistency, DriverOptions, StartMode};
 use trilith::{Db, Options, Stats};
 
 use super::command::{empty, parse_bytes, scratch};
@@ -288,8 +288,8 @@ fn options(args: &ReopenArgs) -> Options {
 
 /// Those of a node that founds a cluster of its own, as a server does that is told nothing.
 pub(super) fn node_options(store: Options) -> DriverOptions {
-    let start = Start::Found {
-        quorum: Quorum::ALONE,
+    let start = StartMode::Bootstrap {
+        quorum: Quorum::SINGLE,
     };
     DriverOptions {
         store,

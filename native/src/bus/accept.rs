@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use trilith::ring::node::Packet;
+use trilith::ring::mux::Packet;
 
 use super::address::{names_host, port_of};
 use super::frame::{FrameReader, Kind, Sealer};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use trilith::ring::lineage::{Claim, Verdict};
-use trilith::ring::node::Packet;
+use trilith::ring::mux::Packet;
 
 use super::frame::{Kind, Opener, Seal, Sealer};
 use super::handshake::Hello;

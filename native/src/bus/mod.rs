@@ -45,8 +45,8 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use trilith::command::Task;
 use trilith::ring::driver::Transport;
-use trilith::ring::meta::Map;
-use trilith::ring::node::Packet;
+use trilith::ring::meta::ClusterMap;
+use trilith::ring::mux::Packet;
 use trilith::ring::{Mode, NodeId};
 use trilith::sorted::sort_cold;
 use trilith::{Error, ErrorKind, Result};
@@ -397,18 +397,18 @@ impl Transport for Bus {
         }
     }
 
-    fn learn(&self, map: &Map) {
+    fn on_map_change(&self, map: &ClusterMap) {
         self.0.shared.learn(map);
     }
 
-    fn keep(&self, map: &Map) -> Pin<Box<dyn Task>> {
+    fn persist_map(&self, map: &ClusterMap) -> Pin<Box<dyn Task>> {
         match &self.0.last_map {
             Some(last_map) => Box::pin(Arc::clone(last_map).keep(map.clone())),
             None => Box::pin(async {}),
         }
     }
 
-    fn is_cut(&self, node: NodeId) -> bool {
+    fn is_disconnected(&self, node: NodeId) -> bool {
         self.0
             .shared
             .peer(node)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use postcard::de_flavors::Flavor;
 use postcard::ser_flavors::Size;
 use trilith::ring::NodeId;
-use trilith::ring::node::Packet;
+use trilith::ring::mux::Packet;
 
 use super::frame::{Frame, Kind, PAYLOAD_BYTES_MAX};
 use super::refusal::{Broken, Refusal};
@@ -25,9 +25,9 @@ const STRUCTURE_BYTES_MAX: usize = 16 << 20;
 pub(super) fn encode(mut packet: Packet, out: &mut impl FnMut(Vec<u8>)) {
     // Measuring copies nothing, so a large entry is written once however often its packet is split.
     let size = postcard::serialize_with_flavor(&packet, Size::default()).unwrap_or(0);
-    if size > SPLIT_BYTES && packet.said.len() > 1 {
+    if size > SPLIT_BYTES && packet.messages.len() > 1 {
         let rest = Packet {
-            said: packet.said.split_off(packet.said.len() / 2),
+            messages: packet.messages.split_off(packet.messages.len() / 2),
             ..packet
         };
         encode(packet, out);
@@ -153,7 +153,7 @@ mod tests {
     use trilith::command::Reply;
     use trilith::ring::LogId;
     use trilith::ring::effect::Outcome;
-    use trilith::ring::node::Said;
+    use trilith::ring::mux::PeerMessage;
 
     use super::*;
     use crate::bus::tests::{packet, packet_of};
@@ -188,8 +188,11 @@ mod tests {
             })
             .collect();
         assert!(pieces.len() > 1);
-        let said: Vec<_> = pieces.into_iter().flat_map(|piece| piece.said).collect();
-        assert_eq!(said, sent.said);
+        let said: Vec<_> = pieces
+            .into_iter()
+            .flat_map(|piece| piece.messages)
+            .collect();
+        assert_eq!(said, sent.messages);
     }
 
     #[test]
@@ -222,7 +225,7 @@ mod tests {
     #[test]
     fn a_long_packet_that_says_much_is_none_of_a_sender() {
         let said = |count| Packet {
-            said: vec![Said::Greeting; count],
+            messages: vec![PeerMessage::MapGossip; count],
             ..packet(1, 2, &[])
         };
         for (count, refused) in [(SPLIT_BYTES / 2, false), (SPLIT_BYTES, true)] {
@@ -234,7 +237,7 @@ mod tests {
     #[test]
     fn a_packet_that_is_all_structure_is_refused() {
         let answered = |nulls| Packet {
-            said: vec![Said::Answered {
+            messages: vec![PeerMessage::Response {
                 request: 1,
                 outcome: Outcome::Done {
                     reply: Reply::Array(vec![Reply::Null; nulls]),
@@ -251,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_reply_of_lists_within_lists_is_refused() {
-        let said = Said::Answered {
+        let said = PeerMessage::Response {
             request: 1,
             outcome: Outcome::Done {
                 reply: Reply::Array(vec![]),
@@ -259,7 +262,7 @@ mod tests {
             },
         };
         let packet = Packet {
-            said: vec![said],
+            messages: vec![said],
             ..packet(1, 2, &[])
         };
         let mut bytes = postcard::to_allocvec(&packet).unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use trilith::ring::meta::Map;
+use trilith::ring::meta::ClusterMap;
 use trilith::ring::{Mode, NodeId};
 use trilith::sorted::SortedMap;
 
@@ -185,7 +185,7 @@ impl Shared {
     }
 
     /// Records the members and drops those that are none any more.
-    pub(super) fn learn(self: &Arc<Self>, map: &Map) {
+    pub(super) fn learn(self: &Arc<Self>, map: &ClusterMap) {
         let mut registry = self.registry.lock();
         if registry.is_closed {
             return;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use bytes::Bytes;
 use trilith::archive::aof;
 use trilith::command::{Command, DATABASES, Parsed, Reply, parse, parse_integer};
-use trilith::restore::as_clients_send_it;
+use trilith::restore::to_client_form;
 
 use super::changes::{Changes, in_database};
 use super::failover::Guard;
@@ -236,7 +236,7 @@ impl Replica {
             let may_repeat = self.changes.is_uncertain(self.position.offset);
             return forward_function(command.args, may_repeat, copier);
         }
-        as_clients_send_it(&mut command);
+        to_client_form(&mut command);
         let database = u8::try_from(self.position.database)
             .ok()
             .filter(|&database| database < DATABASES);

@@ -63,7 +63,7 @@ pub fn load(spool: Spool, copier: &mut Copier<'_>) -> Outcome<()> {
     let run = &mut *copier.run;
     let options = Options {
         skip_unsupported: run.args.skip_unsupported,
-        to: None,
+        until: None,
         now_ms: now_ms(),
     };
     let mut sink = Pipeline {

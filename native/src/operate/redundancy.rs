@@ -1,6 +1,6 @@
 //! The redundancy that a number of members gives, now and after one of them has left.
 //!
-//! This follows `wanted_voters` in the ring's `meta/mover.rs`: N voters if there are N active members, and otherwise one.
+//! This follows `target_voters` in the ring's `meta/mover.rs`: N voters if there are N active members, and otherwise one.
 
 use trilith::ring::{Mode, Quorum};
 
@@ -138,8 +138,8 @@ fn alternatives(survey: &Survey, member: &Member, remaining: usize) -> String {
 mod tests {
     use trilith::ring::NodeId;
     use trilith::ring::membership::Configuration;
-    use trilith::ring::meta::mover::is_in_place;
-    use trilith::ring::meta::{Map, Proposal};
+    use trilith::ring::meta::mover::is_at_target;
+    use trilith::ring::meta::{ClusterMap, Proposal};
 
     use super::*;
     use crate::operate::testing::{NODES, grow, kill, survey};
@@ -165,7 +165,8 @@ mod tests {
             let survey = cluster(members, n);
             let ids = Vec::from_iter(survey.status.members.iter().map(|it| NodeId(it.id.0)));
             let configured = quorum_of(survey.status.quorum);
-            let mut map = Map::alone(ids[0], "0:1".into(), "a".into(), configured).in_mode(mode);
+            let mut map = ClusterMap::single_node(ids[0], "0:1".into(), "a".into(), configured)
+                .with_mode(mode);
             for &id in &ids[1..] {
                 let join = Proposal::join(id, format!("{}:1", id.0), "a".into());
                 map.apply(&join).unwrap();
@@ -173,14 +174,14 @@ mod tests {
             map.apply(&Proposal::Remove(ids[1])).unwrap();
 
             let outlook = Outlook::without(&survey, NODES[1]);
-            let (wanted, quorum) = map.wanted(0);
+            let (wanted, quorum) = map.target_placement(0);
             let voters = &wanted[..outlook.quorum.n.into()];
-            let mut predicted = Configuration::founding(&wanted, configured);
-            let alone = Configuration::founding(voters, quorum_of(outlook.quorum));
+            let mut predicted = Configuration::initial(&wanted, configured);
+            let alone = Configuration::initial(voters, quorum_of(outlook.quorum));
             predicted.learners = predicted.voters.members.split_off(voters.len());
             predicted.voters = alone.voters;
             assert!(
-                is_in_place(&predicted, &wanted, quorum),
+                is_at_target(&predicted, &wanted, quorum),
                 "{members} {n} {mode}"
             );
             assert_eq!(outlook.loses_voters, members == usize::from(n));

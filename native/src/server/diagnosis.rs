@@ -56,7 +56,7 @@ fn describe_replacement(predecessor: Predecessor) -> String {
             "replacing: member {node:016x} had this address and keeps its votes; if its data is lost, run `trilith \
              cluster remove {node:016x} --yes`; with --replace yes and --announce or --bind, a new node does that itself"
         ),
-        Predecessor::Awaited(node) => format!(
+        Predecessor::PendingReplacement(node) => format!(
             "replacing: member {node:016x} had this address; this node takes its place once a majority has not reached \
              it for 10 seconds and every range has a leader; check the other members with `trilith cluster status`, and \
              run `trilith cluster recover` only if too many of them are lost for good"

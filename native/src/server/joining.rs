@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use trilith::ErrorKind;
-use trilith::ring::driver::Start;
+use trilith::ring::driver::StartMode;
 use trilith::ring::{Mode, NodeId};
 
 use super::config::{Membership, Switch};
@@ -22,8 +22,8 @@ const MENTION_EVERY: Duration = Duration::from_secs(30);
 pub async fn begin(
     bus: &Bus,
     membership: &Membership,
-    founding: &Start,
-) -> Result<(Start, Option<Mode>), Failure> {
+    founding: &StartMode,
+) -> Result<(StartMode, Option<Mode>), Failure> {
     let contacts = membership.contacts();
     if contacts.is_empty() {
         return Ok((founding.clone(), None));
@@ -35,7 +35,7 @@ pub async fn begin(
         let round = ask(bus, &contacts).await;
         if let Some((member, mode)) = round.member {
             let contacts = vec![member];
-            return Ok((Start::Join { contacts }, Some(mode)));
+            return Ok((StartMode::Join { contacts }, Some(mode)));
         }
         if may_found && round.failures.is_empty() {
             tracing::info!("bootstrapping a new cluster: none of the --join nodes belongs to one");

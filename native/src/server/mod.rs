@@ -246,7 +246,7 @@ impl Server {
             access::await_users(&shared).await;
             // The port has been open all along, so clients may have sent writes and given up.
             if bound_at.elapsed() >= SLOW_START {
-                member.note_outage();
+                member.record_outage();
             }
             let mut accept = |entrance, connect: listen::Connect| {
                 let (member, shared) = (member.clone(), Arc::clone(&shared));

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock, Weak};
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use trilith::command::{Reply, Task};
-use trilith::ring::driver::{Imported, Service};
+use trilith::ring::driver::{ImportResult, Service};
 use trilith_frontend::broadcast::Broadcast;
 use trilith_frontend::{peers, scripting};
 
@@ -65,7 +65,7 @@ impl Service for Peers {
         None
     }
 
-    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<Imported>>> {
+    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<ImportResult>>> {
         let shared = self.shared.upgrade();
         self.within_runtime(async move {
             match shared
@@ -73,12 +73,12 @@ impl Service for Peers {
                 .and_then(|it| Some((it, it.extension.member.get()?)))
             {
                 Some((shared, member)) => scripting::import(&exported, shared, member).await,
-                None => Imported::Rejected(STOPPING),
+                None => ImportResult::Rejected(STOPPING),
             }
         })
     }
 
-    fn answer(&self, request: Bytes) -> Pin<Box<dyn Task<Reply>>> {
+    fn handle_query(&self, request: Bytes) -> Pin<Box<dyn Task<Reply>>> {
         let shared = self.shared.upgrade();
         self.within_runtime(async move {
             let node = shared

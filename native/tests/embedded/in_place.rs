@@ -7,7 +7,7 @@ use std::thread;
 use bytes::Bytes;
 use trilith::command::{Command, Encoder, Protocol, Reply};
 use trilith::ring::Quorum;
-use trilith::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, Start};
+use trilith::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, StartMode};
 use trilith::slot::{range_of_slot, slot_of};
 use trilith::{Options, Range};
 use trilith_server::{FileStorage, NativeRuntime, block_on};
@@ -112,14 +112,14 @@ fn back_up(node: &Node) -> u64 {
 /// Runs a reader until it has seen many versions, none of them older than what was acknowledged before.
 fn read_against_writes(read: fn(&Node) -> u64) {
     let directory = tempfile::tempdir().unwrap();
-    let quorum = Quorum::ALONE;
+    let quorum = Quorum::SINGLE;
     let options = DriverOptions {
         store: Options {
             memory_bytes: 8 << 20,
             memtable_bytes: Some(64 << 10),
             ..Options::default()
         },
-        ..DriverOptions::new("127.0.0.1:1", Start::Found { quorum })
+        ..DriverOptions::new("127.0.0.1:1", StartMode::Bootstrap { quorum })
     };
     let (storage, runtime) = (FileStorage::new(directory.path()), NativeRuntime::new());
     let node = block_on(Node::open(storage, runtime, Arc::new(NoPeers), options)).unwrap();

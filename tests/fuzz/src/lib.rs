@@ -20,7 +20,7 @@ use trilith::command::{Command, Reply};
 use trilith::lsm::manifest::Manifest;
 use trilith::lsm::values::{ValueRef, ValuesReader};
 use trilith::restore::{Options, Sink, load_aof};
-use trilith::ring::node::Packet;
+use trilith::ring::mux::Packet;
 use trilith::{Object, Result};
 use trilith_server::bus::fuzz as wire;
 use trilith_server::resp::{RequestReader, Requests};
@@ -96,7 +96,7 @@ pub fn aof(data: &[u8]) -> bool {
     let whole = block_on(trilith::archive::aof::fuzz::file(SliceReader::new(data)));
     let options = Options {
         skip_unsupported: how % 2 == 0,
-        to: None,
+        until: None,
         now_ms: 1_700_000_000_000,
     };
     let object = Object::Archive("fuzzed".into());
@@ -133,16 +133,20 @@ fn hear(bytes: &[u8], cut: usize) -> bool {
     let pieces = wire::hear(&[&bytes[..cut], &bytes[cut..]]);
     assert_eq!(whole, pieces, "cut at {cut}");
     for packet in &whole.packets {
-        assert_eq!(written_and_read(packet), packet.said);
+        assert_eq!(written_and_read(packet), packet.messages);
     }
     !whole.packets.is_empty()
 }
 
 /// What a packet says when it has been sent on, as several packets if it is long.
-fn written_and_read(packet: &Packet) -> Vec<trilith::ring::node::Said> {
+fn written_and_read(packet: &Packet) -> Vec<trilith::ring::mux::PeerMessage> {
     let pieces = wire::write(packet.clone()).into_iter();
     pieces
-        .flat_map(|bytes| wire::read(&bytes).expect("what was written is read").said)
+        .flat_map(|bytes| {
+            wire::read(&bytes)
+                .expect("what was written is read")
+                .messages
+        })
         .collect()
 }
 

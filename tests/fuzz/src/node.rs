@@ -6,11 +6,11 @@ use bytes::Bytes;
 use trilith::archive::aof;
 use trilith::command::{Reply, parse};
 use trilith::db::{Content, Entry};
-use trilith::restore::as_clients_send_it;
+use trilith::restore::to_client_form;
 use trilith::ring::Quorum;
 use trilith::ring::driver;
 use trilith::ring::membership::Configuration;
-use trilith::ring::meta::{Map, Proposal, apply_entry, decode_map, encode_map};
+use trilith::ring::meta::{ClusterMap, Proposal, apply_entry, decode_map, encode_map};
 use trilith::ring::{Mode, NodeId};
 use trilith_frontend::{live, scripting};
 use trilith_server::archive::backup_fuzz;
@@ -21,9 +21,9 @@ use crate::input::split_first_byte;
 use crate::peers;
 
 /// The map of a cluster with so many members.
-pub fn map(members: u64) -> Map {
+pub fn map(members: u64) -> ClusterMap {
     let address = |id: u64| format!("127.0.0.{id}:6379");
-    let mut map = Map::alone(NodeId(1), address(1), "here".into(), Quorum::ALONE);
+    let mut map = ClusterMap::single_node(NodeId(1), address(1), "here".into(), Quorum::SINGLE);
     for id in 2..=members {
         let join = Proposal::join(NodeId(id), address(id), "there".into());
         map.apply(&join).expect("the node is new");
@@ -43,16 +43,16 @@ pub fn cluster(data: &[u8]) -> bool {
         4 => bus::fuzz::news(data),
         5 => bus::fuzz::message(data),
         6 => peers::call(data),
-        7 => driver::fuzz::job_result(data),
+        7 => driver::fuzz::is_valid_job_result(data),
         8 => peers::watch_result(data),
         9 => scripting::fuzz::output(data),
         10 => peers::broadcasts(data),
         11 => peers::paged_reply(data),
-        _ => driver::fuzz::snapshot_part(data),
+        _ => driver::fuzz::is_valid_snapshot_part(data),
     }
 }
 
-fn survives(map: &Map) {
+fn survives(map: &ClusterMap) {
     let again = decode_map(&encode_map(map)).expect("what was encoded decodes");
     assert_eq!(again.as_ref(), Some(map));
 }
@@ -61,7 +61,7 @@ fn proposal(data: &[u8]) -> bool {
     static BEFORE: LazyLock<[Bytes; 2]> = LazyLock::new(|| {
         [
             encode_map(&map(3)),
-            encode_map(&map(3).in_mode(Mode::Standalone)),
+            encode_map(&map(3).with_mode(Mode::Standalone)),
         ]
     });
     let entry = Entry {
@@ -133,7 +133,7 @@ pub fn follow(data: &[u8]) -> bool {
             long_value: None,
         };
         if !command.args.is_empty() {
-            as_clients_send_it(&mut command);
+            to_client_form(&mut command);
             understood |= parse(&mut command.args).is_ok();
         }
     }

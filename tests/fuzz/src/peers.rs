@@ -11,7 +11,7 @@ use trilith::command::{
 };
 use trilith::ring::NodeId;
 use trilith::ring::driver::fuzz::{self, round_trip};
-use trilith::ring::driver::{Imported, Service};
+use trilith::ring::driver::{ImportResult, Service};
 use trilith_frontend::broadcast::Broadcast;
 use trilith_frontend::scripting;
 use trilith_session::pubsub::Events;
@@ -21,11 +21,11 @@ use trilith_session::pubsub::Events;
 struct Stub;
 
 impl Service for Stub {
-    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<Imported>>> {
+    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<ImportResult>>> {
         Box::pin(async move {
             match scripting::fuzz::exported(&exported) {
-                true => Imported::Script(Arc::new(Self)),
-                false => Imported::Rejected(Reply::SYNTAX),
+                true => ImportResult::Script(Arc::new(Self)),
+                false => ImportResult::Rejected(Reply::SYNTAX),
             }
         })
     }
@@ -57,7 +57,7 @@ impl Script for Stub {
 
 /// A forwarded script, transaction or watch.
 pub(crate) fn call(data: &[u8]) -> bool {
-    block_on(fuzz::call(data, &Stub))
+    block_on(fuzz::is_valid_call(data, &Stub))
 }
 
 /// The result of a forwarded watch of two keys.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use trilith::archive::aof::names;
 use trilith::command::{Command, MemoryKeyspace, Reply};
-use trilith::restore::{Depth, Log, Options, Report, Sink};
+use trilith::restore::{AofDir, Options, Report, ScanDepth, Sink};
 use trilith::sim::TestRuntime;
 use trilith::{MemoryStorage, Object, Result, Storage, Writer};
 
@@ -44,10 +44,10 @@ pub fn load(folder: &Path, to: Option<u64>) -> io::Result<(Pairs, Report)> {
         for (object, bytes) in files {
             storage.create(object).await?.append(&bytes)?;
         }
-        let log = Log::open(storage, names::manifest()).await?;
-        let survey = log.survey(Depth::Times, to, |_| {}).await?;
+        let log = AofDir::open(storage, names::manifest()).await?;
+        let survey = log.scan(ScanDepth::Times, to, |_| {}).await?;
         let options = Options {
-            to,
+            until: to,
             ..Options::default()
         };
         let mut map = Map::default();

@@ -72,7 +72,7 @@ fn our_restore_and_redis_check_aof_cut_alike_at_many_times() -> io::Result<()> {
         );
         let length = fs::metadata(folder(&theirs).join("appendonly.aof.1.incr.aof"))?.len();
         assert_eq!(
-            report.files[0].cut.unwrap_or(bytes.len() as u64),
+            report.files[0].cutoff.unwrap_or(bytes.len() as u64),
             length,
             "second {second}"
         );

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use trilith::ring::driver::{Driver, DriverOptions, NoPeers, Opened, Start};
+use trilith::ring::driver::{Driver, DriverOptions, NoPeers, OpenedStore, StartMode};
 use trilith::ring::{Mode, Quorum};
 use trilith::{Error, ErrorKind, Result, Runtime as _};
 use trilith_frontend::access::take_users;
@@ -27,9 +27,9 @@ pub(super) async fn open(name: String, given: &JsValue) -> Result<(WebHost, Arc<
     let options = DriverOptions {
         store: options_of(given)?,
         mode: Mode::Standalone,
-        ..DriverOptions::new(ADDRESS, Start::Found { quorum })
+        ..DriverOptions::new(ADDRESS, StartMode::Bootstrap { quorum })
     };
-    let store = Opened::open(storage_of(given)?, ServerRuntime, options.store.clone()).await?;
+    let store = OpenedStore::open(storage_of(given)?, ServerRuntime, options.store.clone()).await?;
     if store.mode() == Some(Mode::Cluster) {
         store.close().await?;
         return Err(failure(
@@ -73,7 +73,7 @@ fn check_alone(host: &WebHost) -> Result<()> {
     if let Some(error) = host.failure() {
         return Err(error);
     }
-    match (&host.view().map, host.trouble()) {
+    match (&host.view().map, host.transient_error()) {
         (Some(map), _) if map.members.len() == 1 && map.members.contains_key(&host.id()) => Ok(()),
         (None, Some(error)) => Err(error),
         _ => Err(failure(

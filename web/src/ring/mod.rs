@@ -323,7 +323,7 @@ impl Ring {
             w,
             r,
             weak,
-            streams: false,
+            accepts_streaming: false,
             author: None,
         };
         self.do_one(Action::Ask { node, how, words })

@@ -1,4 +1,4 @@
-//! Exports a node's keys as a snapshot that Redis reads.
+//! Exports a node's keys as a Redis-compatible RDB file.
 
 use bytes::Bytes;
 
@@ -9,23 +9,23 @@ use trilith_redis::archiver::{KeyWalk, RdbItems, RdbPart};
 use trilith_store::db::Range;
 use trilith_store::{MaybeSend, Result, Runtime, Storage};
 
-/// Bytes between two reports of progress.
+/// Bytes written between progress reports.
 const PART_BYTES: usize = 256 << 10;
 
 /// The result of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Exported {
-    /// What was written.
+pub struct ExportStats {
+    /// Statistics of the RDB file.
     pub written: WriteSummary,
-    /// Keys that were left out because they had expired.
+    /// Number of expired keys that were omitted.
     pub expired: u64,
 }
 
-/// Writes the code of `libraries` and all keys of a store that are alive at `now_ms` to the file `name` of the archive
-/// in `to`. Progress is reported in bytes written; the total is not known.
+/// Writes `libraries` and all keys that have not expired at `now_ms` to the archive file `name` in `to`. Progress is
+/// reported in bytes written; the total is unknown.
 ///
 /// # Errors
-/// Those of both storages.
+/// Errors from either storage.
 pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     store: &RangeStore<S, R>,
     libraries: &[Bytes],
@@ -34,7 +34,7 @@ pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     options: rdb::EncodeOptions,
     now_ms: u64,
     mut progress: impl FnMut(Progress) + MaybeSend,
-) -> Result<Exported> {
+) -> Result<ExportStats> {
     let machine = store.commands();
     let sizes = KeyCounts {
         keys: machine.keys(),
@@ -47,7 +47,7 @@ pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     let mut items = RdbItems::new(ranges.clone(), walk, now_ms).with_options(options);
     let mut writer = rdb::Writer::create(to, name, options, &aux, sizes).await?;
     writer.items(&rdb::library_items(libraries), 0).await?;
-    let (mut told, mut part) = (Progress::default(), RdbPart::default());
+    let (mut status, mut part) = (Progress::default(), RdbPart::default());
     loop {
         match items.next(&mut part, PART_BYTES).await {
             Ok(true) => writer.items(&part.bytes, part.keys).await?,
@@ -57,12 +57,12 @@ pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
                 return Err(error);
             }
         }
-        told.items += part.keys;
-        told.bytes = writer.bytes();
-        progress(told);
+        status.items += part.keys;
+        status.bytes = writer.bytes();
+        progress(status);
     }
     let written = writer.finish().await?;
-    Ok(Exported {
+    Ok(ExportStats {
         written,
         expired: items.expired,
     })

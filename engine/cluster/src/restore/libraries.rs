@@ -1,14 +1,14 @@
-//! The libraries of functions that snapshots and logs lead to. They are no keys, so the caller of a load installs them.
+//! Collects the function libraries in RDB and AOF files. Libraries are not keys, so the caller of the load installs them.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::ring::meta::{LibraryChange, Map, Proposal};
+use crate::ring::meta::{ClusterMap, LibraryChange, Proposal};
 use trilith_redis::archive::LIBRARIES_FIELD;
 use trilith_redis::archive::rdb::{Item, read_libraries};
 
-/// The code of each library, by its name.
+/// The source code of each function library, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Libraries {
     codes: BTreeMap<String, Bytes>,
@@ -16,8 +16,8 @@ pub struct Libraries {
 }
 
 impl Libraries {
-    /// The libraries of a cluster's map.
-    pub fn of_map(map: &Map) -> Self {
+    /// Copies the libraries from a cluster map.
+    pub fn from_map(map: &ClusterMap) -> Self {
         let codes = map.libraries.iter();
         Self {
             codes: codes
@@ -27,12 +27,12 @@ impl Libraries {
         }
     }
 
-    /// Whether the files say which libraries there were. Archives of older versions of Trilith do not.
+    /// Whether the files record the set of libraries. Archives from older Trilith versions do not.
     pub fn is_recorded(&self) -> bool {
         self.is_recorded || !self.codes.is_empty()
     }
 
-    /// The proposal that adds them to a map without libraries.
+    /// Builds the proposal that adds these libraries to a cluster map that has none.
     pub fn proposal(&self) -> Proposal {
         let changes = self.codes.iter().map(|(name, code)| LibraryChange {
             name: name.clone(),
@@ -42,24 +42,24 @@ impl Libraries {
         Proposal::Libraries(changes.collect())
     }
 
-    /// Each name with its code, in order.
+    /// Iterates over names and source code, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
         self.codes
             .iter()
             .map(|(name, code)| (name.as_str(), &code[..]))
     }
 
-    /// Adds a library in the place of one with its name. False if the code's first line names none.
+    /// Adds or replaces a library. Returns false if the first line of `code` has no library name.
     pub fn add(&mut self, code: &[u8]) -> bool {
-        let Some(name) = name_of(code) else {
+        let Some(name) = parse_name(code) else {
             return false;
         };
         self.codes.insert(name, Bytes::copy_from_slice(code));
         true
     }
 
-    /// Follows an item of a snapshot. False if it is not about libraries, or is not understood.
-    pub(super) fn follow_item(&mut self, item: &Item<'_>) -> bool {
+    /// Applies an RDB item. Returns false if the item is invalid or unrelated to libraries.
+    pub(super) fn apply_item(&mut self, item: &Item<'_>) -> bool {
         match *item {
             Item::Library { code } => self.add(code),
             Item::Aux { name, .. } if name == LIBRARIES_FIELD.as_bytes() => {
@@ -70,9 +70,9 @@ impl Libraries {
         }
     }
 
-    /// Follows a FUNCTION command that has succeeded. False if it is not understood.
-    pub(super) fn follow(&mut self, words: &[Bytes]) -> bool {
-        let [_, subcommand, arguments @ ..] = words else {
+    /// Applies a logged FUNCTION command. Returns false if it is invalid or unsupported.
+    pub(super) fn apply(&mut self, args: &[Bytes]) -> bool {
+        let [_, subcommand, arguments @ ..] = args else {
             return false;
         };
         self.is_recorded = true;
@@ -81,10 +81,7 @@ impl Libraries {
             (b"delete", [name]) => drop(self.codes.remove(&*String::from_utf8_lossy(name))),
             (b"flush", _) => self.codes.clear(),
             (b"restore", [payload, policy @ ..]) => {
-                if policy
-                    .iter()
-                    .any(|word| word.eq_ignore_ascii_case(b"flush"))
-                {
+                if policy.iter().any(|arg| arg.eq_ignore_ascii_case(b"flush")) {
                     self.codes.clear();
                 }
                 return read_libraries(payload)
@@ -96,8 +93,8 @@ impl Libraries {
     }
 }
 
-/// The name in a first line such as `#!lua name=locks`.
-fn name_of(code: &[u8]) -> Option<String> {
+/// Parses the library name from a first line such as `#!lua name=locks`.
+fn parse_name(code: &[u8]) -> Option<String> {
     let line = code
         .strip_prefix(b"#!")?
         .split(|&byte| byte == b'\n')
@@ -105,7 +102,7 @@ fn name_of(code: &[u8]) -> Option<String> {
     let line = std::str::from_utf8(line).ok()?.replace(['"', '\''], "");
     let mut fields = line
         .split_whitespace()
-        .filter_map(|word| word.split_once('='));
+        .filter_map(|token| token.split_once('='));
     let (_, name) = fields.find(|(field, _)| field.eq_ignore_ascii_case("name"))?;
     Some(name.to_owned())
 }

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
-use super::interpret::{Databases, Hold, Interpreter, Key};
-use super::ranges::Ranges;
-use super::report::{FileReport, Loaded, Progress, Report, Torn};
+use super::interpret::{Databases, Deferral, Interpreter, Key};
+use super::inventory::{ELEMENT_DEADLINES, summarise_rdb};
+use super::ranges::RangeFilter;
+use super::report::{FileFormat, FileReport, Progress, Report, TornTail};
 use super::sink::Sink;
-use super::survey::{ELEMENT_DEADLINES, look_at_rdb};
 use trilith_redis::archive::aof::{
     AnnotationKind, Command, Item, Positions, Reader, Scan, Scanner,
 };
@@ -14,26 +14,25 @@ use trilith_redis::archive::{POSITIONS_FIELD, StringCommands, rdb};
 use trilith_store::storage::{self, Object};
 use trilith_store::{MaybeSend, Result};
 
-/// Keys or commands between two reports of progress.
-const TELL_EVERY: u64 = 4096;
-/// Bytes that identify an RDB file.
+/// Keys or commands between progress reports.
+const PROGRESS_INTERVAL_ITEMS: u64 = 4096;
 const RDB_MAGIC_BYTES: u64 = 5;
 
 /// Options for loading files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// Whether unsupported data is counted and skipped. Otherwise it is an error that names it.
+    /// Whether to count and skip unsupported data instead of returning an error that names it.
     pub skip_unsupported: bool,
-    /// The second whose state is loaded; `None` for the newest.
-    pub to: Option<u64>,
-    /// The time by the host's clock, in milliseconds: keys with a deadline up to then have expired.
+    /// The restore point in Unix seconds; `None` for the latest state.
+    pub until: Option<u64>,
+    /// The host's wall clock in milliseconds. Keys with a deadline at or before it have expired.
     pub now_ms: u64,
 }
 
-/// Loads a snapshot.
+/// Loads an RDB file.
 ///
 /// # Errors
-/// `Invalid` for unsupported data, unless it is skipped; `Corrupt`; those of storage and of the sink.
+/// `Invalid` for unsupported data that is not skipped; `Corrupt`; storage and sink errors.
 pub async fn load_rdb<R: storage::Reader, K: Sink>(
     reader: R,
     object: Object,
@@ -42,13 +41,12 @@ pub async fn load_rdb<R: storage::Reader, K: Sink>(
     progress: impl FnMut(Progress) + MaybeSend,
 ) -> Result<Report> {
     let mut loader = Loader::new(options, sink, reader.len(), progress);
-    loader.interpreter.hold = Hold::Nothing;
-    loader.rdb(reader, object).await?;
+    loader.interpreter.deferral = Deferral::Nothing;
+    loader.load_rdb(reader, object).await?;
     loader.finish().await
 }
 
-/// Loads a file of commands, which may begin with a snapshot, as those of Redis before version 7 do. A torn tail is
-/// reported and not loaded.
+/// Loads an AOF, which may have an RDB preamble, as before Redis 7. A torn tail is reported and not loaded.
 ///
 /// # Errors
 /// As [`load_rdb`].
@@ -62,73 +60,80 @@ pub async fn load_aof<R: storage::Reader, K: Sink>(
     let mut loader = Loader::new(options, sink, 2 * reader.len(), progress);
     let mut start = 0;
     if begins_with_rdb(&reader).await? {
-        let snapshot = look_at_rdb(reader.clone(), object.clone(), true).await?;
-        start = snapshot.whole.map_or(0, |whole| whole.end);
+        let snapshot = summarise_rdb(reader.clone(), object.clone(), true).await?;
+        start = snapshot.counts.map_or(0, |counts| counts.end);
     }
-    let scanned = Reader::new(reader.clone(), object.clone()).start_at(start);
-    let scan = Scanner::new(scanned).until(options.to).run(|_| {}).await?;
-    loader.foresee(&[&scan]);
+    let commands = Reader::new(reader.clone(), object.clone()).start_at(start);
+    let scan = Scanner::new(commands)
+        .until(options.until)
+        .run(|_| {})
+        .await?;
+    loader.prepare(&[&scan]);
     if start > 0 {
-        loader.rdb(reader.clone(), object.clone()).await?;
+        loader.load_rdb(reader.clone(), object.clone()).await?;
     }
-    loader.aof(reader, object, start, &scan).await?;
+    loader.load_aof(reader, object, start, &scan).await?;
     loader.finish().await
 }
 
-/// Whether a file of commands begins with a snapshot.
+/// Whether an AOF has an RDB preamble.
 pub(super) async fn begins_with_rdb<R: storage::Reader>(reader: &R) -> Result<bool> {
     let bytes = reader.len().min(RDB_MAGIC_BYTES) as u32;
     Ok(rdb::is_rdb(&reader.read_at(0, bytes).await?))
 }
 
-/// Loads files one after another.
+/// Loads a sequence of files into a sink and reports progress.
 pub(super) struct Loader<'a, K, P> {
     pub(super) interpreter: Interpreter<'a, K>,
     progress: P,
-    told: Progress,
-    /// Bytes of the files before this one.
-    before: u64,
-    /// Only keys of these ranges are loaded.
-    pub(super) only: Option<Ranges>,
+    status: Progress,
+    /// Total size of the files already loaded.
+    completed_bytes: u64,
+    /// If set, only keys in these ranges are loaded.
+    pub(super) filter: Option<RangeFilter>,
     pub(super) report: Report,
 }
 
 impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
-    pub(super) fn new(options: Options, sink: &'a mut K, of_bytes: u64, progress: P) -> Self {
+    pub(super) fn new(options: Options, sink: &'a mut K, total_bytes: u64, progress: P) -> Self {
         Self {
             interpreter: Interpreter::new(sink, options.skip_unsupported, options.now_ms),
             progress,
-            told: Progress {
-                of_bytes,
+            status: Progress {
+                total_bytes,
                 ..Progress::default()
             },
-            before: 0,
-            only: None,
+            completed_bytes: 0,
+            filter: None,
             report: Report::default(),
         }
     }
 
-    /// Prepares for the files of commands that will be loaded, before anything is.
-    pub(super) fn foresee(&mut self, scans: &[&Scan]) {
-        self.interpreter.databases = Databases::before(scans.iter().copied());
-        // Only Trilith writes positions.
+    /// Sets the database mapping and deadline deferral from the AOF scans. Call it before loading any file.
+    pub(super) fn prepare(&mut self, scans: &[&Scan]) {
+        self.interpreter.databases = Databases::from_scans(scans.iter().copied());
+        // Only Trilith's AOFs record log positions.
         if scans.iter().any(|scan| !scan.positions.is_complete()) {
-            self.interpreter.hold = Hold::Everything;
+            self.interpreter.deferral = Deferral::Everything;
         }
     }
 
-    /// Whether a command is wanted. Only Trilith's own logs are loaded in part, where a command's keys are of one
-    /// range. FLUSHALL is not wanted then, as reading begins after it.
-    fn wants(&self, command: &Command) -> bool {
-        self.only.as_ref().is_none_or(|only| {
+    /// Whether a command passes the range filter. Only Trilith's own AOFs are filtered, and there a command's keys are all
+    /// in one range. FLUSHALL does not pass, because a filtered load starts after the last one.
+    fn passes_filter(&self, command: &Command) -> bool {
+        self.filter.as_ref().is_none_or(|filter| {
             let key = command.args.get(if command.is("xgroup") { 2 } else { 1 });
-            command.is("select") || key.is_some_and(|key| only.has(key))
+            command.is("select") || key.is_some_and(|key| filter.matches(key))
         })
     }
 
-    /// The key of a snapshot's item at `offset`, if it is wanted and can be held.
+    /// Returns the key of the RDB item at `offset` if it passes the range filter and is within Trilith's limits.
     fn admit(&mut self, offset: u64, name: &[u8]) -> Result<Option<Key>> {
-        if self.only.as_ref().is_some_and(|only| !only.has(name)) {
+        if self
+            .filter
+            .as_ref()
+            .is_some_and(|filter| !filter.matches(name))
+        {
             return Ok(None);
         }
         self.count(offset);
@@ -137,45 +142,45 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         Ok(self.interpreter.admits(&key)?.then_some(key))
     }
 
-    /// Counts an item that was read, up to this offset.
+    /// Counts an item, and periodically reports progress up to `offset`.
     fn count(&mut self, offset: u64) {
-        self.told.items += 1;
-        if self.told.items.is_multiple_of(TELL_EVERY) {
-            self.told.bytes = self.before + offset;
-            (self.progress)(self.told);
+        self.status.items += 1;
+        if self.status.items.is_multiple_of(PROGRESS_INTERVAL_ITEMS) {
+            self.status.bytes = self.completed_bytes + offset;
+            (self.progress)(self.status);
         }
     }
 
-    /// Loads a snapshot. Returns where it ends.
-    pub(super) async fn rdb<R: storage::Reader>(
+    /// Loads an RDB file and returns its end offset.
+    pub(super) async fn load_rdb<R: storage::Reader>(
         &mut self,
         reader: R,
         object: Object,
     ) -> Result<u64> {
-        self.interpreter.begin(object.clone());
-        let (bytes, first) = (reader.len(), self.told.items);
+        self.interpreter.begin_file(object.clone());
+        let (bytes, items_before) = (reader.len(), self.status.items);
         let mut rdb = rdb::Reader::open(reader, object.clone()).await?;
-        let seconds = self.rdb_items(&mut rdb).await?;
-        let (end, checked) = rdb
+        let seconds = self.load_rdb_items(&mut rdb).await?;
+        let (end, has_checksum) = rdb
             .file_end()
             .map_or((bytes, false), |end| (end.offset, end.has_checksum));
         self.interpreter.flush().await?;
-        self.done(end, seconds);
+        self.finish_file(end, seconds);
         self.report.files.push(FileReport {
             object,
-            loaded: Loaded::Rdb { checked },
+            format: FileFormat::Rdb { has_checksum },
             bytes,
-            items: self.told.items - first,
+            items: self.status.items - items_before,
             times: seconds.map(|seconds| (seconds, seconds)),
             skipped: std::mem::take(&mut self.interpreter.skipped),
             torn: None,
-            cut: None,
+            cutoff: None,
         });
         Ok(end)
     }
 
-    /// Loads all items of a snapshot. Returns the second in which it was made, if it says so.
-    async fn rdb_items<R: storage::Reader>(
+    /// Loads all RDB items. Returns the creation time in Unix seconds, if it is recorded.
+    async fn load_rdb_items<R: storage::Reader>(
         &mut self,
         rdb: &mut rdb::Reader<R>,
     ) -> Result<Option<u64>> {
@@ -191,7 +196,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                         .and_then(|text| text.parse().ok());
                 }
                 rdb::Item::Aux { name, value } if name == POSITIONS_FIELD.as_bytes() => {
-                    self.report.reached = Positions::parse(value);
+                    self.report.positions = Positions::parse(value);
                 }
                 rdb::Item::Select(database) => self.interpreter.databases.select(database),
                 rdb::Item::Entry {
@@ -214,7 +219,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                     ..
                 } => {
                     if let Some(key) = self.admit(offset, key)? {
-                        Box::pin(self.long_string(&key, deadline_ms, rdb)).await?;
+                        Box::pin(self.load_long_string(&key, deadline_ms, rdb)).await?;
                     }
                 }
                 rdb::Item::Collection {
@@ -224,10 +229,10 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                     ..
                 } => {
                     if let Some(key) = self.admit(offset, key)? {
-                        self.collection(&key, deadline_ms, rdb).await?;
+                        self.load_collection(&key, deadline_ms, rdb).await?;
                     }
                 }
-                other if self.interpreter.libraries.follow_item(&other) => {}
+                other if self.interpreter.libraries.apply_item(&other) => {}
                 other => self.skip(&other)?,
             }
         }
@@ -235,14 +240,14 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
     }
 
     /// Loads the long string that `rdb` has just returned.
-    async fn long_string<R: storage::Reader>(
+    async fn load_long_string<R: storage::Reader>(
         &mut self,
         key: &Key,
         deadline_ms: u64,
         rdb: &mut rdb::Reader<R>,
     ) -> Result<()> {
         let interpreter = &mut self.interpreter;
-        let Some(in_sink_ms) = interpreter.begin_value(key, deadline_ms).await? else {
+        let Some(sink_deadline_ms) = interpreter.begin_value(key, deadline_ms).await? else {
             return Ok(());
         };
         let mut string = StringCommands::default();
@@ -250,18 +255,20 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
             interpreter.load_string_part(key, &mut string, part).await?;
         }
         interpreter.load_string_part(key, &mut string, None).await?;
-        interpreter.end_value(key, deadline_ms, in_sink_ms).await
+        interpreter
+            .end_value(key, deadline_ms, sink_deadline_ms)
+            .await
     }
 
     /// Loads the collection that `rdb` has just returned.
-    async fn collection<R: storage::Reader>(
+    async fn load_collection<R: storage::Reader>(
         &mut self,
         key: &Key,
         deadline_ms: u64,
         rdb: &mut rdb::Reader<R>,
     ) -> Result<()> {
         let interpreter = &mut self.interpreter;
-        let Some(in_sink_ms) = interpreter.begin_value(key, deadline_ms).await? else {
+        let Some(sink_deadline_ms) = interpreter.begin_value(key, deadline_ms).await? else {
             return Ok(());
         };
         let mut pieces = rdb.pieces();
@@ -274,12 +281,14 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                 .await?;
         }
         if pieces.has_deadlines() {
-            interpreter.unsupported(ELEMENT_DEADLINES, &key.to_string())?;
+            interpreter.handle_unsupported(ELEMENT_DEADLINES, &key.to_string())?;
         }
-        interpreter.end_value(key, deadline_ms, in_sink_ms).await
+        interpreter
+            .end_value(key, deadline_ms, sink_deadline_ms)
+            .await
     }
 
-    /// Counts an item that is not loaded, or refuses it.
+    /// Counts an unsupported item as skipped, or rejects it.
     fn skip(&mut self, item: &rdb::Item<'_>) -> Result<()> {
         let interpreter = &mut self.interpreter;
         match *item {
@@ -288,36 +297,34 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
             } => {
                 interpreter.offset = offset;
                 let key = interpreter.key(Bytes::copy_from_slice(key));
-                interpreter.unsupported(&format!("type {kind}"), &key.to_string())?;
+                interpreter.handle_unsupported(&format!("type {kind}"), &key.to_string())?;
                 interpreter.mark_unknown(&key);
             }
             rdb::Item::Library { .. } | rdb::Item::LegacyFunctions { .. } => {
-                interpreter.pass_over("library of functions")
+                interpreter.count_skipped("library of functions")
             }
             rdb::Item::Module { name, .. } => {
-                interpreter.pass_over(&format!(
+                interpreter.count_skipped(&format!(
                     "data of module {}",
                     String::from_utf8_lossy(&name)
                 ));
             }
-            rdb::Item::Other {
-                description: what, ..
-            } => interpreter.pass_over(what),
+            rdb::Item::Other { description, .. } => interpreter.count_skipped(description),
             _ => {}
         }
         Ok(())
     }
 
-    /// Loads commands from `start` on, as far as they are complete and wanted.
-    pub(super) async fn aof<R: storage::Reader>(
+    /// Loads the commands between `start` and the end of `scan` that pass the range filter.
+    pub(super) async fn load_aof<R: storage::Reader>(
         &mut self,
         reader: R,
         object: Object,
         start: u64,
         scan: &Scan,
     ) -> Result<()> {
-        self.interpreter.begin(object.clone());
-        let (bytes, first) = (reader.len(), self.told.items);
+        self.interpreter.begin_file(object.clone());
+        let (bytes, items_before) = (reader.len(), self.status.items);
         let end = scan.end();
         let mut commands = Reader::new(reader, object.clone())
             .start_at(start)
@@ -327,12 +334,14 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
             match item {
                 Item::Command(command) => {
                     let offset = command.offset;
-                    if !self.wants(&command) {
+                    if !self.passes_filter(&command) {
                         continue;
                     }
                     match command.long_value {
-                        None => self.interpreter.command(command).await?,
-                        Some(_) => Box::pin(self.interpreter.long_set(command, &commands)).await?,
+                        None => self.interpreter.apply_command(command).await?,
+                        Some(_) => {
+                            Box::pin(self.interpreter.set_long_string(command, &commands)).await?
+                        }
                     }
                     self.count(offset);
                 }
@@ -349,39 +358,39 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         }
         self.interpreter.flush().await?;
         if scan.cutoff_positions.is_complete() {
-            self.report.reached = Some(scan.cutoff_positions.clone());
+            self.report.positions = Some(scan.cutoff_positions.clone());
         }
-        self.done(end, times.map(|(_, latest)| latest));
+        self.finish_file(end, times.map(|(_, latest)| latest));
         let torn = scan.torn_tail.filter(|_| scan.cutoff.is_none());
         self.report.files.push(FileReport {
             object,
-            loaded: Loaded::Aof,
+            format: FileFormat::Aof,
             bytes,
-            items: self.told.items - first,
+            items: self.status.items - items_before,
             times,
             skipped: std::mem::take(&mut self.interpreter.skipped),
-            torn: torn.map(|tear| Torn {
+            torn: torn.map(|tear| TornTail {
                 offset: scan.valid_len,
                 bytes: bytes - scan.valid_len,
                 tear,
             }),
-            cut: scan.cutoff,
+            cutoff: scan.cutoff,
         });
         Ok(())
     }
 
-    fn done(&mut self, bytes: u64, seconds: Option<u64>) {
-        self.before += bytes;
-        self.told.bytes = self.before;
-        (self.progress)(self.told);
-        self.report.last = self.report.last.max(seconds);
+    fn finish_file(&mut self, bytes: u64, seconds: Option<u64>) {
+        self.completed_bytes += bytes;
+        self.status.bytes = self.completed_bytes;
+        (self.progress)(self.status);
+        self.report.last_timestamp = self.report.last_timestamp.max(seconds);
     }
 
-    /// Ends loading, after everything has been read.
+    /// Completes the load and returns its report.
     pub(super) async fn finish(mut self) -> Result<Report> {
         self.interpreter.finish(&mut self.report).await?;
-        self.told.bytes = self.told.of_bytes;
-        (self.progress)(self.told);
+        self.status.bytes = self.status.total_bytes;
+        (self.progress)(self.status);
         Ok(self.report)
     }
 }

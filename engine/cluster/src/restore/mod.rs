@@ -1,20 +1,20 @@
-//! Restores from the archive, and imports from Redis: reads files of commands and snapshots into a keyspace.
+//! Restore from archives and import from Redis: loads AOF and RDB files into a keyspace.
 //!
-//! [`Log`] is a folder of append-only files: it lists its contents and the time that they cover ([`Log::survey`]), and
-//! loads the newest state or that of an earlier second ([`Log::load`]). [`load_rdb`] and [`load_aof`] read one file.
-//! The data goes to a [`Sink`]: a node, a client's connection, or a map in a test. Each returns a [`Report`]: what came
-//! from which file, what was skipped, and what was torn off. [`Recovery`] chooses, from everything in a node's archive,
-//! the files that make the newest state.
+//! [`AofDir`] is a directory of AOF files. It lists their contents and the time that they cover ([`AofDir::scan`]), and
+//! loads the latest state or a point in time ([`AofDir::load`]). [`load_rdb`] and [`load_aof`] load a single file. The data
+//! goes to a [`Sink`]: a node, a client connection, or a map in a test. Each load returns a [`Report`] of the files loaded,
+//! the items skipped and any torn tails. [`Recovery`] selects the files in a node's archive that yield the latest state.
 //!
-//! Files may be Redis's own. Trilith's table of commands then interprets them (`interpret`): unsupported data is an
-//! error that names it and its offset, or is counted and skipped. Nothing here changes a file, except for [`mend()`].
+//! Files written by Redis are interpreted with Trilith's command table (`interpret`). Unsupported data either causes an
+//! error with its name and offset, or is counted and skipped. Only [`truncate_tail`] modifies a file.
 
+mod aof_dir;
+mod coverage;
 mod export;
-mod gather;
 mod interpret;
+mod inventory;
 mod libraries;
 mod load;
-mod log;
 mod mode;
 mod new_node;
 mod node;
@@ -23,25 +23,26 @@ mod recovery;
 mod repair;
 mod report;
 mod sink;
-mod standing;
-mod survey;
+mod sources;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use export::{Exported, export_rdb};
-pub use gather::Gathered;
-pub use interpret::{as_clients_send_it, written_keys};
+pub use aof_dir::{AofDir, ScanDepth};
+pub use coverage::{RangeCoverage, covered_by_all};
+pub use export::{ExportStats, export_rdb};
+pub use interpret::{to_client_form, written_keys};
+pub use inventory::{
+    FileSummary, Inventory, ScannedFile, SnapshotCounts, SnapshotSummary, inspect,
+};
 pub use libraries::Libraries;
 pub use load::{Options, load_aof, load_rdb};
-pub use log::{Depth, Log};
-pub use mode::mode_in;
+pub use mode::detect_mode;
 pub use new_node::NewNode;
-pub use ranges::Ranges;
-pub use recovery::{PassedOver, Recovery};
-pub use repair::{Mended, mend, sound_bytes};
-pub use report::{FileReport, Loaded, Progress, Report, Torn, describe_skipped};
-pub use sink::{Bulk, Sink};
-pub use standing::{Standing, covered_by_all};
-pub use survey::{Found, SnapshotCounts, SnapshotFound, Survey, Surveyed, inspect};
+pub use ranges::RangeFilter;
+pub use recovery::{Recovery, SkippedFile};
+pub use repair::{Truncation, truncate_tail, valid_len};
+pub use report::{FileFormat, FileReport, Progress, Report, TornTail, describe_skipped};
+pub use sink::{BulkSink, Sink};
+pub use sources::RangeSources;

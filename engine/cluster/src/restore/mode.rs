@@ -1,18 +1,18 @@
-//! The mode of the cluster that wrote an archive, as the beginning of its files records it.
+//! Reads the mode of the cluster that wrote an archive from its file headers.
 
+use super::aof_dir::AofDir;
 use super::load::begins_with_rdb;
-use super::log::Log;
 use trilith_redis::Mode;
 use trilith_redis::archive::aof::{self, encode};
 use trilith_redis::archive::{MODE_FIELD, rdb};
 use trilith_store::storage::{self, Object};
 use trilith_store::{Result, Storage};
 
-/// The mode that any of these files records. Files that cannot be read are reported when they are loaded.
-pub async fn mode_in<S: Storage>(storage: &S, files: Vec<Object>) -> Option<Mode> {
+/// Returns the first mode that `files` record. Unreadable files are skipped here, and reported when they are loaded.
+pub async fn detect_mode<S: Storage>(storage: &S, files: Vec<Object>) -> Option<Mode> {
     for object in files {
         if let Ok(reader) = storage.open(object.clone()).await
-            && let Ok(Some(mode)) = mode_of(reader, object).await
+            && let Ok(Some(mode)) = read_mode(reader, object).await
         {
             return Some(mode);
         }
@@ -20,8 +20,8 @@ pub async fn mode_in<S: Storage>(storage: &S, files: Vec<Object>) -> Option<Mode
     None
 }
 
-/// The mode that a snapshot or a file of commands records. Those of Redis and of cluster mode record none.
-async fn mode_of<R: storage::Reader>(reader: R, object: Object) -> Result<Option<Mode>> {
+/// Reads the mode from an RDB or AOF header. Files written by Redis or in cluster mode record none.
+async fn read_mode<R: storage::Reader>(reader: R, object: Object) -> Result<Option<Mode>> {
     if begins_with_rdb(&reader).await? {
         let mut snapshot = rdb::Reader::open(reader, object).await?;
         while let Some(rdb::Item::Aux { name, value }) = snapshot.next().await? {
@@ -40,10 +40,10 @@ async fn mode_of<R: storage::Reader>(reader: R, object: Object) -> Result<Option
     Ok(None)
 }
 
-impl<S: Storage> Log<S> {
-    /// The mode that any of its files records.
+impl<S: Storage> AofDir<S> {
+    /// Returns the first mode that the directory's files record.
     pub async fn mode(&self) -> Option<Mode> {
         let files = self.manifest().files().map(|file| self.object(file));
-        mode_in(&self.storage, files.collect()).await
+        detect_mode(&self.storage, files.collect()).await
     }
 }

@@ -1,6 +1,6 @@
-//! A new node as a sink. The values of snapshots are sorted and written straight to tables, without a log or a compaction.
+//! Bulk loading into a new node. RDB values are sorted and written directly to SSTables, bypassing the WAL and compaction.
 //!
-//! That is not atomic, so the node's directory is of no use unless the load has [finished](NewNode::finish).
+//! The load is not atomic, so the node's data directory is unusable until it has [finished](NewNode::finish).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,81 +15,88 @@ use trilith_store::db::{Meta, Sorter};
 use trilith_store::record::ValueType;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
-use super::{Bulk, Sink};
+use super::{BulkSink, Sink};
 use crate::ring::driver::Driver;
 
-/// The size of a sorted run. Larger ones are sorted more slowly than more of them are merged.
+/// The maximum size of a sorted run. Sorting larger runs costs more than merging additional ones.
 const MAX_RUN_BYTES: u64 = 16 << 20;
 
-/// A node that is alone, keeps no archive, and has never had a key.
+/// A sink for a single node that has no archive and has never held a key.
 pub struct NewNode<S: Storage, R: Runtime> {
     node: Driver<S, R>,
-    /// `None` once the tables are written.
-    pending: Option<Box<Pending<S, R>>>,
+    /// `None` once the SSTables are written.
+    bulk_load: Option<Box<BulkLoad<S, R>>>,
 }
 
-struct Pending<S: Storage, R: Runtime> {
+struct BulkLoad<S: Storage, R: Runtime> {
     encoder: BulkEncoder,
     records: Sorter<S, R>,
-    /// A collection is built in memory up to this size. Its other pieces become commands, which run afterwards.
+    /// The size up to which a collection is built in memory. Its remaining pieces become commands that run after the bulk
+    /// load.
     max_collection_bytes: u64,
     overflows: bool,
-    /// Those commands by the numbers of their collections, and the collections that no later value has replaced.
+    /// The deferred commands, keyed by collection number. `overflowed` lists their collections, unless a later value
+    /// replaced them.
     commands: Sorter<S, R>,
     overflowed: BTreeMap<(u8, Bytes), u64>,
-    collections: u64,
+    collection_number: u64,
 }
 
 impl<S: Storage, R: Runtime> NewNode<S, R> {
     pub fn new(node: Driver<S, R>) -> Self {
         let context = node.store().ranges().context();
-        let share = context.options().memory_bytes as u64 / 8;
-        let sorter = || Sorter::new(Arc::clone(context), share.min(MAX_RUN_BYTES) as usize);
-        let pending = Pending {
+        let memory_share = context.options().memory_bytes as u64 / 8;
+        let sorter = || {
+            Sorter::new(
+                Arc::clone(context),
+                memory_share.min(MAX_RUN_BYTES) as usize,
+            )
+        };
+        let bulk_load = BulkLoad {
             encoder: BulkEncoder::new(node.mode(), context.runtime().seed()),
             records: sorter(),
-            max_collection_bytes: share,
+            max_collection_bytes: memory_share,
             overflows: false,
             commands: sorter(),
             overflowed: BTreeMap::new(),
-            collections: 0,
+            collection_number: 0,
         };
         Self {
             node,
-            pending: Some(Box::new(pending)),
+            bulk_load: Some(Box::new(bulk_load)),
         }
     }
 
-    /// The node, which may lack keys until [`Self::finish`] is called.
+    /// Returns the node, which may lack keys until [`Self::finish`] is called.
     pub fn node(&self) -> &Driver<S, R> {
         &self.node
     }
 
-    /// Stores the values so far. Later ones arrive as commands.
+    /// Writes the values loaded so far. Later values are loaded as commands.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     pub async fn finish(&mut self) -> Result<()> {
-        let Some(mut pending) = self.pending.take() else {
+        let Some(mut bulk_load) = self.bulk_load.take() else {
             return Ok(());
         };
-        pending.write_tables(&self.node).await?;
-        for (range, payload) in pending.encoder.into_payloads() {
-            check(self.node.log_payload(range, payload).await)?;
+        bulk_load.write_tables(&self.node).await?;
+        for (range, payload) in bulk_load.encoder.into_payloads() {
+            check_reply(self.node.log_payload(range, payload).await)?;
         }
-        let wanted: BTreeSet<_> = pending
+        let live_collections: BTreeSet<_> = bulk_load
             .overflowed
             .values()
             .map(|number| number.to_be_bytes())
             .collect();
-        let mut commands = pending.commands.sorted().await?;
+        let mut commands = bulk_load.commands.sorted().await?;
         while let Some((number, command)) = commands.peek().await? {
-            if wanted.contains(number) {
+            if live_collections.contains(number) {
                 self.node
                     .run(vec![Command::decode(command)?])
                     .await?
                     .into_iter()
-                    .try_for_each(check)?;
+                    .try_for_each(check_reply)?;
             }
             commands.consume();
         }
@@ -99,16 +106,20 @@ impl<S: Storage, R: Runtime> NewNode<S, R> {
 
 impl<S: Storage, R: Runtime> Sink for NewNode<S, R> {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
-        if let Some(pending) = self.pending.as_mut().filter(|_| batch.is_empty()) {
-            pending.records.spill_if_full().await?;
-            return pending.commands.spill_if_full().await.map(|()| Vec::new());
+        if let Some(bulk_load) = self.bulk_load.as_mut().filter(|_| batch.is_empty()) {
+            bulk_load.records.spill_if_full().await?;
+            return bulk_load
+                .commands
+                .spill_if_full()
+                .await
+                .map(|()| Vec::new());
         }
         Box::pin(self.finish()).await?;
         self.node.run(batch).await
     }
 
-    fn bulk(&mut self) -> Option<&mut dyn Bulk> {
-        Some(&mut **self.pending.as_mut()?)
+    fn bulk(&mut self) -> Option<&mut dyn BulkSink> {
+        Some(&mut **self.bulk_load.as_mut()?)
     }
 
     fn is_single_node(&self) -> bool {
@@ -120,7 +131,7 @@ impl<S: Storage, R: Runtime> Sink for NewNode<S, R> {
     }
 }
 
-impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
+impl<S: Storage, R: Runtime> BulkSink for BulkLoad<S, R> {
     fn put_string(&mut self, key: (u8, &[u8]), value: &[u8], deadline_ms: u64) -> Result<()> {
         if !self.overflowed.is_empty() {
             self.overflowed
@@ -142,7 +153,7 @@ impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
             return piece
                 .commands(name)
                 .into_iter()
-                .try_for_each(|words| self.defer(database, words));
+                .try_for_each(|args| self.defer(database, args));
         }
         self.overflows =
             self.encoder.add_piece(piece).map_err(Abort::into_error)? > self.max_collection_bytes;
@@ -153,8 +164,8 @@ impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
         self.overflowed.remove(&(database, name.clone()));
         if std::mem::take(&mut self.overflows) {
             self.overflowed
-                .insert((database, name.clone()), self.collections);
-            // It must not expire before its last piece.
+                .insert((database, name.clone()), self.collection_number);
+            // Defer the deadline, so that the collection cannot expire before its last piece is added.
             if let at_ms @ 1.. = std::mem::take(&mut deadline_ms) {
                 self.defer(
                     database,
@@ -162,7 +173,7 @@ impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
                 )?;
             }
         }
-        self.collections += 1;
+        self.collection_number += 1;
         self.encoder
             .end_value(
                 (database, name),
@@ -177,9 +188,9 @@ impl<S: Storage, R: Runtime> Bulk for Pending<S, R> {
     }
 }
 
-impl<S: Storage, R: Runtime> Pending<S, R> {
-    fn defer(&mut self, database: u8, mut words: Vec<Bytes>) -> Result<()> {
-        let Ok(Parsed::Store(command)) = parse(&mut words) else {
+impl<S: Storage, R: Runtime> BulkLoad<S, R> {
+    fn defer(&mut self, database: u8, mut args: Vec<Bytes>) -> Result<()> {
+        let Ok(Parsed::Store(command)) = parse(&mut args) else {
             return Err(Error::corrupt(
                 "loading a snapshot",
                 "cannot convert a value to commands",
@@ -188,11 +199,11 @@ impl<S: Storage, R: Runtime> Pending<S, R> {
         let mut encoded = Vec::new();
         command.in_database(database).encode(&mut encoded);
         self.commands
-            .push(&[&self.collections.to_be_bytes()], &[&encoded]);
+            .push(&[&self.collection_number.to_be_bytes()], &[&encoded]);
         Ok(())
     }
 
-    /// Of several records with one key, the last counts.
+    /// Writes the sorted records to SSTables. For duplicate keys, the last record wins.
     async fn write_tables(&mut self, node: &Driver<S, R>) -> Result<()> {
         let (mut load, mut sorted) = (node.store().ranges().load(), self.records.sorted().await?);
         let (mut key, mut record) = (Vec::new(), Vec::new());
@@ -200,7 +211,7 @@ impl<S: Storage, R: Runtime> Pending<S, R> {
             next.0.clone_into(&mut key);
             next.1.clone_into(&mut record);
             sorted.consume();
-            let (value, meta) = split(&record)
+            let (value, meta) = decode_record(&record)
                 .ok_or_else(|| Error::corrupt("reading a temporary file", "malformed record"))?;
             if sorted.peek().await?.is_some_and(|(next, _)| next == key) {
                 self.encoder.discard(&key, value, meta);
@@ -226,7 +237,7 @@ fn emit_to<S: Storage, R: Runtime>(records: &mut Sorter<S, R>) -> impl FnMut(&[u
     }
 }
 
-fn split(record: &[u8]) -> Option<(&[u8], Meta)> {
+fn decode_record(record: &[u8]) -> Option<(&[u8], Meta)> {
     let mut decoder = Decoder::new(record);
     let meta = Meta {
         value_type: ValueType::new(decoder.u8()?)?,
@@ -235,9 +246,9 @@ fn split(record: &[u8]) -> Option<(&[u8], Meta)> {
     Some((decoder.rest(), meta))
 }
 
-fn check(reply: Reply) -> Result<()> {
+fn check_reply(reply: Reply) -> Result<()> {
     match reply {
-        Reply::Error(why) => Err(Error::new(ErrorKind::Failed, "loading a snapshot", why)),
+        Reply::Error(reason) => Err(Error::new(ErrorKind::Failed, "loading a snapshot", reason)),
         _ => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! A node as a sink.
+//! Implements `Sink` for a running node.
 
 use super::sink::Sink;
 use crate::ring::driver::{Consistency, Driver};
@@ -12,9 +12,9 @@ impl<S: Storage, R: Runtime> Sink for Driver<S, R> {
             return Err(error);
         }
         let replies = self.execute(batch, Consistency::default()).await;
-        // A reply may only say that the outcome is unknown; the store knows why.
+        // A reply may only report an unknown outcome, so return the store's underlying error.
         if replies.iter().any(Reply::is_error)
-            && let Some(cause) = self.trouble().or_else(|| self.failure())
+            && let Some(cause) = self.transient_error().or_else(|| self.failure())
         {
             return Err(cause);
         }

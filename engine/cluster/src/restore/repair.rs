@@ -1,37 +1,36 @@
-//! Cuts off a torn or damaged end of a file. The part that is cut off is kept in another file.
+//! Truncates the torn or corrupt tail of a file, and saves the tail in a separate file.
 
+use super::inventory::summarise_rdb;
 use super::load::begins_with_rdb;
-use super::survey::look_at_rdb;
 use trilith_redis::archive::aof::{self, Scanner, names};
 use trilith_redis::archive::draft_of;
 use trilith_store::storage::{Durability, Object, Reader, Writer};
 use trilith_store::{Error, ErrorKind, Result, Storage};
 
-/// Bytes that are copied at once.
-const PIECE_BYTES: u64 = 1 << 20;
+const COPY_BUFFER_BYTES: u64 = 1 << 20;
 
-/// A file that has been repaired.
+/// The result of [`truncate_tail`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mended {
-    /// The file.
+pub struct Truncation {
+    /// The truncated file.
     pub object: Object,
-    /// Its length now.
+    /// The file's new length.
     pub bytes: u64,
-    /// The length of the part that was cut off.
-    pub cut: u64,
-    /// The file that keeps that part.
-    pub kept: Object,
+    /// The length of the removed tail.
+    pub removed_bytes: u64,
+    /// The file in which the tail was saved.
+    pub saved_tail: Object,
 }
 
-/// The length of a file of commands up to the first damage: redis-check-aof cuts it there.
+/// Returns the length of an AOF up to the first corruption, which is where redis-check-aof truncates it.
 ///
 /// # Errors
-/// `Corrupt` if it begins with a snapshot that is damaged; those of storage.
-pub async fn sound_bytes<R: Reader>(reader: R, object: Object) -> Result<u64> {
+/// `Corrupt` if the RDB preamble is corrupt; storage errors.
+pub async fn valid_len<R: Reader>(reader: R, object: Object) -> Result<u64> {
     let mut start = 0;
     if begins_with_rdb(&reader).await? {
-        let snapshot = look_at_rdb(reader.clone(), object.clone(), true).await?;
-        start = snapshot.whole.map_or(0, |whole| whole.end);
+        let snapshot = summarise_rdb(reader.clone(), object.clone(), true).await?;
+        start = snapshot.counts.map_or(0, |counts| counts.end);
     }
     let mut scanner = Scanner::new(aof::Reader::new(reader, object).start_at(start));
     loop {
@@ -43,41 +42,44 @@ pub async fn sound_bytes<R: Reader>(reader: R, object: Object) -> Result<u64> {
     }
 }
 
-/// Cuts a file of the archive at `offset`, and keeps the rest in a file of its own, which is complete and synced before
-/// anything is cut.
+/// Truncates an archive file at `offset`. The tail is first copied to a separate file and synced.
 ///
 /// # Errors
-/// `Invalid` if there is nothing to cut; those of storage.
-pub async fn mend<S: Storage>(storage: &S, object: Object, offset: u64) -> Result<Mended> {
+/// `Invalid` if there is no data after `offset`; storage errors.
+pub async fn truncate_tail<S: Storage>(
+    storage: &S,
+    object: Object,
+    offset: u64,
+) -> Result<Truncation> {
     let reader = storage.open(object.clone()).await?;
-    let cut = reader.len().saturating_sub(offset);
-    if cut == 0 {
+    let removed_bytes = reader.len().saturating_sub(offset);
+    if removed_bytes == 0 {
         let detail = "no data after this offset";
         let error = Error::new(ErrorKind::Invalid, "truncating the tail", detail);
         return Err(error.on(object).at(offset));
     }
-    let kept = names::truncated_tail(&object, offset);
-    let draft = match &kept {
+    let saved_tail = names::truncated_tail(&object, offset);
+    let draft = match &saved_tail {
         Object::Archive(name) => draft_of(name),
         other => other.clone(),
     };
     let mut writer = storage.create(draft.clone()).await?;
-    let (mut at, mut end) = (offset, 0);
-    while at < reader.len() {
-        let bytes = (reader.len() - at).min(PIECE_BYTES);
-        end = writer.append(&reader.read_at(at, bytes as u32).await?)?;
+    let (mut position, mut end) = (offset, 0);
+    while position < reader.len() {
+        let bytes = (reader.len() - position).min(COPY_BUFFER_BYTES);
+        end = writer.append(&reader.read_at(position, bytes as u32).await?)?;
         writer.settle(end, Durability::Written).await?;
-        at += bytes;
+        position += bytes;
     }
     writer.settle(end, Durability::Synced).await?;
     drop(writer);
-    storage.replace(draft, kept.clone()).await?;
+    storage.replace(draft, saved_tail.clone()).await?;
     let resumed = storage.resume(object.clone(), offset).await?;
     resumed.settle(offset, Durability::Synced).await?;
-    Ok(Mended {
+    Ok(Truncation {
         object,
         bytes: offset,
-        cut,
-        kept,
+        removed_bytes,
+        saved_tail,
     })
 }

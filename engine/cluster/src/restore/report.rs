@@ -1,118 +1,111 @@
-//! Reports on what was loaded from which file.
+//! Progress and result reports for a load.
 
 use super::Libraries;
-use super::ranges::Ranges;
+use super::ranges::RangeFilter;
 use trilith_redis::Mode;
 use trilith_redis::archive::aof::{Positions, TimeSpan, TornTailKind};
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::Object;
 
-/// Progress of reading.
+/// The progress of a scan, load or export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Bytes that have been read.
+    /// Bytes processed so far.
     pub bytes: u64,
-    /// Bytes to read in all.
-    pub of_bytes: u64,
-    /// Commands and keys that have been read.
+    pub total_bytes: u64,
+    /// Commands and keys processed so far.
     pub items: u64,
 }
 
-/// A tail that is torn off.
+/// The incomplete tail of an AOF.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Torn {
-    /// Where it begins: everything before is complete.
+pub struct TornTail {
+    /// The offset of the tail. All data before it is complete.
     pub offset: u64,
-    /// Its length.
     pub bytes: u64,
-    /// Why it is unusable.
+    /// The way in which the tail is incomplete.
     pub tear: TornTailKind,
 }
 
-/// How a file was loaded.
+/// The format of a loaded file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loaded {
-    /// As a snapshot.
+pub enum FileFormat {
     Rdb {
-        /// Whether it had a checksum.
-        checked: bool,
+        /// Whether the file had a checksum.
+        has_checksum: bool,
     },
-    /// As commands.
     Aof,
 }
 
-/// What was loaded from one file.
+/// The result of loading one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileReport {
-    /// The file.
     pub object: Object,
-    /// How it was loaded.
-    pub loaded: Loaded,
+    pub format: FileFormat,
     /// The file's length.
     pub bytes: u64,
-    /// Keys of a snapshot, commands of a log.
+    /// The number of keys (RDB) or commands (AOF).
     pub items: u64,
-    /// The first and the last second in the part that was loaded.
+    /// The first and last timestamps in the loaded part.
     pub times: Option<(u64, u64)>,
-    /// Commands and types that were skipped, and how often.
+    /// The number of skipped items, by command or type.
     pub skipped: SortedMap<String, u64>,
-    /// A tail that is torn off, and was not loaded.
-    pub torn: Option<Torn>,
-    /// Where reading stopped because what follows is later than the wanted second.
-    pub cut: Option<u64>,
+    /// The torn tail, which was not loaded.
+    pub torn: Option<TornTail>,
+    /// The offset at which loading stopped because it reached the restore point.
+    pub cutoff: Option<u64>,
 }
 
-/// What was loaded from all files.
+/// The result of a load, across all files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Each file, in the order in which they were read.
+    /// The report for each file, in load order.
     pub files: Vec<FileReport>,
-    /// The libraries of functions, which no sink gets.
+    /// The function libraries, which are not sent to the sink.
     pub libraries: Libraries,
-    /// Keys that were left out because they have expired since.
+    /// The number of keys omitted because they have expired.
     pub expired: u64,
-    /// How many of the skipped items were keys or their data, as opposed to metadata.
+    /// The number of skipped items that were keys or their data, as opposed to metadata.
     pub lost: u64,
-    /// The last second in what was loaded.
-    pub last: Option<u64>,
-    /// The seconds that the log covers; empty for a single file.
+    /// The last timestamp in the loaded data.
+    pub last_timestamp: Option<u64>,
+    /// The restorable time intervals of the AOF directory; empty for a single file.
     pub covered: Vec<TimeSpan>,
-    /// The last entry of each range that was loaded; `None` if the files do not say, as those of Redis
-    /// do not.
-    pub reached: Option<Positions>,
+    /// The index of each range's last loaded entry; `None` if the files record no positions, like Redis's.
+    pub positions: Option<Positions>,
 }
 
 impl Report {
-    /// What was skipped in all files.
+    /// Returns the number of skipped items across all files, by description.
     pub fn skipped(&self) -> SortedMap<String, u64> {
         let mut all = SortedMap::new();
-        for (what, count) in self.files.iter().flat_map(|file| &file.skipped) {
-            *all.entry(what.clone()).or_default() += count;
+        for (description, count) in self.files.iter().flat_map(|file| &file.skipped) {
+            *all.entry(description.clone()).or_default() += count;
         }
         all
     }
 
-    /// The ranges that are not included, if the files say which are: a node of a cluster has replicas
-    /// of some.
-    pub fn missing(&self, mode: Mode) -> SortedSet<u32> {
-        let held = self.reached.iter().flat_map(Positions::iter);
-        let held: SortedSet<u32> = held
+    /// Returns the ranges that the files lack, if they record positions. A cluster node may have replicas of only some
+    /// ranges.
+    pub fn missing_ranges(&self, mode: Mode) -> SortedSet<u32> {
+        let present = self.positions.iter().flat_map(Positions::iter);
+        let present: SortedSet<u32> = present
             .filter(|(_, index)| *index > 0)
             .map(|(range, _)| range)
             .collect();
-        match held.is_empty() {
+        match present.is_empty() {
             true => SortedSet::new(),
-            false => Ranges::missing_in(&held, mode),
+            false => RangeFilter::complement(&present, mode),
         }
     }
 
-    /// Keys and commands of all files.
+    /// Returns the total number of keys and commands loaded.
     pub fn items(&self) -> u64 {
         self.files.iter().map(|file| file.items).sum()
     }
 
-    /// The torn tail of the last file, if it has one.
-    pub fn torn(&self) -> Option<(&Object, Torn)> {
+    /// Returns the first torn tail and its file, if any.
+    pub fn torn(&self) -> Option<(&Object, TornTail)> {
         let mut files = self.files.iter();
         files.find_map(|file| Some((&file.object, file.torn?)))
     }
@@ -122,7 +115,7 @@ impl Report {
 #[rustfmt::skip]
 const SKIPPED_NAMES: [(&str, &str); 8] = [
     ("data of module", "data from module"),
-    (super::survey::ELEMENT_DEADLINES, "TTLs on set members"),
+    (super::inventory::ELEMENT_DEADLINES, "TTLs on set members"),
     ("library of functions", "function library"),
     ("libraries of functions", "function libraries"),
     ("what modules keep with a key", "module key metadata"),
@@ -132,11 +125,11 @@ const SKIPPED_NAMES: [(&str, &str); 8] = [
 ];
 
 /// The display name for a key of [`Report::skipped`].
-pub fn describe_skipped(what: &str) -> String {
+pub fn describe_skipped(description: &str) -> String {
     for (key, name) in SKIPPED_NAMES {
-        if let Some(rest) = what.strip_prefix(key) {
+        if let Some(rest) = description.strip_prefix(key) {
             return format!("{name}{rest}");
         }
     }
-    what.to_owned()
+    description.to_owned()
 }

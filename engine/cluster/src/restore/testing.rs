@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_lite::future::block_on;
 
-use super::log::{Depth, Log};
+use super::aof_dir::{AofDir, ScanDepth};
 use super::{Options, Report, Sink};
 use trilith_redis::archive::aof::{Manifest, names};
 use trilith_redis::command::testing::Store;
@@ -12,7 +12,7 @@ use trilith_redis::command::{Command, Reply, Type, is_alive};
 use trilith_store::storage::{MemoryStorage, Object, Storage, Writer};
 use trilith_store::{Error, Result};
 
-/// Keys, values and deadlines.
+/// The value and deadline of each key.
 pub(super) type Pairs = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 
 /// A sink that keeps its keys in a map, at a fixed time.
@@ -29,7 +29,7 @@ impl MapSink {
         }
     }
 
-    /// The strings of database 0 that have not expired.
+    /// Returns the unexpired strings in database 0.
     pub(super) fn pairs(&self) -> Pairs {
         let mut keys = self.store.keyspace.keys();
         keys.retain(|(database, _), value| {
@@ -54,56 +54,60 @@ impl Sink for MapSink {
     }
 }
 
-/// Puts a file into a storage.
-pub(super) fn store(storage: &MemoryStorage, object: Object, bytes: &[u8]) {
+/// Writes a file to `storage`.
+pub(super) fn write_file(storage: &MemoryStorage, object: Object, bytes: &[u8]) {
     block_on(async {
         let mut writer = storage.create(object).await.unwrap();
         writer.append(bytes).unwrap();
     });
 }
 
-/// A folder of these files and their manifest.
-pub(super) fn folder(manifest: &Manifest, files: &[(&str, &[u8])]) -> MemoryStorage {
+/// Creates an AOF directory with a manifest and the given files.
+pub(super) fn aof_directory(manifest: &Manifest, files: &[(&str, &[u8])]) -> MemoryStorage {
     let storage = MemoryStorage::new();
-    store(&storage, names::manifest(), &manifest.encode());
+    write_file(&storage, names::manifest(), &manifest.encode());
     for (name, bytes) in files {
-        store(&storage, names::in_directory(name), bytes);
+        write_file(&storage, names::in_directory(name), bytes);
     }
     storage
 }
 
-/// Loads a folder's state of a second, or the newest, at `now_ms`.
+/// Loads an AOF directory up to `until`, or its latest state, with the clock at `now_ms`.
 pub(super) fn load(
     storage: &MemoryStorage,
-    to: Option<u64>,
+    until: Option<u64>,
     now_ms: u64,
 ) -> Result<(Pairs, Report)> {
-    load_folder(storage, to, now_ms).map(|(sink, report)| (sink.pairs(), report))
+    load_directory(storage, until, now_ms).map(|(sink, report)| (sink.pairs(), report))
 }
 
-/// The newest state of a node's AOF.
+/// Loads the latest state of a node's AOF.
 pub(crate) fn load_newest(storage: impl Storage) -> Store {
     block_on(storage.load()).unwrap();
-    load_folder(&storage, None, 1).unwrap().0.store
+    load_directory(&storage, None, 1).unwrap().0.store
 }
 
-fn load_folder(storage: &impl Storage, to: Option<u64>, now_ms: u64) -> Result<(MapSink, Report)> {
+fn load_directory(
+    storage: &impl Storage,
+    until: Option<u64>,
+    now_ms: u64,
+) -> Result<(MapSink, Report)> {
     block_on(async {
-        let log = Log::open(storage.clone(), names::manifest()).await?;
-        let depth = to.map_or(Depth::Newest, |_| Depth::Times);
-        let survey = log.survey(depth, to, |_| {}).await?;
+        let aof_dir = AofDir::open(storage.clone(), names::manifest()).await?;
+        let depth = until.map_or(ScanDepth::Newest, |_| ScanDepth::Times);
+        let inventory = aof_dir.scan(depth, until, |_| {}).await?;
         let options = Options {
-            to,
+            until,
             now_ms,
             skip_unsupported: false,
         };
         let mut sink = MapSink::at(now_ms);
-        let report = log.load(&survey, options, &mut sink, |_| {}).await?;
+        let report = aof_dir.load(&inventory, options, &mut sink, |_| {}).await?;
         Ok((sink, report))
     })
 }
 
-/// Loads one file of commands at `now_ms`.
+/// Loads one AOF with the clock at `now_ms`.
 pub(super) fn load_file(
     bytes: &[u8],
     skip_unsupported: bool,
@@ -114,7 +118,7 @@ pub(super) fn load_file(
     Ok((sink.pairs(), report))
 }
 
-/// Loads one file of commands at the sink's time.
+/// Loads one AOF into `sink`, using the sink's clock.
 pub(super) fn load_into(
     sink: &mut MapSink,
     bytes: &[u8],
@@ -123,11 +127,11 @@ pub(super) fn load_into(
     let now_ms = sink.store.now_ms;
     let storage = MemoryStorage::new();
     let object = Object::Archive("file.aof".into());
-    store(&storage, object.clone(), bytes);
+    write_file(&storage, object.clone(), bytes);
     block_on(async {
         let reader = storage.open(object.clone()).await?;
         let options = Options {
-            to: None,
+            until: None,
             now_ms,
             skip_unsupported,
         };
@@ -135,10 +139,9 @@ pub(super) fn load_into(
     })
 }
 
-/// The error of a result.
-pub(super) fn error_of<T>(result: Result<T>) -> Error {
+pub(super) fn expect_error<T>(result: Result<T>) -> Error {
     match result {
-        Ok(_) => panic!("it succeeded"),
+        Ok(_) => panic!("expected an error"),
         Err(error) => error,
     }
 }

@@ -1,7 +1,7 @@
-//! The inputs of a range's replica, and the effects that it asks for.
+//! The inputs and effects of a replica's state machine.
 //!
-//! The replica does no I/O: a driver carries out the effects, in the order in which one range gave them, and reports
-//! their completion as inputs. It may batch as it likes between `Append` and `Settled`.
+//! The replica does no I/O: a driver executes the effects of each range in order, and reports their completion as inputs.
+//! The driver may batch freely between `Append` and `Persisted`.
 
 mod outcome;
 
@@ -19,335 +19,338 @@ use trilith_redis::command::Reply;
 use trilith_store::ranges::LoggedEntries;
 
 pub(super) use outcome::BatchReplies;
-pub use outcome::{Invalid, Outcome, Refusal};
+pub use outcome::{InvalidRequest, Outcome, Rejection};
 
 /// The host's clocks at the time of a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Milliseconds that never go back; says nothing across nodes.
+    /// Monotonic time in milliseconds; not comparable across nodes.
     pub monotonic_ms: u64,
-    /// Milliseconds since the Unix epoch, as far as the host knows.
+    /// The host's wall clock, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
 }
 
-/// Where a range's clock stands still until it steps back.
+/// The log position and time at which a range's clock is paused until it steps back (rule 11).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hold {
-    /// The last entry of the log, which is applied.
+pub struct ClockPause {
+    /// The last entry of the log, which has been applied.
     pub last: LogId,
     /// The clock's time, in milliseconds since the Unix epoch.
     pub time_ms: u64,
 }
 
-/// What a replica must find again after a crash, besides its entries.
+/// The replica's durable state besides its entries: term, vote and flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The latest term seen.
     pub term: Term,
-    /// The candidate that this replica voted for in it.
+    /// The candidate that this replica voted for in `term`.
     pub vote: Option<NodeId>,
-    /// Entries may have been forgotten: the replica does not count, and its vote only if all replicas vote.
-    pub amnesiac: bool,
-    /// The state differs from the leader's log: the replica answers no reads and does not campaign; its vote counts
-    /// only if all replicas vote.
+    /// The replica may have lost entries: it counts towards no quorum, and its vote counts only if all replicas vote (rule
+    /// 9).
+    pub flagged: bool,
+    /// The state has diverged from the leader's log: the replica serves no reads and does not campaign, and its vote counts
+    /// only if all replicas vote (rule 10).
     pub void: bool,
 }
 
-/// How recent the answer to a read has to be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadLevel {
-    /// As the range's quorums say.
+    /// The default level for the range's quorums.
     Configured,
-    /// Linearizable, confirmed by at least this many replicas.
+    /// Linearizable: a quorum confirms the leadership first.
     Strong {
-        /// Replicas that confirm; never fewer than the quorums ask for.
-        at_least: u8,
+        /// The minimum number of confirming replicas; cannot lower the configured quorum.
+        min_replicas: u8,
     },
-    /// Answered at once, however old the state is.
+    /// Served immediately from the local state, however stale.
     Weak,
 }
 
 /// A change of members, quorums or semantics.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
-    /// Adds and removes learners: replicas that follow and do not vote.
+pub enum ConfigChange {
+    /// Adds and removes learners (non-voting replicas).
     Learners {
-        /// Nodes that get a learner.
+        /// Nodes to add as learners.
         add: Vec<NodeId>,
         /// Learners to remove.
         remove: Vec<NodeId>,
     },
-    /// Makes these nodes the voters, the preferred leader first. Nodes that do not vote yet must be learners that have
-    /// caught up.
+    /// Replaces the voters. New voters must be learners that have caught up.
     Voters {
-        /// The new voters.
+        /// The new voters, with the preferred leader first.
         nodes: Vec<NodeId>,
         /// The new quorums.
         quorum: Quorum,
     },
-    /// Every member supports these semantics of commands.
+    /// Sets the semantics version, which every member must support.
     Semantics(u16),
 }
 
-/// An input of a replica.
+/// An input to a replica's state machine.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// Time has passed.
+    /// A periodic timer tick.
     Tick,
     /// A message from another replica.
     Message(Message),
-    /// Every append up to this number is durable.
-    Settled {
-        /// The number that its `Append` had.
+    /// All appends up to and including this one are durable.
+    Persisted {
+        /// The sequence number from [`Effect::Append`].
         append: u64,
     },
-    /// The log or the store has failed: nothing more will become durable or be applied here.
+    /// The WAL or the store has failed: this replica will persist and apply nothing more.
     Failed,
-    /// The store accepts no writes for now, or does again. Pending records keep their order, and become durable then.
+    /// The store has stopped (`true`) or resumed accepting writes. Pending records become durable, in order, once it
+    /// resumes.
     ReadOnly(bool),
-    /// The store is an older copy of itself, so this replica may have forgotten entries and votes (rule 18).
+    /// The store was restored from an older copy, so this replica may have lost entries and votes (rule 18).
     RolledBack,
-    /// A client's writes. All are appended, as consecutive entries, or none.
+    /// Proposes a client's writes. Either all are appended, as consecutive entries, or none.
     Propose {
-        /// The client's request.
+        /// The request to reply to.
         request: RequestId,
-        /// The commands, at least one.
+        /// The encoded commands, at least one.
         payloads: Vec<Bytes>,
-        /// Replicas that must store them; never fewer than W.
-        at_least: u8,
-        /// From this time on, by the monotonic clock, they are rejected (rule 17).
+        /// The minimum number of replicas that must store the writes; cannot lower W.
+        min_replicas: u8,
+        /// The monotonic time from which the writes are rejected (rule 17).
         deadline_ms: u64,
     },
-    /// Hold back writes until `Commit` or `Unfence`. Answered with the last applied entry, once all before are applied.
-    Fence {
-        /// The request to answer.
+    /// Closes the write gate until `CommitExclusive` or `OpenGate`. Replies with the last applied entry once the log is
+    /// applied.
+    CloseGate {
+        /// The request to reply to.
         request: RequestId,
     },
-    /// A write that was computed behind the fence. It is appended only if the fence is still up, and ends it.
-    Commit {
-        /// The request to answer.
+    /// Appends effects that were computed behind the write gate, provided that it is still closed, and opens the gate.
+    CommitExclusive {
+        /// The request to reply to.
         request: RequestId,
-        /// The effects.
+        /// The encoded effects.
         payload: Bytes,
-        /// Replicas that must store it; never fewer than W.
-        at_least: u8,
-        /// From this time on, by the monotonic clock, it is rejected.
+        /// The minimum number of replicas that must store the entry; cannot lower W.
+        min_replicas: u8,
+        /// The monotonic time from which the write is rejected.
         deadline_ms: u64,
     },
-    /// End the fence without a write.
-    Unfence,
+    /// Opens the write gate without a write.
+    OpenGate,
     /// A client's read.
     Read {
-        /// The client's request.
+        /// The request to reply to.
         request: RequestId,
-        /// How recent the answer has to be.
+        /// The required consistency.
         level: ReadLevel,
     },
-    /// A read has found a key that may have expired by the clock and not by the log's time. Only the leader takes this;
-    /// the client reads again at the index of the answer.
-    Elapse {
-        /// The client's request.
+    /// Advances the log's time, because a read found a key that may have expired by the clock but not by the log's time.
+    /// Only the leader accepts this input. The read is repeated at the index in the reply.
+    AdvanceClock {
+        /// The request to reply to.
         request: RequestId,
     },
-    /// No key is left that has expired where the clock stands: it may step back.
-    StepBack(Hold),
+    /// All keys that had expired at the time of the pause are removed, so the clock may step back.
+    StepBack(ClockPause),
     /// Entries have been applied.
     Applied {
-        /// The last of them.
+        /// The last applied entry.
         upto: LogId,
-        /// The replies of the commands among them, in order.
+        /// The replies of the applied commands, in log order.
         replies: Vec<(Index, Reply)>,
     },
-    /// The store's own files hold everything up to here.
+    /// A memtable flush has completed.
     Flushed {
-        /// The last entry that is in them.
+        /// The last entry whose effects are in SSTables.
         upto: Index,
     },
-    /// Change members or quorums.
+    /// Changes the members, quorums or semantics.
     Change {
-        /// The request to answer.
+        /// The request to reply to.
         request: RequestId,
-        /// The change.
-        change: Change,
+        /// The change to make.
+        change: ConfigChange,
     },
-    /// Hand leadership over.
+    /// Transfers leadership.
     Handover {
-        /// The voter that takes over; `None` for the best one.
+        /// The successor; `None` selects the best voter.
         to: Option<NodeId>,
     },
-    /// An operator makes this replica the whole range, whatever the others hold. What only they know is lost.
+    /// Forces this replica to become the range's only member, at an operator's request. Entries that only others have are
+    /// lost.
     Recover {
-        /// The request to answer.
+        /// The request to reply to.
         request: RequestId,
     },
-    /// Compare the replicas' states. Only the leader does.
+    /// Starts a scrub, which compares the replicas' states. Only the leader acts on this input.
     Scrub,
-    /// The digest of the range's state is there.
-    Digested {
-        /// The last entry that was applied then.
+    /// The result of [`Effect::Digest`].
+    DigestComputed {
+        /// The last applied entry that the digest covers.
         at: Index,
-        /// The digest.
+        /// The digest of the span's records.
         digest: u64,
-        /// Where the next span starts; empty after the last.
+        /// The first key of the next span; empty after the last span.
         next: Bytes,
     },
-    /// The answer to [`Effect::ReadLog`].
+    /// The result of [`Effect::ReadLog`].
     LogRead {
-        /// What was asked for.
+        /// The original request.
         request: LogRequest,
-        /// The first of those entries, if the log still has them.
+        /// A prefix of the requested entries, if the WAL still has them.
         found: Option<LoggedEntries>,
     },
-    /// The snapshot that was asked for is open.
+    /// The result of [`Effect::SnapshotOpen`].
     SnapshotOpened {
-        /// Its number.
+        /// The snapshot's id.
         id: u64,
-        /// The last entry applied in it.
+        /// The last applied entry in the snapshot.
         at: LogId,
-        /// That entry's time.
+        /// The timestamp of the entry `at`.
         time_ms: u64,
     },
-    /// A part of the snapshot has been read.
+    /// The result of [`Effect::SnapshotRead`].
     SnapshotRead {
-        /// The snapshot's number.
+        /// The snapshot's id.
         id: u64,
-        /// The part's number.
+        /// The part's sequence number.
         number: u64,
-        /// The part.
+        /// The part's contents.
         bytes: Bytes,
-        /// Whether it is the last.
+        /// Whether this is the snapshot's last part.
         last: bool,
     },
-    /// The answer to [`Effect::ChunkStore`].
-    ChunkStored {
-        /// The snapshot's number.
+    /// The result of [`Effect::StorePart`].
+    PartStored {
+        /// The snapshot's id.
         id: u64,
-        /// The part that the store needs next; `None` if it has all.
+        /// The part that the store needs next; `None` if it has all parts.
         next: Option<u64>,
     },
-    /// The range's state has been replaced.
+    /// The snapshot has replaced the range's state.
     SnapshotInstalled {
-        /// The snapshot's number.
+        /// The snapshot's id.
         id: u64,
     },
 }
 
-/// Entries that a follower lacks, and that its leader has applied and no longer holds in memory.
+/// A request to read entries from the WAL for a follower, because the leader has applied them and evicted them from memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRequest {
-    /// The follower.
+    /// The follower that needs the entries.
     pub to: NodeId,
     /// The leader's term.
     pub term: Term,
-    /// The first entry.
+    /// The first index to read.
     pub from: Index,
-    /// The last that may be read.
+    /// The last index that may be read.
     pub upto: Index,
-    /// About how many bytes to read.
+    /// The approximate size limit of the read.
     pub max_bytes: usize,
-    /// Whether they follow a snapshot. Otherwise a snapshot may be cheaper.
+    /// Whether the entries follow a snapshot, and must be read at any cost. Otherwise a new snapshot may be cheaper.
     pub is_required: bool,
 }
 
-/// A record to log.
+/// A record to append to the WAL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// An entry; it replaces whatever was at its index.
+    /// An entry, which replaces any earlier entry at its index.
     Entry(Arc<Entry>),
     /// Term, vote and flags.
     HardState(HardState),
-    /// Entries from this index on are void.
+    /// Discards the entries from this index on.
     Truncate(Index),
 }
 
-/// What a range asks its driver to do.
+/// An action that a replica requests from its driver.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Send a message to another replica.
+    /// Sends a message to another replica.
     Send(Message),
-    /// Log these records, in order; answer with `Settled`.
+    /// Appends records to the WAL, in order. Completes with `Persisted`.
     Append {
-        /// Numbers the range's appends.
+        /// The sequence number of this append within the range.
         append: u64,
-        /// The records.
+        /// The records to append.
         records: Vec<Record>,
-        /// Whether they must survive a power loss before they count as durable, whatever `appendfsync` says.
+        /// Whether the records count as durable only after an fsync, regardless of `appendfsync`.
         synced: bool,
     },
-    /// Apply these entries, in order, and answer with `Applied`.
+    /// Applies these entries, in order. Completes with `Applied`.
     Apply(Vec<Arc<Entry>>),
-    /// Compute the digest of the range's applied state as it is now, with nothing applied after this entry; answer with
-    /// `Digested`.
+    /// Computes the digest of the range's current applied state, before any later entry is applied. Completes with
+    /// `DigestComputed`.
     Digest {
-        /// The last entry applied.
+        /// The last applied entry.
         at: Index,
         /// The keys to cover.
         span: ScrubSpan,
     },
-    /// Read entries from the store's log; answer with `LogRead`.
+    /// Reads entries from the WAL. Completes with `LogRead`.
     ReadLog(LogRequest),
-    /// A request's writes have become entries.
+    /// Reports that a request's writes were appended to the log.
     Appended {
-        /// The request.
+        /// The request that proposed the writes.
         request: RequestId,
-        /// The first entry.
+        /// The entry of the first write.
         first: LogId,
     },
-    /// Answer a client.
+    /// Replies to a request.
     Reply {
-        /// Its request.
+        /// The request to reply to.
         request: RequestId,
-        /// The answer.
+        /// The request's result.
         outcome: Outcome,
     },
-    /// Pin the applied state; answer with `SnapshotOpened`.
+    /// Pins the applied state for a snapshot. Completes with `SnapshotOpened`.
     SnapshotOpen {
-        /// Numbers the leader's snapshots.
+        /// The snapshot's id, unique within this leader.
         id: u64,
     },
-    /// Read a part; answer with `SnapshotRead`.
+    /// Reads one part of a snapshot. Completes with `SnapshotRead`.
     SnapshotRead {
-        /// The snapshot.
+        /// The snapshot's id.
         id: u64,
-        /// The part.
+        /// The part's sequence number.
         number: u64,
     },
-    /// The snapshot is not needed any more.
+    /// Releases a snapshot that is no longer needed.
     SnapshotClose {
-        /// The snapshot.
+        /// The snapshot's id.
         id: u64,
     },
-    /// Store a part of a leader's snapshot if it is the next one, and answer with `ChunkStored`. Part 0 of another
-    /// snapshot discards what is stored.
-    ChunkStore {
-        /// The snapshot's number.
+    /// Stores a part of a leader's snapshot if it is the next in sequence. Part 0 of another snapshot discards the stored
+    /// parts. Completes with `PartStored`.
+    StorePart {
+        /// The snapshot's id.
         id: u64,
-        /// The part's number.
+        /// The part's sequence number.
         number: u64,
-        /// The part.
+        /// The part's contents.
         bytes: Bytes,
-        /// Whether it is the last.
+        /// Whether this is the snapshot's last part.
         last: bool,
     },
-    /// Remove the stored parts.
-    DiscardChunks,
-    /// Replace the range's state by the stored parts, in one atomic commit with `head` and `state`, and answer with
-    /// `SnapshotInstalled`. The range's log is empty after that.
+    /// Removes the stored snapshot parts.
+    DiscardParts,
+    /// Replaces the range's state with the stored parts, in one atomic commit with `head` and `state`, which leaves the
+    /// range's log empty. Completes with `SnapshotInstalled`.
     SnapshotInstall {
-        /// What it is a snapshot of.
+        /// The snapshot's metadata.
         head: SnapshotHead,
-        /// The hard state from then on.
+        /// The hard state after the installation.
         state: HardState,
     },
-    /// Write these entries to the lost-writes file and sync it, before anything that follows.
+    /// Writes these entries to the lost-writes file and syncs it, before any later effect.
     WriteLost {
-        /// The entries, which the range's log will not contain.
+        /// The entries that the range's log will not contain.
         entries: Vec<Arc<Entry>>,
-        /// The last entry that both logs have.
-        behind: LogId,
+        /// The last entry that this replica's log shares with the leader's.
+        last_common: LogId,
     },
-    /// Destroy this replica, and remember its incarnation for good.
+    /// Destroys this replica, and records its incarnation permanently.
     Destroy,
-    /// An event for observers.
+    /// Emits a trace event for observers.
     Trace(Event),
 }

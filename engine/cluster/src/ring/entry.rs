@@ -1,4 +1,4 @@
-//! Entries as the ring uses them, and their encoding between nodes.
+//! Log entry helpers, and the wire encoding of entries.
 
 use std::sync::Arc;
 
@@ -10,18 +10,18 @@ use super::ids::{Index, LogId, Term};
 use super::membership::Configuration;
 use super::packer::Packer;
 
-/// What the ring knows of an [`Entry`] beyond what the store does.
+/// Replication-specific methods of the store's [`Entry`].
 pub trait EntryExt {
-    /// Its identity.
+    /// Returns the entry's term and index.
     fn id(&self) -> LogId;
 
-    /// Bytes that it takes, about.
+    /// Returns the entry's approximate size in bytes.
     fn bytes(&self) -> usize;
 
-    /// Whether it holds a client's command.
+    /// Whether the entry contains a client's command.
     fn is_command(&self) -> bool;
 
-    /// The configuration that it holds, if any.
+    /// Decodes the entry's configuration, if it contains one.
     fn configuration(&self) -> Option<Configuration>;
 }
 
@@ -52,51 +52,51 @@ impl EntryExt for Entry {
     }
 }
 
-/// An entry as nodes send it: a configuration is not encoded twice.
+/// The wire format of an entry. A configuration is embedded directly, so that it is not encoded twice.
 #[derive(Serialize, Deserialize)]
-struct Sent<P> {
+struct WireEntry<P> {
     term: Term,
     index: Index,
     time_ms: u64,
     seed: u64,
-    content: SentContent<P>,
+    content: WireContent<P>,
 }
 
 #[derive(Serialize, Deserialize)]
-enum SentContent<P> {
+enum WireContent<P> {
     Empty,
     Command(P),
     Configuration(Box<Configuration>),
 }
 
-struct Sending<'a>(&'a Entry);
+struct EntrySerializer<'a>(&'a Entry);
 
-impl Serialize for Sending<'_> {
+impl Serialize for EntrySerializer<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let content = match &self.0.content {
-            Content::Empty => SentContent::Empty,
-            Content::Command(payload) => SentContent::Command(payload),
+            Content::Empty => WireContent::Empty,
+            Content::Command(payload) => WireContent::Command(payload),
             Content::Configuration(encoded) => {
                 let configuration = Configuration::decode(encoded).map_err(S::Error::custom)?;
-                SentContent::Configuration(Box::new(configuration))
+                WireContent::Configuration(Box::new(configuration))
             }
         };
-        let sent = Sent {
+        let wire_entry = WireEntry {
             term: self.0.term,
             index: self.0.index,
             time_ms: self.0.time_ms,
             seed: self.0.seed,
             content,
         };
-        sent.serialize(serializer)
+        wire_entry.serialize(serializer)
     }
 }
 
-impl Sent<&[u8]> {
+impl WireEntry<&[u8]> {
     fn payload(&self) -> Option<&[u8]> {
         match self.content {
-            SentContent::Command(payload) => Some(payload),
-            SentContent::Empty | SentContent::Configuration(_) => None,
+            WireContent::Command(payload) => Some(payload),
+            WireContent::Empty | WireContent::Configuration(_) => None,
         }
     }
 
@@ -107,33 +107,40 @@ impl Sent<&[u8]> {
             time_ms: self.time_ms,
             seed: self.seed,
             content: match &self.content {
-                SentContent::Empty => Content::Empty,
-                SentContent::Command(payload) => Content::Command(packer.pack(payload)),
-                SentContent::Configuration(configuration) => Content::from(&**configuration),
+                WireContent::Empty => Content::Empty,
+                WireContent::Command(payload) => Content::Command(packer.pack(payload)),
+                WireContent::Configuration(configuration) => Content::from(&**configuration),
             },
         }
     }
 }
 
-/// For `#[serde(with)]` on a list of entries.
+/// Serialises a list of entries, for `#[serde(with)]`.
 pub(super) fn serialize<S: Serializer>(
     entries: &[Arc<Entry>],
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(entries.iter().map(|entry| Sending(entry)))
+    serializer.collect_seq(entries.iter().map(|entry| EntrySerializer(entry)))
 }
 
-/// See [`serialize`].
+/// Deserialises a list of entries that [`serialize`] wrote.
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<Arc<Entry>>, D::Error> {
-    let all = Vec::<Sent<&[u8]>>::deserialize(deserializer)?;
-    let sizes = || all.iter().filter_map(Sent::payload).map(<[u8]>::len);
-    // In a log record an empty command stands for an empty entry.
+    let wire_entries = Vec::<WireEntry<&[u8]>>::deserialize(deserializer)?;
+    let sizes = || {
+        wire_entries
+            .iter()
+            .filter_map(WireEntry::payload)
+            .map(<[u8]>::len)
+    };
+    // Reject empty commands: in a WAL record, an empty command denotes an empty entry.
     if sizes().any(|size| size == 0) {
         return Err(D::Error::custom("a command is never empty"));
     }
     let mut packer = Packer::new(sizes());
-    let entries = all.iter().map(|sent| Arc::new(sent.to_entry(&mut packer)));
+    let entries = wire_entries
+        .iter()
+        .map(|wire_entry| Arc::new(wire_entry.to_entry(&mut packer)));
     Ok(entries.collect())
 }

@@ -1,42 +1,42 @@
-//! The health of a node, and the report in which it announces it to the other members. `driver/health/` decides it.
+//! A node's health condition, and its report to the other members. `driver/health/` determines the condition.
 
 use serde::{Deserialize, Serialize};
 
 use super::ids::NodeId;
 use super::lineage::{RunId, WalPosition};
 
-/// Whether a node is ready for clients, or else the most important reason why it is not. This is a bus format, so the
-/// order of the variants must not change.
+/// Whether a node is ready for clients, or else the most important reason why it is not. The cluster bus encodes this type,
+/// so the order of the variants must not change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// It should receive clients.
+    /// The node can serve clients.
     Ready,
-    /// It is shutting down.
+    /// The node is shutting down.
     Stopping,
-    /// Its storage has failed, and it needs a restart.
+    /// The node's storage has failed, and the node needs a restart.
     Failed,
-    /// Its store rejects writes at present, for example because the disk is full.
+    /// The store currently rejects writes, for example because the disk is full.
     ReadOnly,
     /// A disk operation has exceeded the stall timeout.
     Stalled,
-    /// Its wall clock is too far from those of the other members.
+    /// The node's wall clock is too far from the other members' clocks.
     ClockSkewed,
-    /// It is not a member yet.
+    /// The node is not a member yet.
     #[default]
     Joining,
-    /// It is no longer a member.
+    /// The node is no longer a member.
     Removed,
-    /// It gives up its replicas, or has done so.
+    /// The node is moving its replicas to other nodes, or has done so.
     Drained,
-    /// The member that had its address before still has votes.
+    /// The previous member at this node's address is still a voter.
     Replacing,
-    /// Its store will soon reject writes for lack of space.
+    /// The store will soon reject writes for lack of space.
     LowOnSpace,
-    /// It does not reach a majority.
+    /// The node cannot reach a majority.
     NoMajority,
-    /// It does not reach a leader that other members reach.
+    /// The node cannot reach a leader that other members reach.
     CutOff,
-    /// Its replicas may lag since it started, or since it was last unable to follow.
+    /// The node's replicas may not have caught up since its start or its last outage.
     CatchingUp,
 }
 
@@ -70,32 +70,32 @@ impl Condition {
     }
 }
 
-/// What a node tells every member several times a second, from semantics 5 on.
+/// The status that a node sends to every member several times a second. Requires semantics 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthReport {
     /// The sender's process.
     pub run: RunId,
-    /// Its monotonic clock, by which others set the deadlines of the requests that they forward to it.
+    /// The sender's monotonic clock, which other nodes use for the deadlines of the requests that they forward to it.
     pub monotonic_ms: u64,
-    /// Its condition.
+    /// The sender's condition.
     pub condition: Condition,
-    /// The end of its WAL.
+    /// The end of the sender's WAL.
     pub position: WalPosition,
-    /// The members that it hears from, each with the token of its process, or 0 if that is unknown.
+    /// The members that the sender receives messages from, each with its process token, or 0 if that is unknown.
     pub reaches: Vec<(NodeId, u64)>,
-    /// The voters of the ranges that it leads which are unreachable or no longer members.
+    /// Voters of the sender's led ranges that are unreachable or no longer members.
     pub absent_voters: Vec<NodeId>,
 }
 
 impl HealthReport {
-    /// Whether it has news that should not wait for the next periodic report.
+    /// Whether this report has changes that should be sent before the next periodic report.
     pub fn differs_from(&self, last: &Self) -> bool {
         self.condition != last.condition
             || self.reaches != last.reaches
             || self.absent_voters != last.absent_voters
     }
 
-    /// Whether the sender hears from a node.
+    /// Whether the sender receives messages from `node`.
     pub fn reaches(&self, node: NodeId) -> bool {
         self.reaches.iter().any(|&(reached, _)| reached == node)
     }

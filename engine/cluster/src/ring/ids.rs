@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A node, or rather its store: a new disk is a new node.
+/// Identifies a node, or more precisely its store: a node with a new disk gets a new id.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -30,34 +30,34 @@ pub type RangeId = u32;
 /// The range that holds members, zones, placement and settings.
 pub const META: RangeId = u32::MAX;
 
-/// The number of a leader's term.
+/// A Raft term.
 pub type Term = u64;
 
 /// An entry's index in its range's log; the first is 1.
 pub type Index = u64;
 
-/// A client's request, as its node numbers it.
+/// The id of a client's request, assigned by the client's node.
 pub type RequestId = u64;
 
-/// An entry's identity: two logs that hold an entry of one term at one index are equal up to there.
+/// Identifies a log entry. Two logs with an entry of the same term and index are identical up to that entry.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct LogId {
-    /// The term it was appended in; compared first.
+    /// The term in which the entry was appended; compared first.
     pub term: Term,
-    /// Its index.
+    /// The entry's position in the log.
     pub index: Index,
 }
 
 impl LogId {
-    /// The entry that lies this many after it, in the same term.
+    /// Returns the id that is `entries` positions later, in the same term.
     pub(super) fn plus(self, entries: u64) -> Self {
         let index = self.index + entries;
         Self { index, ..self }
     }
 
-    /// One number in the same order, for code that need not know its parts.
+    /// Packs the id into one order-preserving integer, for code that treats it as opaque.
     pub fn to_number(self) -> u128 {
         u128::from(self.term) << 64 | u128::from(self.index)
     }

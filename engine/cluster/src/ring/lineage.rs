@@ -1,43 +1,43 @@
 //! Detects data directories that were copied or rolled back (rule 18).
 //!
-//! Each start of a node draws a random token and appends it to the directory's [`Lineage`]. A counter would not do,
-//! because it is equal in a copy. The other members are witnesses: each keeps a [`Sighting`] of the process that it saw
-//! last, and compares every new process with it before it accepts any of its packets.
+//! Each start of a node generates a random token and appends it to the directory's [`Lineage`]. A counter would not
+//! suffice, because a copy would have the same value. The other members are witnesses: each keeps a [`LastSeenRun`] for the
+//! node, and checks every new process against it before accepting any of its packets.
 //!
-//! Hosts store both beside the store, and exchange [`Claim`]s and [`Verdict`]s when a connection is made. All of these
-//! types are file or bus formats.
+//! Hosts persist both next to the store, and exchange [`Claim`]s and [`Verdict`]s when they connect. All of these types are
+//! file or cluster bus formats.
 
 use serde::{Deserialize, Serialize};
 
-/// A witness that has missed more starts than this cannot judge, and admits the node.
+/// The length limit of a lineage. A witness that has missed more starts cannot verify the node, and admits it.
 const MAX_RUNS: usize = 32;
 
 /// Identifies one process of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunId {
-    /// Counts the starts on the data directory.
+    /// The number of starts on the data directory so far.
     pub number: u64,
-    /// Drawn at random.
+    /// A random value, generated at startup.
     pub token: u64,
 }
 
-/// How far a WAL reaches, in bytes since its store was created. Every entry and every vote advances it.
+/// The end of a WAL, in bytes since its store was created. Every entry and every vote advances it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WalPosition {
-    /// This much survives a crash of the process.
+    /// The position up to which the WAL survives a process crash.
     pub written: u64,
-    /// This much survives a power failure.
+    /// The position up to which the WAL survives a power failure.
     pub synced: u64,
 }
 
 /// One start of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Its process.
+    /// The process that started.
     pub id: RunId,
-    /// The end of the WAL that it found. Later writes cannot hide that this was too early.
+    /// The end of the WAL at startup, so that later writes cannot mask a rollback.
     pub wal_end: u64,
-    /// Whether the node knew that unsynced writes may be lost, and has flagged its replicas (rule 9).
+    /// Whether the node detected that unsynced writes may be lost, and flagged its replicas (rule 9).
     pub lost_unsynced: bool,
 }
 
@@ -45,34 +45,34 @@ pub struct Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage(Vec<Run>);
 
-/// The last process of a member that a witness has seen.
+/// A witness's record of the last process that it has seen for a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sighting {
-    /// The process.
+pub struct LastSeenRun {
+    /// The member's process.
     pub run: RunId,
-    /// The last position that it reported.
+    /// The last WAL position that the process reported.
     pub position: WalPosition,
 }
 
-/// What a node presents to another one when they connect.
+/// The lineage that a node presents to a peer when they connect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// The starts on its data directory. The last is that of this process.
+    /// The starts on the node's data directory. The last one is the current process.
     pub lineage: Lineage,
-    /// Whether this process has flagged its replicas durably, in answer to [`Verdict::RolledBack`].
+    /// Whether this process has durably flagged its replicas, in response to [`Verdict::RolledBack`].
     pub is_flagged: bool,
 }
 
-/// A witness's answer to a [`Claim`]. Only the first lets the connection continue.
+/// A witness's response to a [`Claim`]. Only `Admitted` lets the connection continue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     /// The process may take part in the cluster.
     Admitted,
-    /// The witness cannot tell yet, for example whether the previous process has ended.
+    /// The witness cannot decide yet, for example because the previous process may still be running.
     Undecided,
-    /// The directory lacks writes of the member, at whose address it runs. It is admitted once it has flagged its replicas.
+    /// The process has the member's address, but lacks some of its writes. It is admitted once it has flagged its replicas.
     RolledBack,
-    /// The directory lacks writes of the member, whose address is this other one.
+    /// The directory is a copy that lacks some of the member's writes. Contains the member's address, which is another one.
     Copy(String),
     /// Another process of the member is running, at this address.
     Duplicate(String),
@@ -92,7 +92,7 @@ impl Lineage {
         });
     }
 
-    /// The lineage of a process whose host keeps none. Its number is 0, and witnesses do not remember it.
+    /// Creates the lineage of a process whose host persists none. Its run number is 0, and witnesses do not record it.
     pub fn unrecorded(token: u64) -> Self {
         Self(vec![Run {
             id: RunId { number: 0, token },
@@ -101,19 +101,19 @@ impl Lineage {
         }])
     }
 
-    /// The process of the last start.
+    /// Returns the id of the latest run.
     pub fn current(&self) -> RunId {
         self.0.last().map(|run| run.id).unwrap_or_default()
     }
 
-    /// Whether the directory has everything that a witness has seen the node write, as far as can be told.
-    pub fn continues(&self, seen: &Sighting) -> bool {
-        let Some(index) = self.0.iter().position(|run| run.id == seen.run) else {
-            return (self.0.first()).is_some_and(|oldest| seen.run.number < oldest.id.number);
+    /// Whether the directory contains all writes that a witness has seen from the node, as far as the lineage shows.
+    pub fn continues(&self, last_seen: &LastSeenRun) -> bool {
+        let Some(index) = self.0.iter().position(|run| run.id == last_seen.run) else {
+            return (self.0.first()).is_some_and(|oldest| last_seen.run.number < oldest.id.number);
         };
-        // A snapshot of a running node has the right token, but ends too early.
+        // A disk snapshot of a running node has the right token, but its WAL ends too early.
         self.0.get(index + 1).is_none_or(|next| {
-            let WalPosition { written, synced } = seen.position;
+            let WalPosition { written, synced } = last_seen.position;
             next.wal_end >= if next.lost_unsynced { synced } else { written }
         })
     }
@@ -123,13 +123,13 @@ impl Lineage {
 mod tests {
     use super::*;
 
-    fn started(mut lineage: Lineage, token: u64, wal_end: u64) -> Lineage {
+    fn with_start(mut lineage: Lineage, token: u64, wal_end: u64) -> Lineage {
         lineage.push(token, wal_end, false);
         lineage
     }
 
-    fn seen(lineage: &Lineage, written: u64, synced: u64) -> Sighting {
-        Sighting {
+    fn last_seen(lineage: &Lineage, written: u64, synced: u64) -> LastSeenRun {
+        LastSeenRun {
             run: lineage.current(),
             position: WalPosition { written, synced },
         }
@@ -137,39 +137,41 @@ mod tests {
 
     #[test]
     fn a_restart_continues_the_lineage_and_a_second_start_of_its_copy_does_not() {
-        let stopped = started(Lineage::default(), 1, 0);
+        let stopped = with_start(Lineage::default(), 1, 0);
         let (original, copy) = (
-            started(stopped.clone(), 2, 50),
-            started(stopped.clone(), 3, 50),
+            with_start(stopped.clone(), 2, 50),
+            with_start(stopped.clone(), 3, 50),
         );
-        assert!(original.continues(&seen(&stopped, 50, 50)));
-        assert!(original.continues(&seen(&original, 90, 90)));
-        assert!(!copy.continues(&seen(&original, 50, 50)));
+        assert!(original.continues(&last_seen(&stopped, 50, 50)));
+        assert!(original.continues(&last_seen(&original, 90, 90)));
+        assert!(!copy.continues(&last_seen(&original, 50, 50)));
     }
 
     #[test]
     fn a_snapshot_of_a_running_node_is_behind_however_much_it_writes_later() {
-        let running = started(Lineage::default(), 1, 0);
-        let restored = started(started(running.clone(), 2, 40), 3, 9_000);
-        assert!(restored.continues(&seen(&running, 40, 30)));
-        assert!(!restored.continues(&seen(&running, 41, 30)));
+        let running = with_start(Lineage::default(), 1, 0);
+        let restored = with_start(with_start(running.clone(), 2, 40), 3, 9_000);
+        assert!(restored.continues(&last_seen(&running, 40, 30)));
+        assert!(!restored.continues(&last_seen(&running, 41, 30)));
     }
 
     #[test]
-    fn a_power_failure_may_take_only_what_was_not_synced() {
-        let running = started(Lineage::default(), 1, 0);
+    fn a_power_failure_may_lose_only_unsynced_writes() {
+        let running = with_start(Lineage::default(), 1, 0);
         let mut rebooted = running.clone();
         rebooted.push(2, 30, true);
-        assert!(rebooted.continues(&seen(&running, 40, 30)));
-        assert!(!rebooted.continues(&seen(&running, 40, 31)));
+        assert!(rebooted.continues(&last_seen(&running, 40, 30)));
+        assert!(!rebooted.continues(&last_seen(&running, 40, 31)));
     }
 
     #[test]
     fn a_witness_that_has_missed_many_starts_admits_the_node() {
-        let first = started(Lineage::default(), 1, 0);
-        let restarted = (2..100).fold(first.clone(), |lineage, token| started(lineage, token, 9));
+        let first = with_start(Lineage::default(), 1, 0);
+        let restarted = (2..100).fold(first.clone(), |lineage, token| {
+            with_start(lineage, token, 9)
+        });
         assert_eq!(restarted.0.len(), MAX_RUNS);
-        assert!(restarted.continues(&seen(&first, 9, 9)));
-        assert!(!first.continues(&seen(&restarted, 9, 9)));
+        assert!(restarted.continues(&last_seen(&first, 9, 9)));
+        assert!(!first.continues(&last_seen(&restarted, 9, 9)));
     }
 }

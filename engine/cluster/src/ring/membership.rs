@@ -1,7 +1,7 @@
-//! The members of a range: its voters, its learners, and both sides of a change between voters.
+//! The membership of a range: voters, learners and joint configurations.
 //!
-//! A configuration is an entry of the range's own log. It takes effect as soon as it is appended. While voters change
-//! it is joint: the outgoing and the incoming side both have to agree to everything (Raft, section 6).
+//! A configuration is an entry in the range's own log, and takes effect as soon as it is appended. While the voters change
+//! it is joint: every decision needs a quorum of both the outgoing and the incoming side (Raft, section 6).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,23 +12,23 @@ use super::quorum::Quorum;
 use trilith_store::sorted::{SortedSet, sort_short};
 use trilith_store::{Error, Result};
 
-/// A replica as a configuration names it. A node that leaves and comes back is another member.
+/// Identifies a replica in a configuration. A node that is removed and added again is a different member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Member {
     /// The node that holds the replica.
     pub node: NodeId,
-    /// The configuration entry that added it; the default for founding members. An index alone would not do: the entry
-    /// may be overwritten and the node added again at a lower index, and the replica that the first entry began would
-    /// take the new member for an older one.
+    /// The configuration entry that added the member; the default value for initial members. An index alone would not
+    /// suffice: the entry may be overwritten and the node added again at a lower index, and the replica created by the
+    /// first entry would then mistake the new member for an older one.
     pub incarnation: LogId,
 }
 
-/// One side of a configuration, which has to agree.
+/// A voter set and its quorums: one side of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voters {
     /// The members, the preferred leader first.
     pub members: Vec<Member>,
-    /// How many of them each decision takes.
+    /// The number of members that each decision requires.
     pub quorum: Quorum,
 }
 
@@ -39,33 +39,37 @@ pub struct Configuration {
     pub voters: Voters,
     /// The outgoing side, while voters change.
     pub outgoing: Option<Voters>,
-    /// Replicas that follow and do not vote.
+    /// Non-voting replicas.
     pub learners: Vec<Member>,
-    /// The version of commands' semantics that every member supports.
+    /// The semantics version that every member supports.
     pub semantics: u16,
 }
 
 impl Voters {
-    /// Whether the same members decide by the same quorum, in whatever order of preference.
-    pub fn are_those_of(&self, other: &Self) -> bool {
-        let has = |member| other.members.contains(member);
+    /// Whether both sets have the same members and quorums, ignoring the order of preference.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        let is_in_other = |member| other.members.contains(member);
         self.quorum == other.quorum
             && self.members.len() == other.members.len()
-            && self.members.iter().all(has)
+            && self.members.iter().all(is_in_other)
     }
 
-    /// Whether at least `wanted` of these members satisfy `has`.
-    fn reached(&self, wanted: u8, has: impl Fn(Member) -> bool) -> bool {
-        let having = self.members.iter().filter(|&&member| has(member)).count();
-        having >= usize::from(wanted)
+    /// Whether at least `required` members satisfy `predicate`.
+    fn has_quorum(&self, required: u8, predicate: impl Fn(Member) -> bool) -> bool {
+        let count = self
+            .members
+            .iter()
+            .filter(|&&member| predicate(member))
+            .count();
+        count >= usize::from(required)
     }
 
-    /// The value that at least `wanted` members have reached.
-    fn reached_by(&self, wanted: u8, value: impl Fn(Member) -> u64) -> u64 {
+    /// Returns the highest value that at least `required` members have reached.
+    fn quorum_value(&self, required: u8, value: impl Fn(Member) -> u64) -> u64 {
         let mut values: Vec<u64> = self.members.iter().map(|&member| value(member)).collect();
         sort_short(&mut values, |&value| value);
-        let place = values.len().checked_sub(usize::from(wanted.max(1)));
-        place.map_or(0, |place| values[place])
+        let index = values.len().checked_sub(usize::from(required.max(1)));
+        index.map_or(0, |index| values[index])
     }
 }
 
@@ -76,9 +80,9 @@ impl From<&Configuration> for Content {
 }
 
 impl Configuration {
-    /// The first configuration of a range: `nodes` found it, the preferred leader first. Their number
-    /// need not be the quorum's N yet, as long as a single node holds everything.
-    pub fn founding(nodes: &[NodeId], quorum: Quorum) -> Self {
+    /// Creates the initial configuration of a range, with `nodes` as voters and the preferred leader first. Their number
+    /// need not equal the quorum's N yet, as long as a single node holds everything.
+    pub fn initial(nodes: &[NodeId], quorum: Quorum) -> Self {
         let member = |&node| Member {
             node,
             incarnation: LogId::default(),
@@ -94,28 +98,28 @@ impl Configuration {
         }
     }
 
-    /// A range with a single replica.
-    pub fn alone(me: Member) -> Self {
-        let mut alone = Self::founding(&[me.node], Quorum::ALONE);
-        alone.voters.members = vec![me];
-        alone
+    /// Creates a configuration with a single replica.
+    pub fn single(member: Member) -> Self {
+        let mut configuration = Self::initial(&[member.node], Quorum::SINGLE);
+        configuration.voters.members = vec![member];
+        configuration
     }
 
-    /// The configuration of a replica that has not been told one yet.
+    /// The placeholder configuration of a replica that has not received one yet.
     pub fn unknown() -> Self {
-        Self::founding(&[], Quorum::ALONE)
+        Self::initial(&[], Quorum::SINGLE)
     }
 
-    /// The encoding in entries and in the store's manifest.
+    /// Encodes the configuration for log entries and the store's manifest.
     pub fn encode(&self) -> Bytes {
         // Writing to memory does not fail.
         postcard::to_allocvec(self).unwrap_or_default().into()
     }
 
-    /// Reads what [`Self::encode`] has written.
+    /// Decodes the output of [`Self::encode`].
     ///
     /// # Errors
-    /// `Corrupt` if it is damaged.
+    /// `Corrupt` if the bytes are not a valid configuration.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         postcard::from_bytes(bytes).map_err(|error| {
             Error::corrupt(
@@ -125,146 +129,161 @@ impl Configuration {
         })
     }
 
-    /// Whether voters are changing.
+    /// Whether this is a joint configuration, that is, the voters are changing.
     pub fn is_joint(&self) -> bool {
         self.outgoing.is_some()
     }
 
-    /// Whether everything is decided by the same members as in another configuration.
-    pub fn decides_like(&self, other: &Self) -> bool {
-        let are_outgoing = match (&self.outgoing, &other.outgoing) {
-            (Some(side), Some(other)) => side.are_those_of(other),
+    /// Whether both configurations have the same voters and quorums on each side.
+    pub fn has_same_voters(&self, other: &Self) -> bool {
+        let same_outgoing = match (&self.outgoing, &other.outgoing) {
+            (Some(side), Some(other)) => side.is_equivalent(other),
             (side, other) => side.is_none() && other.is_none(),
         };
-        are_outgoing && self.voters.are_those_of(&other.voters)
+        same_outgoing && self.voters.is_equivalent(&other.voters)
     }
 
     fn sides(&self) -> impl Iterator<Item = &Voters> {
         std::iter::once(&self.voters).chain(&self.outgoing)
     }
 
-    /// All members, those on both sides twice.
-    fn everybody(&self) -> impl Iterator<Item = Member> {
+    /// Iterates over all members. A voter on both sides appears twice.
+    fn iter_members(&self) -> impl Iterator<Item = Member> {
         let voters = self.sides().flat_map(|side| &side.members);
         voters.chain(&self.learners).copied()
     }
 
-    /// The member that `node` is, voting or not.
+    /// Returns the voter or learner on `node`.
     pub fn member(&self, node: NodeId) -> Option<Member> {
-        // While a node leaves and comes back it is two members: the older one counts.
-        self.everybody().filter(|member| member.node == node).min()
+        // A node that is being removed and added again has two incarnations. The older one takes precedence.
+        self.iter_members()
+            .filter(|member| member.node == node)
+            .min()
     }
 
-    /// All members, each once.
+    /// Returns all members, without duplicates.
     pub fn members(&self) -> SortedSet<Member> {
-        self.everybody().collect()
+        self.iter_members().collect()
     }
 
-    /// Whether this member is the only voter.
-    pub fn is_alone(&self, me: Member) -> bool {
-        !self.is_joint() && self.voters.members == [me]
+    /// Whether `member` is the only voter.
+    pub fn is_sole_voter(&self, member: Member) -> bool {
+        !self.is_joint() && self.voters.members == [member]
     }
 
     /// Whether there is exactly one member.
     pub fn has_one_member(&self) -> bool {
-        let mut everybody = self.everybody();
-        let first = everybody.next();
-        first.is_some_and(|first| everybody.all(|member| member == first))
+        let mut members = self.iter_members();
+        let first = members.next();
+        first.is_some_and(|first| members.all(|member| member == first))
     }
 
-    /// Whether `node` votes on any side.
+    /// Whether `node` is a voter on either side.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.sides()
             .any(|side| side.members.iter().any(|member| member.node == node))
     }
 
-    /// Whether `node` is a voter that stays.
-    pub fn is_staying(&self, node: NodeId) -> bool {
+    /// Whether `node` is a voter on the incoming side, and so remains one after any change in progress.
+    pub fn is_incoming_voter(&self, node: NodeId) -> bool {
         self.voters.members.iter().any(|member| member.node == node)
     }
 
-    /// A voter's place in the order of preference, the first being 0.
+    /// Returns a voter's position in the order of preference, starting at 0.
     pub fn rank(&self, node: NodeId) -> Option<usize> {
         let mut members = self.voters.members.iter();
         members.position(|member| member.node == node)
     }
 
-    /// Whether the voters that `granted` are enough to elect a leader.
-    pub fn elects(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
+    /// Whether the voters that have `granted` their vote form an election quorum.
+    pub fn has_election_quorum(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
         self.sides()
-            .all(|side| side.reached(side.quorum.elect(), granted))
+            .all(|side| side.has_quorum(side.quorum.elect(), granted))
     }
 
-    /// Whether a simple majority `granted`: how a leader is elected when a test breaks rule 2.
-    pub(crate) fn majority(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
+    /// Whether a simple majority has `granted` its vote. Used for elections when a test breaks rule 2.
+    pub(crate) fn has_majority(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
         self.sides()
-            .all(|side| side.reached(side.quorum.replicas() / 2 + 1, granted))
+            .all(|side| side.has_quorum(side.quorum.replicas() / 2 + 1, granted))
     }
 
-    /// The value that a simple majority of the voters has reached, on every side.
-    pub(crate) fn reached_by_majority(&self, value: impl Fn(Member) -> u64 + Copy) -> u64 {
-        let reached = |side: &Voters| side.reached_by((side.members.len() / 2 + 1) as u8, value);
-        self.sides().map(reached).min().unwrap_or(0)
+    /// Returns the highest value that a simple majority of the voters has reached on every side.
+    pub(crate) fn majority_value(&self, value: impl Fn(Member) -> u64 + Copy) -> u64 {
+        let side_value =
+            |side: &Voters| side.quorum_value((side.members.len() / 2 + 1) as u8, value);
+        self.sides().map(side_value).min().unwrap_or(0)
     }
 
-    /// Whether every voter `granted`.
+    /// Whether every voter has `granted` its vote.
     pub fn is_unanimous(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
         self.sides()
             .all(|side| side.members.iter().all(|&member| granted(member)))
     }
 
-    /// The index up to which entries are committed, given what each member has `stored`.
-    pub fn committed(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
-        let upto = |side: &Voters| side.reached_by(side.quorum.commit(), stored);
-        self.sides().map(upto).min().unwrap_or(0)
+    /// Returns the commit index, given each member's `stored` index.
+    pub fn committed_index(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
+        let side_value = |side: &Voters| side.quorum_value(side.quorum.commit(), stored);
+        self.sides().map(side_value).min().unwrap_or(0)
     }
 
-    /// The index up to which any leader elected next has every entry. Where writes survive, that is what is committed;
-    /// elsewhere more replicas have to store it.
-    pub fn secured(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
-        let upto = |side: &Voters| {
-            let wanted = side.quorum.commit().max(side.quorum.confirm());
-            side.reached_by(wanted, stored)
+    /// Returns the index up to which any future leader has every entry. If acknowledged writes survive a failover, this is
+    /// the commit index; otherwise more replicas must store the entries.
+    pub fn secured_index(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
+        let side_value = |side: &Voters| {
+            let required = side.quorum.commit().max(side.quorum.confirm());
+            side.quorum_value(required, stored)
         };
-        self.sides().map(upto).min().unwrap_or(0)
+        self.sides().map(side_value).min().unwrap_or(0)
     }
 
-    /// The index up to which everything may be acknowledged; a request may ask for more replicas than W.
-    pub fn acknowledged(&self, at_least: u8, stored: impl Fn(Member) -> Index + Copy) -> Index {
-        let upto = |side: &Voters| {
-            let wanted = side.quorum.acknowledge().max(at_least);
-            side.reached_by(wanted, stored)
+    /// Returns the index up to which writes may be acknowledged. `min_replicas` can raise the quorum above W.
+    pub fn acknowledged_index(
+        &self,
+        min_replicas: u8,
+        stored: impl Fn(Member) -> Index + Copy,
+    ) -> Index {
+        let side_value = |side: &Voters| {
+            let required = side.quorum.acknowledge().max(min_replicas);
+            side.quorum_value(required, stored)
         };
-        self.sides().map(upto).min().unwrap_or(0)
+        self.sides().map(side_value).min().unwrap_or(0)
     }
 
-    /// Whether every committed write may be acknowledged; a request may ask for more replicas than W.
-    pub fn commit_acknowledges(&self, at_least: u8) -> bool {
+    /// Whether the commit quorum suffices to acknowledge a write. `min_replicas` can raise the requirement above W.
+    pub fn commit_implies_ack(&self, min_replicas: u8) -> bool {
         self.sides()
-            .all(|side| side.quorum.acknowledge().max(at_least) <= side.quorum.commit())
+            .all(|side| side.quorum.acknowledge().max(min_replicas) <= side.quorum.commit())
     }
 
-    /// Whether a write could be acknowledged by the members that are `reachable`.
-    pub fn can_acknowledge(&self, at_least: u8, reachable: impl Fn(Member) -> bool + Copy) -> bool {
+    /// Whether enough members are `reachable` to acknowledge a write.
+    pub fn can_acknowledge(
+        &self,
+        min_replicas: u8,
+        reachable: impl Fn(Member) -> bool + Copy,
+    ) -> bool {
         self.sides().all(|side| {
-            let wanted = side.quorum.acknowledge().max(at_least);
-            side.reached(wanted, reachable)
+            let required = side.quorum.acknowledge().max(min_replicas);
+            side.has_quorum(required, reachable)
         })
     }
 
-    /// Whether the members that `follow` show that there is no newer leader; a request may ask for more of them.
-    pub fn confirms(&self, at_least: u8, follow: impl Fn(Member) -> bool + Copy) -> bool {
+    /// Whether enough members follow this leader to rule out a newer one. `min_replicas` can raise the quorum.
+    pub fn confirms_leader(
+        &self,
+        min_replicas: u8,
+        is_following: impl Fn(Member) -> bool + Copy,
+    ) -> bool {
         self.sides()
-            .all(|side| side.reached(side.quorum.confirm().max(at_least), follow))
+            .all(|side| side.has_quorum(side.quorum.confirm().max(min_replicas), is_following))
     }
 
-    /// The newest round of confirmations that enough replicas have answered.
-    pub fn confirmed(&self, at_least: u8, round: impl Fn(Member) -> u64 + Copy) -> u64 {
-        let upto = |side: &Voters| {
-            let wanted = side.quorum.confirm().max(at_least);
-            side.reached_by(wanted, round)
+    /// Returns the latest leadership confirmation round to which enough replicas have responded.
+    pub fn confirmed_round(&self, min_replicas: u8, round: impl Fn(Member) -> u64 + Copy) -> u64 {
+        let side_value = |side: &Voters| {
+            let required = side.quorum.confirm().max(min_replicas);
+            side.quorum_value(required, round)
         };
-        self.sides().map(upto).min().unwrap_or(0)
+        self.sides().map(side_value).min().unwrap_or(0)
     }
 
     /// Whether acknowledged writes survive the loss of their leader, on every side.
@@ -272,14 +291,14 @@ impl Configuration {
         self.sides().all(|side| side.quorum.writes_survive())
     }
 
-    /// Whether reads are strong unless they ask for less.
+    /// Whether reads are strong by default.
     pub fn reads_are_strong(&self) -> bool {
         self.sides().all(|side| side.quorum.reads_are_strong())
     }
 
-    /// The configuration that follows once this joint one is committed.
+    /// Returns the configuration that follows this joint configuration once it is committed.
     #[must_use]
-    pub fn left(&self) -> Self {
+    pub fn leave_joint(&self) -> Self {
         Self {
             outgoing: None,
             ..self.clone()
@@ -298,52 +317,52 @@ mod tests {
     fn joint() -> Configuration {
         let quorum = Quorum::new(3, 2, 2).unwrap();
         Configuration {
-            outgoing: Some(Configuration::founding(&nodes(&[1, 2, 3]), quorum).voters),
-            ..Configuration::founding(&nodes(&[1, 4, 5]), quorum)
+            outgoing: Some(Configuration::initial(&nodes(&[1, 2, 3]), quorum).voters),
+            ..Configuration::initial(&nodes(&[1, 4, 5]), quorum)
         }
     }
 
     #[test]
     fn a_joint_configuration_needs_both_sides() {
-        let of = |ids: &'static [u64]| move |member: Member| ids.contains(&member.node.0);
-        assert!(!joint().elects(of(&[1, 2, 3])));
-        assert!(!joint().elects(of(&[1, 4, 5])));
-        assert!(joint().elects(of(&[1, 2, 4])));
-        assert!(joint().confirms(0, of(&[2, 3, 4, 5])));
-        assert!(!joint().confirms(3, of(&[2, 3, 4, 5])));
+        let is_among = |ids: &'static [u64]| move |member: Member| ids.contains(&member.node.0);
+        assert!(!joint().has_election_quorum(is_among(&[1, 2, 3])));
+        assert!(!joint().has_election_quorum(is_among(&[1, 4, 5])));
+        assert!(joint().has_election_quorum(is_among(&[1, 2, 4])));
+        assert!(joint().confirms_leader(0, is_among(&[2, 3, 4, 5])));
+        assert!(!joint().confirms_leader(3, is_among(&[2, 3, 4, 5])));
     }
 
     #[test]
-    fn what_is_committed_is_stored_on_both_sides() {
+    fn a_commit_needs_a_quorum_on_both_sides() {
         let stored = |member: Member| match member.node.0 {
             1 => 9,
             2 => 8,
             4 => 5,
             _ => 0,
         };
-        assert_eq!(joint().committed(stored), 5);
-        assert_eq!(joint().left().committed(stored), 5);
-        assert_eq!(joint().acknowledged(3, stored), 0);
+        assert_eq!(joint().committed_index(stored), 5);
+        assert_eq!(joint().leave_joint().committed_index(stored), 5);
+        assert_eq!(joint().acknowledged_index(3, stored), 0);
     }
 
     #[test]
     fn a_member_counts_once() {
         assert_eq!(joint().members().len(), 5);
         assert!(!joint().has_one_member() && !Configuration::unknown().has_one_member());
-        let alone = Configuration::founding(&nodes(&[1]), Quorum::ALONE);
-        let joint_alone = Configuration {
-            outgoing: Some(alone.voters.clone()),
-            ..alone
+        let single = Configuration::initial(&nodes(&[1]), Quorum::SINGLE);
+        let joint_single = Configuration {
+            outgoing: Some(single.voters.clone()),
+            ..single
         };
-        assert!(joint_alone.has_one_member());
-        assert!(joint().is_voter(NodeId(2)) && !joint().is_staying(NodeId(2)));
+        assert!(joint_single.has_one_member());
+        assert!(joint().is_voter(NodeId(2)) && !joint().is_incoming_voter(NodeId(2)));
         assert_eq!(joint().rank(NodeId(5)), Some(2));
     }
 
     #[test]
-    fn a_copy_that_knows_nothing_elects_nobody() {
+    fn an_unknown_configuration_neither_elects_nor_commits() {
         let unknown = Configuration::unknown();
-        assert!(!unknown.elects(|_| true));
-        assert_eq!(unknown.committed(|_| 7), 0);
+        assert!(!unknown.has_election_quorum(|_| true));
+        assert_eq!(unknown.committed_index(|_| 7), 0);
     }
 }

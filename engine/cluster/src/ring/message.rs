@@ -1,7 +1,7 @@
 //! Messages between the replicas of a range.
 //!
-//! Messages may be lost, duplicated, delayed and reordered; each can be handled by itself. A node merges its messages
-//! for another node into one packet.
+//! Messages may be lost, duplicated, delayed and reordered; each can be handled independently. A node merges its messages
+//! for the same peer into one packet.
 
 use std::sync::Arc;
 
@@ -15,151 +15,151 @@ use super::membership::{Configuration, Member};
 /// A message between two replicas of a range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// The range.
+    /// The range of both replicas.
     pub range: RangeId,
     /// The sender.
     pub from: Member,
-    /// The recipient: another incarnation ignores the message.
+    /// The recipient. Any other incarnation ignores the message.
     pub to: Member,
     /// The sender's term; in a pre-vote, the term that it would campaign in.
     pub term: Term,
-    /// Its content.
+    /// The message's type and payload.
     pub body: Body,
 }
 
 impl Message {
-    /// The answer to a leader that sends to a replica which is gone for good, on behalf of that replica.
-    pub fn answer_of_one_gone(&self) -> Option<Self> {
-        matches!(self.body, Body::Append(_) | Body::Chunk(_)).then(|| Self {
+    /// Returns the response to a leader's append or snapshot part on behalf of a recipient that has been destroyed.
+    pub fn response_if_destroyed(&self) -> Option<Self> {
+        matches!(self.body, Body::Append(_) | Body::SnapshotPart(_)).then(|| Self {
             range: self.range,
             from: self.to,
             to: self.from,
             term: 0,
-            body: Body::Gone,
+            body: Body::Destroyed,
         })
     }
 }
 
-/// The content of a message.
+/// The type and payload of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// Asks whether the recipient would vote for the sender.
+    /// Requests a pre-vote, which checks whether the recipient would vote for the sender.
     PreVote {
         /// The candidate's last entry.
         last: LogId,
     },
-    /// Asks for a vote.
+    /// Requests a vote.
     Vote {
         /// The candidate's last entry.
         last: LogId,
-        /// The leader has asked for the election, so that hearing a leader is no reason to refuse.
+        /// The leader requested this election, so a live leader is no reason to deny the vote.
         handover: bool,
     },
-    /// The answer to a vote or a pre-vote.
-    Ballot {
-        /// The term that was asked about.
-        asked: Term,
-        /// Whether it was a pre-vote.
-        pre: bool,
-        /// Whether the vote is given.
+    /// The response to a vote or pre-vote request.
+    VoteResponse {
+        /// The term of the request.
+        request_term: Term,
+        /// Whether the request was a pre-vote.
+        is_pre_vote: bool,
+        /// Whether the vote is granted.
         granted: bool,
-        /// The voter may have forgotten entries: its vote counts only if all replicas vote.
+        /// The voter may have lost entries, so its vote counts only if all replicas vote.
         flagged: bool,
     },
     /// The leader's entries, or its heartbeat.
     Append(Append),
-    /// A follower's answer to an append.
-    Report(Report),
+    /// A follower's response to an append.
+    Report(FollowerReport),
     /// A part of a snapshot.
-    Chunk(Box<Chunk>),
-    /// How far a follower is with a snapshot.
-    ChunkStored {
-        /// The snapshot.
+    SnapshotPart(Box<SnapshotPart>),
+    /// A follower's progress in receiving a snapshot.
+    PartStored {
+        /// The snapshot's id.
         id: u64,
-        /// The part that it wants next.
+        /// The part that the follower needs next.
         next: u64,
     },
-    /// Asks the recipient to campaign now, and to become the leader.
+    /// Transfers leadership: the recipient should campaign immediately.
     Handover,
-    /// Asks the leader for an index to read at.
-    AskIndex {
-        /// Identifies the question.
+    /// Requests a read index from the leader.
+    ReadIndexRequest {
+        /// Identifies the request.
         token: u64,
-        /// Replicas that must confirm; never fewer than the quorums ask for.
-        at_least: u8,
+        /// The minimum number of confirming replicas; cannot lower the configured quorum.
+        min_replicas: u8,
     },
-    /// The answer: the read may be answered once everything up to this index is applied.
-    ReadIndex {
-        /// The question's token.
+    /// The leader's response: the read may be served once the log is applied up to this index.
+    ReadIndexResponse {
+        /// The request's token.
         token: u64,
-        /// The index, or `None` if this is not the leader.
+        /// The read index, or `None` if the sender is not the leader.
         index: Option<Index>,
     },
-    /// Asks whether the sender, which hears no leader, is still a member.
+    /// Queries whether the sender, which has no contact with a leader, is still a member.
     Probe {
-        /// Whether a follower, which could not tell, has passed it on to the leader.
-        passed_on: bool,
+        /// Whether a follower that could not decide has forwarded the probe to the leader.
+        forwarded: bool,
     },
-    /// The recipient is not a member any more: this configuration entry is committed and leaves it out.
+    /// The recipient is no longer a member: a committed configuration excludes it.
     Removed {
-        /// The entry's index, in the term of what is committed.
+        /// The index of that configuration, with the term of the last secured entry.
         at: LogId,
     },
-    /// The addressed replica is gone for good.
-    Gone,
-    /// Asks for the digest of the recipient's state with this entry applied, and nothing after it.
+    /// The addressed replica has been destroyed permanently.
+    Destroyed,
+    /// Requests the digest of the recipient's state at exactly this applied index.
     Scrub {
-        /// The entry's index.
+        /// The applied index at which to compute the digest.
         at: Index,
     },
-    /// The answer to `Scrub`.
-    Digested {
-        /// The entry's index.
+    /// The response to `Scrub`.
+    ScrubResponse {
+        /// The applied index at which the digest was computed.
         at: Index,
-        /// The digest.
+        /// The digest of the sender's state.
         digest: u64,
     },
-    /// The recipient's state was not what it should have been: it has to take a snapshot.
+    /// A scrub found that the recipient's state has diverged, so a snapshot must replace it.
     Replace {
-        /// The index of the entry that showed it.
+        /// The index at which the divergence was detected.
         at: Index,
     },
-    /// The leader reports the range's clock. Sent under semantics 4 and later only.
+    /// The range's clock, from the leader. Requires semantics 4.
     Clock {
         /// Milliseconds since the Unix epoch.
         time_ms: u64,
         /// The index of the leader's last entry at that time.
         last: Index,
     },
-    /// As `Scrub`, for some of the keys. This and the following need semantics 4.
+    /// Like `Scrub`, but for a span of keys. This and the following variants require semantics 4.
     ScrubSpan {
-        /// The entry's index.
+        /// The applied index at which to compute the digest.
         at: Index,
-        /// The keys.
+        /// The keys to cover.
         span: ScrubSpan,
     },
-    /// The leader's commit index, where no append is due to carry it. It is not answered.
+    /// Announces the leader's commit index when no append is due to carry it. Has no response.
     Committed {
-        /// The index.
+        /// The commit index.
         upto: Index,
     },
-    /// As `AskIndex`, from a replica that counts: the question itself confirms the leader.
-    ConfirmIndex {
-        /// Identifies the question.
+    /// Like `ReadIndexRequest`, from an unflagged replica: the request itself counts as a confirmation of the leader.
+    ConfirmingIndexRequest {
+        /// Identifies the request.
         token: u64,
-        /// Replicas that must confirm; never fewer than the quorums ask for.
-        at_least: u8,
+        /// The minimum number of confirming replicas; cannot lower the configured quorum.
+        min_replicas: u8,
     },
-    /// The answer to `Handover` from a node that is shutting down.
+    /// The response to `Handover` from a node that is shutting down.
     HandoverDeclined,
 }
 
 /// The keys that a scrub compares.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubSpan {
-    /// The first internal key, without the range.
+    /// The first internal key, without the range prefix.
     pub from: Bytes,
-    /// The span ends with the record that reaches this size.
+    /// The size limit: the span ends with the record that reaches it.
     pub max_bytes: u64,
 }
 
@@ -171,91 +171,91 @@ impl ScrubSpan {
     };
 }
 
-/// Entries for a follower.
+/// Entries or a heartbeat for a follower (Raft's `AppendEntries`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Append {
-    /// The entry before the first; the logs must be equal up to it.
-    pub before: LogId,
+    /// The entry that precedes `entries`. The follower's log must match up to this entry.
+    pub prev: LogId,
     /// The entries; none in a heartbeat.
     #[serde(with = "super::entry")]
     pub entries: Vec<Arc<Entry>>,
     /// The leader's commit index.
     pub commit: Index,
-    /// The round of confirmations that the answer counts for.
+    /// The leadership confirmation round that the response counts towards.
     pub round: u64,
-    /// The follower's nonce, and the leader's last index when it was answered.
+    /// A flagged follower's nonce, and the leader's last index when it first echoed that nonce (rule 9).
     pub nonce: Option<(u64, Index)>,
-    /// Where each of the last terms began in the leader's log, the newest last.
+    /// The first entry of each recent term in the leader's log, oldest first.
     pub terms: Vec<LogId>,
 }
 
 impl Append {
-    /// Whether the indexes of the entries continue that of `before` without a gap.
+    /// Whether the entries' indexes follow `prev` without a gap.
     pub(super) fn is_consecutive(&self) -> bool {
-        let mut index = self.before.index;
+        let mut index = self.prev.index;
         self.entries.iter().all(|entry| {
             std::mem::replace(&mut index, entry.index).checked_add(1) == Some(entry.index)
         })
     }
 }
 
-/// What a follower holds.
+/// A follower's replication progress, sent in response to appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
-    /// The index up to which it has stored the leader's log.
+pub struct FollowerReport {
+    /// The index up to which the follower has stored the leader's log.
     pub stored: Index,
-    /// Set if the append's `before` was not found: where to continue.
-    pub missing: Option<Missing>,
-    /// The index up to which it has applied.
+    /// Set if the follower's log lacks the append's `prev` entry.
+    pub mismatch: Option<LogMismatch>,
+    /// The follower's applied index.
     pub applied: Index,
-    /// The append's round.
+    /// The confirmation round of the append.
     pub round: u64,
-    /// Set while it may have forgotten entries: what it has stored does not count.
+    /// Set while the follower may have lost entries, in which case `stored` counts towards no quorum.
     pub nonce: Option<u64>,
-    /// Its clock, in milliseconds since the Unix epoch.
+    /// The follower's wall clock, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
-    /// Its store accepts no writes at present: it is to be sent no entries.
+    /// The follower's store currently rejects writes, so the leader must not send entries.
     pub is_read_only: bool,
 }
 
-/// Why an append could not be taken.
+/// A follower's rejection of an append, with a hint of where to resume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Missing {
-    /// The index of the `before` that was not found.
-    pub before: Index,
-    /// The index up to which the logs may agree.
-    pub behind: Index,
-    /// Only a snapshot helps.
-    pub snapshot: bool,
+pub struct LogMismatch {
+    /// The index of the `prev` entry that was not found.
+    pub prev_index: Index,
+    /// The highest index at which the logs may still match.
+    pub match_hint: Index,
+    /// Whether the follower can only catch up from a snapshot.
+    pub needs_snapshot: bool,
 }
 
-/// What a snapshot contains.
+/// The metadata of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotHead {
-    /// Identifies the snapshot among the leader's.
+    /// The snapshot's id, unique within its leader.
     pub id: u64,
-    /// The last entry applied in it.
+    /// The last applied entry in the snapshot.
     pub at: LogId,
-    /// That entry's time.
+    /// The timestamp of the entry `at`.
     pub time_ms: u64,
-    /// The newest configuration at or before it.
+    /// The latest configuration at or before `at`.
     pub configuration: Configuration,
-    /// The index of that configuration's entry.
+    /// The index of the configuration's entry.
     pub configured_at: Index,
 }
 
 /// A part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Chunk {
-    /// The snapshot it belongs to.
+pub struct SnapshotPart {
+    /// The metadata of the snapshot.
     pub head: SnapshotHead,
-    /// Its number among the parts, from 0.
+    /// The part's sequence number, starting at 0.
     pub number: u64,
-    /// Whether it is the last.
+    /// Whether this is the snapshot's last part.
     pub last: bool,
-    /// Keys and values, as the store encodes them.
+    /// Keys and values, in the store's encoding.
     pub bytes: Bytes,
-    /// Where each of the last terms began in the leader's log, the newest last.
+    /// The first entry of each recent term in the leader's log, oldest first.
     pub terms: Vec<LogId>,
 }
 
@@ -265,22 +265,22 @@ impl Body {
         match self {
             Self::PreVote { .. } => "pre-vote",
             Self::Vote { .. } => "vote",
-            Self::Ballot { .. } => "ballot",
+            Self::VoteResponse { .. } => "ballot",
             Self::Append(append) if append.entries.is_empty() => "heartbeat",
             Self::Append(_) => "append",
             Self::Report(_) => "report",
-            Self::Chunk(_) => "chunk",
-            Self::ChunkStored { .. } => "chunk-stored",
+            Self::SnapshotPart(_) => "chunk",
+            Self::PartStored { .. } => "chunk-stored",
             Self::Handover => "handover",
             Self::HandoverDeclined => "handover-declined",
-            Self::AskIndex { .. } | Self::ConfirmIndex { .. } => "ask-index",
-            Self::ReadIndex { .. } => "read-index",
+            Self::ReadIndexRequest { .. } | Self::ConfirmingIndexRequest { .. } => "ask-index",
+            Self::ReadIndexResponse { .. } => "read-index",
             Self::Probe { .. } => "knock",
             Self::Removed { .. } => "removed",
-            Self::Gone => "gone",
+            Self::Destroyed => "gone",
             Self::Scrub { .. } | Self::ScrubSpan { .. } => "scrub",
             Self::Committed { .. } => "committed",
-            Self::Digested { .. } => "digested",
+            Self::ScrubResponse { .. } => "digested",
             Self::Replace { .. } => "replace",
             Self::Clock { .. } => "clock",
         }

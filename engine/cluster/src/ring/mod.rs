@@ -1,8 +1,8 @@
-//! Layer 3: a ring of nodes. Each range of it is a replicated log with quorums by N, W and R.
+//! Layer 3: the ring of nodes. Each range is a replicated log with N, W and R quorums.
 //!
-//! Nothing here does I/O, reads a clock or draws random numbers by itself: a node is stepped with an input and answers
-//! with effects, which a driver carries out. So one node runs over sockets, in a page, and in a simulator that tries to
-//! break it. The rules that keep it correct are numbered in docs/internals/ring.md; comments refer to them as "rule 3".
+//! The protocol does no I/O and has no clock or randomness of its own: each step takes an input and returns effects, which
+//! a driver executes. The same code therefore runs over sockets, in a browser and in the simulator. Its correctness rules
+//! are numbered in docs/internals/ring.md; comments cite them as "rule 3".
 
 pub mod driver;
 pub mod effect;
@@ -13,7 +13,7 @@ pub mod lineage;
 pub mod membership;
 pub mod message;
 pub mod meta;
-pub mod node;
+pub mod mux;
 mod packer;
 pub mod placement;
 mod quorum;
@@ -24,5 +24,5 @@ pub mod trace;
 pub use trilith_redis::Mode;
 
 pub use ids::{Index, LogId, META, NodeId, RangeId, RequestId, Term};
-pub use quorum::{Quorum, REPLICAS_MOST, Tolerance};
-pub use store::{Named, RangeStore};
+pub use quorum::{MAX_REPLICAS, Quorum, Tolerance};
+pub use store::{ManifestNodes, RangeStore};

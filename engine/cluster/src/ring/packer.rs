@@ -10,10 +10,10 @@ use trilith_redis::command::MAX_SHARED_BYTES;
 /// Bounds the memory that the first entry of a log keeps alive beyond its own size.
 const MAX_BUFFER_BYTES: usize = 16 << 10;
 
-/// See the module. Use it for the entries of one range only, which are freed in order.
+/// Copies small payloads into shared buffers. Use it only for the entries of one range, which are freed in order.
 pub(super) struct Packer {
     buffer: BytesMut,
-    /// The size of the small payloads that are yet to come.
+    /// The total size of the small payloads still to be packed.
     expected_bytes: usize,
 }
 

@@ -1,13 +1,12 @@
-//! The arithmetic of N, W and R: how many replicas elect, commit, acknowledge and confirm.
+//! Quorum sizes derived from N, W and R: for elections, commits, acknowledgements and leadership confirmation.
 //!
-//! Four numbers follow from the three, and every promise of a range rests on how they overlap. Nothing
-//! else in the ring may count replicas.
+//! Every guarantee of a range depends on how these four quorums intersect. No other module may derive quorum sizes.
 
 use serde::{Deserialize, Serialize};
 
 use trilith_store::{Error, ErrorKind, Result};
 
-/// How many replicas hold a range, store a write before it is acknowledged, and are consulted by a read.
+/// A range's replication factor N, write quorum W and read quorum R.
 ///
 /// ```
 /// use trilith_cluster::ring::Quorum;
@@ -25,61 +24,61 @@ pub struct Quorum {
     r: u8,
 }
 
-/// The failures that a range tolerates: the price of a choice of N, W and R.
+/// The numbers of failures that a range tolerates for a choice of N, W and R.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tolerance {
-    /// Followers that may be unreachable while the leader takes writes.
+    /// Followers that may be unreachable while the leader accepts writes.
     pub writes: u8,
-    /// Followers that may be unreachable while reads are answered as the quorums promise.
+    /// Followers that may be unreachable while reads are served at the configured consistency.
     pub reads: u8,
-    /// Replicas that may be unreachable, the leader among them, while another one is elected.
+    /// Replicas, including the leader, that may be unreachable while a new leader is elected.
     pub elections: u8,
-    /// Disks that may be lost at the same time without an acknowledged write being lost with them.
+    /// Disks that may fail simultaneously without losing an acknowledged write.
     pub disks: u8,
 }
 
-/// The most replicas that a range may have.
-pub const REPLICAS_MOST: u8 = 9;
+/// The maximum replication factor.
+pub const MAX_REPLICAS: u8 = 9;
 
 impl Quorum {
     /// The quorums of a range with a single replica.
-    pub const ALONE: Self = Self { n: 1, w: 1, r: 1 };
+    pub const SINGLE: Self = Self { n: 1, w: 1, r: 1 };
 
-    /// `n` replicas, `w` of which store a write before it is acknowledged; `r` of which a read consults.
+    /// Creates quorums with replication factor `n`, write quorum `w` and read quorum `r`.
     ///
     /// # Errors
     ///
     /// `Invalid` unless 1 <= w, r <= n <= 9.
     pub fn new(n: u8, w: u8, r: u8) -> Result<Self> {
         let fits = |quorum: u8| (1..=n).contains(&quorum);
-        if (1..=REPLICAS_MOST).contains(&n) && fits(w) && fits(r) {
+        if (1..=MAX_REPLICAS).contains(&n) && fits(w) && fits(r) {
             return Ok(Self { n, w, r });
         }
         Err(Error::new(
             ErrorKind::Invalid,
             "setting the quorums",
             format!(
-                "N={n}, W={w}, R={r}: N must be between 1 and {REPLICAS_MOST}, and W and R between 1 and N"
+                "N={n}, W={w}, R={r}: N must be between 1 and {MAX_REPLICAS}, and W and R between 1 and N"
             ),
         ))
     }
 
-    /// Replicas of the range.
+    /// The replication factor (N).
     pub fn replicas(self) -> u8 {
         self.n
     }
 
-    /// Replicas that have stored a write when it is acknowledged (W).
+    /// The number of replicas that must store a write before it is acknowledged (W).
     pub fn acknowledge(self) -> u8 {
         self.w
     }
 
-    /// R, as it was configured.
+    /// The configured read quorum (R).
     pub fn read(self) -> u8 {
         self.r
     }
 
-    /// Replicas that elect a leader (E).
+    /// The number of votes needed to elect a leader (E).
     pub fn elect(self) -> u8 {
         let majority = self.n / 2 + 1;
         if self.reads_are_strong() {
@@ -89,29 +88,29 @@ impl Quorum {
         }
     }
 
-    /// Replicas that commit an entry, the leader included (C).
+    /// The number of replicas, including the leader, needed to commit an entry (C).
     pub fn commit(self) -> u8 {
         self.w.min(self.n - self.n / 2)
     }
 
-    /// Replicas, the leader included, that must follow a leader for there to be no newer one (K).
+    /// The number of replicas, including the leader, needed to confirm that no newer leader exists (K).
     pub fn confirm(self) -> u8 {
         self.n - self.elect() + 1
     }
 
-    /// Whether a read that asks for nothing else is a strong one: W + R > N.
+    /// Whether reads are strong by default: W + R > N.
     pub fn reads_are_strong(self) -> bool {
         self.w + self.r > self.n
     }
 
-    /// Whether any leader elected next has every acknowledged write: W + E > N.
+    /// Whether acknowledged writes survive a failover: W + E > N.
     pub fn writes_survive(self) -> bool {
         self.w + self.elect() > self.n
     }
 
     /// The failures that the range tolerates.
     pub fn tolerates(self) -> Tolerance {
-        // A leader that too few replicas follow steps down.
+        // A leader steps down unless K replicas confirm it.
         let confirm = self.confirm();
         Tolerance {
             writes: self.n - self.w.max(self.commit()).max(confirm),
@@ -133,13 +132,13 @@ mod tests {
     use super::*;
 
     fn all() -> impl Iterator<Item = Quorum> {
-        (1..=REPLICAS_MOST).flat_map(|n| {
+        (1..=MAX_REPLICAS).flat_map(|n| {
             (1..=n).flat_map(move |w| (1..=n).filter_map(move |r| Quorum::new(n, w, r).ok()))
         })
     }
 
     #[test]
-    fn the_four_rows_of_the_design() {
+    fn quorum_sizes_match_the_documented_table() {
         let row = |n, w, r| {
             let quorum = Quorum::new(n, w, r).unwrap();
             [quorum.elect(), quorum.commit(), quorum.confirm()]
@@ -152,10 +151,15 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_missing_follows_from_the_four_numbers() {
+    fn tolerated_failures_follow_from_the_quorum_sizes() {
         let tolerates = |n, w, r| {
-            let may = Quorum::new(n, w, r).unwrap().tolerates();
-            [may.writes, may.reads, may.elections, may.disks]
+            let tolerance = Quorum::new(n, w, r).unwrap().tolerates();
+            [
+                tolerance.writes,
+                tolerance.reads,
+                tolerance.elections,
+                tolerance.disks,
+            ]
         };
         assert_eq!(tolerates(3, 2, 2), [1, 1, 1, 1]);
         assert_eq!(tolerates(3, 3, 1), [0, 1, 1, 2]);
@@ -176,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn where_reads_are_strong_an_elected_leader_knows_what_was_committed() {
+    fn strong_reads_imply_that_election_and_write_quorums_intersect() {
         let strong = all().filter(|quorum| quorum.reads_are_strong());
         for quorum in strong {
             let overlap = quorum.elect() + quorum.acknowledge();
@@ -186,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_quorums_are_rejected() {
         for (n, w, r) in [(0, 0, 0), (3, 0, 1), (3, 4, 1), (3, 1, 4), (10, 1, 1)] {
             assert!(Quorum::new(n, w, r).is_err());
         }

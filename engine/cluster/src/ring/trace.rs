@@ -1,12 +1,12 @@
-//! The ring's events for observers: structured, with stable names.
+//! Structured trace events of the replication protocol, with stable names.
 //!
-//! EXPLAIN, the tests and the demo's animation read these; existing fields stay.
+//! EXPLAIN, the tests and the demo's animation read these events, so existing fields must not change.
 
 use serde::Serialize;
 
 use super::ids::{Index, LogId, NodeId, RequestId, Term};
 
-/// What happened.
+/// A protocol event at one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Event {
@@ -17,42 +17,43 @@ pub enum Event {
         /// The message's name.
         message: &'static str,
     },
-    /// A replica asks whether it would be elected.
+    /// A replica started a pre-vote.
     PreVote {
         /// The term it would campaign in.
         term: Term,
     },
-    /// A replica campaigns.
+    /// A replica started an election.
     Campaign {
-        /// The term.
+        /// The term of the election.
         term: Term,
     },
-    /// A vote was given.
+    /// A vote was granted.
     Voted {
-        /// The term.
+        /// The term of the election.
         term: Term,
-        /// The candidate.
+        /// The node that received the vote.
         candidate: NodeId,
     },
     /// A replica became the leader.
     Elected {
-        /// Its term.
+        /// The new leader's term.
         term: Term,
-        /// Its last entry at that time.
+        /// The leader's last entry when it was elected.
         last: LogId,
-        /// It needed votes of replicas that may have forgotten entries: up to a second's writes may be lost.
+        /// Whether the election needed votes of replicas that may have lost entries. If so, up to a second of writes may be
+        /// lost.
         by_flagged: bool,
     },
     /// A leader stepped down.
     SteppedDown {
-        /// Its term.
+        /// The term that it led.
         term: Term,
-        /// Why.
+        /// The reason for stepping down.
         why: &'static str,
     },
     /// An entry was appended.
     Appended {
-        /// The entry.
+        /// The entry's term and index.
         at: LogId,
         /// The client's request, at the leader.
         request: Option<RequestId>,
@@ -66,38 +67,38 @@ pub enum Event {
     Acked {
         /// The follower.
         by: NodeId,
-        /// The last entry it has stored.
+        /// The last entry that the follower has stored.
         upto: Index,
     },
     /// Entries are committed.
     Committed {
-        /// The last of them.
+        /// The last committed entry.
         upto: LogId,
     },
     /// Entries are applied.
     Applied {
-        /// The last of them.
+        /// The last applied entry.
         upto: LogId,
     },
-    /// Entries were cut off.
+    /// The log was truncated.
     Truncated {
-        /// The first of them.
+        /// The first entry that was removed.
         from: Index,
     },
-    /// A read was confirmed.
+    /// The leader confirmed a read index.
     Confirmed {
-        /// The round.
+        /// The number of the confirmation round.
         round: u64,
-        /// The index it reads at.
+        /// The read index.
         index: Index,
     },
-    /// Members or quorums have changed here, perhaps to a joint configuration.
+    /// The replica's members or quorums changed, possibly to a joint configuration.
     Configured {
-        /// The entry's index.
+        /// The index of the configuration entry.
         at: Index,
         /// The voters.
         voters: Vec<NodeId>,
-        /// The outgoing voters, while it is joint.
+        /// The outgoing voters of a joint configuration.
         outgoing: Vec<NodeId>,
         /// The learners.
         learners: Vec<NodeId>,
@@ -106,46 +107,46 @@ pub enum Event {
     SnapshotStarted {
         /// The recipient.
         to: NodeId,
-        /// The last entry in it.
+        /// The last entry that the snapshot covers.
         at: LogId,
     },
-    /// The state was replaced.
+    /// A snapshot replaced the replica's state.
     SnapshotInstalled {
-        /// The last entry in it.
+        /// The last entry that the snapshot covers.
         at: LogId,
     },
-    /// This replica may have forgotten entries.
+    /// This replica may have lost entries that it had stored.
     Amnesiac,
-    /// A follower lacks entries that it had reported as stored, and does not know it.
+    /// A follower is missing entries that it had reported as stored, and has not detected the loss.
     EntriesLost {
-        /// The node that holds it.
+        /// The follower's node.
         node: NodeId,
     },
-    /// This replica has caught up with a leader, and counts again.
+    /// This replica has caught up with a leader, and is no longer amnesiac.
     Remembered,
     /// This replica's state differs from the leader's log; entries were written to the lost-writes file.
     Diverged {
-        /// The last entry that both have.
+        /// The last entry that the two logs have in common.
         behind: LogId,
-        /// How many entries are lost.
+        /// The number of lost entries.
         entries: u64,
     },
-    /// An operator has made this replica the whole range: what the others had after its last entry is lost.
+    /// An operator made this replica the range's only member. Later entries on the other replicas are lost.
     Recovered {
-        /// Its last entry.
+        /// This replica's last entry.
         behind: LogId,
     },
-    /// A replica's state is not what the others have at the same entry; it is replaced.
+    /// A replica's state differs from the others' at the same index, and will be replaced.
     Mismatch {
-        /// The node that holds it.
+        /// The node of the mismatched replica.
         node: NodeId,
-        /// The entry's index.
+        /// The index at which the states were compared.
         at: Index,
     },
-    /// All replicas have answered, and no state is that of most of them: which one is right cannot be told, and none is
+    /// All replicas responded to a scrub, but no state has a majority. The correct state is unknown, so no replica is
     /// replaced.
     Undecided {
-        /// The entry's index.
+        /// The index at which the states were compared.
         at: Index,
     },
     /// This replica is no longer a member.

@@ -5,7 +5,7 @@ mod upgrade;
 use std::time::Duration;
 
 use trilith_cluster::ring::META;
-use trilith_cluster::ring::meta::{Map, Proposal, UserChange};
+use trilith_cluster::ring::meta::{ClusterMap, Proposal, UserChange};
 use trilith_redis::command::{Reply, STORAGE_FULL};
 use trilith_session::access::{Identity, UserEdit, UsersStatus};
 use trilith_store::ErrorKind;
@@ -175,7 +175,7 @@ pub fn take_users<H: Host>(host: &H, shared: &Shared<H>, status: UsersStatus) {
 
 /// Adopts a newer map's users now, instead of at the next poll.
 pub fn refresh_users<H: Host>(host: &H, shared: &Shared<H>) {
-    let is_newer = |map: &Map| map.version > shared.hub.access.version();
+    let is_newer = |map: &ClusterMap| map.version > shared.hub.access.version();
     if host.view().map.as_ref().is_some_and(is_newer) {
         take_users(host, shared, UsersStatus::Remembered);
     }

@@ -1,6 +1,6 @@
 //! ACL rules that must wait until all members of the cluster are upgraded.
 
-use trilith_cluster::ring::meta::{Map, UserChange};
+use trilith_cluster::ring::meta::{ClusterMap, UserChange};
 use trilith_redis::command::table::find;
 use trilith_session::access::is_unimplemented;
 
@@ -32,7 +32,7 @@ fn is_new(target: &str) -> bool {
 }
 
 /// A rule among `changes` that some member of the cluster is too old to read.
-pub fn too_new<'a>(changes: &'a [UserChange], map: &Map) -> Option<&'a str> {
+pub fn too_new<'a>(changes: &'a [UserChange], map: &ClusterMap) -> Option<&'a str> {
     if map.semantics >= SINCE_SEMANTICS {
         return None;
     }
@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn rules_that_older_members_cannot_read_wait_for_the_upgrade() {
-        let mut map = Map::alone(NodeId(1), "127.0.0.1:1".into(), "a".into(), Quorum::ALONE);
+        let mut map =
+            ClusterMap::single_node(NodeId(1), "127.0.0.1:1".into(), "a".into(), Quorum::SINGLE);
         let change = |rules: &str| {
             [UserChange {
                 name: "app".to_owned(),

@@ -37,7 +37,7 @@ impl<H: Host> Connection<H> {
             let mut of_batch = slots.filter(|(_, slot)| !matches!(slot, Slot::Known(_)));
             let next = (!self.batch.is_empty()).then(|| of_batch.nth(replies.len()));
             let answered = next.flatten().map_or(self.slots.len(), |(index, _)| index);
-            let held_bytes = self.held_bytes(&replies) + self.batch.held_bytes();
+            let held_bytes = self.held_bytes(&replies) + self.batch.buffered_bytes();
             self.write_replies(replies, answered, held_bytes).await?;
         }
         self.end_writes();
@@ -66,7 +66,7 @@ impl<H: Host> Connection<H> {
         let limit = self.shared.slow_from();
         let watch = Stopwatch::start::<H>(limit, &self.shared.hub);
         let mut how = Consistency {
-            streams: true,
+            accepts_streaming: true,
             author: self.client.author(),
             ..self.quorums.consistency
         };

@@ -118,7 +118,7 @@ impl<H: Host> Connection<H> {
         let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
         let entry = Arc::clone(&self.client.entry);
         let how = Consistency {
-            streams: true,
+            accepts_streaming: true,
             author: self.client.author(),
             ..self.quorums.consistency
         };

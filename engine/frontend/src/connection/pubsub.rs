@@ -42,7 +42,7 @@ impl<H: Host> Connection<H> {
             }
             // Few clients repeat a SUBSCRIBE that has failed, so it succeeds without a leader too. The subscriber is
             // disconnected if it then misses a message.
-            if !self.host.await_applied(0).await && !self.host.holds(0) {
+            if !self.host.await_applied(0).await && !self.host.has_replica(0) {
                 return self.reply(NO_REPLICA);
             }
         } else {

@@ -48,7 +48,7 @@ impl<H: Host> Connection<H> {
                 return None;
             }
             let range = self.host.mode().range_of(command.keys().next()?);
-            match self.host.holds(range) {
+            match self.host.has_replica(range) {
                 true => None,
                 false => self.move_to_leader(command),
             }

@@ -48,7 +48,7 @@ pub(crate) async fn answer<H: Host>(
 
 /// CONSISTENCY. A request may ask for more than the cluster's W and R, never for less.
 pub fn consistency(mut words: &[Bytes], quorums: &mut Quorums, view: &View) -> Reply {
-    let quorum = view.map.as_ref().map_or(Quorum::ALONE, |map| map.quorum);
+    let quorum = view.map.as_ref().map_or(Quorum::SINGLE, |map| map.quorum);
     if words.is_empty() {
         return tell(quorums.consistency, quorum);
     }
@@ -171,7 +171,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// In standalone mode, waits until the replica here has applied all acknowledged writes, unless that takes long.
 pub async fn catch_up_briefly<H: Host>(host: &H) {
-    if host.holds(0) {
+    if host.has_replica(0) {
         let _current = timeout(host, CATCH_UP_TIMEOUT, host.await_applied(0)).await;
     }
 }

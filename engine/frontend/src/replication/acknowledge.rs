@@ -7,7 +7,7 @@ use crate::shared::Shared;
 /// receiving writes.
 pub async fn offset_of_writes<H: Host>(host: &H) -> Option<u64> {
     // A follower passes on the reply to a write before it has applied that write itself.
-    if host.is_standalone_cluster() && !(host.holds(0) && host.await_applied(0).await) {
+    if host.is_standalone_cluster() && !(host.has_replica(0) && host.await_applied(0).await) {
         return None;
     }
     let position = host.store().archiver().exact_stream_position().await;

@@ -38,7 +38,7 @@ fn check_source<H: Host>(host: &H) -> Result<(), Reply> {
     let members = host.view().map.as_ref().ok_or(NOT_CURRENT)?.members.len();
     match host.mode() {
         Mode::Cluster if members > 1 => Err(SHARDED),
-        Mode::Standalone if !host.holds(0) || misses_messages(host) => Err(NOT_CURRENT),
+        Mode::Standalone if !host.has_replica(0) || misses_messages(host) => Err(NOT_CURRENT),
         _ => Ok(()),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use trilith_cluster::ring::driver::Imported;
+use trilith_cluster::ring::driver::ImportResult;
 use trilith_redis::command::Reply;
 
 use super::code::{Code, FUNCTION_NOT_FOUND};
@@ -89,11 +89,11 @@ pub(super) fn export<H: Host>(invocation: &Invocation<H>, with_code: bool) -> By
 }
 
 /// Rebuilds a script that another node has exported. Must run within tokio.
-pub async fn import<H: Host>(exported: &[u8], shared: &Arc<Shared<H>>, host: &H) -> Imported {
+pub async fn import<H: Host>(exported: &[u8], shared: &Arc<Shared<H>>, host: &H) -> ImportResult {
     match try_import(exported, shared, host).await {
-        Ok(Some(invocation)) => Imported::Script(Arc::new(invocation)),
-        Ok(None) => Imported::NeedsCode,
-        Err(reply) => Imported::Rejected(reply),
+        Ok(Some(invocation)) => ImportResult::Script(Arc::new(invocation)),
+        Ok(None) => ImportResult::NeedsCode,
+        Err(reply) => ImportResult::Rejected(reply),
     }
 }
 

@@ -25,7 +25,7 @@ pub struct Keyspace {
 /// Key counts per database, or `None` if they are not available yet, as can happen shortly after a crash.
 pub async fn databases<H: Platform>(host: &H) -> Option<Keyspace> {
     if host.mode() == Mode::Standalone {
-        if !host.holds(0) {
+        if !host.has_replica(0) {
             let replies = Broadcast::CountKeys.send(host).await;
             return replies.iter().find_map(databases_in);
         }
@@ -40,7 +40,7 @@ pub async fn databases<H: Platform>(host: &H) -> Option<Keyspace> {
 pub async fn answer_count_keys<H: Platform>(host: &H) -> Reply {
     // A replica that is still being filled has only some of the keys.
     let is_current = timeout(host, READ_TIMEOUT, host.await_applied(0));
-    if !host.holds(0) || is_current.await != Some(true) {
+    if !host.has_replica(0) || is_current.await != Some(true) {
         return Reply::Null;
     }
     databases_here(host).await.map_or(Reply::Null, |all| {
@@ -55,7 +55,7 @@ pub async fn answer_count_keys<H: Platform>(host: &H) -> Reply {
 
 async fn databases_here<H: Platform>(host: &H) -> Option<Keyspace> {
     let ranges: Vec<RangeId> = host.mode().ranges().collect();
-    let counted = host.store().databases(&ranges);
+    let counted = host.store().database_counts(&ranges);
     let databases = timeout(host, COUNT_TIMEOUT, counted).await?.ok()?;
     let hashes = timeout(host, COUNT_TIMEOUT, host.store().expiring_hashes());
     Some(Keyspace {

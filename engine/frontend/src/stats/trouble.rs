@@ -21,7 +21,7 @@ impl Trouble {
     pub fn of_node<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> Option<Self> {
         let failure = driver.failure();
         let stopped = failure.is_some();
-        let error = failure.or_else(|| driver.trouble());
+        let error = failure.or_else(|| driver.transient_error());
         error.map(|error| Trouble::of(&error, stopped))
     }
 

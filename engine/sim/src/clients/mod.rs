@@ -357,7 +357,7 @@ impl Clients {
 /// Returns the node to which this one redirects the clients of a range, if any.
 fn redirect(node: &Node, range: RangeId) -> Option<NodeId> {
     let (view, index) = (node.view(), range as usize);
-    let is_known = view.led.get(index).copied().unwrap_or(false);
+    let is_known = view.has_leader.get(index).copied().unwrap_or(false);
     let route = view.routes.get(index).copied();
     route.filter(|&node| is_known && node != view.me)
 }

@@ -27,12 +27,16 @@ pub(super) fn shake_hands(ends: [(&Node, String); 2]) -> [Verdict; 2] {
     let claims = ends.each_ref().map(|(node, _)| node.claim());
     let verdicts = [0, 1].map(|own| {
         let (peer, address) = &ends[1 - own];
-        ends[own].0.judge(peer.id(), address, &claims[1 - own])
+        ends[own]
+            .0
+            .verify_peer(peer.id(), address, &claims[1 - own])
     });
     for own in [0, 1] {
         if verdicts[own] == Verdict::Admitted {
             let witness = ends[1 - own].0.id();
-            ends[own].0.obey(witness, verdicts[1 - own].clone());
+            ends[own]
+                .0
+                .apply_verdict(witness, verdicts[1 - own].clone());
         }
     }
     verdicts

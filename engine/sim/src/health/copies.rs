@@ -14,7 +14,7 @@ use crate::simulation::Simulation;
 use crate::wire::Node;
 use trilith_cluster::ring::NodeId;
 use trilith_cluster::ring::driver::{DriverOptions, NoPeers};
-use trilith_cluster::ring::lineage::{Sighting, Verdict};
+use trilith_cluster::ring::lineage::{LastSeenRun, Verdict};
 use trilith_cluster::ring::trace::Event;
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedSet;
@@ -43,7 +43,7 @@ struct Backup {
 
 impl Backup {
     /// This is decided without the code that witnesses use, which is under test.
-    fn is_behind(&self, seen: &Sighting) -> bool {
+    fn is_behind(&self, seen: &LastSeenRun) -> bool {
         let run = self.directory.lineage.lock().current();
         seen.run.number > run.number || (seen.run == run && seen.position.written > self.wal_limit)
     }
@@ -112,7 +112,7 @@ impl Simulation {
     pub(crate) fn back_up(&mut self, index: usize, fault: Fault, mut random: Random) -> Option<()> {
         let has_rot = self.cluster.invariants.rot.unnoticed().next().is_some();
         let node = self.cluster.machines[index].node.clone()?;
-        let is_sound = node.failure().or_else(|| node.trouble()).is_none()
+        let is_sound = node.failure().or_else(|| node.transient_error()).is_none()
             && self.steward.rotten != Some(index)
             && !self.steward.failing.contains(&index);
         let copies = &self.health.copies;
@@ -175,7 +175,7 @@ impl Simulation {
     }
 
     /// Whether every other machine has a sighting of this one's node that satisfies a condition and survives any crash.
-    fn have_all_seen(&self, index: usize, condition: impl Fn(&Sighting) -> bool) -> bool {
+    fn have_all_seen(&self, index: usize, condition: impl Fn(&LastSeenRun) -> bool) -> bool {
         let (machines, mut witnesses) = (&self.cluster.machines, 0);
         let id = machines[index].id.unwrap_or_default();
         let mut others = machines
@@ -265,7 +265,7 @@ impl Simulation {
                 crate::cluster::start(backup.disk, process, transport, options, Some(lineage))
                     .await;
             if let (Ok(node), Some(map)) = (&node, &map) {
-                node.remind(map);
+                node.restore_map(map);
             }
             *started.lock() = Some(node);
         });

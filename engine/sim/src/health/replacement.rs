@@ -5,7 +5,7 @@ use crate::faults::Fault;
 use crate::inflict::Undo;
 use crate::simulation::Simulation;
 use trilith_cluster::ring::NodeId;
-use trilith_cluster::ring::meta::{Map, Proposal};
+use trilith_cluster::ring::meta::{ClusterMap, Proposal};
 use trilith_store::storage::faulty::CrashMode;
 
 /// The setting `replace-after` while its fault lasts. Members that other faults keep away for longer are replaced too.
@@ -65,7 +65,7 @@ impl Simulation {
     /// as an orchestrator does.
     pub(crate) fn is_replacing(&self) -> bool {
         let replacements = &self.health.replacements;
-        let is_pending = |map: Map| {
+        let is_pending = |map: ClusterMap| {
             let mut ids = self
                 .cluster
                 .machines

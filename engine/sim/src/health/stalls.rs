@@ -101,7 +101,8 @@ impl Simulation {
         let sick = self.cluster.machines[index].id?;
         let is_other = |member: Member| member.node != sick;
         let can_spare = |ReplicaStatus { configuration, .. }| {
-            configuration.elects(is_other) && configuration.can_acknowledge(0, is_other)
+            configuration.has_election_quorum(is_other)
+                && configuration.can_acknowledge(0, is_other)
         };
         let ranges = self.ranges().into_iter();
         let is_spared = (ranges.flat_map(|range| self.cluster.replicas(range))).all(can_spare);

@@ -274,7 +274,7 @@ fn parse_ask(node: Number, how: &str, words: &[&str]) -> Option<Action> {
     let (w, r) = how.split_once('/')?;
     let weak = r == "weak";
     let how = Consistency {
-        streams: false,
+        accepts_streaming: false,
         author: None,
         w: w.parse().ok()?,
         r: if weak { 0 } else { r.parse().ok()? },

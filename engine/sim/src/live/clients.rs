@@ -15,7 +15,7 @@ use crate::digest::hash_reply;
 use crate::dispatch;
 use crate::requests::{Request, Requests, classify, range_of};
 use trilith_cluster::ring::RangeId;
-use trilith_cluster::ring::driver::{Consistency, Imported, Service};
+use trilith_cluster::ring::driver::{Consistency, ImportResult, Service};
 use trilith_redis::command::table::{Group, find};
 use trilith_redis::command::{Command, Parsed, Reply, Session, parse, parse_database};
 use trilith_store::random::Random;
@@ -44,8 +44,8 @@ const BROKEN_WRITE: Reply =
 pub(super) struct NoScripts;
 
 impl Service for NoScripts {
-    fn import_script(&self, _: Bytes) -> Pin<Box<dyn Task<Imported>>> {
-        Box::pin(async { Imported::Rejected(NO_SCRIPTS) })
+    fn import_script(&self, _: Bytes) -> Pin<Box<dyn Task<ImportResult>>> {
+        Box::pin(async { ImportResult::Rejected(NO_SCRIPTS) })
     }
 }
 

@@ -267,7 +267,7 @@ impl Ring {
         RunningView {
             map_version: view.map.as_ref().map_or(0, |map| map.version),
             silent: view
-                .silent
+                .unreachable
                 .iter()
                 .map(|&node| self.cluster.number_of(node))
                 .collect(),
@@ -306,7 +306,7 @@ impl Ring {
             compactions: store.compactions,
             moves: store.moves,
             pressure: store.pressure,
-            trouble: node.trouble().map(|error| error.to_string()),
+            trouble: node.transient_error().map(|error| error.to_string()),
             archive: self.options.archive.then(|| {
                 let archive = node.store().archiver().stats();
                 ArchiveView {

@@ -1,7 +1,7 @@
 //! Each range's leader and replicas, kept up to date from the trace, because every frame needs them.
 
 use super::action::Number;
-use trilith_cluster::ring::meta::Map;
+use trilith_cluster::ring::meta::ClusterMap;
 use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{Index, META, NodeId, RangeId, Term};
 use trilith_redis::slot::RANGE_COUNT;
@@ -38,10 +38,10 @@ fn position_of(range: RangeId) -> usize {
 }
 
 impl Leaderships {
-    pub(super) fn new(map: &Map, number_of: impl Fn(NodeId) -> Number) -> Self {
+    pub(super) fn new(map: &ClusterMap, number_of: impl Fn(NodeId) -> Number) -> Self {
         let ranges = (0..RangeId::from(RANGE_COUNT)).chain([META]);
         let leadership = |range| Leadership {
-            holders: bits(map.wanted(range).0.iter().copied(), &number_of),
+            holders: bits(map.target_placement(range).0.iter().copied(), &number_of),
             ..Leadership::default()
         };
         Self {

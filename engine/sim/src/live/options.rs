@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::setup::{sync_name, sync_named};
-use trilith_cluster::ring::driver::{DriverOptions, Start};
+use trilith_cluster::ring::driver::{DriverOptions, StartMode};
 use trilith_cluster::ring::{Quorum, replica};
 use trilith_store::db::{self, Sync};
 use trilith_store::{Error, ErrorKind, Result};
@@ -49,7 +49,7 @@ impl Default for RingOptions {
     fn default() -> Self {
         Self {
             nodes: 5,
-            quorum: Quorum::new(3, 2, 2).unwrap_or(Quorum::ALONE),
+            quorum: Quorum::new(3, 2, 2).unwrap_or(Quorum::SINGLE),
             seed: 1,
             sync: Sync::Always,
             memory_bytes: 4 << 20,
@@ -82,7 +82,7 @@ impl RingOptions {
                 trace: true,
                 ..replica::Options::default()
             },
-            ..DriverOptions::new("", Start::Join { contacts })
+            ..DriverOptions::new("", StartMode::Join { contacts })
         }
     }
 

@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::action::Number;
 use trilith_cluster::ring::entry::{Content, Entry, EntryExt as _};
 use trilith_cluster::ring::message::{Body, Message};
-use trilith_cluster::ring::node::{Packet, Said};
+use trilith_cluster::ring::mux::{Packet, PeerMessage};
 use trilith_cluster::ring::{Index, RangeId, Term};
 use trilith_redis::command::command_in;
 use trilith_store::sorted::SortedMap;
@@ -60,54 +60,70 @@ pub(super) struct Reported(SortedMap<(RangeId, usize), Index>);
 impl Reported {
     /// The messages of a machine's packet that say more than that the machine is alive.
     pub(super) fn news(&mut self, from: usize, packet: &Packet) -> Vec<Gist> {
-        let said = packet.said.iter().filter(|said| self.is_news(from, said));
+        let said = packet
+            .messages
+            .iter()
+            .filter(|said| self.is_news(from, said));
         said.map(gist).collect()
     }
 
-    fn is_news(&mut self, from: usize, said: &Said) -> bool {
+    fn is_news(&mut self, from: usize, said: &PeerMessage) -> bool {
         match said {
-            Said::Replica(message) => match &message.body {
+            PeerMessage::Replica(message) => match &message.body {
                 Body::Append(append) => !append.entries.is_empty(),
                 Body::Report(report) => {
                     let before = self.0.entry((message.range, from)).or_default();
                     let is_more = report.stored > *before;
                     *before = report.stored;
-                    is_more || report.missing.is_some()
+                    is_more || report.mismatch.is_some()
                 }
                 Body::Clock { .. } | Body::Committed { .. } => false,
                 _ => true,
             },
-            Said::Greeting | Said::Led(_) | Said::Health(_) | Said::Quota(_) | Said::Waiting(_) => {
-                false
-            }
+            PeerMessage::MapGossip
+            | PeerMessage::LedRanges(_)
+            | PeerMessage::Health(_)
+            | PeerMessage::Quota(_)
+            | PeerMessage::Waiters(_) => false,
             _ => true,
         }
     }
 }
 
 /// A message in short.
-pub(super) fn gist(said: &Said) -> Gist {
+pub(super) fn gist(said: &PeerMessage) -> Gist {
     let (name, range, term, index) = match said {
-        Said::Replica(message) => {
+        PeerMessage::Replica(message) => {
             let (name, index) = (message.body.name(), index_of(message));
             (name, Some(message.range), message.term, index)
         }
-        Said::Asked(asked) | Said::AskedInTerm { asked, .. } | Said::Request { asked, .. } => {
-            ("write", Some(asked.range), 0, 0)
+        PeerMessage::Request(asked)
+        | PeerMessage::RequestInTerm {
+            forwarded: asked, ..
         }
-        Said::Answered { .. } => ("written", None, 0, 0),
-        Said::AskedToRead(asked) | Said::AskedToPage(asked) => ("read", Some(asked.range), 0, 0),
-        Said::AnsweredRead { .. } | Said::Status { .. } => ("answer", None, 0, 0),
-        Said::Map(map) => ("map", None, 0, map.version),
-        Said::Probe(range, _) | Said::Extend { range, .. } => ("knock", Some(*range), 0, 0),
-        Said::Inquiry(inquiry) => ("knock", Some(inquiry.range), 0, 0),
-        Said::Greeting
-        | Said::Watches { .. }
-        | Said::AskedHost { .. }
-        | Said::LargeTransfer(_)
-        | Said::Hold { .. }
-        | Said::Pages(_) => ("greeting", None, 0, 0),
-        Said::Led(_) | Said::Health(_) | Said::Quota(_) | Said::Waiting(_) => ("led", None, 0, 0),
+        | PeerMessage::RequestWithDeadline {
+            forwarded: asked, ..
+        } => ("write", Some(asked.range), 0, 0),
+        PeerMessage::Response { .. } => ("written", None, 0, 0),
+        PeerMessage::ReadRequest(asked) | PeerMessage::PagedReadRequest(asked) => {
+            ("read", Some(asked.range), 0, 0)
+        }
+        PeerMessage::ReadResponse { .. } | PeerMessage::Status { .. } => ("answer", None, 0, 0),
+        PeerMessage::Map(map) => ("map", None, 0, map.version),
+        PeerMessage::Probe(range, _) | PeerMessage::ExtendDeadline { range, .. } => {
+            ("knock", Some(*range), 0, 0)
+        }
+        PeerMessage::Inquiry(inquiry) => ("knock", Some(inquiry.range), 0, 0),
+        PeerMessage::MapGossip
+        | PeerMessage::Watches { .. }
+        | PeerMessage::HostRequest { .. }
+        | PeerMessage::LargeTransfer(_)
+        | PeerMessage::Hold { .. }
+        | PeerMessage::Pages(_) => ("greeting", None, 0, 0),
+        PeerMessage::LedRanges(_)
+        | PeerMessage::Health(_)
+        | PeerMessage::Quota(_)
+        | PeerMessage::Waiters(_) => ("led", None, 0, 0),
     };
     Gist {
         kind: KINDS.iter().position(|kind| *kind == name).unwrap_or(0),
@@ -122,14 +138,14 @@ fn index_of(message: &Message) -> Index {
         Body::PreVote { last } | Body::Vote { last, .. } => last.index,
         Body::Append(append) => {
             let last = append.entries.last();
-            last.map_or(append.before.index, |entry| entry.index)
+            last.map_or(append.prev.index, |entry| entry.index)
         }
         Body::Report(report) => report.stored,
-        Body::Chunk(chunk) => chunk.head.at.index,
-        Body::ReadIndex { index, .. } => index.unwrap_or(0),
+        Body::SnapshotPart(chunk) => chunk.head.at.index,
+        Body::ReadIndexResponse { index, .. } => index.unwrap_or(0),
         Body::Scrub { at }
         | Body::ScrubSpan { at, .. }
-        | Body::Digested { at, .. }
+        | Body::ScrubResponse { at, .. }
         | Body::Replace { at } => *at,
         Body::Removed { at } => at.index,
         _ => 0,
@@ -168,38 +184,46 @@ pub struct MessageView {
 }
 
 /// A message in full.
-pub(super) fn view(said: &Said) -> MessageView {
+pub(super) fn view(said: &PeerMessage) -> MessageView {
     let Gist {
         kind, range, term, ..
     } = gist(said);
     let fields = match said {
-        Said::Replica(message) => fields_of(message),
-        Said::Asked(asked) | Said::AskedInTerm { asked, .. } | Said::Request { asked, .. } => vec![
+        PeerMessage::Replica(message) => fields_of(message),
+        PeerMessage::Request(asked)
+        | PeerMessage::RequestInTerm {
+            forwarded: asked, ..
+        }
+        | PeerMessage::RequestWithDeadline {
+            forwarded: asked, ..
+        } => vec![
             ("command", command_of(&asked.payload)),
-            ("atLeast", asked.at_least.to_string()),
+            ("atLeast", asked.min_replicas.to_string()),
         ],
-        Said::AskedToRead(asked) | Said::AskedToPage(asked) => vec![
+        PeerMessage::ReadRequest(asked) | PeerMessage::PagedReadRequest(asked) => vec![
             ("command", command_of(&asked.payload)),
             ("level", format!("{:?}", asked.level)),
         ],
-        Said::Answered { outcome, .. } | Said::AnsweredRead { outcome, .. } => {
+        PeerMessage::Response { outcome, .. } | PeerMessage::ReadResponse { outcome, .. } => {
             vec![("outcome", format!("{outcome:?}"))]
         }
-        Said::Map(map) => vec![
+        PeerMessage::Map(map) => vec![
             ("version", map.version.to_string()),
             ("members", map.members.len().to_string()),
         ],
-        Said::Probe(_, member) => vec![("member", member.node.to_string())],
-        Said::Inquiry(inquiry) => vec![("requests", inquiry.requests.len().to_string())],
-        Said::Status { status, .. } => vec![("status", format!("{status:?}"))],
-        Said::Watches { .. } | Said::AskedHost { .. } => Vec::new(),
-        Said::Led(led) => vec![("ranges", led.len().to_string())],
-        Said::Waiting(waiters) => vec![("waiters", waiters.len().to_string())],
-        Said::LargeTransfer(bytes) => vec![("bytes", bytes.to_string())],
-        Said::Quota(bytes) => vec![("quota", bytes.to_string())],
-        Said::Hold { keys, .. } => vec![("keys", keys.len().to_string())],
-        Said::Health(report) => vec![("condition", report.condition.name().to_owned())],
-        Said::Greeting | Said::Pages(_) | Said::Extend { .. } => Vec::new(),
+        PeerMessage::Probe(_, member) => vec![("member", member.node.to_string())],
+        PeerMessage::Inquiry(inquiry) => vec![("requests", inquiry.requests.len().to_string())],
+        PeerMessage::Status { status, .. } => vec![("status", format!("{status:?}"))],
+        PeerMessage::Watches { .. } | PeerMessage::HostRequest { .. } => Vec::new(),
+        PeerMessage::LedRanges(led) => vec![("ranges", led.len().to_string())],
+        PeerMessage::Waiters(waiters) => vec![("waiters", waiters.len().to_string())],
+        PeerMessage::LargeTransfer(bytes) => vec![("bytes", bytes.to_string())],
+        PeerMessage::Quota(bytes) => vec![("quota", bytes.to_string())],
+        PeerMessage::Hold { keys, .. } => vec![("keys", keys.len().to_string())],
+        PeerMessage::Health(report) => vec![("condition", report.condition.name().to_owned())],
+        PeerMessage::MapGossip | PeerMessage::Pages(_) | PeerMessage::ExtendDeadline { .. } => {
+            Vec::new()
+        }
     };
     MessageView {
         kind: KINDS[kind],
@@ -216,9 +240,9 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
             ("last", last.to_string()),
             ("handover", handover.to_string()),
         ],
-        Body::Ballot {
-            asked,
-            pre,
+        Body::VoteResponse {
+            request_term: asked,
+            is_pre_vote: pre,
             granted,
             flagged,
         } => vec![
@@ -229,7 +253,7 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
         ],
         Body::Append(append) => {
             let mut fields = vec![
-                ("before", append.before.to_string()),
+                ("before", append.prev.to_string()),
                 ("commit", append.commit.to_string()),
                 ("round", append.round.to_string()),
             ];
@@ -241,30 +265,39 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
             ("stored", report.stored.to_string()),
             ("applied", report.applied.to_string()),
             ("round", report.round.to_string()),
-            ("missing", report.missing.is_some().to_string()),
+            ("missing", report.mismatch.is_some().to_string()),
         ],
-        Body::Chunk(chunk) => vec![
+        Body::SnapshotPart(chunk) => vec![
             ("at", chunk.head.at.to_string()),
             ("number", chunk.number.to_string()),
             ("bytes", chunk.bytes.len().to_string()),
             ("last", chunk.last.to_string()),
         ],
-        Body::ChunkStored { next, .. } => vec![("next", next.to_string())],
+        Body::PartStored { next, .. } => vec![("next", next.to_string())],
         Body::Committed { upto } => vec![("commit", upto.to_string())],
-        Body::AskIndex { at_least, .. } | Body::ConfirmIndex { at_least, .. } => {
+        Body::ReadIndexRequest {
+            min_replicas: at_least,
+            ..
+        }
+        | Body::ConfirmingIndexRequest {
+            min_replicas: at_least,
+            ..
+        } => {
             vec![("atLeast", at_least.to_string())]
         }
-        Body::ReadIndex { index, .. } => vec![("index", format!("{index:?}"))],
+        Body::ReadIndexResponse { index, .. } => vec![("index", format!("{index:?}"))],
         Body::Removed { at } => vec![("at", at.to_string())],
         Body::Scrub { at } | Body::ScrubSpan { at, .. } | Body::Replace { at } => {
             vec![("at", at.to_string())]
         }
-        Body::Digested { at, digest } => {
+        Body::ScrubResponse { at, digest } => {
             vec![("at", at.to_string()), ("digest", format!("{digest:016x}"))]
         }
-        Body::Probe { passed_on } => vec![("passedOn", passed_on.to_string())],
+        Body::Probe {
+            forwarded: passed_on,
+        } => vec![("passedOn", passed_on.to_string())],
         Body::Clock { time_ms, .. } => vec![("timeMs", time_ms.to_string())],
-        Body::Handover | Body::HandoverDeclined | Body::Gone => Vec::new(),
+        Body::Handover | Body::HandoverDeclined | Body::Destroyed => Vec::new(),
     }
 }
 

@@ -7,7 +7,7 @@ use super::events::{Kind, Row};
 use super::packets::{Gist, MAX_MESSAGES, PacketView, Reported, gist, view};
 use super::ring::{Due, Ring};
 use crate::network::Arrival;
-use trilith_cluster::ring::node::{Packet, Said};
+use trilith_cluster::ring::mux::{Packet, PeerMessage};
 use trilith_store::sorted::SortedMap;
 
 /// The number of packets kept for [`Ring::packet`].
@@ -29,7 +29,7 @@ pub(super) struct Traffic {
     pub(super) flights: SortedMap<u64, Flight>,
     last_id: u64,
     /// Messages are stored apart from the view, and formatted only on demand.
-    recent: VecDeque<(PacketView, Vec<Said>)>,
+    recent: VecDeque<(PacketView, Vec<PeerMessage>)>,
     reported: Reported,
 }
 
@@ -86,10 +86,13 @@ impl Ring {
             from,
             to,
             sent_ms: self.cluster.now_us as f64 / 1e3,
-            count: packet.said.len(),
+            count: packet.messages.len(),
             messages: Vec::new(),
         };
-        let messages = packet.said.iter().filter(|message| gist(message).kind > 0);
+        let messages = packet
+            .messages
+            .iter()
+            .filter(|message| gist(message).kind > 0);
         let recent = &mut self.traffic.recent;
         if recent.len() >= MAX_RECENT_PACKETS {
             recent.pop_front();

@@ -3,7 +3,7 @@
 use super::super::growth::Step;
 use super::*;
 use trilith_cluster::ring::META;
-use trilith_cluster::ring::meta::{Moving, Proposal};
+use trilith_cluster::ring::meta::{MoveSettings, Proposal};
 use trilith_store::storage::faulty::CrashMode;
 
 fn growing(seed: u64, faults: &[FaultKind]) -> Setup {
@@ -113,9 +113,9 @@ fn nothing_moves_while_moving_is_paused() {
     run_to_step(&mut simulation, Step::Join);
     propose(
         &mut simulation,
-        Proposal::Moving(Moving {
+        Proposal::MoveSettings(MoveSettings {
             paused: true,
-            ..Moving::default()
+            ..MoveSettings::default()
         }),
     );
     let pauses = |simulation: &Simulation| {
@@ -135,7 +135,10 @@ fn nothing_moves_while_moving_is_paused() {
     simulation.run_to(paused_ms + 5_000);
     assert_eq!((simulation.begun, simulation.moved_bytes), before);
     assert!(simulation.is_in_place().is_err());
-    propose(&mut simulation, Proposal::Moving(Moving::default()));
+    propose(
+        &mut simulation,
+        Proposal::MoveSettings(MoveSettings::default()),
+    );
     let report = run_to_end(simulation);
     assert!(report.is_clean(), "{report:#?}");
     assert_eq!(report.phases.len(), 4);
@@ -143,16 +146,16 @@ fn nothing_moves_while_moving_is_paused() {
 
 #[test]
 fn snapshots_leave_no_faster_than_the_map_allows() {
-    let slow = Moving {
+    let slow = MoveSettings {
         bytes_per_second: 50,
-        ..Moving::default()
+        ..MoveSettings::default()
     };
     let mut simulation = Simulation::new(Setup {
         arcs: 16,
         ..growing(7, &[])
     });
     simulation.run_to(1_500);
-    propose(&mut simulation, Proposal::Moving(slow));
+    propose(&mut simulation, Proposal::MoveSettings(slow));
     run_to_step(&mut simulation, Step::Join);
     let since_ms = simulation.progress().now_ms;
     simulation.run_to(since_ms + 6_000);
@@ -165,7 +168,10 @@ fn snapshots_leave_no_faster_than_the_map_allows() {
         later <= 5 * 6 * 50 + PARTS_MOST,
         "{later} bytes in six seconds"
     );
-    propose(&mut simulation, Proposal::Moving(Moving::default()));
+    propose(
+        &mut simulation,
+        Proposal::MoveSettings(MoveSettings::default()),
+    );
     let report = run_to_end(simulation);
     assert!(report.is_clean(), "{report:#?}");
 }

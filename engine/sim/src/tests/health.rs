@@ -5,7 +5,7 @@ use crate::cluster::Controller;
 use crate::network::LinkFault;
 use crate::simulation::driver_options;
 use trilith_cluster::ring::lineage::{Claim, Verdict};
-use trilith_cluster::ring::node::Said;
+use trilith_cluster::ring::mux::PeerMessage;
 use trilith_cluster::ring::replica::Mutation;
 use trilith_redis::Mode;
 use trilith_store::storage::Object;
@@ -204,8 +204,8 @@ fn a_late_report_does_not_displace_the_process_that_was_admitted() {
     simulation.run_to(4_500);
     let [member, witness] = [0, 2].map(|it| simulation.cluster.machines[it].node.clone().unwrap());
     let backlog = simulation.cluster.machines[2].backlog.iter();
-    let mut said = (backlog.filter(|it| it.from == member.id())).flat_map(|it| &it.said);
-    assert!(said.any(|said| matches!(said, Said::Health(_))));
+    let mut said = (backlog.filter(|it| it.from == member.id())).flat_map(|it| &it.messages);
+    assert!(said.any(|said| matches!(said, PeerMessage::Health(_))));
     simulation.cluster.machines[2].resume();
     simulation.dial();
     simulation.run_to(6_000);
@@ -233,7 +233,7 @@ fn a_witness_without_a_map_does_not_take_a_copy_for_a_rollback() {
     assert!(witness.view().map.is_none());
     let mut claim = Claim::default();
     claim.lineage.push(7, 0, false);
-    let verdict = witness.judge(member, "elsewhere:6379", &claim);
+    let verdict = witness.verify_peer(member, "elsewhere:6379", &claim);
     assert_eq!(verdict, Verdict::Undecided);
 }
 

@@ -60,7 +60,7 @@ pub(super) fn attach(node: &Node, now_us: Arc<AtomicU64>, random: Random) -> Arc
     hub.set_users(UsersStatus::Current, 0, Users::new());
     // Only keyspace notifications depend on who leads, and they are off.
     let (_, notifier) = KeyEvents::new(&hub, node.mode(), |_| false);
-    node.watch(notifier);
+    node.add_listener(notifier);
     hub
 }
 

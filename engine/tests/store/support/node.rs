@@ -4,7 +4,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use trilith::command::{Command, Parsed, Reply, parse};
 use trilith::ring::Quorum;
-use trilith::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, Start};
+use trilith::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, StartMode};
 use trilith::sim::TestRuntime;
 use trilith::{FaultyStorage, Options, Result};
 
@@ -16,8 +16,8 @@ impl Node {
         runtime: TestRuntime,
         store: Options,
     ) -> Result<Self> {
-        let start = Start::Found {
-            quorum: Quorum::ALONE,
+        let start = StartMode::Bootstrap {
+            quorum: Quorum::SINGLE,
         };
         let options = DriverOptions {
             store,

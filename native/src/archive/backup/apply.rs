@@ -62,12 +62,12 @@ impl Carried {
                 said.push(format!("Applied: {quorum}."));
             }
             if let Some(moving) = self.manifest.moving {
-                let rate = meta::Moving {
+                let rate = meta::MoveSettings {
                     paused: false,
                     bytes_per_second: moving.bytes_per_second,
                     at_once: moving.at_once,
                 };
-                node.propose(Proposal::Moving(rate)).await?;
+                node.propose(Proposal::MoveSettings(rate)).await?;
             }
             if !self.manifest.config.is_empty() {
                 let options = self.manifest.config.iter();
@@ -136,7 +136,7 @@ impl Carried {
             let [n, w, r] = [quorum.n, quorum.w, quorum.r].map(|number| number.to_string());
             order(&here, &["RING", "QUORUM", &n, &w, &r], quorum.to_string());
         }
-        let founded = meta::Moving::default();
+        let founded = meta::MoveSettings::default();
         let is_founded = status.moving.bytes_per_second == founded.bytes_per_second
             && status.moving.at_once == founded.at_once;
         if let Some(moving) = self.manifest.moving

@@ -199,7 +199,7 @@ impl<'a> Job<'a> {
         done.push((file, origin));
         self.bar.show(Progress {
             bytes: done.len() as u64,
-            of_bytes: u64::from(RANGE_COUNT),
+            total_bytes: u64::from(RANGE_COUNT),
             items: done.iter().map(|(file, _)| file.keys).sum(),
         });
         Ok(())

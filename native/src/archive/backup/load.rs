@@ -34,7 +34,7 @@ pub async fn check_files<'a>(folder: &Path, manifest: &'a Manifest) -> Vec<Check
         bytes += file.bytes;
         bar.show(Progress {
             bytes,
-            of_bytes,
+            total_bytes: of_bytes,
             items: 0,
         });
     }
@@ -59,8 +59,8 @@ async fn check_file(folder: &Path, file: &RangeFile) -> Result<(), String> {
     }
     let found = inspect(reader, object, true, |_| {}).await;
     let found = found.map_err(|error| error.to_string())?;
-    let whole = found.snapshot.and_then(|snapshot| snapshot.whole);
-    let whole = whole.filter(|whole| whole.checked && whole.end == file.bytes);
+    let whole = found.snapshot.and_then(|snapshot| snapshot.counts);
+    let whole = whole.filter(|whole| whole.has_checksum && whole.end == file.bytes);
     let whole = whole.ok_or("checksum is missing or not at the end of the file")?;
     if whole.keys != file.keys || !whole.unsupported.is_empty() {
         return Err(format!(
@@ -95,7 +95,7 @@ pub async fn load<K: Sink>(folder: &Path, wanted: Wanted, sink: &mut K) -> Resul
     let storage = Folder::new(folder.join(RANGES));
     let options = Options {
         skip_unsupported: wanted.skip_unsupported,
-        to: None,
+        until: None,
         now_ms: NativeRuntime::new().wall_ms(),
     };
     let bar = Bar::new("Loading");
@@ -107,7 +107,7 @@ pub async fn load<K: Sink>(folder: &Path, wanted: Wanted, sink: &mut K) -> Resul
         let tell = |progress: Progress| {
             bar.show(Progress {
                 bytes: before + progress.bytes,
-                of_bytes,
+                total_bytes: of_bytes,
                 items: items + progress.items,
             });
         };
@@ -120,7 +120,7 @@ pub async fn load<K: Sink>(folder: &Path, wanted: Wanted, sink: &mut K) -> Resul
         all.files.extend(report.files);
         all.expired += report.expired;
         all.lost += report.lost;
-        all.last = all.last.max(report.last);
+        all.last_timestamp = all.last_timestamp.max(report.last_timestamp);
     }
     Ok(all)
 }

@@ -167,7 +167,7 @@ impl<'a> Spans<'a> {
         let files = || self.done.iter().map(|(file, _)| file);
         self.bar.show(Progress {
             bytes: files().map(|file| file.bytes).sum(),
-            of_bytes: 0,
+            total_bytes: 0,
             items: files().map(|file| file.keys).sum(),
         });
         Ok(())

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 use trilith::archive::aof::{Chain, TimeSpan};
 use trilith::restore::{
-    Depth, Gathered, Libraries, Log, Options, Report, Sink, Standing, Survey, covered_by_all,
+    AofDir, Inventory, Libraries, Options, RangeCoverage, RangeSources, Report, ScanDepth, Sink,
+    covered_by_all,
 };
 use trilith::ring::Mode;
 use trilith::{Error, Runtime};
@@ -36,10 +37,10 @@ pub struct Archive {
     origin: Origin,
     mode: Mode,
     source: Source,
-    log: Log<Folder>,
-    survey: Survey,
+    log: AofDir<Folder>,
+    survey: Inventory,
     /// How it stands at the moment that is wanted, and the files that tell of it; `None` if it says nothing of that.
-    told: Option<(Chain, Standing)>,
+    told: Option<(Chain, RangeCoverage)>,
 }
 
 impl Archive {
@@ -56,9 +57,9 @@ impl Archive {
         };
         let fail = |error: Error| failed(&source, &error);
         let (folder, object) = source.open()?;
-        let log = Log::open(folder, object).await.map_err(fail)?;
+        let log = AofDir::open(folder, object).await.map_err(fail)?;
         let bar = Bar::new(&format!("Scanning {}", directory.display()));
-        let survey = log.survey(Depth::Times, to, |progress| bar.show(progress));
+        let survey = log.scan(ScanDepth::Times, to, |progress| bar.show(progress));
         let survey = survey.await.map_err(fail)?;
         drop(bar);
         if to.is_some() {
@@ -78,8 +79,8 @@ impl Archive {
     /// Finds out how it stands, once it is known which second is the newest that any archive tells of.
     fn compare(&mut self, to: Option<u64>, newest: Option<u64>) {
         let chain = self.survey.chain_at(to);
-        self.told =
-            chain.and_then(|chain| Some((chain.clone(), self.survey.standing(chain, newest)?)));
+        self.told = chain
+            .and_then(|chain| Some((chain.clone(), self.survey.range_coverage(chain, newest)?)));
     }
 }
 
@@ -88,7 +89,7 @@ pub struct Plan {
     archives: Vec<Archive>,
     /// The mode of the cluster that wrote them.
     pub mode: Mode,
-    gathered: Gathered,
+    gathered: RangeSources,
     wanted: Wanted,
     /// What is not certain, or not there; and what was restored besides keys.
     pub remarks: Vec<String>,
@@ -109,7 +110,9 @@ impl Plan {
             archives.push(Archive::look(directory, wanted.to).await?);
         }
         let mut remarks = find::check_cluster(&archives)?;
-        let last = archives.iter().filter_map(|archive| archive.survey.last());
+        let last = archives
+            .iter()
+            .filter_map(|archive| archive.survey.last_timestamp());
         let last = last.max();
         if let Some(to) = wanted.to
             && last.is_none_or(|last| last < to)
@@ -121,10 +124,10 @@ impl Plan {
         }
         let standings = archives.iter().map(|archive| match &archive.told {
             Some((_, standing)) => standing.clone(),
-            None => Standing::default(),
+            None => RangeCoverage::default(),
         });
         let mode = mode_of(&archives);
-        let gathered = Gathered::of(&standings.collect::<Vec<_>>(), mode);
+        let gathered = RangeSources::select(&standings.collect::<Vec<_>>(), mode);
         if !gathered.missing.is_empty() {
             let ranges = name_ranges(&gathered.missing);
             if !partial {
@@ -157,7 +160,7 @@ impl Plan {
     /// Those of the files.
     pub async fn libraries(&self) -> Result<Option<Libraries>, Problem> {
         let maps = self.archives.iter().flat_map(|archive| &archive.origin.map);
-        let newest = maps.max_by_key(|map| map.version).map(Libraries::of_map);
+        let newest = maps.max_by_key(|map| map.version).map(Libraries::from_map);
         if self.wanted.to.is_none() && newest.is_some() {
             return Ok(newest);
         }
@@ -180,11 +183,11 @@ impl Plan {
     pub async fn load<K: Sink>(&self, sink: &mut K) -> Result<Report, Problem> {
         let options = Options {
             skip_unsupported: self.wanted.skip_unsupported,
-            to: self.wanted.to,
+            until: self.wanted.to,
             now_ms: NativeRuntime::new().wall_ms(),
         };
         let mut all = Report::default();
-        for (archive, ranges) in self.archives.iter().zip(&self.gathered.from) {
+        for (archive, ranges) in self.archives.iter().zip(&self.gathered.by_archive) {
             let Some((chain, standing)) = archive.told.as_ref().filter(|_| !ranges.is_empty())
             else {
                 continue;
@@ -203,7 +206,7 @@ impl Plan {
                 .await
                 .map_err(|error| failed(&archive.source, &error))?;
             all.expired += report.expired;
-            all.last = all.last.max(report.last);
+            all.last_timestamp = all.last_timestamp.max(report.last_timestamp);
             all.files.extend(report.files);
         }
         Ok(all)
@@ -220,7 +223,7 @@ fn mode_of(archives: &[Archive]) -> Mode {
 
 /// The seconds that all ranges are covered in, as a remedy.
 fn covered(archives: &[Archive]) -> (Vec<TimeSpan>, String) {
-    let surveys: Vec<&Survey> = archives.iter().map(|archive| &archive.survey).collect();
+    let surveys: Vec<&Inventory> = archives.iter().map(|archive| &archive.survey).collect();
     let covered = covered_by_all(&surveys, mode_of(archives));
     let text = words::covered(&covered);
     (covered, text)

@@ -16,11 +16,11 @@ pub fn text(plan: &Plan, report: &Report, keys: u64, where_to: &str) -> String {
     };
     let keys = count(keys, "key");
     let mut text = format!("Restored the cluster {moment} {where_to}: {keys}.\n");
-    if let Some(last) = report.last {
+    if let Some(last) = report.last_timestamp {
         text.push_str(&format!("Last write: {}.\n", timestamp::show(last)));
     }
     let mut table = Table::new(&["archive", "node", "#ranges", "covers from", "to"]);
-    for (archive, ranges) in plan.archives.iter().zip(&plan.gathered.from) {
+    for (archive, ranges) in plan.archives.iter().zip(&plan.gathered.by_archive) {
         let (from, to) = times(archive);
         let or_blank =
             |second: Option<u64>| plain(second.map_or_else(String::new, timestamp::show));
@@ -46,7 +46,7 @@ pub fn text(plan: &Plan, report: &Report, keys: u64, where_to: &str) -> String {
 
 /// For programs.
 pub fn json(plan: &Plan, report: &Report, keys: u64) -> Value {
-    let archives = plan.archives.iter().zip(&plan.gathered.from);
+    let archives = plan.archives.iter().zip(&plan.gathered.by_archive);
     let archives = archives.map(|(archive, ranges)| {
         let (from, to) = times(archive);
         json!({
@@ -60,7 +60,7 @@ pub fn json(plan: &Plan, report: &Report, keys: u64) -> Value {
         "to": plan.wanted.to,
         "keys": keys,
         "expired": report.expired,
-        "last": report.last,
+        "last": report.last_timestamp,
         "ranges": usize::from(plan.mode.range_count()) - plan.gathered.missing.len(),
         "missing": plan.gathered.missing,
         "behind": plan.gathered.behind,
@@ -79,6 +79,6 @@ fn times(archive: &Archive) -> (Option<u64>, Option<u64>) {
     let covered = archive.survey.covered();
     (
         covered.first().map(|covered| covered.from),
-        archive.survey.last(),
+        archive.survey.last_timestamp(),
     )
 }

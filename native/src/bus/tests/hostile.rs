@@ -65,7 +65,7 @@ pub(super) fn head(version: u16, status: u8) -> Vec<u8> {
 async fn members(one: BusConfig, two: BusConfig) -> [TestNode; 2] {
     let [one, two] = [one, two].map(TestNode::start);
     one.bus
-        .learn(&map_of(&[(1, &one.address()), (2, &two.address())]));
+        .on_map_change(&map_of(&[(1, &one.address()), (2, &two.address())]));
     one.bus.send(packet_of(1, 2, 1));
     [one, two]
 }
@@ -265,7 +265,8 @@ async fn a_node_does_not_connect_to_itself() {
 async fn a_node_does_not_dial_the_member_whose_address_it_took_over() {
     let node = TestNode::new(1, Some(secret()));
     let address = node.address();
-    node.bus.learn(&map_of(&[(1, &address), (5, &address)]));
+    node.bus
+        .on_map_change(&map_of(&[(1, &address), (5, &address)]));
     node.bus.send(packet_of(1, 5, 1));
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(node.refused(Refusal::Itself), 0);
@@ -278,7 +279,7 @@ async fn another_node_than_the_one_that_was_looked_for_is_refused() {
         TestNode::new(2, Some(secret())),
     );
     one.bus
-        .learn(&map_of(&[(1, &one.address()), (5, &two.address())]));
+        .on_map_change(&map_of(&[(1, &one.address()), (5, &two.address())]));
     one.bus.send(packet_of(1, 5, 1));
     until("a refusal", || one.refused(Refusal::Stranger) > 0).await;
     assert!(two.heard().is_empty() && !one.is_connected(5));

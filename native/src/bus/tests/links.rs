@@ -7,7 +7,7 @@ fn pair(secret: Option<Secret>) -> [TestNode; 2] {
     let nodes = [1, 2].map(|id| TestNode::new(id, secret.clone()));
     let map = map_of(&[(1, &nodes[0].address()), (2, &nodes[1].address())]);
     for node in &nodes {
-        node.bus.learn(&map);
+        node.bus.on_map_change(&map);
     }
     nodes
 }
@@ -56,7 +56,7 @@ async fn a_node_that_joins_is_heard_and_answered_before_a_map_tells_of_it() {
         TestNode::new(1, Some(secret())),
         TestNode::new(2, Some(secret())),
     );
-    old.bus.learn(&map_of(&[(1, &old.address())]));
+    old.bus.on_map_change(&map_of(&[(1, &old.address())]));
     let met = new.bus.meet(&old.address()).await.unwrap();
     assert_eq!(met, NodeId(1));
     new.bus.send(packet_of(2, 1, 5));
@@ -82,7 +82,7 @@ async fn a_node_that_starts_again_is_connected_again() {
         listen,
         ..config(2, Some(secret()))
     });
-    again.bus.learn(&map);
+    again.bus.on_map_change(&map);
     until("the connection", || {
         one.is_connected(2) && again.is_connected(1)
     })
@@ -101,7 +101,7 @@ async fn a_node_that_starts_again_elsewhere_is_found_by_what_it_says() {
     let again = TestNode::new(2, Some(secret()));
     again
         .bus
-        .learn(&map_of(&[(1, &one.address()), (2, &again.address())]));
+        .on_map_change(&map_of(&[(1, &one.address()), (2, &again.address())]));
     until("its connection", || again.is_connected(1)).await;
     until("the connection", || one.is_connected(2)).await;
     one.bus.send(packet_of(1, 2, 1));
@@ -117,7 +117,7 @@ async fn a_queue_that_is_full_drops_and_counts_and_never_blocks() {
     config.limits.queue_bytes = 1000;
     let one = TestNode::start(config);
     one.bus
-        .learn(&map_of(&[(1, &one.address()), (2, &address)]));
+        .on_map_change(&map_of(&[(1, &one.address()), (2, &address)]));
     for number in 0..1000 {
         one.bus.send(packet_of(1, 2, number));
     }
@@ -134,9 +134,9 @@ async fn a_node_that_has_left_the_map_is_dropped() {
     let [one, two] = pair(None);
     until("the connection", || one.is_connected(2)).await;
     two.bus.close().await;
-    one.bus.learn(&map_of(&[(1, &one.address())]));
+    one.bus.on_map_change(&map_of(&[(1, &one.address())]));
     until("its loss", || {
-        one.bus.learn(&map_of(&[(1, &one.address())]));
+        one.bus.on_map_change(&map_of(&[(1, &one.address())]));
         one.bus.links().is_empty()
     })
     .await;
@@ -153,7 +153,7 @@ async fn a_connection_on_which_nothing_is_said_stays() {
     }
     let [one, two] = configs.map(TestNode::start);
     let map = map_of(&[(1, &one.address()), (2, &two.address())]);
-    one.bus.learn(&map);
+    one.bus.on_map_change(&map);
     let stands = || one.link(2).is_some_and(|link| link.connected_for_ms > 700);
     until("a connection that stands", stands).await;
     assert_eq!(two.refused(Refusal::Silent), 0);

@@ -12,7 +12,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use trilith::ring::Quorum;
 use trilith::ring::meta::Proposal;
-use trilith::ring::node::{Forwarded, Said};
+use trilith::ring::mux::{ForwardedRequest, PeerMessage};
 
 use super::*;
 
@@ -21,18 +21,18 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// A packet that says as many things as there are sizes.
 pub(super) fn packet(from: u64, to: u64, sizes: &[usize]) -> Packet {
     let say = |(number, &size): (usize, &usize)| {
-        Said::Asked(Forwarded {
+        PeerMessage::Request(ForwardedRequest {
             request: number as u64,
             range: 0,
             payload: Bytes::from(vec![number as u8; size]),
-            at_least: 1,
+            min_replicas: 1,
         })
     };
     Packet {
         from: NodeId(from),
         to: NodeId(to),
         map_version: 0,
-        said: sizes.iter().enumerate().map(say).collect(),
+        messages: sizes.iter().enumerate().map(say).collect(),
     }
 }
 
@@ -135,9 +135,10 @@ impl TestNode {
 }
 
 /// A map of members by id and clients' address.
-fn map_of(members: &[(u64, &str)]) -> Map {
+fn map_of(members: &[(u64, &str)]) -> ClusterMap {
     let (id, address) = members[0];
-    let mut map = Map::alone(NodeId(id), address.into(), "zone".into(), Quorum::ALONE);
+    let mut map =
+        ClusterMap::single_node(NodeId(id), address.into(), "zone".into(), Quorum::SINGLE);
     for (id, address) in &members[1..] {
         let join = Proposal::join(NodeId(*id), (*address).into(), "zone".into());
         map.apply(&join).unwrap();

@@ -24,7 +24,7 @@ fn scattered(ids: &[u64]) -> Vec<TestNode> {
     let nodes = ids.iter().map(|id| TestNode::new(*id, Some(secret())));
     let nodes: Vec<TestNode> = nodes.collect();
     for node in &nodes {
-        node.bus.learn(&map);
+        node.bus.on_map_change(&map);
     }
     nodes
 }
@@ -82,7 +82,7 @@ async fn a_node_says_whether_it_belongs_to_a_cluster() {
     let address = one.address();
     let look = || two.bus.look_at(&address);
     assert_eq!(look().await.unwrap(), Found::New(NodeId(1)));
-    one.bus.learn(&map_of(&[(1, &address)]));
+    one.bus.on_map_change(&map_of(&[(1, &address)]));
     assert_eq!(
         look().await.unwrap(),
         Found::Member(NodeId(1), trilith::ring::Mode::Cluster)
@@ -99,7 +99,7 @@ async fn a_node_knows_how_far_its_clock_is_off_most_others() {
     let addresses: Vec<String> = nodes.iter().map(TestNode::address).collect();
     let members: Vec<(u64, &str)> = (1..).zip(addresses.iter().map(String::as_str)).collect();
     let map = map_of(&members);
-    nodes.iter().for_each(|node| node.bus.learn(&map));
+    nodes.iter().for_each(|node| node.bus.on_map_change(&map));
     let are_heard = || {
         let peers = nodes.iter().flat_map(|node| node.bus.0.shared.peers());
         peers.filter(|peer| peer.clock_ahead_ms().is_some()).count() == 6

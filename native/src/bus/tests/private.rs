@@ -81,7 +81,7 @@ fn private(node: u64, secret: Option<Secret>, tls: Option<Tls>) -> BusConfig {
 fn pair(one: BusConfig, two: BusConfig) -> [TestNode; 2] {
     let [one, two] = [one, two].map(TestNode::start);
     let map = map_of(&[(1, &one.address()), (2, &two.address())]);
-    one.bus.learn(&map);
+    one.bus.on_map_change(&map);
     one.bus.send(packet_of(1, 2, 7));
     [one, two]
 }

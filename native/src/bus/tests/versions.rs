@@ -25,7 +25,7 @@ async fn an_older_node_is_admitted_until_the_map_has_newer_semantics() {
     until("the link", || node.link(9).is_some()).await;
     assert_eq!(node.bus.semantics_of(NodeId(9)), OLDEST_SEMANTICS);
 
-    node.bus.learn(&map_of(&[(1, &node.address())]));
+    node.bus.on_map_change(&map_of(&[(1, &node.address())]));
     assert_eq!(node.bus.oldest_semantics(), SEMANTICS);
     let packet = postcard::to_allocvec(&packet_of(9, 1, 1)).unwrap();
     let mut frame = Vec::new();

@@ -186,8 +186,8 @@ impl OpenBackup {
     /// The reply to OPEN.
     pub fn head(&self) -> Reply {
         let Position { at, time_ms } = self.backup.position();
-        let changed = self.backup.changed();
-        let (keys, keys_with_deadline) = self.backup.keys();
+        let changed = self.backup.last_change();
+        let (keys, keys_with_deadline) = self.backup.key_counts();
         let head = Head {
             range: self.range,
             term: at.term,

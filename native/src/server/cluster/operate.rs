@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use trilith::command::{Reply, parse_integer, subcommand};
 use trilith::ring::driver::{RangeStatus, View};
-use trilith::ring::meta::{Map, Moving, Proposal};
+use trilith::ring::meta::{ClusterMap, MoveSettings, Proposal};
 use trilith::ring::placement::State;
 use trilith::ring::{META, NodeId, Quorum, RangeId};
 use trilith::slot::RANGE_COUNT;
@@ -74,7 +74,7 @@ async fn run(operation: Operation, member: &Member) -> Reply {
             Ok(())
         }
         Operation::Recover(range) => member.recover(range).await,
-        Operation::Recreate(range) => member.begin_anew(range).await,
+        Operation::Recreate(range) => member.recreate_range(range).await,
     };
     done.map_or_else(|error| failed(&error), |()| Reply::OK)
 }
@@ -113,7 +113,7 @@ fn proposal(name: &str, words: &[Bytes], view: &View) -> Result<Proposal, Reply>
         ("remove", [node]) => {
             let node = find_member(node, map)?;
             check_another_holds(node, map)?;
-            if map.members[&node].state == State::Active && !view.silent.contains(&node) {
+            if map.members[&node].state == State::Active && !view.unreachable.contains(&node) {
                 return Err(refused(format!(
                     "node {} is running and active: RING DRAIN it first, or stop it to remove it without draining",
                     short_id(node)
@@ -127,7 +127,7 @@ fn proposal(name: &str, words: &[Bytes], view: &View) -> Result<Proposal, Reply>
         ("replace-after", [seconds]) => Ok(Proposal::ReplaceAfter(
             1000 * u64::from(number::<u32>(seconds)?),
         )),
-        ("moving", words) => moving(words, map.moving).map(Proposal::Moving),
+        ("moving", words) => moving(words, map.moving).map(Proposal::MoveSettings),
         _ => Err(Reply::SYNTAX),
     }
 }
@@ -137,13 +137,13 @@ fn number<T: TryFrom<i64>>(word: &[u8]) -> Result<T, Reply> {
     T::try_from(number).map_err(|_| Reply::NOT_AN_INTEGER)
 }
 
-fn moving(words: &[Bytes], now: Moving) -> Result<Moving, Reply> {
+fn moving(words: &[Bytes], now: MoveSettings) -> Result<MoveSettings, Reply> {
     match words {
-        [word] if word.eq_ignore_ascii_case(b"pause") => Ok(Moving {
+        [word] if word.eq_ignore_ascii_case(b"pause") => Ok(MoveSettings {
             paused: true,
             ..now
         }),
-        [word] if word.eq_ignore_ascii_case(b"resume") => Ok(Moving {
+        [word] if word.eq_ignore_ascii_case(b"resume") => Ok(MoveSettings {
             paused: false,
             ..now
         }),
@@ -154,7 +154,7 @@ fn moving(words: &[Bytes], now: Moving) -> Result<Moving, Reply> {
                     "both limits must be greater than 0: use RING MOVING PAUSE to stop rebalancing",
                 ));
             }
-            Ok(Moving {
+            Ok(MoveSettings {
                 paused: now.paused,
                 bytes_per_second,
                 at_once,
@@ -165,7 +165,7 @@ fn moving(words: &[Bytes], now: Moving) -> Result<Moving, Reply> {
 }
 
 /// A member by its id, in either form, or by its address.
-fn find_member(word: &[u8], map: &Map) -> Result<NodeId, Reply> {
+fn find_member(word: &[u8], map: &ClusterMap) -> Result<NodeId, Reply> {
     let by_address = |&node: &NodeId| map.members[&node].address.as_bytes() == word;
     let named = parse_id(word).filter(|node| map.members.contains_key(node));
     let node = named.or_else(|| map.members.keys().copied().find(by_address));
@@ -177,7 +177,7 @@ fn find_member(word: &[u8], map: &Map) -> Result<NodeId, Reply> {
     })
 }
 
-fn check_another_holds(node: NodeId, map: &Map) -> Result<(), Reply> {
+fn check_another_holds(node: NodeId, map: &ClusterMap) -> Result<(), Reply> {
     let mut others = map.members.iter().filter(|(id, _)| **id != node);
     if others.any(|(_, member)| member.state == State::Active) {
         return Ok(());

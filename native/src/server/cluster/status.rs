@@ -3,7 +3,7 @@
 use serde::Serialize;
 use trilith::ring::driver::{RangeStatus, View};
 use trilith::ring::health::Condition;
-use trilith::ring::meta::{Map, MemberInfo, Moving};
+use trilith::ring::meta::{ClusterMap, MemberInfo, MoveSettings};
 use trilith::ring::placement::State;
 use trilith::ring::{Mode, NodeId, Quorum, RangeId};
 
@@ -18,7 +18,7 @@ struct Status {
     version: u64,
     mode: Mode,
     quorum: Option<QuorumStatus>,
-    moving: Option<Moving>,
+    moving: Option<MoveSettings>,
     members: Vec<MemberStatus>,
     progress: ProgressStatus,
     /// The setting of RING REPLACE-AFTER; 0 if it is off.
@@ -143,7 +143,7 @@ fn quorum(quorum: Quorum) -> QuorumStatus {
     }
 }
 
-fn members(map: &Map, view: &View, topology: &Topology<'_>) -> Vec<MemberStatus> {
+fn members(map: &ClusterMap, view: &View, topology: &Topology<'_>) -> Vec<MemberStatus> {
     let leaders = |node: NodeId| {
         let ranges = 0..map.mode.range_count();
         ranges
@@ -153,7 +153,7 @@ fn members(map: &Map, view: &View, topology: &Topology<'_>) -> Vec<MemberStatus>
     let copies = |node: NodeId| {
         let ranges = map.mode.ranges();
         ranges
-            .filter(|&range| map.wanted(range).0.contains(&node))
+            .filter(|&range| map.target_placement(range).0.contains(&node))
             .count()
     };
     let member = |(&node, info): (&NodeId, &MemberInfo)| MemberStatus {

@@ -3,8 +3,8 @@
 use trilith::command::testing::split_args as split;
 use trilith::command::{Encoder, Protocol, Reply};
 use trilith::ring::driver::{RangeStatus, View};
-use trilith::ring::meta::{Map, Proposal};
-use trilith::ring::node::Progress;
+use trilith::ring::meta::{ClusterMap, Proposal};
+use trilith::ring::mux::MoveProgress;
 use trilith::ring::{NodeId, Quorum, RangeId};
 use trilith::slot::RANGE_COUNT;
 
@@ -19,10 +19,10 @@ pub const C: NodeId = NodeId(0xc3);
 pub const ADDRESS: &str = "127.0.0.1:7000";
 
 /// The map of three nodes on ports 7000 to 7002, quorums 3 2 2.
-pub fn map() -> Map {
+pub fn map() -> ClusterMap {
     let quorum = Quorum::new(3, 2, 2).unwrap();
     let address = |port: u16| format!("127.0.0.1:{port}");
-    let mut map = Map::alone(A, address(7000), "east".into(), quorum);
+    let mut map = ClusterMap::single_node(A, address(7000), "east".into(), quorum);
     for (node, port) in [(B, 7001), (C, 7002)] {
         map.apply(&Proposal::join(node, address(port), "west".into()))
             .unwrap();
@@ -41,9 +41,9 @@ pub fn interleaved() -> View {
         routes: (0..RANGE_COUNT)
             .map(|range| nodes[usize::from(range % 3)])
             .collect(),
-        led: vec![true; usize::from(RANGE_COUNT)],
-        silent: [].into(),
-        progress: Progress::default(),
+        has_leader: vec![true; usize::from(RANGE_COUNT)],
+        unreachable: [].into(),
+        progress: MoveProgress::default(),
     }
 }
 

@@ -96,7 +96,7 @@ fn every_slot_is_covered_whatever_is_not_known() {
         // All other nodes are silent, and nothing is known of routes.
         View {
             routes: Vec::new(),
-            silent: [B, C].into(),
+            unreachable: [B, C].into(),
             ..interleaved()
         },
         // A node that has been taken off the map.
@@ -122,7 +122,7 @@ fn every_slot_is_covered_whatever_is_not_known() {
 #[test]
 fn the_lines_of_nodes_name_slots_and_which_node_is_silent() {
     let view = View {
-        silent: [C].into(),
+        unreachable: [C].into(),
         ..in_blocks()
     };
     assert_eq!(
@@ -151,7 +151,7 @@ fn shards_are_one_a_node() {
 #[test]
 fn the_state_is_ok_even_with_a_silent_leader() {
     let view = View {
-        silent: [C].into(),
+        unreachable: [C].into(),
         ..in_blocks()
     };
     let info = text(cluster(&view, "info"));
@@ -228,7 +228,7 @@ fn a_node_that_has_just_taken_the_lead_serves_whatever_the_view_says() {
 fn a_node_that_only_guesses_at_the_leader_forwards() {
     let mut view = interleaved();
     let other = key_of(B, &view);
-    view.led[usize::from(range_of_slot(slot_of(other.as_bytes())))] = false;
+    view.has_leader[usize::from(range_of_slot(slot_of(other.as_bytes())))] = false;
     let set = format!("SET {other} 1");
     assert_eq!(redirection(&view, &set, false, &[]), None);
 }

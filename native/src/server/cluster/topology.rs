@@ -108,14 +108,14 @@ impl<'a> Topology<'a> {
         }
         let mut holders = map.holders(range.into()).iter();
         holders
-            .find(|node| is_reached(node) && !view.silent.contains(node))
+            .find(|node| is_reached(node) && !view.unreachable.contains(node))
             .copied()
             .unwrap_or(view.me)
     }
 
     /// Whether a slot is known to have the leader that clients are told of.
     pub fn has_leader(&self, slot: u16) -> bool {
-        let known = self.view.led.get(usize::from(range_of_slot(slot)));
+        let known = self.view.has_leader.get(usize::from(range_of_slot(slot)));
         known.copied().unwrap_or(false)
     }
 
@@ -190,7 +190,7 @@ impl<'a> Topology<'a> {
 
     /// Whether nothing has been heard of a node for a while.
     pub fn is_silent(&self, node: NodeId) -> bool {
-        self.view.silent.contains(&node)
+        self.view.unreachable.contains(&node)
     }
 }
 

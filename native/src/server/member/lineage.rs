@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use trilith::Durability;
 use trilith::ring::NodeId;
-use trilith::ring::driver::Opened;
-use trilith::ring::lineage::{Claim, Lineage, Sighting, Verdict};
+use trilith::ring::driver::OpenedStore;
+use trilith::ring::lineage::{Claim, LastSeenRun, Lineage, Verdict};
 use trilith::sorted::SortedMap;
 
 use crate::alone::Node;
@@ -26,7 +26,7 @@ const SIGHTINGS: &str = "sightings";
 /// detects less.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-pub type Sightings = SortedMap<NodeId, Sighting>;
+pub type Sightings = SortedMap<NodeId, LastSeenRun>;
 
 /// The contents of a file, with the node that wrote it. One that is left from another store does not count.
 #[derive(Serialize, Deserialize)]
@@ -52,7 +52,7 @@ impl LineageFiles {
     /// directory lacks, and take that for an older copy next time.
     pub fn open(
         dir: Arc<DataDir>,
-        store: &Opened<FileStorage, NativeRuntime>,
+        store: &OpenedStore<FileStorage, NativeRuntime>,
     ) -> Result<Self, Failure> {
         let (data, node) = (dir.path(), store.id());
         let mut lineage = own(
@@ -138,7 +138,7 @@ impl Gatekeeper for Gate {
 
     fn judge(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
         match self.driver.get() {
-            Some(driver) => driver.judge(node, address, claim),
+            Some(driver) => driver.verify_peer(node, address, claim),
             None if self.is_member => Verdict::Undecided,
             None => Verdict::Admitted,
         }
@@ -146,7 +146,7 @@ impl Gatekeeper for Gate {
 
     fn obey(&self, witness: NodeId, verdict: Verdict) {
         if let Some(driver) = self.driver.get() {
-            driver.obey(witness, verdict);
+            driver.apply_verdict(witness, verdict);
         }
     }
 }

@@ -14,7 +14,9 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use trilith::Result;
 use trilith::ring::Quorum;
-use trilith::ring::driver::{Driver, DriverOptions, HealthOptions, Opened, Start, Transport};
+use trilith::ring::driver::{
+    Driver, DriverOptions, HealthOptions, OpenedStore, StartMode, Transport,
+};
 use trilith_frontend::eviction;
 
 use super::backups::Backups;
@@ -103,10 +105,10 @@ impl Member {
             wal_retention: config.wal_retention,
             health: HealthOptions {
                 stall_timeout: config.stall_timeout,
-                replaces: membership.replace == Switch::Yes,
+                replaces_predecessor: membership.replace == Switch::Yes,
                 ..HealthOptions::default()
             },
-            ..DriverOptions::new(address, Start::Found { quorum })
+            ..DriverOptions::new(address, StartMode::Bootstrap { quorum })
         };
         let ready = recovery::open(config, &founding).await?;
         let mut this = Self::start(config, port, bus, &founding, ready).await?;
@@ -181,7 +183,7 @@ impl Member {
         });
         let bus = open_bus(config, port, bus, &store, &address, &last_map, &gate)?;
         if let Some(map) = &remembered {
-            bus.learn(map);
+            bus.on_map_change(map);
         }
         // What the store has of the map may be older than what this node has heard.
         let remembers_map = remembered.is_some() || !store.is_member();
@@ -217,7 +219,7 @@ impl Member {
         let driver = Driver::start(store, Arc::new(bus.clone()), options).await;
         let driver = driver.map_err(|error| Failure::of_open(&error, &config.data))?;
         if let Some(map) = &remembered {
-            driver.remind(map);
+            driver.restore_map(map);
         }
         let _first = gate.driver.set(driver.clone());
         bus.seek(config.membership.contacts());
@@ -323,7 +325,7 @@ fn open_bus(
     config: &Config,
     port: u16,
     listener: Option<TcpListener>,
-    store: &Opened<FileStorage, NativeRuntime>,
+    store: &OpenedStore<FileStorage, NativeRuntime>,
     address: &str,
     last_map: &Arc<LastMap>,
     gate: &Arc<Gate>,

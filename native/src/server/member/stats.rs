@@ -78,7 +78,7 @@ impl Member {
             /// Requests forwarded to other nodes.
             counter forwards = driven.forwards,
             /// Writes rejected without being applied, for example with NOREPLICAS or TRYAGAIN.
-            counter refused_writes = driven.refused,
+            counter refused_writes = driven.rejected,
             /// Writes that returned UNKNOWN and may or may not have been applied.
             counter unknown_writes = driven.unknown,
             /// Cluster bus connections that this node rejected or dropped. The log gives the reason.
@@ -90,7 +90,7 @@ impl Member {
             /// Bytes of old WAL segments that are kept for replicas that lag (`wal-retention`).
             gauge retained_wal_bytes = driven.retained_wal_bytes,
             /// Replicas of ranges led by this node that diverged from the majority and were rebuilt.
-            counter replaced_copies = driven.replaced_copies,
+            counter replaced_copies = driven.replaced_replicas,
             /// Consistency checks in which replicas diverged with no majority, so none was rebuilt.
             counter undecided_ranges = driven.undecided_ranges,
             /// Writes accepted by this node and later discarded. See archive/lost-writes.txt.

@@ -7,8 +7,8 @@
 
 use std::fs;
 
-use trilith::ring::Named;
-use trilith::ring::meta::Map;
+use trilith::ring::ManifestNodes;
+use trilith::ring::meta::ClusterMap;
 
 use super::super::config::Config;
 use crate::failure::Failure;
@@ -32,7 +32,7 @@ enum Company {
 pub(super) fn check(config: &Config, what: &str) -> Result<(), Failure> {
     let map = last_map::read(&config.data);
     let meta = fs::read(config.data.join("META")).ok();
-    let named = meta.and_then(|meta| Named::by(&meta).ok());
+    let named = meta.and_then(|meta| ManifestNodes::decode(&meta).ok());
     let membership = &config.membership;
     let found = company(
         map.as_ref(),
@@ -66,8 +66,8 @@ pub(super) fn check(config: &Config, what: &str) -> Result<(), Failure> {
 }
 
 fn company(
-    map: Option<&Map>,
-    named: Option<&Named>,
+    map: Option<&ClusterMap>,
+    named: Option<&ManifestNodes>,
     joins: bool,
     has_credentials: bool,
 ) -> Option<Company> {
@@ -101,9 +101,9 @@ mod tests {
 
     use super::*;
 
-    fn map(others: &[u64]) -> Map {
+    fn map(others: &[u64]) -> ClusterMap {
         let quorum = Quorum::new(3, 2, 2).unwrap();
-        let mut map = Map::alone(NodeId(1), "a:1".into(), "z".into(), quorum);
+        let mut map = ClusterMap::single_node(NodeId(1), "a:1".into(), "z".into(), quorum);
         for &id in others {
             let join = Proposal::join(NodeId(id), format!("{id}:1"), "z".into());
             map.apply(&join).unwrap();
@@ -111,8 +111,8 @@ mod tests {
         map
     }
 
-    fn named(node: u64, members: &[u64]) -> Named {
-        Named {
+    fn named(node: u64, members: &[u64]) -> ManifestNodes {
+        ManifestNodes {
             node: NodeId(node),
             members: members.iter().copied().map(NodeId).collect(),
         }

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use trilith::archive::aof::names;
 use trilith::archive::{ArchiveOptions, RDB_FILE};
 use trilith::restore::{self, Libraries, Progress, Recovery, Report};
-use trilith::ring::driver::{DriverOptions, Opened};
-use trilith::ring::meta::{Map, Proposal, UserChange};
+use trilith::ring::driver::{DriverOptions, OpenedStore};
+use trilith::ring::meta::{ClusterMap, Proposal, UserChange};
 use trilith::{Error, ErrorKind, Object, Options, Reader as _, Runtime, Storage as _};
 
 use super::config::{Config, RecoverWhen};
@@ -32,7 +32,7 @@ const TELL_EVERY: Duration = Duration::from_secs(5);
 
 /// A store that is open.
 pub(super) struct Ready {
-    pub store: Opened<FileStorage, NativeRuntime>,
+    pub store: OpenedStore<FileStorage, NativeRuntime>,
     pub dir: Arc<DataDir>,
     /// What is to be said if it was recovered.
     pub recovered: Option<String>,
@@ -111,7 +111,7 @@ fn is_lost(error: &Error) -> bool {
 async fn try_to_open(config: &Config, options: &Options) -> trilith::Result<Ready> {
     let open = |options: Options| async {
         let storage = FileStorage::new(&config.data);
-        let store = Opened::open(storage.clone(), NativeRuntime::new(), options).await?;
+        let store = OpenedStore::open(storage.clone(), NativeRuntime::new(), options).await?;
         trilith::Result::Ok((store, storage.data_dir()?))
     };
     if config.recover_from_archive == Some(RecoverWhen::Verify) {
@@ -190,7 +190,7 @@ impl Lost<'_> {
 
     async fn look(&self) -> Result<Recovery<Folder>, Failure> {
         tracing::info!("reading the archive");
-        let looked = Recovery::look(Folder::new(&self.archive), teller("reading")).await;
+        let looked = Recovery::inspect(Folder::new(&self.archive), teller("reading")).await;
         match looked {
             Ok(Some(recovery)) => Ok(recovery),
             Ok(None) => Err(Failure::of_open(&self.error, &self.config.data)),
@@ -267,7 +267,7 @@ impl Lost<'_> {
 }
 
 /// The proposal that gives a new map the users of an old one.
-fn users_of(map: &Map) -> Proposal {
+fn users_of(map: &ClusterMap) -> Proposal {
     let users = map.users.iter().map(|(name, rules)| UserChange {
         name: name.clone(),
         before: None,
@@ -282,7 +282,7 @@ async fn load(
     recovery: &Recovery<Folder>,
     draft: &Path,
     founding: &DriverOptions,
-    map: Option<&Map>,
+    map: Option<&ClusterMap>,
 ) -> trilith::Result<(Report, u64)> {
     let founding = DriverOptions {
         store: to_be_loaded(founding.store.clone()),
@@ -301,7 +301,7 @@ async fn load(
         let mut report = recovery.load(options, &mut sink, teller("loading")).await?;
         sink.finish().await?;
         if let Some(map) = map {
-            report.libraries = Libraries::of_map(map);
+            report.libraries = Libraries::from_map(map);
         }
         node.propose(report.libraries.proposal()).await?;
         Ok(report)
@@ -335,7 +335,7 @@ fn teller(doing: &'static str) -> impl FnMut(Progress) + Send {
             return;
         }
         told = Instant::now();
-        let percent = progress.bytes.saturating_mul(100) / progress.of_bytes.max(1);
+        let percent = progress.bytes.saturating_mul(100) / progress.total_bytes.max(1);
         tracing::info!(items = progress.items, percent, "{doing} the archive");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use trilith::restore::{FileReport, Loaded, Recovery, Report};
+use trilith::restore::{FileFormat, FileReport, Recovery, Report};
 use trilith::{Error, Object};
 
 use crate::files::folder::Folder;
@@ -40,12 +40,12 @@ pub(super) fn text(of: &Recovered<'_>) -> String {
     for file in &of.loaded.files {
         line("loaded", &came_from(file));
     }
-    for passed in of.recovery.passed_over() {
+    for passed in of.recovery.skipped() {
         let from = passed.offset.map(|offset| format!(" from offset {offset}"));
         let from = from.unwrap_or_default();
         line(
             "not used",
-            &format!("{}{from}: {}", name(&passed.object), passed.why),
+            &format!("{}{from}: {}", name(&passed.object), passed.reason),
         );
     }
     if of.loaded.expired > 0 {
@@ -65,7 +65,7 @@ pub(super) fn text(of: &Recovered<'_>) -> String {
     }
     line(
         "lost",
-        match of.recovery.is_whole() {
+        match of.recovery.is_complete() {
             true => {
                 "writes that had not reached the archive when the node stopped (by default, the last second)"
             }
@@ -92,10 +92,12 @@ fn name(object: &Object) -> String {
 }
 
 fn came_from(file: &FileReport) -> String {
-    let (items, checked) = match file.loaded {
-        Loaded::Rdb { checked: true } => ("keys", ""),
-        Loaded::Rdb { checked: false } => ("keys", ", no checksum"),
-        Loaded::Aof => ("commands", ""),
+    let (items, checked) = match file.format {
+        FileFormat::Rdb { has_checksum: true } => ("keys", ""),
+        FileFormat::Rdb {
+            has_checksum: false,
+        } => ("keys", ", no checksum"),
+        FileFormat::Aof => ("commands", ""),
     };
     let times = match file.times {
         Some((from, to)) if from == to => format!(", at {}", timestamp::show(to)),

@@ -128,7 +128,7 @@ impl Events<'_> {
         let ports = sentinel.ports.borrow();
         down.retain(|node| ports.contains_key(node));
         for (&node, port) in ports.iter() {
-            let channel = match self.view.silent.contains(&node) {
+            let channel = match self.view.unreachable.contains(&node) {
                 true if down.insert(node) => "+sdown",
                 false if down.remove(&node) => "-sdown",
                 _ => continue,

@@ -81,7 +81,7 @@ fn has_taken_over(member: &Member, successor: NodeId, former_version: u64) -> bo
 async fn prefer(member: &Member, node: NodeId) -> trilith::Result<()> {
     let began = Instant::now();
     loop {
-        match member.propose(Proposal::Prefer(node)).await {
+        match member.propose(Proposal::PreferLeader(node)).await {
             Err(error) if error.kind() == ErrorKind::Unknown && began.elapsed() < TIMEOUT => {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
@@ -155,7 +155,8 @@ pub(super) fn hand_over(member: &Member) {
         .is_some_and(|map| map.holders(0).first() == preferred.as_ref());
     // Writes wait during a handover, so none is offered to a node that has failed since it was chosen.
     // The operator's choice overrides a probation.
-    let is_on_probation = |node| view.on_probation.contains(&node) && !view.silent.contains(&node);
+    let is_on_probation =
+        |node| view.on_probation.contains(&node) && !view.unreachable.contains(&node);
     let can_take_over = member.inspect(0, Replica::has_better_leader) == Some(true)
         || preferred.is_some_and(is_on_probation);
     if is_current && can_take_over {

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use trilith::command::Reply;
 use trilith::random::Random;
-use trilith::ring::effect::{Outcome, ReadLevel, Refusal};
+use trilith::ring::effect::{Outcome, ReadLevel, Rejection};
 use trilith::ring::entry::{Content, Entry};
 use trilith::ring::membership::{Configuration, Member, Voters};
-use trilith::ring::message::{Append, Body, Chunk, Message, Missing, Report, SnapshotHead};
-use trilith::ring::meta::{Map, Proposal};
-use trilith::ring::node::{Forwarded, ForwardedRead, Packet, Said};
+use trilith::ring::message::{
+    Append, Body, FollowerReport, LogMismatch, Message, SnapshotHead, SnapshotPart,
+};
+use trilith::ring::meta::{ClusterMap, Proposal};
+use trilith::ring::mux::{ForwardedRead, ForwardedRequest, Packet, PeerMessage};
 use trilith::ring::{LogId, NodeId, Quorum};
 use trilith_server::bus::PROTOCOL;
 use trilith_server::bus::fuzz::{frames, write};
@@ -46,7 +48,7 @@ pub fn since_protocol_4() -> Vec<Vec<u8>> {
         from: NodeId(1),
         to: NodeId(2),
         map_version: 5,
-        said: vec![Said::Quota(32 << 20), Said::Replica(clock)],
+        messages: vec![PeerMessage::Quota(32 << 20), PeerMessage::Replica(clock)],
     });
     let others: [&[(u8, &[u8])]; 3] = [
         &[(4, b"\x04\0\0\0ne"), (3, b"wsrain")],
@@ -105,39 +107,39 @@ fn packets(random: &mut Random) -> Vec<Vec<u8>> {
         from: node(random),
         to: node(random),
         map_version: random.below(99),
-        said: (0..1 + random.below(4)).map(|_| said(random)).collect(),
+        messages: (0..1 + random.below(4)).map(|_| said(random)).collect(),
     });
     packets.flat_map(write).collect()
 }
 
-fn said(random: &mut Random) -> Said {
+fn said(random: &mut Random) -> PeerMessage {
     let (request, range) = (random.next(), random.below(257) as u32);
     match random.below(12) {
-        0 => Said::Map(Box::new(map(random))),
-        1 => Said::Greeting,
-        2 => Said::Probe(range, member(random)),
-        3 => Said::Asked(Forwarded {
+        0 => PeerMessage::Map(Box::new(map(random))),
+        1 => PeerMessage::MapGossip,
+        2 => PeerMessage::Probe(range, member(random)),
+        3 => PeerMessage::Request(ForwardedRequest {
             request,
             range,
             payload: payload(random),
-            at_least: random.below(4) as u8,
+            min_replicas: random.below(4) as u8,
         }),
-        4 => Said::Answered {
+        4 => PeerMessage::Response {
             request,
             outcome: outcome(random),
         },
-        5 => Said::Led((0..random.below(9)).map(|n| (n as u32, n)).collect()),
-        6 => Said::AskedToRead(ForwardedRead {
+        5 => PeerMessage::LedRanges((0..random.below(9)).map(|n| (n as u32, n)).collect()),
+        6 => PeerMessage::ReadRequest(ForwardedRead {
             request,
             range,
             level: level(random),
             payload: payload(random),
         }),
-        7 => Said::AnsweredRead {
+        7 => PeerMessage::ReadResponse {
             request,
             outcome: outcome(random),
         },
-        _ => Said::Replica(Message {
+        _ => PeerMessage::Replica(Message {
             range,
             from: member(random),
             to: member(random),
@@ -155,18 +157,18 @@ fn body(random: &mut Random) -> Body {
             last,
             handover: random.below(2) == 0,
         },
-        2 => Body::Ballot {
-            asked: last.term,
-            pre: random.below(2) == 0,
+        2 => Body::VoteResponse {
+            request_term: last.term,
+            is_pre_vote: random.below(2) == 0,
             granted: random.below(2) == 0,
             flagged: random.below(2) == 0,
         },
-        3 => Body::Report(Report {
+        3 => Body::Report(FollowerReport {
             stored: index,
-            missing: (random.below(2) == 0).then_some(Missing {
-                before: index,
-                behind: index + 7,
-                snapshot: random.below(2) == 0,
+            mismatch: (random.below(2) == 0).then_some(LogMismatch {
+                prev_index: index,
+                match_hint: index + 7,
+                needs_snapshot: random.below(2) == 0,
             }),
             applied: index,
             round: random.next(),
@@ -174,25 +176,25 @@ fn body(random: &mut Random) -> Body {
             wall_ms: 1_700_000_000_000,
             is_read_only: random.below(2) == 0,
         }),
-        4 => Body::Chunk(Box::new(chunk(random))),
-        5 => Body::ChunkStored {
+        4 => Body::SnapshotPart(Box::new(chunk(random))),
+        5 => Body::PartStored {
             id: random.next(),
             next: index,
         },
         6 => Body::Handover,
-        7 => Body::AskIndex {
+        7 => Body::ReadIndexRequest {
             token: random.next(),
-            at_least: 2,
+            min_replicas: 2,
         },
-        8 => Body::ReadIndex {
+        8 => Body::ReadIndexResponse {
             token: random.next(),
             index: (random.below(2) == 0).then_some(index),
         },
         9 => Body::Probe {
-            passed_on: random.below(2) == 0,
+            forwarded: random.below(2) == 0,
         },
         10 => Body::Removed { at: last },
-        11 => Body::Digested {
+        11 => Body::ScrubResponse {
             at: index,
             digest: random.next(),
         },
@@ -217,7 +219,7 @@ fn append(random: &mut Random) -> Append {
         })
     });
     Append {
-        before,
+        prev: before,
         entries: entries.collect(),
         commit: before.index,
         round: random.next(),
@@ -226,8 +228,8 @@ fn append(random: &mut Random) -> Append {
     }
 }
 
-fn chunk(random: &mut Random) -> Chunk {
-    Chunk {
+fn chunk(random: &mut Random) -> SnapshotPart {
+    SnapshotPart {
         head: SnapshotHead {
             id: random.next(),
             at: log_id(random),
@@ -250,7 +252,7 @@ fn outcome(random: &mut Random) -> Outcome {
         },
         1 => Outcome::Changed(configuration(random)),
         2 => Outcome::NotLeader((random.below(2) == 0).then(|| node(random))),
-        3 => Outcome::Refused(Refusal::TooFewReplicas),
+        3 => Outcome::Rejected(Rejection::TooFewReplicas),
         4 => Outcome::Unknown,
         _ => Outcome::Done {
             reply: reply(random, 0),
@@ -280,9 +282,9 @@ fn reply(random: &mut Random, depth: u64) -> Reply {
     }
 }
 
-fn map(random: &mut Random) -> Map {
+fn map(random: &mut Random) -> ClusterMap {
     let address = |id: u64| format!("10.0.0.{id}:6379");
-    let mut map = Map::alone(NodeId(1), address(1), "here".into(), Quorum::ALONE);
+    let mut map = ClusterMap::single_node(NodeId(1), address(1), "here".into(), Quorum::SINGLE);
     for id in 2..2 + random.below(4) {
         let join = Proposal::join(NodeId(id), address(id), "there".into());
         if map.apply(&join).is_err() {
@@ -295,7 +297,7 @@ fn map(random: &mut Random) -> Map {
 pub fn configuration(random: &mut Random) -> Configuration {
     let mut voters = || Voters {
         members: (0..1 + random.below(3)).map(|_| member(random)).collect(),
-        quorum: Quorum::ALONE,
+        quorum: Quorum::SINGLE,
     };
     Configuration {
         voters: voters(),
@@ -308,7 +310,7 @@ pub fn configuration(random: &mut Random) -> Configuration {
 fn level(random: &mut Random) -> ReadLevel {
     match random.below(3) {
         0 => ReadLevel::Configured,
-        1 => ReadLevel::Strong { at_least: 2 },
+        1 => ReadLevel::Strong { min_replicas: 2 },
         _ => ReadLevel::Weak,
     }
 }

@@ -3,7 +3,7 @@
 use trilith::random::Random;
 use trilith::ring::NodeId;
 use trilith::ring::Quorum;
-use trilith::ring::meta::{Proposal, Replacement, encode_map, encode_proposal};
+use trilith::ring::meta::{CompareAndSwap, Proposal, encode_map, encode_proposal};
 use trilith_fuzz::keyspace::COMMANDS;
 use trilith_fuzz::node::map;
 
@@ -18,17 +18,17 @@ pub fn cluster() -> Outcome<Vec<Vec<u8>>> {
         Proposal::join(NodeId(4), "127.0.0.4:6379".into(), "far".into()),
         Proposal::Drain(NodeId(2)),
         Proposal::Remove(NodeId(3)),
-        Proposal::Quorum(Quorum::ALONE),
+        Proposal::Quorum(Quorum::SINGLE),
         Proposal::Semantics {
             semantics: 3,
-            known_by: [1, 2, 3].map(NodeId).into(),
+            supported_by: [1, 2, 3].map(NodeId).into(),
         },
-        Proposal::Users(vec![Replacement {
+        Proposal::Users(vec![CompareAndSwap {
             name: "u".into(),
             before: None,
             after: Some("on".into()),
         }]),
-        Proposal::Libraries(vec![Replacement {
+        Proposal::Libraries(vec![CompareAndSwap {
             name: "l".into(),
             before: None,
             after: Some("#!lua".into()),

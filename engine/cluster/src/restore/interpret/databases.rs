@@ -1,24 +1,26 @@
-//! SELECT and SWAPDB in a log.
+//! Handles SELECT and SWAPDB in an AOF.
 //!
-//! Trilith cannot swap databases. But a log is scanned before it is loaded, so its swaps are known: each key is loaded
-//! into the database in which the swaps behind it would leave it.
+//! Trilith does not support SWAPDB. An AOF is scanned before it is loaded, however, so each key can be loaded directly into
+//! the database where the later swaps would leave it.
 
 use std::collections::BTreeMap;
 
 use trilith_redis::archive::aof;
 
-/// Maps the databases that a log names to those of the sink.
+/// Maps the database numbers in an AOF to the sink's.
 #[derive(Debug, Default)]
 pub(in crate::restore) struct Databases {
     selected: u64,
-    /// Where the keys of a database end up, if it takes part in a swap.
+    /// The final database for the keys of each swapped database.
     targets: BTreeMap<u64, u64>,
     swaps_left: usize,
 }
 
 impl Databases {
-    /// The mapping at the beginning of the files with these scans, as far as they are loaded.
-    pub(in crate::restore) fn before<'a>(scans: impl IntoIterator<Item = &'a aof::Scan>) -> Self {
+    /// Computes the initial mapping from the swaps in the loaded part of `scans`.
+    pub(in crate::restore) fn from_scans<'a>(
+        scans: impl IntoIterator<Item = &'a aof::Scan>,
+    ) -> Self {
         let mut swaps: Vec<(u64, [u64; 2])> = Vec::new();
         for scan in scans {
             swaps.extend(scan.swaps.iter().filter(|(offset, _)| *offset < scan.end()));
@@ -40,18 +42,18 @@ impl Databases {
         self.selected = database;
     }
 
-    /// The sink's database for the one that is selected.
+    /// Returns the sink's number for the selected database.
     pub(super) fn selected(&self) -> u64 {
         self.target(self.selected)
     }
 
-    /// The sink's database for one that the log names now.
+    /// Returns the sink's number for `database` at the current position in the AOF.
     pub(super) fn target(&self, database: u64) -> u64 {
         self.targets.get(&database).copied().unwrap_or(database)
     }
 
-    /// Follows a SELECT, or a SWAPDB that was foreseen. False for any other command.
-    pub(super) fn follow(&mut self, command: &aof::Command) -> bool {
+    /// Applies a SELECT, or a SWAPDB that the scan recorded. Returns false for any other command.
+    pub(super) fn apply(&mut self, command: &aof::Command) -> bool {
         if let Some([database]) = command.numeric_args("select") {
             self.select(database);
             return true;
@@ -67,8 +69,8 @@ impl Databases {
         true
     }
 
-    fn swap(&mut self, [one, other]: [u64; 2]) {
+    fn swap(&mut self, [a, b]: [u64; 2]) {
         self.targets
-            .extend([(one, self.target(other)), (other, self.target(one))]);
+            .extend([(a, self.target(b)), (b, self.target(a))]);
     }
 }

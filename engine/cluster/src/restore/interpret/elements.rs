@@ -1,16 +1,16 @@
-//! Keeps hash fields from expiring while a log is read, as [`deadlines`](super::deadlines) does for keys.
+//! Prevents hash fields from expiring while an AOF is replayed, as [`deadlines`](super::deadlines) does for keys.
 //!
-//! The true deadlines of a hash's first fields are held in memory. Those of any further ones are *shifted* into the far
-//! future instead, and found again by a scan at the end, so that memory does not grow with the size of a hash.
+//! The real deadlines of a hash's first fields are kept in memory. Further deadlines are instead *shifted* into the far
+//! future, and a final scan restores them, so that memory use does not grow with the size of a hash.
 //!
-//! Trilith does not store deadlines of set members. They are tracked in the same way, only to remove the members that are
-//! still expired at the end.
+//! Trilith does not store deadlines of set members. They are tracked likewise, but only to remove the members that are
+//! still expired after replay.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::deadlines::FAR_MS;
+use super::deadlines::DEFERRAL_WINDOW_MS;
 use super::{Interpreter, Key, Sink, written_keys};
 use trilith_redis::archive::rdb::{
     ElementDeadline, MAX_FIELD_DEADLINE_MS, Piece, dump_string, field_deadline_commands,
@@ -20,29 +20,29 @@ use trilith_redis::command::table::Group;
 use trilith_redis::command::{Command, Deadline, ExpireCondition, Expiry, FieldArgs, Reply};
 use trilith_store::{ErrorKind, Result};
 
-/// The deadlines of more fields of one hash are shifted.
-const MAX_HELD_FIELDS: usize = 1024;
-/// What is added to a deadline to shift it: about 1,950 years.
+/// Field deadlines kept in memory per hash. Further deadlines are shifted.
+const MAX_DEFERRED_FIELDS: usize = 1024;
+/// The offset added to a shifted deadline: about 1,950 years.
 const SHIFT_MS: u64 = MAX_FIELD_DEADLINE_MS - (1 << 43);
 
-/// The true deadlines of one key's elements.
+/// The real deadlines of one key's fields or members.
 #[derive(Clone, Default)]
-pub(super) struct Expiring {
+pub(super) struct DeferredElements {
     is_set: bool,
     has_shifted: bool,
     deadlines: BTreeMap<Bytes, u64>,
 }
 
 impl<K: Sink> Interpreter<'_, K> {
-    /// Holds back the deadlines in a piece that is about to be written.
-    pub(super) fn hold_elements(
+    /// Defers the element deadlines of a piece before it is written.
+    pub(super) fn defer_elements(
         &mut self,
         key: &Key,
         piece: &mut Piece,
         members: &[ElementDeadline],
     ) {
         for member in members {
-            self.hold_element(key, &member.name, member.deadline_ms)
+            self.defer_element(key, &member.name, member.deadline_ms)
                 .is_set = true;
         }
         if let Piece::Hash(fields) = piece {
@@ -57,35 +57,40 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     fn field_deadline_for_sink(&mut self, key: &Key, fields: &[Bytes], deadline_ms: u64) -> u64 {
-        // A true deadline that looks like a shifted one is held too.
+        // A real deadline that could be mistaken for a shifted one is also kept in memory.
         let looks_shifted = self.unshifted(deadline_ms).is_some();
-        if deadline_ms > self.now_ms + FAR_MS && !looks_shifted {
+        if deadline_ms > self.now_ms + DEFERRAL_WINDOW_MS && !looks_shifted {
             self.forget(key, fields);
             return deadline_ms;
         }
-        if let Some(held) = self.expiring.get_mut(key)
-            && (held.has_shifted || held.deadlines.len() >= MAX_HELD_FIELDS)
+        if let Some(deferred) = self.expiring.get_mut(key)
+            && (deferred.has_shifted || deferred.deadlines.len() >= MAX_DEFERRED_FIELDS)
             && !looks_shifted
         {
-            held.has_shifted = true;
+            deferred.has_shifted = true;
             self.forget(key, fields);
             return deadline_ms + SHIFT_MS;
         }
         for field in fields {
-            self.hold_element(key, field, deadline_ms);
+            self.defer_element(key, field, deadline_ms);
         }
         MAX_FIELD_DEADLINE_MS
     }
 
-    /// The true deadline, if the sink's is a shifted one.
-    fn unshifted(&self, in_sink_ms: u64) -> Option<u64> {
-        let deadline_ms = in_sink_ms.checked_sub(SHIFT_MS)?;
-        let is_shifted = (1..=self.now_ms + FAR_MS).contains(&deadline_ms);
-        (is_shifted && in_sink_ms < MAX_FIELD_DEADLINE_MS).then_some(deadline_ms)
+    /// Returns the real deadline if `sink_deadline_ms` is a shifted one.
+    fn unshifted(&self, sink_deadline_ms: u64) -> Option<u64> {
+        let deadline_ms = sink_deadline_ms.checked_sub(SHIFT_MS)?;
+        let is_shifted = (1..=self.now_ms + DEFERRAL_WINDOW_MS).contains(&deadline_ms);
+        (is_shifted && sink_deadline_ms < MAX_FIELD_DEADLINE_MS).then_some(deadline_ms)
     }
 
-    fn hold_element(&mut self, key: &Key, element: &[u8], deadline_ms: u64) -> &mut Expiring {
-        // Copies, as the names may be parts of a large buffer.
+    fn defer_element(
+        &mut self,
+        key: &Key,
+        element: &[u8],
+        deadline_ms: u64,
+    ) -> &mut DeferredElements {
+        // Copy the names, which may be slices of a large buffer.
         let name = Bytes::copy_from_slice(&key.name);
         let expiring = self.expiring.entry(Key { name, ..*key }).or_default();
         expiring
@@ -95,17 +100,17 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     /// Applies the RESTORE of a set whose members have deadlines.
-    pub(super) async fn restore_expiring_set(&mut self, mut words: Vec<Bytes>) -> Result<()> {
-        // The options are parsed with a payload that is accepted.
-        let payload = std::mem::replace(&mut words[3], dump_string(b"").into());
-        let mut command = self.parsed(words)?;
+    pub(super) async fn restore_expiring_set(&mut self, mut args: Vec<Bytes>) -> Result<()> {
+        // Parse the options with a valid dummy payload.
+        let payload = std::mem::replace(&mut args[3], dump_string(b"").into());
+        let mut command = self.parse_command(args)?;
         if let Command::Restore(restore) = &mut command {
             (restore.payload, restore.kind) = (payload, Type::Set);
         }
         self.write(command).await
     }
 
-    /// Applies a command if it gives fields a deadline. Returns whether it does.
+    /// Applies a command that sets field deadlines. Returns false for any other command.
     pub(super) async fn expire_fields(&mut self, command: &Command) -> Result<bool> {
         let Command::Call(call) = command else {
             return Ok(false);
@@ -123,21 +128,22 @@ impl<K: Sink> Interpreter<'_, K> {
         let key = self.key(name.clone());
         if args.has_values() {
             // An HSETEX is only logged if its condition was met.
-            self.send_words(
+            self.send_args(
                 &key,
                 [&["HSET".into(), name.clone()], args.operands].concat(),
             )
             .await?;
         }
         let fields = self.allowed_fields(&key, &args, deadline).await?;
-        let in_sink_ms = self.field_deadline_for_sink(&key, &fields, self.moment(deadline));
-        for words in field_deadline_commands(name, in_sink_ms, &fields) {
-            self.send_words(&key, words).await?;
+        let sink_deadline_ms =
+            self.field_deadline_for_sink(&key, &fields, self.absolute_ms(deadline));
+        for args in field_deadline_commands(name, sink_deadline_ms, &fields) {
+            self.send_args(&key, args).await?;
         }
         Ok(true)
     }
 
-    /// The fields whose true deadlines meet the condition. Valkey logs all that the client has named.
+    /// Returns the fields whose real deadlines meet the condition. Valkey logs every field that the client named.
     async fn allowed_fields(
         &mut self,
         key: &Key,
@@ -148,22 +154,22 @@ impl<K: Sink> Interpreter<'_, K> {
         if args.condition == ExpireCondition::default() {
             return Ok(fields);
         }
-        let mut in_sink = self.field_deadlines(key, &fields).await?.into_iter();
-        let held = self.expiring.get(key);
+        let mut sink_deadlines = self.field_deadlines(key, &fields).await?.into_iter();
+        let deferred = self.expiring.get(key);
         fields.retain(|field| {
-            let before_ms = match (in_sink.next().unwrap_or(0), held) {
-                (ms @ 1.., Some(held)) => {
-                    let held_ms = held.deadlines.get(field).copied();
-                    held_ms.or(self.unshifted(ms)).unwrap_or(ms)
+            let before_ms = match (sink_deadlines.next().unwrap_or(0), deferred) {
+                (ms @ 1.., Some(deferred)) => {
+                    let deferred_ms = deferred.deadlines.get(field).copied();
+                    deferred_ms.or(self.unshifted(ms)).unwrap_or(ms)
                 }
                 (ms, _) => ms,
             };
-            args.condition.allows(before_ms, self.moment(deadline))
+            args.condition.allows(before_ms, self.absolute_ms(deadline))
         });
         Ok(fields)
     }
 
-    /// The deadlines of fields in the sink; 0 for none.
+    /// Reads the fields' deadlines from the sink; 0 means none.
     async fn field_deadlines(&mut self, key: &Key, fields: &[Bytes]) -> Result<Vec<u64>> {
         let count = fields.len().to_string().into();
         let head = [
@@ -172,8 +178,8 @@ impl<K: Sink> Interpreter<'_, K> {
             "FIELDS".into(),
             count,
         ];
-        let read = self.parsed([&head, fields].concat())?;
-        let Reply::Array(replies) = self.ask(key.database, read).await? else {
+        let read = self.parse_command([&head, fields].concat())?;
+        let Reply::Array(replies) = self.query(key.database, read).await? else {
             return Ok(Vec::new());
         };
         let deadline_ms = |reply| match reply {
@@ -183,23 +189,23 @@ impl<K: Sink> Interpreter<'_, K> {
         Ok(replies.into_iter().map(deadline_ms).collect())
     }
 
-    /// Scans a hash, and gives the fields with shifted deadlines their true ones.
+    /// Scans a hash and restores the real values of its shifted deadlines.
     async fn unshift_deadlines(&mut self, key: &Key) -> Result<()> {
         let mut cursor = Bytes::from_static(b"0");
         loop {
-            let mut words = vec!["HSCAN".into(), key.name.clone(), cursor];
-            words.extend(["COUNT", "512", "NOVALUES"].map(Bytes::from));
-            let reply = self.ask(key.database, self.parsed(words)?).await?;
+            let mut args = vec!["HSCAN".into(), key.name.clone(), cursor];
+            args.extend(["COUNT", "512", "NOVALUES"].map(Bytes::from));
+            let reply = self.query(key.database, self.parse_command(args)?).await?;
             let fields;
-            (cursor, fields) = scanned(reply)
+            (cursor, fields) = parse_scan_reply(reply)
                 .ok_or_else(|| self.error(ErrorKind::Failed, "unexpected reply to HSCAN"))?;
-            let in_sink = match fields.is_empty() {
+            let sink_deadlines = match fields.is_empty() {
                 true => Vec::new(),
                 false => self.field_deadlines(key, &fields).await?,
             };
-            for (field, in_sink_ms) in fields.into_iter().zip(in_sink) {
-                if let Some(deadline_ms) = self.unshifted(in_sink_ms) {
-                    self.send_words(key, true_deadline(key, field, deadline_ms))
+            for (field, sink_deadline_ms) in fields.into_iter().zip(sink_deadlines) {
+                if let Some(deadline_ms) = self.unshifted(sink_deadline_ms) {
+                    self.send_args(key, real_deadline_command(key, field, deadline_ms))
                         .await?;
                 }
             }
@@ -220,7 +226,7 @@ impl<K: Sink> Interpreter<'_, K> {
         }
     }
 
-    /// Forgets the deadlines of the elements that a write removes.
+    /// Drops the deferred deadlines of the elements that a write removes.
     pub(super) fn track_elements(&mut self, command: &Command) {
         if self.expiring.is_empty() {
             return;
@@ -244,7 +250,7 @@ impl<K: Sink> Interpreter<'_, K> {
                 | ("hgetdel" | "hpersist", [name, _, _, elements @ ..]),
             ) => self.forget(&key(name), elements),
             (_, ("smove", [name, _, member])) => self.forget(&key(name), [member]),
-            // Whether a field has kept its placeholder is left to the sink.
+            // The sink determines whether a field keeps its placeholder.
             (Command::Call(call), _) if call.spec().group == Group::Hash => {}
             _ => {
                 for name in written_keys(command) {
@@ -254,38 +260,38 @@ impl<K: Sink> Interpreter<'_, K> {
         }
     }
 
-    /// Replaces the placeholders that are left and removes expired members, after everything has been read.
-    pub(super) async fn set_held_element_deadlines(&mut self) -> Result<()> {
+    /// Replaces the remaining field placeholders and removes expired set members after replay.
+    pub(super) async fn apply_deferred_element_deadlines(&mut self) -> Result<()> {
         for (key, expiring) in std::mem::take(&mut self.expiring) {
             if expiring.has_shifted {
                 Box::pin(self.unshift_deadlines(&key)).await?;
             }
             for (name, deadline_ms) in expiring.deadlines {
-                let words = match expiring.is_set {
+                let args = match expiring.is_set {
                     true if deadline_ms > self.now_ms => continue,
                     true => vec!["SREM".into(), key.name.clone(), name],
-                    false => true_deadline(&key, name, deadline_ms),
+                    false => real_deadline_command(&key, name, deadline_ms),
                 };
-                self.send_words(&key, words).await?;
+                self.send_args(&key, args).await?;
             }
         }
         Ok(())
     }
 }
 
-/// The command that replaces a field's placeholder, if it still has that.
-fn true_deadline(key: &Key, field: Bytes, deadline_ms: u64) -> Vec<Bytes> {
-    let mut words = vec![
+/// Builds the command that replaces a field's placeholder deadline, if the field still has one.
+fn real_deadline_command(key: &Key, field: Bytes, deadline_ms: u64) -> Vec<Bytes> {
+    let mut args = vec![
         "HPEXPIREAT".into(),
         key.name.clone(),
         deadline_ms.to_string().into(),
     ];
-    words.extend(["XX".into(), "FIELDS".into(), "1".into(), field]);
-    words
+    args.extend(["XX".into(), "FIELDS".into(), "1".into(), field]);
+    args
 }
 
-/// The cursor and the names in the reply to a scan.
-fn scanned(reply: Reply) -> Option<(Bytes, Vec<Bytes>)> {
+/// Extracts the cursor and the field names from an HSCAN reply.
+fn parse_scan_reply(reply: Reply) -> Option<(Bytes, Vec<Bytes>)> {
     let bulk = |reply| match reply {
         Reply::Bulk(bytes) => Some(bytes),
         _ => None,

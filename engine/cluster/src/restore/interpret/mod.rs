@@ -1,8 +1,8 @@
-//! Turns the commands and keys that were read into commands for a sink.
+//! Translates the commands and keys of AOF and RDB files into commands for a sink.
 //!
-//! Most commands of a log go to the sink as they are. The exceptions have a module each: those that set [`deadlines`],
-//! that make [`elements`] expire, that take [`values`] from one key to another, that are about [`databases`], and
-//! those whose effect is [`unknown`].
+//! Most AOF commands pass through unchanged. Each exception has a module: key expiry ([`deadlines`]), field and member
+//! expiry ([`elements`]), writing and moving whole [`values`], SELECT and SWAPDB ([`databases`]), and commands whose effect
+//! is [`unknown`].
 
 mod databases;
 mod deadlines;
@@ -18,7 +18,7 @@ use std::fmt;
 use bytes::Bytes;
 
 pub(super) use databases::Databases;
-pub(super) use deadlines::Hold;
+pub(super) use deadlines::Deferral;
 pub use unknown::written_keys;
 
 use super::Libraries;
@@ -34,7 +34,7 @@ use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Object;
 use trilith_store::{Error, ErrorKind, Result};
 
-/// A key, and the database of the sink that it belongs in.
+/// A key name and its target database in the sink.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     database: u64,
@@ -42,8 +42,8 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// Whether Trilith can hold it.
-    fn fits(&self) -> bool {
+    /// Whether the database number and key length are within Trilith's limits.
+    fn is_supported(&self) -> bool {
         self.database < u64::from(DATABASES) && self.name.len() <= MAX_KEY_BYTES
     }
 }
@@ -58,27 +58,27 @@ impl fmt::Display for Key {
     }
 }
 
-/// Interprets files, one after the other.
+/// Translates a sequence of files into commands for a sink.
 pub(super) struct Interpreter<'a, K> {
     sink: &'a mut K,
-    batch: output::Batch,
+    batch: output::SinkBatch,
     skip_unsupported: bool,
     now_ms: u64,
     /// The file that is being read.
     object: Object,
-    /// Where the present key or command begins in it.
+    /// File offset of the current key or command.
     pub(super) offset: u64,
-    /// The last timestamp that was read.
+    /// The last AOF timestamp read, in Unix seconds.
     pub(super) seconds: Option<u64>,
     pub(super) databases: Databases,
-    pub(super) hold: Hold,
-    /// The true deadlines of keys that have a placeholder in the sink.
-    held: BTreeMap<Key, u64>,
-    /// The same for fields and members.
-    expiring: BTreeMap<Key, elements::Expiring>,
-    /// Keys whose values are not known, by database and hash: their names could take too much memory.
+    pub(super) deferral: Deferral,
+    /// The real deadlines of keys that have a placeholder deadline in the sink.
+    deferred: BTreeMap<Key, u64>,
+    /// The deferred deadlines of hash fields and set members.
+    expiring: BTreeMap<Key, elements::DeferredElements>,
+    /// Keys with unknown values, as database and name hash: full names could take too much memory.
     unknown: BTreeSet<(u64, u64)>,
-    /// What was skipped in this file.
+    /// Number of items skipped in the current file, by description.
     pub(super) skipped: SortedMap<String, u64>,
     pub(super) libraries: Libraries,
     expired: u64,
@@ -89,15 +89,15 @@ impl<'a, K: Sink> Interpreter<'a, K> {
     pub(super) fn new(sink: &'a mut K, skip_unsupported: bool, now_ms: u64) -> Self {
         Self {
             sink,
-            batch: output::Batch::default(),
+            batch: output::SinkBatch::default(),
             skip_unsupported,
             now_ms,
             object: Object::Archive("".into()),
             offset: 0,
             seconds: None,
             databases: Databases::default(),
-            hold: Hold::Collections,
-            held: BTreeMap::new(),
+            deferral: Deferral::Collections,
+            deferred: BTreeMap::new(),
             expiring: BTreeMap::new(),
             unknown: BTreeSet::new(),
             skipped: SortedMap::new(),
@@ -107,8 +107,8 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         }
     }
 
-    /// Begins another file.
-    pub(super) fn begin(&mut self, object: Object) {
+    /// Resets the per-file state.
+    pub(super) fn begin_file(&mut self, object: Object) {
         self.object = object;
         self.databases.select(0);
         self.skipped = SortedMap::new();
@@ -118,7 +118,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         self.sink.needs_stand_ins()
     }
 
-    /// A key of the selected database.
+    /// Qualifies `name` with the selected database.
     pub(super) fn key(&self, name: Bytes) -> Key {
         Key {
             database: self.databases.selected(),
@@ -126,27 +126,30 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         }
     }
 
-    /// Takes a command of a log.
-    pub(super) async fn command(&mut self, mut command: aof::Command) -> Result<()> {
-        self.offset = command.offset;
+    /// Applies one AOF command.
+    pub(super) async fn apply_command(&mut self, mut apply_command: aof::Command) -> Result<()> {
+        self.offset = apply_command.offset;
         // The commands of a transaction are applied one by one.
-        if command.is("multi") || command.is("exec") || self.databases.follow(&command) {
+        if apply_command.is("multi")
+            || apply_command.is("exec")
+            || self.databases.apply(&apply_command)
+        {
             return Ok(());
         }
-        if command.is("function") && self.libraries.follow(&command.args) {
+        if apply_command.is("function") && self.libraries.apply(&apply_command.args) {
             return Ok(());
         }
-        if let Some(transfer) = self.transfer_of(&command) {
+        if let Some(transfer) = self.parse_transfer(&apply_command) {
             return self.transfer(transfer).await;
         }
-        as_clients_send_it(&mut command);
-        let mut words = command.args;
-        // Parsing consumes the words, and only a command that is skipped needs more than its name.
-        let kept = match self.skip_unsupported {
-            true => words.clone(),
-            false => words[..1].to_vec(),
+        to_client_form(&mut apply_command);
+        let mut args = apply_command.args;
+        // Parsing consumes the arguments. Only skipping a command needs more than its name.
+        let saved_args = match self.skip_unsupported {
+            true => args.clone(),
+            false => args[..1].to_vec(),
         };
-        match parse_without_key_limit(&mut words) {
+        match parse_without_key_limit(&mut args) {
             Ok(Parsed::Store(command)) if !command.is_write() => Ok(()),
             Ok(Parsed::Store(command)) => match command.unconditional_writes() {
                 None => self.write(command).await,
@@ -158,14 +161,14 @@ impl<'a, K: Sink> Interpreter<'a, K> {
                 }
             },
             Ok(Parsed::Session(_)) => {
-                self.skip_command(&kept, &Reply::error("not a data command"))
+                self.skip_command(&saved_args, &Reply::error("not a data command"))
                     .await
             }
-            Err(why) => self.skip_command(&kept, &why).await,
+            Err(reason) => self.skip_command(&saved_args, &reason).await,
         }
     }
 
-    /// Applies a write, as far as its keys are known.
+    /// Applies a write, omitting keys with unknown values.
     async fn write(&mut self, command: Command) -> Result<()> {
         let Some(command) = self.known_part(command).await? else {
             return Ok(());
@@ -189,12 +192,12 @@ impl<'a, K: Sink> Interpreter<'a, K> {
                 return self.expire(key, deadline, ExpireCondition::default()).await;
             }
             Command::FlushAll => {
-                self.held.clear();
+                self.deferred.clear();
                 return self.send(0, Command::FlushAll).await;
             }
             Command::Del(keys) => {
                 for key in &keys {
-                    self.held.remove(&self.key(key.clone()));
+                    self.deferred.remove(&self.key(key.clone()));
                 }
                 Command::Del(keys)
             }
@@ -206,33 +209,32 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         self.send(self.databases.selected(), command).await
     }
 
-    /// Counts something unsupported, or returns an error.
-    pub(super) fn unsupported(&mut self, what: &str, why: &str) -> Result<()> {
+    /// Counts an unsupported item if `skip_unsupported` is set, and otherwise returns an error.
+    pub(super) fn handle_unsupported(&mut self, item: &str, reason: &str) -> Result<()> {
         if !self.skip_unsupported {
-            let what = super::describe_skipped(what);
-            return Err(self.error(ErrorKind::Invalid, format!("unsupported {what}: {why}")));
+            let item = super::describe_skipped(item);
+            return Err(self.error(ErrorKind::Invalid, format!("unsupported {item}: {reason}")));
         }
         self.lost += 1;
-        self.pass_over(what);
+        self.count_skipped(item);
         Ok(())
     }
 
-    /// Counts something that is skipped.
-    pub(super) fn pass_over(&mut self, what: &str) {
-        *self.skipped.entry(what.to_owned()).or_default() += 1;
+    pub(super) fn count_skipped(&mut self, item: &str) {
+        *self.skipped.entry(item.to_owned()).or_default() += 1;
     }
 
-    /// An error at the present key or command.
-    fn error(&self, kind: ErrorKind, why: impl Into<String>) -> Error {
-        Error::new(kind, "loading commands", why)
+    /// Builds an error that points at the current key or command.
+    fn error(&self, kind: ErrorKind, reason: impl Into<String>) -> Error {
+        Error::new(kind, "loading commands", reason)
             .on(self.object.clone())
             .at(self.offset)
     }
 
-    /// Ends loading, after everything has been read.
+    /// Applies the deferred deadlines, flushes the batch and updates `report`.
     pub(super) async fn finish(mut self, report: &mut Report) -> Result<()> {
-        self.set_held_element_deadlines().await?;
-        self.set_held_deadlines().await?;
+        self.apply_deferred_element_deadlines().await?;
+        self.apply_deferred_deadlines().await?;
         self.flush().await?;
         report.expired += self.expired;
         report.lost += self.lost;
@@ -241,8 +243,8 @@ impl<'a, K: Sink> Interpreter<'a, K> {
     }
 }
 
-/// Rewrites the forms that Redis takes from its own log only.
-pub fn as_clients_send_it(command: &mut aof::Command) {
+/// Rewrites command forms that Redis accepts only from its own AOF into forms that clients may send.
+pub fn to_client_form(command: &mut aof::Command) {
     if command.is("restore-asking") {
         command.args[0] = Bytes::from_static(b"RESTORE");
     }
@@ -252,15 +254,15 @@ pub fn as_clients_send_it(command: &mut aof::Command) {
     }
 }
 
-/// Valkey allows fields to expire later than Redis and Trilith do. The deadline is the only number before FIELDS.
-fn cap_field_deadline(words: &mut [Bytes]) {
-    for word in words
+/// Valkey allows later field deadlines than Redis and Trilith do. The deadline is the only number before FIELDS.
+fn cap_field_deadline(args: &mut [Bytes]) {
+    for arg in args
         .iter_mut()
         .skip(2)
-        .take_while(|word| !word.eq_ignore_ascii_case(b"fields"))
+        .take_while(|arg| !arg.eq_ignore_ascii_case(b"fields"))
     {
-        if parse_integer(word) > Some(MAX_FIELD_DEADLINE_MS as i64) {
-            *word = MAX_FIELD_DEADLINE_MS.to_string().into();
+        if parse_integer(arg) > Some(MAX_FIELD_DEADLINE_MS as i64) {
+            *arg = MAX_FIELD_DEADLINE_MS.to_string().into();
         }
     }
 }

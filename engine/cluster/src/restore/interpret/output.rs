@@ -1,5 +1,5 @@
-//! Sends commands to the sink in batches. None is ever sent again: a load ends at the first that fails, or whose
-//! outcome is not known.
+//! Sends commands to the sink in batches. Commands are never retried: the load stops at the first failure or unknown
+//! outcome.
 
 use bytes::Bytes;
 
@@ -8,36 +8,35 @@ use trilith_redis::archive::rdb::stream::restored_ids;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::{ErrorKind, Result};
 
-/// The most commands in a batch, and the most bytes.
-pub(super) const BATCH_COMMANDS: usize = 1024;
-const BATCH_BYTES: usize = 1 << 20;
+pub(super) const MAX_BATCH_COMMANDS: usize = 1024;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 
-/// The beginnings of errors that a command can get because an earlier one was skipped.
-const CONSEQUENCES: [&str; 2] = ["WRONGTYPE", "ERR no such key"];
+/// Prefixes of the errors that can result from skipping an earlier command.
+const FOLLOW_ON_ERRORS: [&str; 2] = ["WRONGTYPE", "ERR no such key"];
 
-/// Commands that are yet to be sent.
+/// Commands buffered for the sink.
 #[derive(Default)]
-pub(super) struct Batch {
+pub(super) struct SinkBatch {
     commands: Vec<Command>,
-    /// Where in the file each comes from.
+    /// The file offset of each command.
     offsets: Vec<u64>,
     bytes: usize,
 }
 
-impl Batch {
+impl SinkBatch {
     pub(super) fn is_empty(&self) -> bool {
         self.commands.is_empty()
     }
 }
 
 impl<K: Sink> Interpreter<'_, K> {
-    /// Adds a command to the batch. Its database is one that Trilith has.
+    /// Adds a command to the batch. `database` must be within Trilith's limit.
     pub(super) async fn send(&mut self, database: u64, command: Command) -> Result<()> {
         let batch = &mut self.batch;
         batch.bytes += size_of(&command);
         batch.commands.push(command.in_database(database as u8));
         batch.offsets.push(self.offset);
-        if batch.commands.len() >= BATCH_COMMANDS || batch.bytes >= BATCH_BYTES {
+        if batch.commands.len() >= MAX_BATCH_COMMANDS || batch.bytes >= MAX_BATCH_BYTES {
             self.flush().await?;
         }
         Ok(())
@@ -45,7 +44,7 @@ impl<K: Sink> Interpreter<'_, K> {
 
     /// Sends the batch to the sink.
     pub(in crate::restore) async fn flush(&mut self) -> Result<()> {
-        let Batch {
+        let SinkBatch {
             commands, offsets, ..
         } = std::mem::take(&mut self.batch);
         if commands.is_empty() {
@@ -58,33 +57,39 @@ impl<K: Sink> Interpreter<'_, K> {
                 // Redis replies with the entries that it has made pending.
                 for _ in ids.len()..claimed {
                     self.lost += 1;
-                    self.pass_over("pending entry of a deleted message");
+                    self.count_skipped("pending entry of a deleted message");
                 }
             }
-            let Reply::Error(why) = reply else { continue };
-            if !self.skip_unsupported || !CONSEQUENCES.iter().any(|text| why.starts_with(text)) {
+            let Reply::Error(reason) = reply else {
+                continue;
+            };
+            if !self.skip_unsupported
+                || !FOLLOW_ON_ERRORS.iter().any(|text| reason.starts_with(text))
+            {
                 self.offset = offset;
-                return Err(self.error(ErrorKind::Failed, why));
+                return Err(self.error(ErrorKind::Failed, reason));
             }
-            self.pass_over("command that did not find its key as it was");
+            self.count_skipped("command that did not find its key as it was");
         }
         Ok(())
     }
 
-    /// The reply to a read, after all commands so far.
-    pub(super) async fn ask(&mut self, database: u64, read: Command) -> Result<Reply> {
-        let mut replies = self.ask_all(vec![read.in_database(database as u8)]).await?;
+    /// Flushes the batch, then runs a read and returns its reply.
+    pub(super) async fn query(&mut self, database: u64, read: Command) -> Result<Reply> {
+        let mut replies = self
+            .query_all(vec![read.in_database(database as u8)])
+            .await?;
         replies
             .pop()
             .ok_or_else(|| self.error(ErrorKind::Failed, "no reply to the command"))
     }
 
-    /// The replies to reads, after all commands so far.
-    pub(super) async fn ask_all(&mut self, reads: Vec<Command>) -> Result<Vec<Reply>> {
+    /// Flushes the batch, then runs `reads` and returns their replies.
+    pub(super) async fn query_all(&mut self, reads: Vec<Command>) -> Result<Vec<Reply>> {
         self.flush().await?;
         let replies = self.sink.run(reads).await?.into_iter();
         let checked = replies.map(|reply| match reply {
-            Reply::Error(why) => Err(self.error(ErrorKind::Failed, why)),
+            Reply::Error(reason) => Err(self.error(ErrorKind::Failed, reason)),
             reply => Ok(reply),
         });
         checked.collect()
@@ -103,7 +108,7 @@ fn size_of(command: &Command) -> usize {
     match command {
         Command::Set(set) => set.key.len() + set.value.len(),
         Command::Call(call) => call.arguments().iter().map(Bytes::len).sum(),
-        Command::MSet(words) | Command::Del(words) => words.iter().map(Bytes::len).sum(),
+        Command::MSet(args) | Command::Del(args) => args.iter().map(Bytes::len).sum(),
         _ => 0,
     }
 }

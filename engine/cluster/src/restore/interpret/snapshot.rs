@@ -1,16 +1,16 @@
-//! Passes the values of a snapshot to the sink: [in bulk](Bulk) while it offers that, and otherwise as commands.
+//! Passes RDB values to the sink: [in bulk](BulkSink) while the sink supports it, and otherwise as commands.
 
 use bytes::Bytes;
 use trilith_redis::archive::StringCommands;
 use trilith_redis::archive::rdb::{ElementDeadline, Piece};
 use trilith_store::Result;
 
-use super::{Hold, Interpreter, Key};
-use crate::restore::{Bulk, Sink};
+use super::{Deferral, Interpreter, Key};
+use crate::restore::{BulkSink, Sink};
 
 impl<K: Sink> Interpreter<'_, K> {
-    /// Commands that are yet to be sent have to come first.
-    fn bulk(&mut self) -> Option<&mut dyn Bulk> {
+    /// Returns the bulk interface, unless buffered commands must be sent first.
+    fn bulk(&mut self) -> Option<&mut dyn BulkSink> {
         self.sink.bulk().filter(|_| self.batch.is_empty())
     }
 
@@ -30,7 +30,8 @@ impl<K: Sink> Interpreter<'_, K> {
         if self.bulk().is_none() {
             return Box::pin(self.put(key, Bytes::copy_from_slice(value), deadline_ms)).await;
         }
-        if let Some(deadline_ms) = self.deadline_for_sink(&key, deadline_ms, Hold::of_string(value))
+        if let Some(deadline_ms) =
+            self.deadline_for_sink(&key, deadline_ms, Deferral::for_string(value))
             && let Some(bulk) = self.bulk()
         {
             bulk.put_string((key.database as u8, &key.name), value, deadline_ms)?;
@@ -38,7 +39,8 @@ impl<K: Sink> Interpreter<'_, K> {
         self.drain_bulk().await
     }
 
-    /// Makes room for a collection or a long string. Returns its deadline in the sink, or `None` if it has expired for good.
+    /// Starts a collection or long string, deleting any previous value. Returns its deadline in the sink, or `None` if it
+    /// has expired.
     pub(in crate::restore) async fn begin_value(
         &mut self,
         key: &Key,
@@ -47,10 +49,10 @@ impl<K: Sink> Interpreter<'_, K> {
         if self.bulk().is_none() {
             Box::pin(self.delete(key)).await?;
         }
-        Ok(self.deadline_for_sink(key, deadline_ms, Hold::Collections))
+        Ok(self.deadline_for_sink(key, deadline_ms, Deferral::Collections))
     }
 
-    /// Loads the next part of a long string, or `None` after the last.
+    /// Loads the next part of a long string. `part` is `None` after the last one.
     pub(in crate::restore) async fn load_string_part(
         &mut self,
         key: &Key,
@@ -81,15 +83,15 @@ impl<K: Sink> Interpreter<'_, K> {
         self.drain_bulk().await
     }
 
-    /// `in_sink_ms` is what [`Self::begin_value`] has made of the deadline.
+    /// Completes a value. `sink_deadline_ms` is the result of [`Self::begin_value`].
     pub(in crate::restore) async fn end_value(
         &mut self,
         key: &Key,
         deadline_ms: u64,
-        in_sink_ms: u64,
+        sink_deadline_ms: u64,
     ) -> Result<()> {
         match self.bulk() {
-            Some(bulk) => bulk.end_value((key.database as u8, &key.name), in_sink_ms),
+            Some(bulk) => bulk.end_value((key.database as u8, &key.name), sink_deadline_ms),
             None => Box::pin(self.set_deadline(key, deadline_ms)).await,
         }
     }

@@ -1,12 +1,12 @@
-//! Keys whose values cannot be known: a module's, one that a script or a newer server's command has written, one that
-//! Trilith cannot hold.
+//! Tracks keys whose values cannot be reconstructed: module types, keys written by a script or by a newer server's command,
+//! and keys beyond Trilith's limits.
 //!
-//! A missing key is better than a wrong one. So such a key is removed, and later commands on it are skipped until one
+//! A missing key is better than an incorrect value, so such a key is removed. Later commands on it are skipped until one
 //! deletes or replaces it.
 
 use bytes::Bytes;
 
-use super::{Hold, Interpreter, Key, Sink};
+use super::{Deferral, Interpreter, Key, Sink};
 use trilith_redis::archive::rdb::DumpError;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
@@ -15,36 +15,36 @@ use trilith_redis::command::{
 use trilith_store::Result;
 use trilith_store::record::hash_key;
 
-/// The most keys that are remembered: they take some 300 MB.
-const REMEMBERED_MAX: usize = 10_000_000;
+/// This many tracked keys take about 300 MB.
+const MAX_UNKNOWN_KEYS: usize = 10_000_000;
 
 impl<K: Sink> Interpreter<'_, K> {
-    /// Whether Trilith can hold a key. If not, it is counted or an error.
+    /// Whether a key is within Trilith's limits. Any other key is counted as skipped or causes an error.
     pub(in crate::restore) fn admits(&mut self, key: &Key) -> Result<bool> {
         if key.name.len() > MAX_KEY_BYTES {
             self.lost += 1;
-            self.pass_over(&format!("key of more than {MAX_KEY_BYTES} bytes"));
-        } else if !key.fits() {
-            let why = format!("only databases 0 to {} are supported", DATABASES - 1);
-            self.unsupported(&format!("database {}", key.database), &why)?;
+            self.count_skipped(&format!("key of more than {MAX_KEY_BYTES} bytes"));
+        } else if !key.is_supported() {
+            let reason = format!("only databases 0 to {} are supported", DATABASES - 1);
+            self.handle_unsupported(&format!("database {}", key.database), &reason)?;
         }
-        Ok(key.fits())
+        Ok(key.is_supported())
     }
 
-    /// Whether the sink has of a key what the log's server had.
+    /// Whether the sink's value of `key` matches the source server's.
     pub(super) fn is_known(&self, key: &Key) -> bool {
-        key.fits() && !self.unknown.contains(&(key.database, hash_key(&key.name)))
+        key.is_supported() && !self.unknown.contains(&(key.database, hash_key(&key.name)))
     }
 
     pub(super) fn mark_known(&mut self, key: &Key) {
         self.unknown.remove(&(key.database, hash_key(&key.name)));
     }
 
-    /// Remembers a key whose value was skipped, if commands follow.
+    /// Records that a key's value was skipped, if AOF commands follow.
     pub(in crate::restore) fn mark_unknown(&mut self, key: &Key) {
-        if self.unknown.len() >= REMEMBERED_MAX {
-            self.pass_over("skipped key beyond 10,000,000, which later commands may have set");
-        } else if self.hold != Hold::Nothing {
+        if self.unknown.len() >= MAX_UNKNOWN_KEYS {
+            self.count_skipped("skipped key beyond 10,000,000, which later commands may have set");
+        } else if self.deferral != Deferral::Nothing {
             self.unknown.insert((key.database, hash_key(&key.name)));
         }
     }
@@ -66,22 +66,25 @@ impl<K: Sink> Interpreter<'_, K> {
         Ok(())
     }
 
-    /// Counts a command that Trilith refuses with `why`. Unless it is about the deadlines of members, the keys that it
-    /// may have written are removed.
-    pub(super) async fn skip_command(&mut self, words: &[Bytes], why: &Reply) -> Result<()> {
-        let name = String::from_utf8_lossy(&words[0]).to_ascii_uppercase();
-        let shown = match why {
-            Reply::Error(why) => why,
+    /// Counts a command that Trilith rejects with `rejection`, and removes the keys that it may have written. A RESTORE
+    /// that is rejected only for its member deadlines is applied instead.
+    pub(super) async fn skip_command(&mut self, args: &[Bytes], rejection: &Reply) -> Result<()> {
+        let name = String::from_utf8_lossy(&args[0]).to_ascii_uppercase();
+        let message = match rejection {
+            Reply::Error(reason) => reason,
             _ => "invalid arguments",
         };
-        self.unsupported(&format!("command {name}"), shown)?;
-        match name == "RESTORE" && shown == format!("ERR {}", DumpError::MemberTtls) {
-            true => self.restore_expiring_set(words.to_vec()).await,
-            false => self.drop_all(keys_of_refused(&name, words, why)).await,
+        self.handle_unsupported(&format!("command {name}"), message)?;
+        match name == "RESTORE" && message == format!("ERR {}", DumpError::MemberTtls) {
+            true => self.restore_expiring_set(args.to_vec()).await,
+            false => {
+                self.drop_all(keys_of_rejected(&name, args, rejection))
+                    .await
+            }
         }
     }
 
-    /// The part of a write that can be applied, if there is one.
+    /// Returns the part of a write that can be applied despite unknown keys, if any.
     pub(super) async fn known_part(&mut self, command: Command) -> Result<Option<Command>> {
         let database = self.databases.selected();
         match command {
@@ -99,11 +102,11 @@ impl<K: Sink> Interpreter<'_, K> {
     async fn without_unknown_keys(&mut self, command: Command) -> Result<Option<Command>> {
         let keys: Vec<Key> = command.keys().map(|name| self.key(name.clone())).collect();
         let is_short = |name: &Bytes| name.len() <= MAX_KEY_BYTES;
-        let fits = match keys.iter().find(|key| !key.fits()) {
+        let is_supported = match keys.iter().find(|key| !key.is_supported()) {
             Some(key) if !matches!(command, Command::Del(_)) => self.admits(key)?,
             _ => true,
         };
-        // A log only lists writes that were done, so their conditions were met.
+        // An AOF contains only writes that took effect, so their conditions were met.
         let set_all = |pairs: &[Bytes]| {
             let pairs = pairs.chunks(2).filter(|pair| is_short(&pair[0]));
             Command::MSet(pairs.flatten().cloned().collect())
@@ -112,26 +115,30 @@ impl<K: Sink> Interpreter<'_, K> {
             Command::Del(names) => Command::Del(names.into_iter().filter(is_short).collect()),
             Command::MSet(pairs) => set_all(&pairs),
             Command::Call(call) if call.name() == "msetnx" => set_all(call.arguments()),
-            Command::Set(set) if fits => Command::Set(Set {
+            Command::Set(set) if is_supported => Command::Set(Set {
                 condition: Condition::Always,
                 ..set
             }),
-            Command::Call(ref call) if fits && matches!(call.name(), "setnx" | "getset") => command,
-            Command::Restore(_) if fits => command,
+            Command::Call(ref call)
+                if is_supported && matches!(call.name(), "setnx" | "getset") =>
+            {
+                command
+            }
+            Command::Restore(_) if is_supported => command,
             _ => {
-                if fits {
-                    self.pass_over("command on a key that was skipped");
+                if is_supported {
+                    self.count_skipped("command on a key that was skipped");
                 }
                 self.drop_all(written_keys(&command)).await?;
                 return Ok(None);
             }
         };
         keys.iter().for_each(|key| self.mark_known(key));
-        Ok(keys.iter().any(Key::fits).then_some(replacement))
+        Ok(keys.iter().any(Key::is_supported).then_some(replacement))
     }
 }
 
-/// The keys that a write changes: it only reads the sources of a result that it stores.
+/// Returns the keys that a write modifies, excluding source keys that it only reads.
 pub fn written_keys(command: &Command) -> Vec<Bytes> {
     let keys = command.keys().cloned();
     let Command::Call(call) = command else {
@@ -145,21 +152,20 @@ pub fn written_keys(command: &Command) -> Vec<Bytes> {
     }
 }
 
-/// The keys that a command may have written, which Trilith refuses with `why`.
-fn keys_of_refused(name: &str, words: &[Bytes], why: &Reply) -> Vec<Bytes> {
-    let count = |place: usize| usize::try_from(parse_integer(words.get(place)?)?).ok();
+/// Returns the keys that a rejected command may have written on the source server.
+fn keys_of_rejected(name: &str, args: &[Bytes], rejection: &Reply) -> Vec<Bytes> {
+    let count = |index: usize| usize::try_from(parse_integer(args.get(index)?)?).ok();
     let (first, step, count) = match (name, find(name.as_bytes())) {
         ("EVAL" | "EVALSHA" | "FCALL", _) => (3, 1, count(2).unwrap_or(0)),
         ("MSETEX", _) => (2, 2, count(1).unwrap_or(0)),
         ("FUNCTION" | "SCRIPT", _) => return Vec::new(),
         ("BITOP" | "XGROUP", _) => (2, 1, 1),
         ("RESTORE", _) | (_, None) => (1, 1, 1),
-        // An option of a newer server. A command that is wrong in another way has failed there too.
-        (_, Some(spec)) if spec.is_store_command() && *why == Reply::SYNTAX => (1, 1, 1),
+        // A syntax error indicates a newer server's option. Other invalid commands also failed on the source.
+        (_, Some(spec)) if spec.is_store_command() && *rejection == Reply::SYNTAX => (1, 1, 1),
         _ => return Vec::new(),
     };
-    words
-        .iter()
+    args.iter()
         .skip(first)
         .step_by(step)
         .take(count)

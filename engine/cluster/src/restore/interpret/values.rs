@@ -1,12 +1,12 @@
-//! Writes whole values: those of a snapshot, of SET and RESTORE, and those that go from one key to another.
+//! Writes whole values: from an RDB file, from SET and RESTORE, and from RENAME, MOVE and COPY.
 //!
-//! A collection or a long string is written as a DEL, its pieces and its deadline. So no command is large, and loading it once more
-//! gives the same.
+//! A collection or long string is written as a DEL, its pieces and its deadline. This keeps commands small, and makes
+//! loading the value idempotent.
 
 use bytes::Bytes;
 
-use super::deadlines::at;
-use super::{Hold, Interpreter, Key, Sink};
+use super::deadlines::absolute_deadline;
+use super::{Deferral, Interpreter, Key, Sink};
 use trilith_redis::archive::rdb::{
     DumpError, DumpedPieces, DumpedValue, ElementDeadline, Piece, read_dump,
 };
@@ -25,17 +25,17 @@ pub(super) struct Transfer {
     replaces: bool,
 }
 
-/// Where a dumped value comes from.
+/// The source of a DUMP payload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     File,
-    /// Its fields have their placeholders already.
+    /// Read back from the sink, so its fields already have placeholder deadlines.
     Sink,
 }
 
-impl Hold {
-    /// The least at which the deadline of this string is held.
-    pub(super) fn of_string(value: &[u8]) -> Self {
+impl Deferral {
+    /// Returns the lowest level at which this string's deadline is deferred.
+    pub(super) fn for_string(value: &[u8]) -> Self {
         match value.len() {
             ..=SHORT_STRING_BYTES => Self::Everything,
             _ => Self::Collections,
@@ -51,10 +51,10 @@ impl<K: Sink> Interpreter<'_, K> {
         value: Bytes,
         deadline_ms: u64,
     ) -> Result<()> {
-        let expiry = match self.deadline_for_sink(&key, deadline_ms, Hold::of_string(&value)) {
+        let expiry = match self.deadline_for_sink(&key, deadline_ms, Deferral::for_string(&value)) {
             None => return self.delete(&key).await,
             Some(0) => Expiry::Clear,
-            Some(deadline_ms) => Expiry::Set(at(deadline_ms)),
+            Some(deadline_ms) => Expiry::Set(absolute_deadline(deadline_ms)),
         };
         self.send(key.database, Command::set(key.name, value, expiry))
             .await
@@ -62,55 +62,55 @@ impl<K: Sink> Interpreter<'_, K> {
 
     /// Removes a key.
     pub(in crate::restore) async fn delete(&mut self, key: &Key) -> Result<()> {
-        self.held.remove(key);
+        self.deferred.remove(key);
         self.expiring.remove(key);
         self.send(key.database, Command::Del(vec![key.name.clone()]))
             .await
     }
 
-    /// Leaves the expired elements of a piece out, or holds their deadlines back until after the last command.
+    /// Drops the expired elements of a piece, or defers their deadlines until after replay.
     pub(super) fn expire_elements(
         &mut self,
         key: &Key,
         piece: &mut Piece,
         deadlines: &[ElementDeadline],
     ) {
-        match self.hold {
-            Hold::Nothing => piece.remove_expired(deadlines, self.now_ms),
-            _ => self.hold_elements(key, piece, deadlines),
+        match self.deferral {
+            Deferral::Nothing => piece.remove_expired(deadlines, self.now_ms),
+            _ => self.defer_elements(key, piece, deadlines),
         }
     }
 
     /// Adds the next piece to a collection.
     pub(super) async fn send_piece(&mut self, key: &Key, piece: Piece) -> Result<()> {
-        for words in piece.commands(&key.name) {
-            self.send_words(key, words).await?;
+        for args in piece.commands(&key.name) {
+            self.send_args(key, args).await?;
         }
         Ok(())
     }
 
-    /// Adds the next part to a long string, or ends it.
+    /// Appends a part to a long string, or completes the string if `part` is `None`.
     pub(super) async fn send_string_part(
         &mut self,
         key: &Key,
         string: &mut StringCommands,
         part: Option<Bytes>,
     ) -> Result<()> {
-        for words in string.commands(&key.name, part.as_ref()) {
-            self.send_words(key, words).await?;
+        for args in string.commands(&key.name, part.as_ref()) {
+            self.send_args(key, args).await?;
         }
         Ok(())
     }
 
     /// Sends a command in the database of `key`.
-    pub(super) async fn send_words(&mut self, key: &Key, words: Vec<Bytes>) -> Result<()> {
-        self.send(key.database, self.parsed(words)?).await
+    pub(super) async fn send_args(&mut self, key: &Key, args: Vec<Bytes>) -> Result<()> {
+        self.send(key.database, self.parse_command(args)?).await
     }
 
-    pub(super) fn parsed(&self, mut words: Vec<Bytes>) -> Result<Command> {
-        match parse(&mut words) {
+    pub(super) fn parse_command(&self, mut args: Vec<Bytes>) -> Result<Command> {
+        match parse(&mut args) {
             Ok(Parsed::Store(command)) => Ok(command),
-            Err(Reply::Error(why)) => Err(self.error(ErrorKind::Corrupt, why)),
+            Err(Reply::Error(reason)) => Err(self.error(ErrorKind::Corrupt, reason)),
             _ => Err(self.error(ErrorKind::Corrupt, "cannot convert the value to a command")),
         }
     }
@@ -128,11 +128,12 @@ impl<K: Sink> Interpreter<'_, K> {
         {
             return Ok(());
         }
-        self.put(key, set.value, self.moment(deadline)).await
+        self.put(key, set.value, self.absolute_ms(deadline)).await
     }
 
-    /// Applies a SET whose [value](aof::Command::long_value) is still in `file`: as an empty string, its parts, and its deadline.
-    pub(in crate::restore) async fn long_set<R: storage::Reader>(
+    /// Applies a SET whose [value](aof::Command::long_value) is still in `file`: writes an empty string, then the parts,
+    /// then the deadline.
+    pub(in crate::restore) async fn set_long_string<R: storage::Reader>(
         &mut self,
         mut set: aof::Command,
         file: &aof::Reader<R>,
@@ -142,7 +143,7 @@ impl<K: Sink> Interpreter<'_, K> {
             set.long_value.take().unwrap_or_default(),
         );
         let key = self.key(set.args[1].clone());
-        self.command(set.clone()).await?;
+        self.apply_command(set.clone()).await?;
         if !self.is_known(&key) {
             return Ok(());
         }
@@ -155,14 +156,14 @@ impl<K: Sink> Interpreter<'_, K> {
             return Ok(());
         };
         set.args = vec!["PEXPIREAT".into(), key.name, deadline.clone()];
-        self.command(set).await
+        self.apply_command(set).await
     }
 
-    /// Applies an MSETNX in two steps, both of which a cluster takes for keys of several slots.
+    /// Applies an MSETNX as EXISTS and MSET, both of which a cluster accepts across slots.
     pub(super) async fn set_all_if_absent(&mut self, pairs: Vec<Bytes>) -> Result<()> {
         let database = self.databases.selected();
         let exists = Command::Exists(pairs.iter().step_by(2).cloned().collect());
-        match self.ask(database, exists).await? {
+        match self.query(database, exists).await? {
             Reply::Int(0) => self.send(database, Command::MSet(pairs)).await,
             _ => Ok(()),
         }
@@ -171,7 +172,7 @@ impl<K: Sink> Interpreter<'_, K> {
     /// Applies a RESTORE.
     pub(super) async fn restore(&mut self, restore: Restore) -> Result<()> {
         let deadline_ms = match restore.expiry {
-            Expiry::Set(deadline) => self.moment(deadline),
+            Expiry::Set(deadline) => self.absolute_ms(deadline),
             Expiry::Clear | Expiry::Keep => 0,
         };
         let key = self.key(restore.key);
@@ -182,11 +183,11 @@ impl<K: Sink> Interpreter<'_, K> {
     async fn put_dumped(
         &mut self,
         key: Key,
-        dumped: &Bytes,
+        payload: &Bytes,
         deadline_ms: u64,
         origin: Origin,
     ) -> Result<()> {
-        match read_dump(dumped).map_err(|why| self.unreadable(why))? {
+        match read_dump(payload).map_err(|reason| self.dump_error(reason))? {
             DumpedValue::String(value) => return self.put(key, value, deadline_ms).await,
             DumpedValue::LongString(mut parts) => {
                 self.put_parts(&key, || parts.next_part()).await?
@@ -196,7 +197,7 @@ impl<K: Sink> Interpreter<'_, K> {
         self.set_deadline(&key, deadline_ms).await
     }
 
-    /// Replaces a key by a long string.
+    /// Replaces a key's value with a long string.
     async fn put_parts(
         &mut self,
         key: &Key,
@@ -204,13 +205,13 @@ impl<K: Sink> Interpreter<'_, K> {
     ) -> Result<()> {
         self.delete(key).await?;
         let mut string = StringCommands::default();
-        while let part @ Some(_) = next_part().map_err(|why| self.unreadable(why))? {
+        while let part @ Some(_) = next_part().map_err(|reason| self.dump_error(reason))? {
             self.send_string_part(key, &mut string, part).await?;
         }
         self.send_string_part(key, &mut string, None).await
     }
 
-    /// Replaces a key by a collection.
+    /// Replaces a key's value with a collection.
     async fn put_pieces(
         &mut self,
         key: &Key,
@@ -219,7 +220,9 @@ impl<K: Sink> Interpreter<'_, K> {
     ) -> Result<()> {
         self.delete(key).await?;
         if self.needs_stand_ins() {
-            pieces.add_stand_ins().map_err(|why| self.unreadable(why))?;
+            pieces
+                .add_stand_ins()
+                .map_err(|reason| self.dump_error(reason))?;
         }
         loop {
             match pieces.next_piece() {
@@ -229,22 +232,22 @@ impl<K: Sink> Interpreter<'_, K> {
                     }
                     self.send_piece(key, piece).await?;
                 }
-                // A RESTORE with deadlines of members has been counted as unsupported already.
+                // A RESTORE with member deadlines has already been counted as unsupported.
                 Ok(None) | Err(DumpError::MemberTtls) => return Ok(()),
-                Err(why) => return Err(self.unreadable(why)),
+                Err(reason) => return Err(self.dump_error(reason)),
             }
         }
     }
 
-    fn unreadable(&self, why: DumpError) -> Error {
+    fn dump_error(&self, reason: DumpError) -> Error {
         self.error(
             ErrorKind::Failed,
-            format!("cannot decode a DUMP payload: {why}"),
+            format!("cannot decode a DUMP payload: {reason}"),
         )
     }
 
-    /// The transfer that a command is, if it is one.
-    pub(super) fn transfer_of(&self, command: &aof::Command) -> Option<Transfer> {
+    /// Parses a RENAME, RENAMENX, MOVE or COPY. Returns `None` for any other command.
+    pub(super) fn parse_transfer(&self, command: &aof::Command) -> Option<Transfer> {
         let [_, from, second, options @ ..] = &command.args[..] else {
             return None;
         };
@@ -252,7 +255,7 @@ impl<K: Sink> Interpreter<'_, K> {
             .into_iter()
             .find(|name| command.is(name))?;
         let database =
-            |word: &Bytes| Some(self.databases.target(parse_integer(word)?.try_into().ok()?));
+            |arg: &Bytes| Some(self.databases.target(parse_integer(arg)?.try_into().ok()?));
         let mut transfer = Transfer {
             from: self.key(from.clone()),
             to: self.key(second.clone()),
@@ -276,7 +279,7 @@ impl<K: Sink> Interpreter<'_, K> {
         Some(transfer)
     }
 
-    /// Applies a transfer. A cluster takes none between slots, so there the value is read and written again.
+    /// Applies a transfer. A cluster rejects transfers across slots, so those read the value and write it again.
     pub(super) async fn transfer(&mut self, transfer: Transfer) -> Result<()> {
         let Transfer {
             from,
@@ -284,30 +287,32 @@ impl<K: Sink> Interpreter<'_, K> {
             removes_source,
             replaces,
         } = transfer;
-        if from == to || !replaces && to.fits() && self.deadline(&to).await?.is_some() {
+        if from == to || !replaces && to.is_supported() && self.deadline(&to).await?.is_some() {
             return Ok(());
         }
-        let both_fit = self.admits(&from)? && self.admits(&to)?;
+        let both_supported = self.admits(&from)? && self.admits(&to)?;
         self.mark_known(&to);
         let expiring = match removes_source {
             true => self.expiring.remove(&from),
             false => self.expiring.get(&from).cloned(),
         };
         self.expiring.remove(&to);
-        if !both_fit || !self.is_known(&from) {
+        if !both_supported || !self.is_known(&from) {
             self.drop_unknown(&to).await?;
         } else if removes_source
             && from.database == to.database
             && (self.sink.is_single_node()
                 || self.sink.mode().slot_of(&from.name) == self.sink.mode().slot_of(&to.name))
         {
-            self.expiring.extend(expiring.map(|all| (to.clone(), all)));
+            self.expiring
+                .extend(expiring.map(|elements| (to.clone(), elements)));
             return self.rename(from, to).await;
         } else {
             self.copy(&from, to.clone()).await?;
-            self.expiring.extend(expiring.map(|all| (to, all)));
+            self.expiring
+                .extend(expiring.map(|elements| (to, elements)));
         }
-        if removes_source && from.fits() {
+        if removes_source && from.is_supported() {
             self.mark_known(&from);
             self.delete(&from).await?;
         }
@@ -315,8 +320,8 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     async fn rename(&mut self, from: Key, to: Key) -> Result<()> {
-        let held_ms = self.held.remove(&from).unwrap_or(0);
-        self.deadline_for_sink(&to, held_ms, Hold::Collections);
+        let deferred_ms = self.deferred.remove(&from).unwrap_or(0);
+        self.deadline_for_sink(&to, deferred_ms, Deferral::Collections);
         let rename = Command::Rename {
             keys: [from.name, to.name],
             if_absent: false,
@@ -325,13 +330,13 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     async fn copy(&mut self, from: &Key, to: Key) -> Result<()> {
-        let dump = self.parsed(vec![Bytes::from_static(b"DUMP"), from.name.clone()])?;
+        let dump = self.parse_command(vec![Bytes::from_static(b"DUMP"), from.name.clone()])?;
         match (
             self.deadline(from).await?,
-            self.ask(from.database, dump).await?,
+            self.query(from.database, dump).await?,
         ) {
-            (Some(deadline_ms), Reply::Bulk(dumped)) => {
-                self.put_dumped(to, &dumped, deadline_ms, Origin::Sink)
+            (Some(deadline_ms), Reply::Bulk(payload)) => {
+                self.put_dumped(to, &payload, deadline_ms, Origin::Sink)
                     .await
             }
             _ => self.delete(&to).await,

@@ -1,21 +1,21 @@
-//! The newest state that a node's archive has, from whatever is sound in it.
+//! Recovers the latest state from the intact parts of a node's archive.
 //!
-//! In the best case that is the newest base and the append-only files since. If one of them is damaged, other files may
-//! have the same data: an older base that is kept for going back in time and the files since, or the snapshot and the
-//! files since. Otherwise it is the state before the damage, or the snapshot alone, whichever is newer. Everything is
-//! read and checked before anything is loaded: the loaded state is always one that the node has had, as a whole.
+//! Normally that is the newest base file and the AOFs after it. If one is corrupt, the same data may be available from an
+//! older base retained for point-in-time recovery, or from the RDB snapshot, plus the later AOFs. Otherwise recovery uses
+//! the state before the corruption or the snapshot, whichever is newer. All files are verified before loading starts, so
+//! the result is always a state that the node once had.
 
-mod choose;
 mod overlap;
-mod sound;
+mod plan;
+mod valid_prefix;
 
-use super::interpret::Hold;
+use super::aof_dir::AofDir;
+use super::interpret::Deferral;
+use super::inventory::{SnapshotSummary, summarise_rdb};
 use super::load::{Loader, Options, begins_with_rdb};
-use super::log::Log;
-use super::mode::mode_in;
+use super::mode::detect_mode;
 use super::report::{Progress, Report};
 use super::sink::Sink;
-use super::survey::{SnapshotFound, look_at_rdb};
 use trilith_redis::Mode;
 use trilith_redis::archive::RDB_FILE;
 use trilith_redis::archive::aof::{File, Positions, names};
@@ -23,218 +23,224 @@ use trilith_store::sorted::SortedMap;
 use trilith_store::storage::{Object, Reader as _};
 use trilith_store::{Error, ErrorKind, MaybeSend, Result, Storage};
 
-use choose::Choice;
-use sound::{Sound, Stop};
+use plan::Plan;
+use valid_prefix::{StopReason, ValidPrefix};
 
-/// Something in the archive that is not loaded, and the reason.
+/// A file that recovery skips, entirely or in part.
 #[derive(Clone, Debug)]
-pub struct PassedOver {
-    /// The file.
+pub struct SkippedFile {
     pub object: Object,
-    /// The offset from which on it is not loaded; none for the whole file.
+    /// The offset where the skipped part starts; `None` for the whole file.
     pub offset: Option<u64>,
-    /// The reason.
-    pub why: String,
+    pub reason: String,
 }
 
-/// The contents of a file.
+/// The verified contents of an archive file.
 #[derive(Clone, Debug)]
-struct Looked {
+struct CheckedFile {
     object: Object,
     bytes: u64,
-    /// A sound snapshot, which the file is or begins with.
-    snapshot: Option<SnapshotFound>,
-    /// Its commands.
-    commands: Option<Sound>,
+    /// The summary of an intact RDB file or preamble.
+    snapshot: Option<SnapshotSummary>,
+    /// The valid prefix of the file's AOF commands.
+    commands: Option<ValidPrefix>,
     /// The offset of the first command to load.
     start: u64,
 }
 
-impl Looked {
-    /// Why it is not loaded to its end, and from which offset.
-    fn stopped(&self) -> Option<PassedOver> {
+impl CheckedFile {
+    /// Returns the offset and reason if the end of the file is skipped.
+    fn skipped_tail(&self) -> Option<SkippedFile> {
         let commands = self.commands.as_ref()?;
-        let why = match commands.stop.as_ref()? {
-            Stop::Torn(tear) => {
-                let bytes = self.bytes.saturating_sub(commands.upto);
+        let reason = match commands.stop.as_ref()? {
+            StopReason::Torn(tear) => {
+                let bytes = self.bytes.saturating_sub(commands.end);
                 format!(
                     "the file {}; ignored the last {bytes} bytes",
                     tear.describe()
                 )
             }
-            Stop::Damaged(error) => error.to_string(),
-            Stop::Gap(second) => {
+            StopReason::Corrupt(error) => error.to_string(),
+            StopReason::Gap(second) => {
                 format!("the AOF has a gap at Unix time {second}")
             }
         };
-        Some(PassedOver {
+        Some(SkippedFile {
             object: self.object.clone(),
-            offset: Some(commands.upto),
-            why,
+            offset: Some(commands.end),
+            reason,
         })
     }
 }
 
-/// An archive that was checked, and the files to load from it. Read-only.
+/// A verified archive and the plan for loading it. Never modifies the archive.
 #[derive(Clone, Debug)]
 pub struct Recovery<S> {
     storage: S,
-    choice: Choice,
-    passed_over: Vec<PassedOver>,
+    plan: Plan,
+    skipped: Vec<SkippedFile>,
 }
 
 impl<S: Storage> Recovery<S> {
-    /// Reads and checks the append-only files and the snapshot, every byte of them. `None` if there is neither.
+    /// Reads and verifies the AOFs and the RDB snapshot in full. Returns `None` if there are none.
     ///
     /// # Errors
-    /// `Corrupt` if there are files, and no state can be made of them; it gives the reason for each file. Those of
-    /// storage.
-    pub async fn look(
+    /// `Corrupt`, with a reason for each file, if files exist but no state can be recovered from them; storage errors.
+    pub async fn inspect(
         storage: S,
         progress: impl FnMut(Progress) + MaybeSend,
     ) -> Result<Option<Self>> {
-        let mut looking = Looking {
+        let mut checker = ArchiveChecker {
             storage: &storage,
             progress,
-            told: Progress::default(),
-            before: 0,
-            dumped: None,
-            passed_over: Vec::new(),
+            status: Progress::default(),
+            completed_bytes: 0,
+            dump_positions: None,
+            skipped: Vec::new(),
         };
-        let log = match Log::open(storage.clone(), names::manifest()).await {
-            Ok(log) => Some(log),
+        let aof_dir = match AofDir::open(storage.clone(), names::manifest()).await {
+            Ok(aof_dir) => Some(aof_dir),
             Err(error) => {
-                looking.note(names::manifest(), error)?;
+                checker.record_error(names::manifest(), error)?;
                 None
             }
         };
         let dump = Object::Archive(RDB_FILE.into());
-        looking.measure(log.as_ref(), &dump).await?;
-        let dump = looking.file(dump, None).await?;
-        looking.dumped = dump
+        checker.compute_total_bytes(aof_dir.as_ref(), &dump).await?;
+        let dump = checker.check_file(dump, None).await?;
+        checker.dump_positions = dump
             .as_ref()
-            .and_then(|dump| dump.snapshot.as_ref()?.at.clone());
+            .and_then(|dump| dump.snapshot.as_ref()?.positions.clone());
         let mut files = SortedMap::new();
-        for file in log.iter().flat_map(|log| log.manifest().files()) {
+        for file in aof_dir
+            .iter()
+            .flat_map(|aof_dir| aof_dir.manifest().files())
+        {
             let object = names::in_directory(&file.name);
-            if let Some(looked) = looking.file(object, Some(file)).await? {
-                files.insert(file.name.clone(), looked);
+            if let Some(checked) = checker.check_file(object, Some(file)).await? {
+                files.insert(file.name.clone(), checked);
             }
         }
-        let mut passed_over = looking.passed_over;
-        let manifest = log.as_ref().map(Log::manifest);
-        let Some(mut choice) = choose::choose(manifest, &files, dump.as_ref()) else {
-            return match passed_over.is_empty() {
+        let mut skipped = checker.skipped;
+        let manifest = aof_dir.as_ref().map(AofDir::manifest);
+        let Some(mut plan) = plan::choose(manifest, &files, dump.as_ref()) else {
+            return match skipped.is_empty() {
                 true => Ok(None),
-                false => Err(hopeless(&passed_over)),
+                false => Err(unrecoverable_error(&skipped)),
             };
         };
-        passed_over.extend(choice.steps.iter().filter_map(Looked::stopped));
-        passed_over.append(&mut choice.left);
+        skipped.extend(plan.files.iter().filter_map(CheckedFile::skipped_tail));
+        skipped.append(&mut plan.skipped);
         Ok(Some(Self {
             storage,
-            choice,
-            passed_over,
+            plan,
+            skipped,
         }))
     }
 
-    /// The last second in the loaded state; `None` if the files do not say.
+    /// Returns the last timestamp of the recovered state, or `None` if the files have no timestamps.
     pub fn until(&self) -> Option<u64> {
-        self.choice.until
+        self.plan.until
     }
 
-    /// Whether it is everything that was written to the archive, except for a torn tail.
-    pub fn is_whole(&self) -> bool {
-        self.choice.is_whole
+    /// Whether the recovered state includes everything written to the archive, except for a torn tail.
+    pub fn is_complete(&self) -> bool {
+        self.plan.is_complete
     }
 
-    /// The files that are loaded, in order.
+    /// Returns the files to load, in order.
     pub fn files(&self) -> impl Iterator<Item = &Object> {
-        self.choice.steps.iter().map(|step| &step.object)
+        self.plan.files.iter().map(|file| &file.object)
     }
 
-    /// The mode of the node that wrote them.
+    /// Returns the mode of the node that wrote the files.
     pub async fn mode(&self) -> Mode {
-        let mode = mode_in(&self.storage, self.files().cloned().collect());
+        let mode = detect_mode(&self.storage, self.files().cloned().collect());
         mode.await.unwrap_or_default()
     }
 
-    /// What is not loaded: damaged files, and what follows damage, a gap or a torn tail.
-    pub fn passed_over(&self) -> &[PassedOver] {
-        &self.passed_over
+    /// Returns the unusable files, and the parts that follow corruption, a gap or a torn tail.
+    pub fn skipped(&self) -> &[SkippedFile] {
+        &self.skipped
     }
 
-    /// Loads it.
+    /// Loads the recovered state into `sink`.
     ///
     /// # Errors
-    /// `Invalid` for unsupported data, unless it is skipped; those of storage and of the sink. The sink then has a part
-    /// of the state.
+    /// `Invalid` for unsupported data that is not skipped; storage and sink errors. After an error, the sink contains a
+    /// partial state.
     pub async fn load<K: Sink>(
         &self,
         options: Options,
         sink: &mut K,
         progress: impl FnMut(Progress) + MaybeSend,
     ) -> Result<Report> {
-        if options.to.is_some() {
+        if options.until.is_some() {
             let detail = "recovery restores only the latest state, not a point in time";
             return Err(Error::new(ErrorKind::Invalid, "recovering", detail));
         }
-        let steps = &self.choice.steps;
-        let of_bytes = steps.iter().map(|step| step.bytes).sum();
-        let mut loader = Loader::new(options, sink, of_bytes, progress);
-        let mut commands = steps.iter().filter_map(|step| step.commands.as_ref());
-        // The effect of another program's commands may depend on the state.
-        if commands.any(|commands| commands.at.is_none()) {
-            loader.interpreter.hold = Hold::Everything;
+        let files = &self.plan.files;
+        let total_bytes = files.iter().map(|file| file.bytes).sum();
+        let mut loader = Loader::new(options, sink, total_bytes, progress);
+        let mut commands = files.iter().filter_map(|file| file.commands.as_ref());
+        // The effects of another server's commands may depend on the existing state.
+        if commands.any(|commands| commands.positions.is_none()) {
+            loader.interpreter.deferral = Deferral::Everything;
         }
-        for step in steps {
-            let reader = self.storage.open(step.object.clone()).await?;
-            if step.snapshot.is_some() {
-                loader.rdb(reader.clone(), step.object.clone()).await?;
+        for file in files {
+            let reader = self.storage.open(file.object.clone()).await?;
+            if file.snapshot.is_some() {
+                loader.load_rdb(reader.clone(), file.object.clone()).await?;
             }
-            if let Some(commands) = &step.commands {
-                let (object, start) = (step.object.clone(), step.start);
-                loader.aof(reader, object, start, &commands.scan()).await?;
+            if let Some(commands) = &file.commands {
+                let (object, start) = (file.object.clone(), file.start);
+                loader
+                    .load_aof(reader, object, start, &commands.to_scan())
+                    .await?;
             }
         }
         loader.finish().await
     }
 }
 
-/// Reads files, and lists those that are unusable.
-struct Looking<'a, S, P> {
+/// Verifies archive files and records the unusable ones.
+struct ArchiveChecker<'a, S, P> {
     storage: &'a S,
     progress: P,
-    told: Progress,
-    /// Bytes of the files before this one.
-    before: u64,
-    /// The positions of the snapshot.
-    dumped: Option<Positions>,
-    passed_over: Vec<PassedOver>,
+    status: Progress,
+    /// Total size of the files already checked.
+    completed_bytes: u64,
+    /// The log positions of the RDB snapshot.
+    dump_positions: Option<Positions>,
+    skipped: Vec<SkippedFile>,
 }
 
-impl<S: Storage, P: FnMut(Progress) + MaybeSend> Looking<'_, S, P> {
-    /// Adds up how many bytes there are to read.
-    async fn measure(&mut self, log: Option<&Log<S>>, dump: &Object) -> Result<()> {
-        let files = log.iter().flat_map(|log| log.manifest().files());
+impl<S: Storage, P: FnMut(Progress) + MaybeSend> ArchiveChecker<'_, S, P> {
+    /// Computes the total size of the files, for progress reports.
+    async fn compute_total_bytes(
+        &mut self,
+        aof_dir: Option<&AofDir<S>>,
+        dump: &Object,
+    ) -> Result<()> {
+        let files = aof_dir.iter().flat_map(|log| log.manifest().files());
         let files = files.map(|file| names::in_directory(&file.name));
         for object in files.chain([dump.clone()]) {
             if let Ok(reader) = self.storage.open(object).await {
-                self.told.of_bytes += reader.len();
+                self.status.total_bytes += reader.len();
             }
         }
         Ok(())
     }
 
-    /// Lists a file that is unusable. A missing file that the manifest does not name is not listed.
-    fn note(&mut self, object: Object, error: Error) -> Result<()> {
+    /// Records a file as unusable, or returns the error if it is a storage failure. A missing file is ignored.
+    fn record_error(&mut self, object: Object, error: Error) -> Result<()> {
         match error.kind() {
             ErrorKind::Missing => Ok(()),
             ErrorKind::Corrupt | ErrorKind::Newer | ErrorKind::Invalid => {
-                self.passed_over.push(PassedOver {
+                self.skipped.push(SkippedFile {
                     object,
                     offset: None,
-                    why: error.to_string(),
+                    reason: error.to_string(),
                 });
                 Ok(())
             }
@@ -242,45 +248,49 @@ impl<S: Storage, P: FnMut(Progress) + MaybeSend> Looking<'_, S, P> {
         }
     }
 
-    /// Reads a file: one that the manifest names, or the snapshot.
-    async fn file(&mut self, object: Object, file: Option<&File>) -> Result<Option<Looked>> {
+    /// Verifies a file from the manifest, or the RDB snapshot if `file` is `None`.
+    async fn check_file(
+        &mut self,
+        object: Object,
+        check_file: Option<&File>,
+    ) -> Result<Option<CheckedFile>> {
         let reader = match self.storage.open(object.clone()).await {
             Ok(reader) => reader,
-            Err(error) if error.kind() == ErrorKind::Missing && file.is_some() => {
-                self.passed_over.push(PassedOver {
+            Err(error) if error.kind() == ErrorKind::Missing && check_file.is_some() => {
+                self.skipped.push(SkippedFile {
                     object,
                     offset: None,
-                    why: "listed in the manifest but missing".to_owned(),
+                    reason: "listed in the manifest but missing".to_owned(),
                 });
                 return Ok(None);
             }
             Err(error) => {
-                self.note(object, error)?;
+                self.record_error(object, error)?;
                 return Ok(None);
             }
         };
         let bytes = reader.len();
-        let is_rdb = file.is_none_or(File::is_rdb);
-        let looked = self.contents(reader, object.clone(), is_rdb).await;
-        self.before += bytes;
-        self.told.bytes = self.before;
-        (self.progress)(self.told);
-        match looked {
-            Ok(looked) => Ok(Some(looked)),
+        let is_rdb = check_file.is_none_or(File::is_rdb);
+        let checked = self.check_contents(reader, object.clone(), is_rdb).await;
+        self.completed_bytes += bytes;
+        self.status.bytes = self.completed_bytes;
+        (self.progress)(self.status);
+        match checked {
+            Ok(checked) => Ok(Some(checked)),
             Err(error) => {
-                self.note(object, error)?;
+                self.record_error(object, error)?;
                 Ok(None)
             }
         }
     }
 
-    async fn contents(
+    async fn check_contents(
         &mut self,
         reader: S::Reader,
         object: Object,
         is_rdb: bool,
-    ) -> Result<Looked> {
-        let mut looked = Looked {
+    ) -> Result<CheckedFile> {
+        let mut checked = CheckedFile {
             object: object.clone(),
             bytes: reader.len(),
             snapshot: None,
@@ -288,27 +298,35 @@ impl<S: Storage, P: FnMut(Progress) + MaybeSend> Looking<'_, S, P> {
             start: 0,
         };
         if is_rdb || begins_with_rdb(&reader).await? {
-            let snapshot = look_at_rdb(reader.clone(), object.clone(), true).await?;
-            looked.start = snapshot.whole.as_ref().map_or(0, |whole| whole.end);
-            looked.snapshot = Some(snapshot);
+            let snapshot = summarise_rdb(reader.clone(), object.clone(), true).await?;
+            checked.start = snapshot.counts.as_ref().map_or(0, |counts| counts.end);
+            checked.snapshot = Some(snapshot);
         }
         if !is_rdb {
-            let tell = |offset| {
-                self.told.bytes = self.before + offset;
-                (self.progress)(self.told);
+            let on_offset = |offset| {
+                self.status.bytes = self.completed_bytes + offset;
+                (self.progress)(self.status);
             };
-            looked.commands =
-                Some(sound::look(reader, object, looked.start, self.dumped.as_ref(), tell).await?);
+            checked.commands = Some(
+                valid_prefix::find(
+                    reader,
+                    object,
+                    checked.start,
+                    self.dump_positions.as_ref(),
+                    on_offset,
+                )
+                .await?,
+            );
         }
-        Ok(looked)
+        Ok(checked)
     }
 }
 
-/// The error if there are files, and none is usable.
-fn hopeless(passed_over: &[PassedOver]) -> Error {
-    let each = passed_over.iter();
-    let each: Vec<String> = each
-        .map(|passed| format!("{}: {}", passed.object, passed.why))
+/// Builds the error for an archive in which no file is usable.
+fn unrecoverable_error(skipped: &[SkippedFile]) -> Error {
+    let reasons = skipped.iter();
+    let reasons: Vec<String> = reasons
+        .map(|file| format!("{}: {}", file.object, file.reason))
         .collect();
-    Error::corrupt("recovering from the archive", each.join("; "))
+    Error::corrupt("recovering from the archive", reasons.join("; "))
 }

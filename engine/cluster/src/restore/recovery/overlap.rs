@@ -1,41 +1,46 @@
-//! Finds the commands of a file that the snapshot has already.
+//! Finds the AOF commands that the RDB snapshot already includes.
 //!
-//! They must not be applied again: an RPUSH would add its elements twice. A node marks the positions of its ranges in
-//! the log when it begins a snapshot, and loading goes on from that mark. Without one (older versions wrote none, and a
-//! crash may take it) the snapshot's moment lies between two other marks, and the commands between these are usable
-//! only if repeating them changes nothing.
+//! These must not be applied again: an RPUSH would add its elements twice. When a node starts a snapshot, it writes a
+//! marker with its ranges' log positions to the AOF, and loading resumes there. The marker can be missing: older versions
+//! wrote none, and a crash may lose it. The snapshot then lies between two other markers, and the commands between them are
+//! usable only if they are idempotent.
 
 use trilith_redis::archive::aof::{Command, Positions};
 
-/// Commands whose effect does not depend on the state, as a node writes them.
-const ABSOLUTE: [&str; 6] = ["set", "del", "flushall", "flushdb", "select", "function"];
+/// Commands whose effect, in the form that a node logs them, is independent of the existing state.
+const IDEMPOTENT_COMMANDS: [&str; 6] = ["set", "del", "flushall", "flushdb", "select", "function"];
 
-/// How a file overlaps the snapshot, as far as it has been read.
+/// The overlap between the RDB snapshot and the part of an AOF read so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Overlap {
-    /// The snapshot has every command before this offset.
+    /// The snapshot includes every command before this offset.
     pub covered: u64,
-    /// Whether it may have a command behind that offset which cannot be repeated.
+    /// Whether the snapshot may include a non-idempotent command after `covered`.
     pub is_ambiguous: bool,
-    /// Whether the file has everything of the snapshot by now.
+    /// Whether the AOF has reached the snapshot's positions.
     has_ended: bool,
 }
 
 impl Overlap {
-    /// Takes a mark that ends at `offset`: the commands before it lead to the positions `at`.
-    pub(super) fn mark(&mut self, offset: u64, at: &Positions, dumped: &Positions) {
-        if self.has_ended || !at.is_complete() {
+    /// Processes a marker that ends at `offset` and records the `positions` reached by the preceding commands.
+    pub(super) fn on_marker(
+        &mut self,
+        offset: u64,
+        positions: &Positions,
+        dump_positions: &Positions,
+    ) {
+        if self.has_ended || !positions.is_complete() {
             return;
         }
-        if dumped.covers(at) {
+        if dump_positions.covers(positions) {
             (self.covered, self.is_ambiguous) = (offset, false);
         }
-        self.has_ended = at.covers(dumped);
+        self.has_ended = positions.covers(dump_positions);
     }
 
-    /// Takes a command.
-    pub(super) fn command(&mut self, command: &Command) {
-        self.is_ambiguous |= !self.has_ended && !ABSOLUTE.iter().any(|name| command.is(name));
+    pub(super) fn on_command(&mut self, on_command: &Command) {
+        self.is_ambiguous |=
+            !self.has_ended && !IDEMPOTENT_COMMANDS.iter().any(|name| on_command.is(name));
     }
 }
 
@@ -43,14 +48,14 @@ impl Overlap {
 mod tests {
     use super::*;
 
-    /// Where loading goes on behind a snapshot at `1=5,2=5`, in a file of marks and commands; `None` if nowhere.
-    fn start(items: &[&'static str]) -> Option<u64> {
-        let dumped = Positions::from_iter([(1, 5), (2, 5)]);
+    /// Returns the offset at which loading resumes after a snapshot at `1=5,2=5`, or `None` if it is ambiguous.
+    fn resume_offset(items: &[&'static str]) -> Option<u64> {
+        let dump_positions = Positions::from_iter([(1, 5), (2, 5)]);
         let mut overlap = Overlap::default();
         for (offset, &item) in (1..).zip(items) {
             match Positions::parse(item.as_bytes()) {
-                Some(at) => overlap.mark(offset, &at, &dumped),
-                None => overlap.command(&Command {
+                Some(positions) => overlap.on_marker(offset, &positions, &dump_positions),
+                None => overlap.on_command(&Command {
                     offset,
                     args: vec![item.into()],
                     long_value: None,
@@ -61,21 +66,24 @@ mod tests {
     }
 
     #[test]
-    fn only_absolute_commands_may_lie_on_either_side_of_the_snapshot() {
+    fn only_idempotent_commands_may_overlap_the_snapshot() {
         assert_eq!(
-            start(&["1=4,2=5", "RPUSH", "1=5,2=5", "RPUSH", "1=6,2=5"]),
+            resume_offset(&["1=4,2=5", "RPUSH", "1=5,2=5", "RPUSH", "1=6,2=5"]),
             Some(3)
         );
-        assert_eq!(start(&["1=4,2=5", "RPUSH", "RPUSH", "1=6,2=5"]), None);
         assert_eq!(
-            start(&["1=4,2=4", "SET", "1=6,2=4", "RPUSH", "1=6,2=5"]),
+            resume_offset(&["1=4,2=5", "RPUSH", "RPUSH", "1=6,2=5"]),
             None
         );
         assert_eq!(
-            start(&["1=4,2=5", "SET", "DEL", "1=6,2=5", "RPUSH"]),
+            resume_offset(&["1=4,2=4", "SET", "1=6,2=4", "RPUSH", "1=6,2=5"]),
+            None
+        );
+        assert_eq!(
+            resume_offset(&["1=4,2=5", "SET", "DEL", "1=6,2=5", "RPUSH"]),
             Some(1)
         );
-        // The keys of a range that is being cleared move no position.
-        assert_eq!(start(&["1=5,2=5", "DEL", "1=5,2=5"]), Some(1));
+        // Deleting the keys of a range that is being cleared does not advance any position.
+        assert_eq!(resume_offset(&["1=5,2=5", "DEL", "1=5,2=5"]), Some(1));
     }
 }

@@ -1,35 +1,37 @@
-//! The effects of commands in Redis's logs.
+//! Tests of replaying the commands in Redis's AOFs.
 
-use crate::restore::testing::{Pairs, error_of, load_file};
+use crate::restore::testing::{Pairs, expect_error, load_file};
 use trilith_redis::archive::aof::encode;
 use trilith_store::ErrorKind;
 
 const NOW_MS: u64 = 1_700_000_000_000;
-const SOON_MS: u64 = NOW_MS + 60_000;
-const FAR_MS: u64 = NOW_MS + 86_400_000;
+const NEAR_DEADLINE_MS: u64 = NOW_MS + 60_000;
+const FAR_DEADLINE_MS: u64 = NOW_MS + 86_400_000;
 
-fn file(lines: &[String]) -> Vec<u8> {
+fn encode_aof(lines: &[String]) -> Vec<u8> {
     let mut out = Vec::new();
     for line in lines {
-        let words: Vec<&str> = line.split(' ').collect();
-        encode::command(&mut out, &words);
+        let args: Vec<&str> = line.split(' ').collect();
+        encode::command(&mut out, &args);
     }
     out
 }
 
-/// The keys after these commands have been loaded.
-fn after(lines: &[&str]) -> Pairs {
-    load_file(&file(&named(lines)), false, NOW_MS).unwrap().0
+/// Loads the commands and returns the resulting keys.
+fn replay(lines: &[&str]) -> Pairs {
+    load_file(&encode_aof(&expand_times(lines)), false, NOW_MS)
+        .unwrap()
+        .0
 }
 
-/// `PAST`, `SOON` and `FAR` stand for times.
-fn named(lines: &[&str]) -> Vec<String> {
-    let named = |line: &&str| {
+/// Replaces `PAST`, `SOON` and `FAR` with timestamps.
+fn expand_times(lines: &[&str]) -> Vec<String> {
+    let expand = |line: &&str| {
         line.replace("PAST", &(NOW_MS - 5000).to_string())
-            .replace("SOON", &SOON_MS.to_string())
-            .replace("FAR", &FAR_MS.to_string())
+            .replace("SOON", &NEAR_DEADLINE_MS.to_string())
+            .replace("FAR", &FAR_DEADLINE_MS.to_string())
     };
-    lines.iter().map(named).collect()
+    lines.iter().map(expand).collect()
 }
 
 fn pairs(expected: &[(&str, &str, u64)]) -> Pairs {
@@ -39,7 +41,7 @@ fn pairs(expected: &[(&str, &str, u64)]) -> Pairs {
 }
 
 #[test]
-fn strings_and_keys_become_what_redis_made_of_them() {
+fn string_and_key_commands_replay_as_in_redis() {
     let lines = [
         "SELECT 0",
         "MULTI",
@@ -72,92 +74,90 @@ fn strings_and_keys_become_what_redis_made_of_them() {
         ("i", "@", 0),
         ("j", "v", 0),
     ];
-    assert_eq!(after(&lines), pairs(&expected));
+    assert_eq!(replay(&lines), pairs(&expected));
 }
 
 #[test]
 fn deadlines_are_set_kept_moved_and_cleared() {
     for deadline in ["SOON", "FAR"] {
-        let ms = if deadline == "SOON" { SOON_MS } else { FAR_MS };
-        let with = |lines: &[&str]| {
+        let ms = if deadline == "SOON" {
+            NEAR_DEADLINE_MS
+        } else {
+            FAR_DEADLINE_MS
+        };
+        let run = |lines: &[&str]| {
             let lines: Vec<String> = lines
                 .iter()
                 .map(|line| line.replace('@', deadline))
                 .collect();
-            after(&lines.iter().map(String::as_str).collect::<Vec<_>>())
+            replay(&lines.iter().map(String::as_str).collect::<Vec<_>>())
         };
-        assert_eq!(with(&["SET k v PXAT @"]), pairs(&[("k", "v", ms)]));
+        assert_eq!(run(&["SET k v PXAT @"]), pairs(&[("k", "v", ms)]));
+        assert_eq!(run(&["SET k v", "PEXPIREAT k @"]), pairs(&[("k", "v", ms)]));
         assert_eq!(
-            with(&["SET k v", "PEXPIREAT k @"]),
-            pairs(&[("k", "v", ms)])
-        );
-        assert_eq!(
-            with(&["SET k v PXAT @", "APPEND k w"]),
+            run(&["SET k v PXAT @", "APPEND k w"]),
             pairs(&[("k", "vw", ms)])
         );
         assert_eq!(
-            with(&["SET k v PXAT @", "SET k w KEEPTTL"]),
+            run(&["SET k v PXAT @", "SET k w KEEPTTL"]),
             pairs(&[("k", "w", ms)])
         );
         assert_eq!(
-            with(&["SET k v PXAT @", "SETRANGE k 0 w"]),
+            run(&["SET k v PXAT @", "SETRANGE k 0 w"]),
             pairs(&[("k", "w", ms)])
         );
         assert_eq!(
-            with(&["SET k v PXAT @", "RENAME k l"]),
+            run(&["SET k v PXAT @", "RENAME k l"]),
             pairs(&[("l", "v", ms)])
         );
+        assert_eq!(run(&["SET k v PXAT @", "SET k w"]), pairs(&[("k", "w", 0)]));
         assert_eq!(
-            with(&["SET k v PXAT @", "SET k w"]),
+            run(&["SET k v PXAT @", "GETSET k w"]),
             pairs(&[("k", "w", 0)])
         );
         assert_eq!(
-            with(&["SET k v PXAT @", "GETSET k w"]),
+            run(&["SET k v PXAT @", "MSET k w"]),
             pairs(&[("k", "w", 0)])
         );
         assert_eq!(
-            with(&["SET k v PXAT @", "MSET k w"]),
-            pairs(&[("k", "w", 0)])
-        );
-        assert_eq!(
-            with(&["SET k v PXAT @", "PERSIST k"]),
+            run(&["SET k v PXAT @", "PERSIST k"]),
             pairs(&[("k", "v", 0)])
         );
         assert_eq!(
-            with(&["SET k v PXAT @", "DEL k", "APPEND k w"]),
+            run(&["SET k v PXAT @", "DEL k", "APPEND k w"]),
             pairs(&[("k", "w", 0)])
         );
         assert_eq!(
-            with(&["SET k v PXAT @", "FLUSHALL", "APPEND k w"]),
+            run(&["SET k v PXAT @", "FLUSHALL", "APPEND k w"]),
             pairs(&[("k", "w", 0)])
         );
         assert_eq!(
-            with(&["SET k v", "SET l w PXAT @", "RENAME k l"]),
+            run(&["SET k v", "SET l w PXAT @", "RENAME k l"]),
             pairs(&[("l", "v", 0)])
         );
-        assert_eq!(with(&["PEXPIREAT k @"]), pairs(&[]));
+        assert_eq!(run(&["PEXPIREAT k @"]), pairs(&[]));
         assert_eq!(
-            with(&["SET k v PXAT @", "PEXPIREAT k 99 GT"]),
+            run(&["SET k v PXAT @", "PEXPIREAT k 99 GT"]),
             pairs(&[("k", "v", ms)])
         );
     }
     assert_eq!(
-        after(&["SET k v PXAT FAR", "PEXPIREAT k SOON LT"]),
-        pairs(&[("k", "v", SOON_MS)])
+        replay(&["SET k v PXAT FAR", "PEXPIREAT k SOON LT"]),
+        pairs(&[("k", "v", NEAR_DEADLINE_MS)])
     );
     assert_eq!(
-        after(&["SET k v PXAT SOON", "PEXPIREAT k FAR"]),
-        pairs(&[("k", "v", FAR_MS)])
+        replay(&["SET k v PXAT SOON", "PEXPIREAT k FAR"]),
+        pairs(&[("k", "v", FAR_DEADLINE_MS)])
     );
     assert_eq!(
-        after(&["SET k v", "SET k w NX PXAT SOON"]),
+        replay(&["SET k v", "SET k w NX PXAT SOON"]),
         pairs(&[("k", "v", 0)])
     );
 }
 
 #[test]
-fn nothing_expires_while_a_log_is_read_however_old_it_is() {
-    // Each was written while the key had not expired.
+fn keys_do_not_expire_during_replay() {
+    // Each command was logged before the key expired.
     for (lines, expected) in [
         (
             &["SET k v PXAT PAST", "PERSIST k"][..],
@@ -165,7 +165,7 @@ fn nothing_expires_while_a_log_is_read_however_old_it_is() {
         ),
         (
             &["SET k v PXAT PAST", "PEXPIREAT k FAR"],
-            pairs(&[("k", "v", FAR_MS)]),
+            pairs(&[("k", "v", FAR_DEADLINE_MS)]),
         ),
         (&["SET k v PXAT PAST", "SET k w KEEPTTL"], pairs(&[])),
         (&["SET k 1 PXAT PAST", "INCRBY k 5"], pairs(&[])),
@@ -182,10 +182,10 @@ fn nothing_expires_while_a_log_is_read_however_old_it_is() {
             pairs(&[("k", "vw", 0)]),
         ),
     ] {
-        assert_eq!(after(lines), expected, "{lines:?}");
+        assert_eq!(replay(lines), expected, "{lines:?}");
     }
     let (_, report) = load_file(
-        &file(&named(&["SET k v PXAT PAST", "SET l v"])),
+        &encode_aof(&expand_times(&["SET k v PXAT PAST", "SET l v"])),
         false,
         NOW_MS,
     )
@@ -201,15 +201,18 @@ fn relative_times_count_from_when_they_were_written() {
     encode::command(&mut out, &["SET", "l", "v", "EX", "10"]);
     let (found, report) = load_file(&out, false, NOW_MS).unwrap();
     assert_eq!(found, pairs(&[("k", "v", NOW_MS + 50_000)]));
-    assert_eq!((report.expired, report.last), (1, Some(NOW_MS / 1000 - 50)));
     assert_eq!(
-        after(&["SET k v EX 100"]),
+        (report.expired, report.last_timestamp),
+        (1, Some(NOW_MS / 1000 - 50))
+    );
+    assert_eq!(
+        replay(&["SET k v EX 100"]),
         pairs(&[("k", "v", NOW_MS + 100_000)])
     );
 }
 
 #[test]
-fn what_is_not_held_here_is_an_error_that_names_it_and_its_place() {
+fn unsupported_commands_fail_with_their_name_and_offset() {
     for line in [
         "JSON.SET j . 1",
         "ARSET h 0 f",
@@ -221,9 +224,9 @@ fn what_is_not_held_here_is_an_error_that_names_it_and_its_place() {
         "PING",
         "SWAPDB 0 x",
     ] {
-        let before = file(&named(&["SET a 1"]));
-        let bytes = [before.clone(), file(&[line.to_owned()])].concat();
-        let error = error_of(load_file(&bytes, false, NOW_MS));
+        let before = encode_aof(&expand_times(&["SET a 1"]));
+        let bytes = [before.clone(), encode_aof(&[line.to_owned()])].concat();
+        let error = expect_error(load_file(&bytes, false, NOW_MS));
         assert_eq!(error.kind(), ErrorKind::Invalid, "{line}: {error}");
         assert_eq!(error.offset(), Some(before.len() as u64));
         let name = line.split(' ').next().unwrap();
@@ -233,8 +236,8 @@ fn what_is_not_held_here_is_an_error_that_names_it_and_its_place() {
 }
 
 #[test]
-fn what_is_not_held_here_can_be_passed_over_and_is_counted() {
-    let lines = named(&[
+fn unsupported_commands_can_be_skipped_and_are_counted() {
+    let lines = expand_times(&[
         "SET a 1",
         "JSON.SET h . 1",
         "json.set h . 2",
@@ -247,7 +250,7 @@ fn what_is_not_held_here_can_be_passed_over_and_is_counted() {
         "RENAME h b",
         "EXPIRE s 100",
     ]);
-    let (found, report) = load_file(&file(&lines), true, NOW_MS).unwrap();
+    let (found, report) = load_file(&encode_aof(&lines), true, NOW_MS).unwrap();
     assert_eq!(found, pairs(&[("a", "10", 0)]));
     let skipped: Vec<(String, u64)> = report.skipped().into_iter().collect();
     let expected = [
@@ -258,15 +261,15 @@ fn what_is_not_held_here_can_be_passed_over_and_is_counted() {
     ];
     assert_eq!(
         skipped,
-        expected.map(|(what, count)| (what.to_owned(), count))
+        expected.map(|(description, count)| (description.to_owned(), count))
     );
 }
 
 #[test]
-fn a_command_that_fails_stops_loading_and_says_where() {
-    let before = file(&named(&["SET a x"]));
-    let bytes = [before.clone(), file(&named(&["INCRBY a 1"]))].concat();
-    let error = error_of(load_file(&bytes, true, NOW_MS));
+fn a_failed_command_stops_the_load_and_reports_its_offset() {
+    let before = encode_aof(&expand_times(&["SET a x"]));
+    let bytes = [before.clone(), encode_aof(&expand_times(&["INCRBY a 1"]))].concat();
+    let error = expect_error(load_file(&bytes, true, NOW_MS));
     assert_eq!(
         (error.kind(), error.offset()),
         (ErrorKind::Failed, Some(before.len() as u64))
@@ -274,10 +277,10 @@ fn a_command_that_fails_stops_loading_and_says_where() {
 }
 
 #[test]
-fn in_its_own_log_a_long_string_outlives_a_deadline_that_is_removed_later() {
+fn a_long_string_in_a_trilith_aof_survives_until_a_later_persist() {
     let long = "x".repeat(2000);
     let set = format!("SET k {long} PXAT PAST");
-    let commands = file(&named(&[&set, "APPEND k y", "PERSIST k"]));
+    let commands = encode_aof(&expand_times(&[&set, "APPEND k y", "PERSIST k"]));
     let log = [b"#ATALL:1;0=1\r\n", &commands[..]].concat();
     let (loaded, _) = load_file(&log, false, NOW_MS).unwrap();
     assert_eq!(loaded, pairs(&[("k", &(long + "y"), 0)]));

@@ -2,7 +2,7 @@
 
 use futures_lite::future::block_on;
 
-use crate::restore::testing::{MapSink, load_into, store};
+use crate::restore::testing::{MapSink, load_into, write_file};
 use crate::restore::{Options, load_rdb};
 use trilith_redis::archive::aof::encode;
 use trilith_redis::archive::rdb::with_footer;
@@ -17,7 +17,7 @@ fn snapshot() -> Vec<u8> {
     [b"REDIS0012\x18\x01h", HASH, b"\xff", &[0; 8]].concat()
 }
 
-/// Which of the fields `a` to `d` the hash `h` has.
+/// Returns the fields from `a` to `d` that exist in the hash `h`.
 fn fields(sink: &mut MapSink) -> String {
     let exists = |field: &char| sink.store.run(&format!("HEXISTS h {field}")) == ":1";
     ('a'..='d').filter(exists).collect()
@@ -40,10 +40,10 @@ fn fields_after(mut file: Vec<u8>, lines: &str) -> String {
 #[test]
 fn an_expired_field_of_a_snapshot_is_not_loaded() {
     let (storage, object) = (MemoryStorage::new(), Object::Archive("dump.rdb".into()));
-    store(&storage, object.clone(), &snapshot());
+    write_file(&storage, object.clone(), &snapshot());
     let options = Options {
         skip_unsupported: false,
-        to: None,
+        until: None,
         now_ms: NOW_MS,
     };
     let mut sink = MapSink::at(NOW_MS);
@@ -63,7 +63,7 @@ fn an_expired_field_of_a_logged_restore_is_not_loaded() {
 }
 
 #[test]
-fn the_last_deadline_of_a_field_in_a_log_decides() {
+fn the_last_logged_field_deadline_wins() {
     for (lines, expected) in [
         ("", "bc"),
         ("HPEXPIREAT h 100 FIELDS 2 b c", ""),
@@ -96,8 +96,8 @@ fn the_last_deadline_of_a_field_in_a_log_decides() {
 }
 
 #[test]
-fn the_deadlines_of_more_fields_than_are_held_survive_a_log() {
-    // The last deadline is a true one that looks like a shifted one.
+fn field_deadlines_beyond_the_deferral_limit_survive_replay() {
+    // A real deadline that could be mistaken for a shifted one.
     const FAR_FIELD_MS: u64 = (1 << 46) - (1 << 43) + 50;
     let mut lines = Vec::from_iter(
         (0..3000).map(|n| format!("HSETEX g PXAT {} FIELDS 1 {n} 1", 50 + n % 2 * 150)),

@@ -13,7 +13,7 @@ fn sparse() -> Vec<u8> {
     string
 }
 
-fn loaded(file: &[u8]) -> MapSink {
+fn load_sink(file: &[u8]) -> MapSink {
     let mut sink = MapSink::at(100);
     load_into(&mut sink, file, false).unwrap();
     sink
@@ -43,7 +43,7 @@ fn a_sparse_string_stays_sparse_and_replaces_its_key() {
         ],
     );
     for file in [snapshot, set, restore] {
-        let mut sink = loaded(&file);
+        let mut sink = load_sink(&file);
         assert_eq!(
             sink.store
                 .run("STRLEN k; BITCOUNT k; GETRANGE k 1048576 1048576; PEXPIRETIME k"),
@@ -68,7 +68,10 @@ fn a_long_set_keeps_its_options_and_the_commands_after_it() {
             .chain(option.map(str::as_bytes));
         encode::command(&mut file, &Vec::from_iter(set));
         encode::command(&mut file, &["APPEND", "k", "z"]);
-        assert_eq!(loaded(&file).store.run("STRLEN k; PEXPIRETIME k"), expected);
+        assert_eq!(
+            load_sink(&file).store.run("STRLEN k; PEXPIRETIME k"),
+            expected
+        );
     }
 }
 
@@ -78,7 +81,7 @@ fn a_long_set_that_is_torn_is_not_loaded() {
     encode::set(&mut file, b"k", &sparse(), 200);
     for missing in [1, 15, 22, LEN / 2] {
         assert!(
-            loaded(&file[..file.len() - missing]).store.is_empty(),
+            load_sink(&file[..file.len() - missing]).store.is_empty(),
             "{missing}"
         );
     }

@@ -1,11 +1,11 @@
-//! Loading of commands as Redis writes them, of files cut anywhere, and of any second.
+//! Tests of loading Redis's commands, truncated files and points in time.
 
 mod commands;
+mod coverage;
 mod elements;
 mod long_strings;
-mod others;
+mod point_in_time;
 mod recovery;
-mod seconds;
-mod standing;
-mod tails;
+mod skipped_keys;
+mod torn_tails;
 mod types;

@@ -1,8 +1,8 @@
-//! The newest state of archives that are intact, or damaged anywhere.
+//! Tests of recovery from intact and corrupt archives.
 
 use futures_lite::future::block_on;
 
-use crate::restore::testing::{MapSink, Pairs, store};
+use crate::restore::testing::{MapSink, Pairs, write_file};
 use crate::restore::{Options, Recovery};
 use trilith_redis::archive::aof::{File, Kind, Manifest, Positions, checksum, encode, names};
 use trilith_redis::archive::rdb::{EncodeOptions, Encoder, KeyCounts};
@@ -11,8 +11,8 @@ use trilith_store::storage::{MemoryStorage, Object};
 use trilith_store::{Error, ErrorKind};
 
 const NOW_MS: u64 = 1_700_000_000_000;
-const SECOND: u64 = 1_699_990_000;
-/// Batches of two entries, each in a range of its own.
+const START_TIME_S: u64 = 1_699_990_000;
+/// Each batch has two entries, in different ranges.
 const BATCHES: u64 = 24;
 const FILES: [&str; 4] = [
     "appendonly.aof.1.incr.aof",
@@ -21,26 +21,26 @@ const FILES: [&str; 4] = [
     "appendonly.aof.4.incr.aof",
 ];
 
-/// The history of a node: its files, and every state that it has had.
-struct Past {
+/// A node's history: its AOFs and every state that it has had.
+struct History {
     /// The state after each batch.
     states: Vec<Pairs>,
-    /// Each incremental file, and the offsets where its batches end.
+    /// Each incremental file, with the end offsets of its batches.
     files: Vec<(Vec<u8>, Vec<usize>)>,
 }
 
-fn second(batch: u64) -> u64 {
-    SECOND + 3 * batch
+fn timestamp_of(batch: u64) -> u64 {
+    START_TIME_S + 3 * batch
 }
 
-/// The entries up to which everything is there after some batches.
-fn at(batches: u64) -> Vec<(u32, u64)> {
+/// Returns the log positions after `batches` batches.
+fn positions_after(batches: u64) -> Vec<(u32, u64)> {
     vec![(3, batches), (200, batches)]
 }
 
-impl Past {
+impl History {
     fn new() -> Self {
-        let mut past = Self {
+        let mut history = Self {
             states: vec![Pairs::new()],
             files: Vec::new(),
         };
@@ -48,16 +48,16 @@ impl Past {
         for batch in 1..=BATCHES {
             if batch % (BATCHES / FILES.len() as u64) == 1 {
                 let mut out = Vec::new();
-                Positions::from_iter(at(batch - 1)).encode_all(&mut out);
+                Positions::from_iter(positions_after(batch - 1)).encode_all(&mut out);
                 let mut file = Vec::new();
                 checksum::append(&mut out, &file);
                 file.append(&mut out);
-                past.files.push((file, Vec::new()));
+                history.files.push((file, Vec::new()));
             }
             let mut out = Vec::new();
-            encode::timestamp(&mut out, second(batch));
+            encode::timestamp(&mut out, timestamp_of(batch));
             let (key, value) = (format!("k{}", batch % 7), format!("value {batch}"));
-            // Far in the future, so that none has passed.
+            // Later than `NOW_MS`, so that no key has expired.
             let deadline_ms = if batch % 3 == 0 { NOW_MS + batch } else { 0 };
             encode::set(&mut out, key.as_bytes(), value.as_bytes(), deadline_ms);
             keys.insert(key.into(), (value.into(), deadline_ms));
@@ -65,36 +65,38 @@ impl Past {
                 encode::flush_all(&mut out);
                 keys.clear();
             } else {
-                let gone = format!("k{}", (batch + 3) % 7);
-                encode::del(&mut out, gone.as_bytes());
-                keys.remove(gone.as_bytes());
+                let deleted = format!("k{}", (batch + 3) % 7);
+                encode::del(&mut out, deleted.as_bytes());
+                keys.remove(deleted.as_bytes());
             }
-            Positions::encode(&mut out, at(batch));
-            let (file, ends) = past.files.last_mut().unwrap();
-            let mut last = Vec::new();
-            checksum::append(&mut last, &out);
+            Positions::encode(&mut out, positions_after(batch));
+            let (file, ends) = history.files.last_mut().unwrap();
+            let mut trailer = Vec::new();
+            checksum::append(&mut trailer, &out);
             file.append(&mut out);
-            file.append(&mut last);
+            file.append(&mut trailer);
             ends.push(file.len());
-            past.states.push(keys.clone());
+            history.states.push(keys.clone());
         }
-        past
+        history
     }
 
-    /// A snapshot of the state after some batches.
+    /// Encodes an RDB snapshot of the state after `batches` batches.
     fn snapshot(&self, batches: u64) -> Vec<u8> {
-        self.snapshot_with(batches, second(batches), at(batches))
+        self.snapshot_with(batches, timestamp_of(batches), positions_after(batches))
     }
 
-    fn snapshot_with(&self, batches: u64, time_s: u64, at: Vec<(u32, u64)>) -> Vec<u8> {
+    fn snapshot_with(&self, batches: u64, time_s: u64, positions: Vec<(u32, u64)>) -> Vec<u8> {
         let state = &self.states[batches as usize];
-        let pairs = at.into_iter();
-        let at: Vec<String> = pairs
+        let pairs = positions.into_iter();
+        let positions: Vec<String> = pairs
             .map(|(range, index)| format!("{range}={index}"))
             .collect();
-        let (time, at) = (time_s.to_string(), at.join(","));
-        let aux: [(&str, &[u8]); 2] =
-            [("ctime", time.as_bytes()), (POSITIONS_FIELD, at.as_bytes())];
+        let (time, positions) = (time_s.to_string(), positions.join(","));
+        let aux: [(&str, &[u8]); 2] = [
+            ("ctime", time.as_bytes()),
+            (POSITIONS_FIELD, positions.as_bytes()),
+        ];
         let sizes = KeyCounts::default();
         let mut encoder = Encoder::new(EncodeOptions::default()).unwrap();
         let mut out = Vec::new();
@@ -106,11 +108,11 @@ impl Past {
         out
     }
 
-    /// An archive whose base was begun before the third file, which keeps the files before that and their base, and
-    /// which has a snapshot of the state after `dumped` batches.
-    fn archive(&self, dumped: u64) -> Archive {
+    /// Builds an archive that was rewritten before the third file. It retains the earlier base and files, and has an RDB
+    /// snapshot of the state after `dump_batches` batches.
+    fn archive(&self, dump_batches: u64) -> Archive {
         let base = |seq: u64, batches: u64, kind: Kind, incr: u64| File {
-            time: Some(second(batches)),
+            time: Some(timestamp_of(batches)),
             first_incremental: Some(incr),
             ..File::new(names::base(seq), seq, kind)
         };
@@ -122,39 +124,42 @@ impl Past {
         let mut files = vec![
             (names::in_directory(&names::base(1)), self.snapshot(0)),
             (names::in_directory(&names::base(2)), self.snapshot(12)),
-            (Object::Archive(RDB_FILE.into()), self.snapshot(dumped)),
+            (
+                Object::Archive(RDB_FILE.into()),
+                self.snapshot(dump_batches),
+            ),
         ];
-        for (place, (file, _)) in self.files.iter().enumerate() {
-            let seq = place as u64 + 1;
+        for (index, (file, _)) in self.files.iter().enumerate() {
+            let seq = index as u64 + 1;
             let (list, kind) = match seq {
                 1 | 2 => (&mut manifest.history, Kind::History),
                 _ => (&mut manifest.incrementals, Kind::Incremental),
             };
-            list.push(File::new(FILES[place], seq, kind));
-            files.push((names::in_directory(FILES[place]), file.clone()));
+            list.push(File::new(FILES[index], seq, kind));
+            files.push((names::in_directory(FILES[index]), file.clone()));
         }
         files.push((names::manifest(), manifest.encode()));
         Archive(files)
     }
 
-    /// The number of batches after which this was the state.
+    /// Returns the number of batches after which `found` was the state.
     fn batches(&self, found: &Pairs) -> Option<u64> {
-        let place = self.states.iter().rposition(|state| state == found)?;
-        Some(place as u64)
+        let index = self.states.iter().rposition(|state| state == found)?;
+        Some(index as u64)
     }
 }
 
-/// Files by name.
+/// An archive's files, by name.
 #[derive(Clone)]
 struct Archive(Vec<(Object, Vec<u8>)>);
 
-/// What was recovered from an archive.
+/// The result of a recovery.
 struct Recovered {
     pairs: Pairs,
     until: Option<u64>,
-    is_whole: bool,
+    is_complete: bool,
     files: Vec<String>,
-    passed_over: String,
+    skipped: String,
 }
 
 impl Archive {
@@ -167,7 +172,7 @@ impl Archive {
         self.file(&names::in_directory(FILES[seq - 1]))
     }
 
-    fn damage(&mut self, object: &Object) {
+    fn corrupt(&mut self, object: &Object) {
         let file = self.file(object);
         let middle = file.len() / 2;
         file[middle] ^= 4;
@@ -181,10 +186,10 @@ impl Archive {
     fn recover(&self) -> Result<Option<Recovered>, Error> {
         let storage = MemoryStorage::new();
         for (object, bytes) in &self.0 {
-            store(&storage, object.clone(), bytes);
+            write_file(&storage, object.clone(), bytes);
         }
         block_on(async {
-            let Some(recovery) = Recovery::look(storage, |_| {}).await? else {
+            let Some(recovery) = Recovery::inspect(storage, |_| {}).await? else {
                 return Ok(None);
             };
             let mut sink = MapSink::at(NOW_MS);
@@ -194,16 +199,16 @@ impl Archive {
             };
             let report = recovery.load(options, &mut sink, |_| {}).await?;
             assert_eq!(report.files.len(), recovery.files().count());
-            let passed_over = recovery.passed_over().iter();
-            let passed_over: Vec<String> = passed_over
-                .map(|passed| format!("{}: {}", passed.object, passed.why))
+            let skipped = recovery.skipped().iter();
+            let skipped: Vec<String> = skipped
+                .map(|file| format!("{}: {}", file.object, file.reason))
                 .collect();
             Ok(Some(Recovered {
                 pairs: sink.pairs(),
                 until: recovery.until(),
-                is_whole: recovery.is_whole(),
+                is_complete: recovery.is_complete(),
                 files: recovery.files().map(ToString::to_string).collect(),
-                passed_over: passed_over.join("; "),
+                skipped: skipped.join("; "),
             }))
         })
     }
@@ -222,22 +227,22 @@ fn base() -> Object {
 }
 
 #[track_caller]
-fn assert_is(past: &Past, found: &Recovered, batches: u64) {
+fn assert_recovered_to(history: &History, found: &Recovered, batches: u64) {
     assert_eq!(
-        past.batches(&found.pairs),
+        history.batches(&found.pairs),
         Some(batches),
         "{}",
-        found.passed_over
+        found.skipped
     );
-    assert_eq!(found.until, Some(second(batches)));
+    assert_eq!(found.until, Some(timestamp_of(batches)));
 }
 
 #[test]
-fn a_whole_archive_gives_its_newest_base_and_the_commands_since() {
-    let past = Past::new();
-    let found = past.archive(20).recovered();
-    assert_is(&past, &found, BATCHES);
-    assert!(found.is_whole && found.passed_over.is_empty());
+fn an_intact_archive_loads_the_newest_base_and_later_commands() {
+    let history = History::new();
+    let found = history.archive(20).recovered();
+    assert_recovered_to(&history, &found, BATCHES);
+    assert!(found.is_complete && found.skipped.is_empty());
     let names: Vec<String> = [&names::base(2), FILES[2], FILES[3]]
         .iter()
         .map(|name| names::in_directory(name).to_string())
@@ -246,133 +251,132 @@ fn a_whole_archive_gives_its_newest_base_and_the_commands_since() {
 }
 
 #[test]
-fn an_old_base_from_before_a_step_back_of_the_clock_is_not_preferred() {
-    let past = Past::new();
-    let mut archive = past.archive(20).without(&names::in_directory(FILES[1]));
+fn an_old_base_is_not_preferred_after_a_backward_clock_step() {
+    let history = History::new();
+    let mut archive = history.archive(20).without(&names::in_directory(FILES[1]));
     *archive.file(&names::in_directory(&names::base(1))) =
-        past.snapshot_with(0, SECOND + 3600, at(0));
-    assert_is(&past, &archive.recovered(), BATCHES);
+        history.snapshot_with(0, START_TIME_S + 3600, positions_after(0));
+    assert_recovered_to(&history, &archive.recovered(), BATCHES);
 }
 
 #[test]
-fn an_old_snapshot_of_the_same_second_is_not_preferred_for_a_range_that_has_left() {
-    let past = Past::new();
-    let mut archive = past.archive(8);
-    *archive.file(&dump()) =
-        past.snapshot_with(8, second(BATCHES), [at(8), vec![(201, 5)]].concat());
-    assert_is(&past, &archive.recovered(), BATCHES);
+fn an_old_snapshot_with_an_equal_timestamp_and_a_moved_range_is_not_preferred() {
+    let history = History::new();
+    let mut archive = history.archive(8);
+    *archive.file(&dump()) = history.snapshot_with(
+        8,
+        timestamp_of(BATCHES),
+        [positions_after(8), vec![(201, 5)]].concat(),
+    );
+    assert_recovered_to(&history, &archive.recovered(), BATCHES);
 }
 
 #[test]
-fn where_there_is_no_archive_nothing_is_recovered() {
+fn an_empty_archive_recovers_nothing() {
     assert!(Archive(Vec::new()).recover().unwrap().is_none());
 }
 
 #[test]
-fn an_older_base_and_everything_since_stand_in_for_a_damaged_base() {
-    let past = Past::new();
-    let mut archive = past.archive(20);
-    archive.damage(&base());
+fn a_corrupt_base_falls_back_to_an_older_base() {
+    let history = History::new();
+    let mut archive = history.archive(20);
+    archive.corrupt(&base());
     let found = archive.recovered();
-    assert_is(&past, &found, BATCHES);
-    assert!(found.is_whole);
+    assert_recovered_to(&history, &found, BATCHES);
+    assert!(found.is_complete);
     assert_eq!(found.files.len(), 5);
-    assert!(
-        found.passed_over.contains(&names::base(2)),
-        "{}",
-        found.passed_over
-    );
+    assert!(found.skipped.contains(&names::base(2)), "{}", found.skipped);
 }
 
 #[test]
-fn the_snapshot_and_the_commands_since_stand_in_for_all_bases() {
-    let past = Past::new();
-    for dumped in [7, 12, 13, 20, BATCHES] {
-        let mut archive = past.archive(dumped);
-        archive.damage(&base());
+fn unusable_bases_fall_back_to_the_snapshot_and_later_commands() {
+    let history = History::new();
+    for dump_batches in [7, 12, 13, 20, BATCHES] {
+        let mut archive = history.archive(dump_batches);
+        archive.corrupt(&base());
         let archive = archive.without(&names::in_directory(&names::base(1)));
         let found = archive.recovered();
-        assert_is(&past, &found, BATCHES);
+        assert_recovered_to(&history, &found, BATCHES);
         assert_eq!(found.files[0], dump().to_string());
     }
 }
 
 #[test]
-fn commands_are_not_put_on_a_snapshot_that_lacks_what_came_before_them() {
-    let past = Past::new();
-    let mut archive = past.archive(8);
-    archive.damage(&base());
-    archive.damage(&names::in_directory(FILES[1]));
+fn commands_are_not_replayed_across_a_gap_after_the_snapshot() {
+    let history = History::new();
+    let mut archive = history.archive(8);
+    archive.corrupt(&base());
+    archive.corrupt(&names::in_directory(FILES[1]));
     let archive = archive.without(&names::in_directory(&names::base(1)));
     let found = archive.recovered();
-    assert!(!found.is_whole);
-    // The second file was damaged after the snapshot's entries.
-    let batches = past.batches(&found.pairs).unwrap();
+    assert!(!found.is_complete);
+    // The corruption in the second file is after the snapshot's position.
+    let batches = history.batches(&found.pairs).unwrap();
     assert!((8..12).contains(&batches), "{batches}");
     let found = archive.without(&names::in_directory(FILES[1])).recovered();
-    assert_is(&past, &found, 8);
+    assert_recovered_to(&history, &found, 8);
     assert_eq!(found.files, [dump().to_string()]);
 }
 
 #[test]
-fn commands_that_end_before_the_snapshot_are_not_put_on_it() {
-    let past = Past::new();
-    let mut archive = past.archive(20);
-    archive.damage(&base());
+fn an_aof_that_ends_before_the_snapshot_is_not_replayed() {
+    let history = History::new();
+    let mut archive = history.archive(20);
+    archive.corrupt(&base());
     *archive.increment(4) = b"none".to_vec();
     let archive = archive.without(&names::in_directory(&names::base(1)));
     let found = archive.recovered();
-    assert_is(&past, &found, 20);
+    assert_recovered_to(&history, &found, 20);
     assert_eq!(found.files, [dump().to_string()]);
 }
 
 #[test]
-fn what_leads_up_to_a_damage_is_loaded_if_it_is_newer_than_the_snapshot() {
-    let past = Past::new();
-    for dumped in 13..BATCHES {
-        let mut archive = past.archive(dumped);
-        let (file, ends) = &past.files[3];
-        // The damage is in the fourth batch of six.
+fn the_prefix_before_corruption_is_loaded_if_newer_than_the_snapshot() {
+    let history = History::new();
+    for dump_batches in 13..BATCHES {
+        let mut archive = history.archive(dump_batches);
+        let (file, ends) = &history.files[3];
+        // Corrupt the fourth of six batches.
         archive.increment(4)[ends[2] + 20] ^= 1;
         assert!(ends[2] + 20 < ends[3] && ends[3] < file.len());
         let found = archive.recovered();
-        assert_is(&past, &found, dumped.max(21));
-        assert!(!found.is_whole);
+        assert_recovered_to(&history, &found, dump_batches.max(21));
+        assert!(!found.is_complete);
     }
 }
 
 #[test]
-fn a_file_that_is_cut_anywhere_gives_what_was_whole_by_then() {
-    let past = Past::new();
-    let (file, ends) = &past.files[3];
-    let begins = file.windows(4).position(|bytes| bytes == b"#TS:").unwrap();
+fn truncation_at_any_offset_recovers_the_complete_batches() {
+    let history = History::new();
+    let (file, ends) = &history.files[3];
+    let header_len = file.windows(4).position(|bytes| bytes == b"#TS:").unwrap();
     for cut in 0..=file.len() {
-        let mut archive = past.archive(15);
+        let mut archive = history.archive(15);
         archive.increment(4).truncate(cut);
         let found = archive.recovered();
-        let whole = ends.iter().filter(|&&end| end <= cut).count() as u64;
-        assert_is(&past, &found, 18 + whole);
-        let lines = file[..begins].iter().enumerate();
+        let complete = ends.iter().filter(|&&end| end <= cut).count() as u64;
+        assert_recovered_to(&history, &found, 18 + complete);
+        let lines = file[..header_len].iter().enumerate();
         let mut lines = lines.filter(|(_, byte)| **byte == b'\n');
-        let is_whole = cut == 0 || ends.contains(&cut) || lines.any(|(at, _)| at + 1 == cut);
-        assert_eq!(found.passed_over.is_empty(), is_whole, "cut at {cut}");
+        let is_at_boundary = cut == 0 || ends.contains(&cut) || lines.any(|(at, _)| at + 1 == cut);
+        assert_eq!(found.skipped.is_empty(), is_at_boundary, "cut at {cut}");
     }
 }
 
 #[test]
-fn a_bit_that_flips_anywhere_never_gives_a_state_that_was_not() {
-    let past = Past::new();
-    let archive = past.archive(15);
+fn any_bit_flip_recovers_a_state_from_the_history() {
+    let history = History::new();
+    let archive = history.archive(15);
     for (object, bytes) in &archive.0 {
         for at in 0..bytes.len() {
-            let mut damaged = archive.clone();
-            damaged.file(object)[at] ^= 1 << (at % 8);
-            let found = damaged.recovered();
-            let batches = past.batches(&found.pairs);
-            // Either the snapshot is intact, or the files that have the same data.
-            let least = if *object == dump() { 18 } else { 15 };
+            let mut corrupted = archive.clone();
+            corrupted.file(object)[at] ^= 1 << (at % 8);
+            let found = corrupted.recovered();
+            let batches = history.batches(&found.pairs);
+            // Either the snapshot or the AOFs with the same data are intact.
+            let min_batches = if *object == dump() { 18 } else { 15 };
             assert!(
-                batches.is_some_and(|batches| batches >= least),
+                batches.is_some_and(|batches| batches >= min_batches),
                 "byte {at} of {object}: {batches:?} by {:?}",
                 found.files
             );
@@ -381,40 +385,40 @@ fn a_bit_that_flips_anywhere_never_gives_a_state_that_was_not() {
 }
 
 #[test]
-fn files_go_as_far_as_a_gap_and_on_from_a_snapshot_behind_it() {
-    let past = Past::new();
+fn replay_stops_at_a_gap_unless_a_later_snapshot_exists() {
+    let history = History::new();
     // The files after the gap continue from a snapshot that was taken after it.
-    for (dumped, batches) in [(14, 18), (20, BATCHES)] {
-        let mut archive = past.archive(dumped);
+    for (dump_batches, batches) in [(14, 18), (20, BATCHES)] {
+        let mut archive = history.archive(dump_batches);
         let file = archive.increment(3);
-        let mut last = Vec::new();
-        encode::gap(&mut last, second(18) + 1);
-        encode::timestamp(&mut last, second(18) + 1);
-        encode::set(&mut last, b"behind", b"it", 0);
-        let body = last.clone();
-        last.clear();
-        checksum::append(&mut last, &body);
+        let mut buffer = Vec::new();
+        encode::gap(&mut buffer, timestamp_of(18) + 1);
+        encode::timestamp(&mut buffer, timestamp_of(18) + 1);
+        encode::set(&mut buffer, b"behind", b"it", 0);
+        let body = buffer.clone();
+        buffer.clear();
+        checksum::append(&mut buffer, &body);
         file.extend_from_slice(&body);
-        file.extend_from_slice(&last);
+        file.extend_from_slice(&buffer);
         let found = archive.recovered();
-        assert_is(&past, &found, batches);
-        assert_eq!(found.is_whole, dumped == 20);
+        assert_recovered_to(&history, &found, batches);
+        assert_eq!(found.is_complete, dump_batches == 20);
     }
 }
 
 #[test]
-fn an_archive_without_a_sound_file_says_of_each_what_is_wrong() {
-    let past = Past::new();
-    let archive = past.archive(15);
+fn an_unrecoverable_archive_reports_the_error_of_each_file() {
+    let history = History::new();
+    let archive = history.archive(15);
     let broken = archive
         .0
         .iter()
         .map(|(object, _)| (object.clone(), b"x".to_vec()));
     let error = Archive(broken.collect()).recover().err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Corrupt);
-    let said = error.to_string();
+    let message = error.to_string();
     assert!(
-        said.contains(RDB_FILE) && said.contains(".manifest"),
-        "{said}"
+        message.contains(RDB_FILE) && message.contains(".manifest"),
+        "{message}"
     );
 }

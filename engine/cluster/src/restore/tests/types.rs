@@ -1,12 +1,12 @@
-//! Collections and databases in Redis's logs.
+//! Tests of collections and databases in Redis's AOFs.
 
 use crate::restore::testing::{MapSink, load_into};
 use trilith_redis::archive::aof::encode;
 
 const NOW_MS: u64 = 1_700_000_000_000;
 
-/// The reply to a read in `database`, after a log of commands with `; ` between them was loaded.
-fn after(log: &str, database: u8, read: &str) -> String {
+/// Loads the `; `-separated commands in `log`, and returns the reply to `read` in `database`.
+fn read_after_replay(log: &str, database: u8, read: &str) -> String {
     let mut bytes = Vec::new();
     for line in log.split("; ") {
         encode::command(&mut bytes, &line.split(' ').collect::<Vec<_>>());
@@ -18,12 +18,12 @@ fn after(log: &str, database: u8, read: &str) -> String {
 }
 
 #[test]
-fn a_collection_does_not_expire_while_a_log_is_read() {
+fn collections_do_not_expire_during_replay() {
     for (rest, expected) in [
         ("RPUSH l b", "[[] :-2]"),
         ("RPUSH l b; PERSIST l", "[[$a $b] :-1]"),
         ("RPUSH l b; PEXPIRE l 700", "[[$a $b] :700]"),
-        // The deadline went with the last element.
+        // Popping the last element removed the deadline.
         ("LPOP l; RPUSH l b", "[[$b] :-1]"),
         ("SORT l ALPHA STORE l", "[[$a] :-1]"),
         ("RENAME l m; RENAME m l", "[[] :-2]"),
@@ -35,21 +35,29 @@ fn a_collection_does_not_expire_while_a_log_is_read() {
         ),
     ] {
         let log = format!("RPUSH l a; PEXPIREAT l 5; {rest}");
-        assert_eq!(after(&log, 0, "LRANGE l 0 -1; PTTL l"), expected, "{rest}");
+        assert_eq!(
+            read_after_replay(&log, 0, "LRANGE l 0 -1; PTTL l"),
+            expected,
+            "{rest}"
+        );
     }
 }
 
 #[test]
-fn keys_end_up_in_the_databases_to_which_swaps_took_them() {
+fn keys_are_loaded_into_their_databases_after_swapdb() {
     let log = "RPUSH l a; SWAPDB 0 1; RPUSH l b; SELECT 1; RPUSH l c; SWAPDB 1 2; RPUSH l d; FLUSHDB; \
                SELECT 20; RPUSH l e; SWAPDB 20 3; SELECT 0; COPY l l DB 4; SWAPDB 4 5";
-    let lists = [0, 1, 2, 3, 4, 5].map(|database| after(log, database, "LRANGE l 0 -1"));
+    let lists =
+        [0, 1, 2, 3, 4, 5].map(|database| read_after_replay(log, database, "LRANGE l 0 -1"));
     assert_eq!(lists, ["[$b]", "[]", "[$a $c]", "[$e]", "[]", "[$b]"]);
 }
 
 #[test]
-fn the_limit_that_redis_leaves_in_an_exact_trim_is_ignored() {
+fn limit_in_a_logged_exact_trim_is_ignored() {
     let log = "XADD s 1-1 a 1; XADD s 2-1 a 2; XADD s 3-1 a 3; XTRIM s LIMIT 1 MINID = 3-1; \
                XADD s NOMKSTREAM MAXLEN = 1 LIMIT 9 4-1 LIMIT 4";
-    assert_eq!(after(log, 0, "XRANGE s - +"), "[[$4-1 [$LIMIT $4]]]");
+    assert_eq!(
+        read_after_replay(log, 0, "XRANGE s - +"),
+        "[[$4-1 [$LIMIT $4]]]"
+    );
 }

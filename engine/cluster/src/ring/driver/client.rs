@@ -1,17 +1,17 @@
-//! The client on whose behalf commands run. Its writes are dropped if it has hung up during an outage (rule 17): it has
-//! probably sent them again elsewhere, and later ones too.
+//! The client on whose behalf commands run. If it disconnected during an outage, its writes are dropped (rule 17): it has
+//! probably retried them on another node, followed by later writes.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use trilith_store::MaybeSync;
 
-/// A shorter wait for a leader is a handover, which a healthy node has too.
-pub const BRIEF_MS: u64 = 200;
+/// A shorter wait for a leader counts as a normal leadership transfer rather than an outage.
+pub const MAX_HANDOVER_WAIT_MS: u64 = 200;
 
 /// The connection of a client.
 pub trait Client: MaybeSync {
-    /// Whether the client has closed its side, even if input is left to read. It is asked only after an outage, because
-    /// some clients close their side and still wait for the replies.
+    /// Whether the client has closed its side, even if unread input remains. Called only after an outage, because some
+    /// clients half-close and still wait for their replies.
     fn has_hung_up(&self) -> bool {
         false
     }
@@ -20,33 +20,34 @@ pub trait Client: MaybeSync {
 /// A client that never hangs up.
 impl Client for () {}
 
-/// A client during one call of the driver.
+/// A client's connection state for the duration of one driver call.
 pub struct Caller<'a> {
     client: &'a dyn Client,
-    is_gone: AtomicBool,
+    is_disconnected: AtomicBool,
 }
 
 impl<'a> Caller<'a> {
-    pub fn new(client: &'a dyn Client, is_gone: bool) -> Self {
+    pub fn new(client: &'a dyn Client, is_disconnected: bool) -> Self {
         Self {
             client,
-            is_gone: is_gone.into(),
+            is_disconnected: is_disconnected.into(),
         }
     }
 
-    /// The node itself, or a client that is not watched.
+    /// Creates a caller for the node itself, or for a client whose connection is not monitored.
     pub fn internal() -> Self {
         Self::new(&(), false)
     }
 
-    /// Asks the client's connection, after an outage or a wait for a leader.
+    /// Checks whether the client has disconnected. Called after an outage or a wait for a leader.
     pub fn check(&self) {
-        self.is_gone.fetch_or(self.client.has_hung_up(), Relaxed);
+        self.is_disconnected
+            .fetch_or(self.client.has_hung_up(), Relaxed);
     }
 
     /// Whether any check has found the connection closed.
     #[inline]
-    pub fn is_gone(&self) -> bool {
-        self.is_gone.load(Relaxed)
+    pub fn is_disconnected(&self) -> bool {
+        self.is_disconnected.load(Relaxed)
     }
 }

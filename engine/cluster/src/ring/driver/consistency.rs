@@ -1,25 +1,25 @@
-//! What a client requires of its reads and writes.
+//! A client's consistency requirements for reads and writes.
 
 use crate::ring::effect::ReadLevel;
 use trilith_redis::command::Author;
 
-/// How many replicas have to answer a request, where that is more than the cluster's setting.
+/// Per-request options, including quorums that exceed the cluster's settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Consistency {
-    /// Replicas that store a write; 0 for the setting.
+    /// The write quorum; 0 for the cluster's setting.
     pub w: u8,
-    /// Replicas that a read asks; 0 for the setting.
+    /// The read quorum; 0 for the cluster's setting.
     pub r: u8,
-    /// Reads are answered at once, however old the state is.
+    /// Whether reads are served immediately, from possibly stale state.
     pub weak: bool,
-    /// The caller takes a [`Reply::Long`](trilith_redis::command::Reply::Long), and a `Reply::Encoded`.
-    pub streams: bool,
-    /// The author that watchers see in the events of its writes.
+    /// Whether the caller accepts [`Reply::Long`](trilith_redis::command::Reply::Long) and `Reply::Encoded`.
+    pub accepts_streaming: bool,
+    /// The author that keyspace listeners see in the events of the request's writes.
     pub author: Option<Author>,
 }
 
 impl Consistency {
-    /// The same with linearizable reads, whatever the cluster's quorums are.
+    /// Returns a copy with linearizable reads, regardless of the cluster's quorums.
     #[must_use]
     pub fn strong(self) -> Self {
         Self {
@@ -29,12 +29,11 @@ impl Consistency {
         }
     }
 
-    /// The level that reads are done at.
-    pub(super) fn level(self) -> ReadLevel {
+    pub(super) fn read_level(self) -> ReadLevel {
         match self {
             Self { weak: true, .. } => ReadLevel::Weak,
             Self { r: 0, .. } => ReadLevel::Configured,
-            Self { r, .. } => ReadLevel::Strong { at_least: r },
+            Self { r, .. } => ReadLevel::Strong { min_replicas: r },
         }
     }
 }

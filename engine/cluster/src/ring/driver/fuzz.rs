@@ -1,4 +1,4 @@
-//! What the fuzz targets need of the payloads that drivers exchange.
+//! Fuzzing entry points for the payloads that drivers exchange.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -6,20 +6,20 @@ use serde::de::DeserializeOwned;
 use trilith_redis::command::Reply;
 
 use super::Service;
-use super::remote::calls::{Procedure, Returned, encode};
+use super::remote::calls::{JobResult, Procedure, encode};
 use crate::ring::store::incoming::decode_part;
 
 /// Decodes a value from postcard, and asserts that it survives a round trip.
 pub fn round_trip<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let value: T = postcard::from_bytes(bytes).ok()?;
     let encoded = encode(&value);
-    let again = postcard::from_bytes::<T>(&encoded);
-    assert_eq!(again.map(|again| encode(&again)), Ok(encoded));
+    let decoded = postcard::from_bytes::<T>(&encoded);
+    assert_eq!(decoded.map(|decoded| encode(&decoded)), Ok(encoded));
     Some(value)
 }
 
-/// Whether these bytes are a forwarded watch, or a job whose commands can all be imported.
-pub async fn call(bytes: &[u8], service: &dyn Service) -> bool {
+/// Whether `bytes` encode a forwarded `WATCH`, or a job whose commands can all be imported.
+pub async fn is_valid_call(bytes: &[u8], service: &dyn Service) -> bool {
     let job = match round_trip(bytes) {
         Some(Procedure::Run(job)) => job,
         other => return other.is_some(),
@@ -33,11 +33,11 @@ pub async fn call(bytes: &[u8], service: &dyn Service) -> bool {
 }
 
 /// Whether these bytes are the result of a forwarded job.
-pub fn job_result(bytes: &[u8]) -> bool {
-    round_trip::<Returned<Vec<Reply>>>(bytes).is_some()
+pub fn is_valid_job_result(bytes: &[u8]) -> bool {
+    round_trip::<JobResult<Vec<Reply>>>(bytes).is_some()
 }
 
 /// Whether these bytes are a part of a snapshot.
-pub fn snapshot_part(bytes: &[u8]) -> bool {
+pub fn is_valid_snapshot_part(bytes: &[u8]) -> bool {
     decode_part(0, &Bytes::copy_from_slice(bytes), false).is_some()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Cluster, Env, Logs, Shards};
 use trilith_store::{Runtime, Storage};
 
-/// Each layer uses only those before it.
+/// Shared references to the driver's lower layers. Each layer uses only the layers listed before it.
 pub struct Handles<S: Storage, R: Runtime> {
     pub env: Arc<Env<S, R>>,
     pub cluster: Arc<Cluster<S, R>>,

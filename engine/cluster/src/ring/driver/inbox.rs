@@ -1,47 +1,47 @@
-//! Passes the messages of other nodes to the parts that they are for.
+//! Dispatches incoming peer messages to the driver's components.
 
 use super::Parts;
 use crate::ring::effect::Outcome;
 use crate::ring::ids::NodeId;
 use crate::ring::message::Body;
-use crate::ring::meta::Map;
-use crate::ring::node::{NodeInput, Packet, Said};
+use crate::ring::meta::ClusterMap;
+use crate::ring::mux::{MuxInput, Packet, PeerMessage};
 use trilith_redis::command::Paging;
 use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Parts<S, R> {
-    /// Processes a packet. The effects of its messages to replicas stay gathered in their shards.
+    /// Processes a packet. The effects of its messages to replicas remain buffered in their shards.
     pub fn receive(&self, packet: Packet) {
         let (from, map_version) = (packet.from, packet.map_version);
         if packet.to != self.env.id || self.env.is_closed() {
             return;
         }
-        if !self.cluster.note_packet(from, map_version) && self.rejects_replaced(from) {
+        if !self.cluster.record_packet(from, map_version) && self.reject_if_replaced(from) {
             return;
         }
         let has_failed = self.env.failure().is_some();
-        let mut shares: Vec<Vec<Said>> = vec![Vec::new(); self.shards.count()];
+        let mut by_shard: Vec<Vec<PeerMessage>> = vec![Vec::new(); self.shards.count()];
         let mut reads = Vec::new();
-        for said in packet.said {
-            match said {
-                Said::Led(led) => {
-                    if self.cluster.note_led(from, led) && !has_failed {
+        for message in packet.messages {
+            match message {
+                PeerMessage::LedRanges(led) => {
+                    if self.cluster.record_led(from, led) && !has_failed {
                         self.shards.refresh_view_soon();
                     }
                 }
-                Said::Health(report) => {
+                PeerMessage::Health(report) => {
                     let is_current = self.health.witness.observe(from, &report);
-                    if is_current && self.cluster.note_report(from, *report) && !has_failed {
+                    if is_current && self.cluster.record_report(from, *report) && !has_failed {
                         self.shards.refresh_view_soon();
                     }
                 }
-                // A node that has failed only needs to know where to redirect clients.
+                // A failed node only needs the messages above, to redirect clients.
                 _ if has_failed => {}
-                Said::AskedToRead(asked) => reads.push((asked, Paging::Never)),
-                Said::AskedToPage(asked) => reads.push((asked, Paging::IfLarge)),
-                said => {
-                    if let Some(said) = self.deliver(from, said) {
-                        shares[self.shard_for(&said)].push(said);
+                PeerMessage::ReadRequest(read) => reads.push((read, Paging::Never)),
+                PeerMessage::PagedReadRequest(read) => reads.push((read, Paging::IfLarge)),
+                message => {
+                    if let Some(message) = self.deliver(from, message) {
+                        by_shard[self.shard_for(&message)].push(message);
                     }
                 }
             }
@@ -50,58 +50,63 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
             self.reads.serve(from, reads);
         }
         let has_other_map = !has_failed && self.cluster.map_version() != map_version;
-        for (index, said) in shares.into_iter().enumerate() {
-            if said.is_empty() && !(index == 0 && has_other_map) {
+        for (index, messages) in by_shard.into_iter().enumerate() {
+            if messages.is_empty() && !(index == 0 && has_other_map) {
                 continue;
             }
             // Only the first shard compares map versions.
             let map_version = if index == 0 { map_version } else { u64::MAX };
-            let share = Packet {
+            let shard_packet = Packet {
                 map_version,
-                said,
+                messages,
                 ..packet
             };
-            self.shards.gather(index, |shard, now| {
-                for said in &share.said {
-                    if let Some(asked) = said.forwarded()
-                        && let Some(lane) = shard.lanes.get_mut(&asked.range)
+            self.shards.step_buffered(index, |shard, now| {
+                for message in &shard_packet.messages {
+                    if let Some(request) = message.forwarded()
+                        && let Some(queue) = shard.queues.get_mut(&request.range)
                     {
-                        lane.writes += said.forwarded_count();
+                        queue.writes += message.forwarded_count();
                     }
                 }
-                shard.step(now, NodeInput::Packet(share));
+                shard.step(now, MuxInput::Packet(shard_packet));
             });
         }
     }
 
-    /// Whether a node was replaced. It is then told only that, so that it stops before its replicas are destroyed.
+    /// Whether `node` was replaced. If so, sends it only the cluster map, so that it stops before its replicas are
+    /// destroyed.
     #[cold]
-    fn rejects_replaced(&self, node: NodeId) -> bool {
+    fn reject_if_replaced(&self, node: NodeId) -> bool {
         let map = self.cluster.map();
         let Some(map) = map.filter(|map| map.replacements.replaced.contains_key(&node)) else {
             return false;
         };
         self.cluster
-            .notify(node, Said::Map(Box::new(Map::clone(&map))));
+            .notify(node, PeerMessage::Map(Box::new(ClusterMap::clone(&map))));
         true
     }
 
-    /// Handles a message for the driver. Returns one that is for a shard.
+    /// Handles a message for the driver, or returns the message if it is for a shard.
     #[inline]
-    fn deliver(&self, from: NodeId, said: Said) -> Option<Said> {
-        match said {
-            Said::Quota(bytes) => self.cluster.note_quota(from, bytes),
-            Said::LargeTransfer(bytes) => self.cluster.grant_slack(bytes),
-            Said::Watches { ended, renewed } => self.watches.note_remote(from, &ended, &renewed),
-            Said::AskedHost { request, payload } => self.cluster.serve_host(from, request, payload),
-            Said::Waiting(waiters) => self.blocking.note_waiters(from, waiters),
-            Said::Hold { owner, keys } => self.executor.holds.note_remote(owner, keys),
-            Said::Pages(asked) => self.pages.serve(from, asked),
-            Said::AnsweredRead {
+    fn deliver(&self, from: NodeId, message: PeerMessage) -> Option<PeerMessage> {
+        match message {
+            PeerMessage::Quota(bytes) => self.cluster.record_quota(from, bytes),
+            PeerMessage::LargeTransfer(bytes) => self.cluster.grant_slack(bytes),
+            PeerMessage::Watches { ended, renewed } => {
+                self.watches.on_remote_update(from, &ended, &renewed)
+            }
+            PeerMessage::HostRequest { request, payload } => {
+                self.cluster.serve_host(from, request, payload)
+            }
+            PeerMessage::Waiters(waiters) => self.blocking.on_remote_waiters(from, waiters),
+            PeerMessage::Hold { owner, keys } => self.executor.holds.on_remote_hold(owner, keys),
+            PeerMessage::Pages(page_request) => self.pages.serve(from, page_request),
+            PeerMessage::ReadResponse {
                 request,
                 mut outcome,
             } => {
-                // Dropping the pages of a repeated answer would close those of the first.
+                // Dropping the pages of a duplicate response would close those of the original.
                 if let Outcome::Done { reply, .. } = &mut outcome
                     && self.cluster.is_pending(request)
                 {
@@ -109,28 +114,33 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
                 }
                 self.cluster.complete(request, outcome);
             }
-            Said::Map(map) if self.cluster.is_foreign(&map) || self.admin.must_keep(&map) => {}
-            said => return Some(said),
+            PeerMessage::Map(map)
+                if self.cluster.is_foreign(&map) || self.admin.defer_until_persisted(&map) => {}
+            message => return Some(message),
         }
         None
     }
 
-    /// Messages about a range go to that range's shard, and those about the node to the first one.
-    fn shard_for(&self, said: &Said) -> usize {
+    /// Returns the shard for a message: the shard of its range, or the first shard for a node-level message.
+    fn shard_for(&self, message: &PeerMessage) -> usize {
         let shards = &self.shards;
-        match said {
-            Said::Replica(message) => {
-                if let (0, Body::Append(append)) = (message.range, &message.body) {
-                    self.env.store.note_commit(append.commit);
+        match message {
+            PeerMessage::Replica(replica_message) => {
+                if let (0, Body::Append(append)) = (replica_message.range, &replica_message.body) {
+                    self.env.store.record_initial_commit(append.commit);
                 }
-                shards.shard_of(message.range)
+                shards.shard_of(replica_message.range)
             }
-            Said::Asked(asked) | Said::AskedInTerm { asked, .. } | Said::Request { asked, .. } => {
-                shards.shard_of(asked.range)
+            PeerMessage::Request(forwarded)
+            | PeerMessage::RequestInTerm { forwarded, .. }
+            | PeerMessage::RequestWithDeadline { forwarded, .. } => {
+                shards.shard_of(forwarded.range)
             }
-            Said::Inquiry(inquiry) => shards.shard_of(inquiry.range),
-            Said::Probe(range, _) | Said::Extend { range, .. } => shards.shard_of(*range),
-            Said::Answered { request, .. } | Said::Status { request, .. } => {
+            PeerMessage::Inquiry(inquiry) => shards.shard_of(inquiry.range),
+            PeerMessage::Probe(range, _) | PeerMessage::ExtendDeadline { range, .. } => {
+                shards.shard_of(*range)
+            }
+            PeerMessage::Response { request, .. } | PeerMessage::Status { request, .. } => {
                 shards.sender_of(*request)
             }
             _ => 0,

@@ -1,7 +1,7 @@
-//! Drives a real node: the ring over the host's storage, network and clock.
+//! Runs a node on the host's storage, network and clock.
 //!
-//! The driver consists of parts, each a type with its own state in a folder of its own. `parts.rs` builds them, from
-//! the bottom up, and ARCHITECTURE.md lists them.
+//! The driver consists of components, each a type with its own state and directory. `parts.rs` builds them from the bottom
+//! up, and ARCHITECTURE.md lists them.
 
 mod admin;
 mod api;
@@ -42,15 +42,15 @@ pub use blocking::queues::{BlockedStats, Permit};
 pub use client::Client;
 pub use cluster::view::View;
 pub use consistency::Consistency;
-pub use dispatch::batch::Batch;
+pub use dispatch::batch::CommandBatch;
 pub use env::counters::{DriverStats, StoreStats};
 pub use env::data_limit::{DataLimit, EvictionPolicy};
 pub use env::options::{
-    DriverOptions, Exchange, HealthOptions, NoPeers, Observer, Start, Transport,
+    DriverOptions, Exchange, HealthOptions, NoPeers, Observer, StartMode, Transport,
 };
-pub use env::service::{Imported, Service};
+pub use env::service::{ImportResult, Service};
 pub use health::{Cause, Diagnosis, HostHealth, Majority, Predecessor};
-pub use open::Opened;
+pub use open::OpenedStore;
 
 pub(crate) use {
     admin::Admin, blocking::Blocking, client::Caller, cluster::Cluster, dispatch::Dispatcher,

@@ -1,39 +1,39 @@
-//! Starts a node, with what its store holds or with an empty store.
+//! Starts a node from an existing or empty store.
 
 use std::sync::Arc;
 
 use super::shards::job::read_map;
 use super::shards::shard_of;
-use super::tick::tick_forever;
-use super::{DriverOptions, Env, Exchange, Parts, Shard, Start, Transport};
+use super::tick::run_ticks;
+use super::{DriverOptions, Env, Exchange, Parts, Shard, StartMode, Transport};
 use crate::ring::ids::{LogId, META, NodeId, RangeId};
 use crate::ring::lineage::Lineage;
 use crate::ring::membership::{Configuration, Member};
-use crate::ring::meta::Map;
-use crate::ring::node::Node;
+use crate::ring::meta::ClusterMap;
+use crate::ring::mux::ReplicaMux;
 use crate::ring::quorum::Quorum;
-use crate::ring::replica::{self, Recovered};
+use crate::ring::replica::{self, RecoveredReplica};
 use crate::ring::store::RangeStore;
 use trilith_redis::Mode;
 use trilith_store::db::{Options as StoreOptions, Sync, Verified};
 use trilith_store::{Result, Runtime, Storage, Work};
 
-/// Applied entries that are kept for lagging replicas may take one part in this many of the store's memory.
-const KEPT_SHARE: usize = 8;
-/// Bytes of such entries that each range may keep in any case.
-const MIN_KEEP_BYTES: usize = 16 << 10;
-/// Entries that a follower has yet to apply may take one part in this many.
-const UNAPPLIED_SHARE: usize = 32;
+/// Applied entries that are retained for lagging replicas may use the store's memory budget divided by this.
+const RETAINED_MEMORY_DIVISOR: usize = 8;
+/// The bytes of applied entries that each range may retain regardless of the memory budget.
+const MIN_RETAINED_BYTES: usize = 16 << 10;
+/// Entries that a follower has yet to apply may use the store's memory budget divided by this.
+const UNAPPLIED_MEMORY_DIVISOR: usize = 32;
 
-/// An open store whose node is yet to be started: it knows the node's id, which a transport may need.
-pub struct Opened<S: Storage, R: Runtime> {
+/// An open store whose node has not been started yet. It provides the node ID, which a transport may need.
+pub struct OpenedStore<S: Storage, R: Runtime> {
     runtime: R,
     store: RangeStore<S, R>,
-    recovered: Vec<Recovered>,
+    recovered: Vec<RecoveredReplica>,
 }
 
-impl<S: Storage, R: Runtime> Opened<S, R> {
-    /// Opens the store in `storage`, or makes one there.
+impl<S: Storage, R: Runtime> OpenedStore<S, R> {
+    /// Opens the store in `storage`, or creates it.
     ///
     /// # Errors
     /// As [`RangeStore::open`].
@@ -46,7 +46,7 @@ impl<S: Storage, R: Runtime> Opened<S, R> {
         })
     }
 
-    /// Waits until a new store has its archive.
+    /// Waits until the archive of a new store has been created.
     pub async fn await_archive(&self) {
         self.store.archiver().await_creation().await;
     }
@@ -63,18 +63,19 @@ impl<S: Storage, R: Runtime> Opened<S, R> {
 
     /// The store's mode; `None` if it is still to be chosen.
     pub fn mode(&self) -> Option<Mode> {
-        self.store.is_used().then(|| self.store.mode())
+        self.store.has_had_replica().then(|| self.store.mode())
     }
 
     /// Adds this start to the lineage of the data directory, which the host must then store durably.
     pub fn record_start(&self, lineage: &mut Lineage) {
         let (wal_end, _) = self.store.ranges().log_positions();
-        // A store without replicas has nothing to flag, and nothing to lose.
-        let lost_unsynced = !self.is_member() || self.recovered.iter().any(|it| it.state.amnesiac);
+        // A store without replicas has no replica to flag, and no data to lose.
+        let lost_unsynced =
+            !self.is_member() || self.recovered.iter().any(|replica| replica.state.flagged);
         lineage.push(self.runtime.seed(), wal_end, lost_unsynced);
     }
 
-    /// Reads everything that the store has written.
+    /// Reads and verifies all data that the store has written.
     ///
     /// # Errors
     /// As [`Db::verify`](trilith_store::Db::verify).
@@ -82,7 +83,7 @@ impl<S: Storage, R: Runtime> Opened<S, R> {
         self.store.db().verify().await
     }
 
-    /// Closes the store: its node is not started.
+    /// Closes the store without starting its node.
     ///
     /// # Errors
     /// As [`RangeStore::close`].
@@ -91,76 +92,79 @@ impl<S: Storage, R: Runtime> Opened<S, R> {
     }
 }
 
-/// The first replicas of a founder: those that the first map assigns to it, or all if it founds alone. A range for which
-/// the map names too few nodes begins with its first holder alone.
-async fn found<S: Storage, R: Runtime>(
+/// Creates the initial replicas of a bootstrapping node: those that the initial cluster map assigns to it, or all if there
+/// is no map. A range for which the map lists too few nodes starts with only its first holder.
+async fn bootstrap<S: Storage, R: Runtime>(
     store: &RangeStore<S, R>,
-    map: Option<&Map>,
-) -> Result<Vec<Recovered>> {
+    map: Option<&ClusterMap>,
+) -> Result<Vec<RecoveredReplica>> {
     let me = Member {
         node: store.node_id(),
         incarnation: LogId::default(),
     };
-    let mut founded: Vec<(Configuration, Vec<RangeId>)> = Vec::new();
+    let mut groups: Vec<(Configuration, Vec<RangeId>)> = Vec::new();
     for range in store.mode().ranges().chain([META]) {
-        let alone = || (vec![me.node].into(), Quorum::ALONE);
-        let (holders, quorum) = map.map_or_else(alone, |map| map.wanted(range));
+        let single_node = || (vec![me.node].into(), Quorum::SINGLE);
+        let (holders, quorum) = map.map_or_else(single_node, |map| map.target_placement(range));
         let n = usize::from(quorum.replicas());
-        let founding = match holders.get(..n) {
-            Some(voters) => Configuration::founding(voters, quorum),
-            None => Configuration::founding(&holders[..holders.len().min(1)], Quorum::ALONE),
+        let initial = match holders.get(..n) {
+            Some(voters) => Configuration::initial(voters, quorum),
+            None => Configuration::initial(&holders[..holders.len().min(1)], Quorum::SINGLE),
         };
-        if founding.is_voter(me.node) {
-            match founded.iter_mut().find(|(other, _)| *other == founding) {
+        if initial.is_voter(me.node) {
+            match groups.iter_mut().find(|(other, _)| *other == initial) {
                 Some((_, ranges)) => ranges.push(range),
-                None => founded.push((founding, vec![range])),
+                None => groups.push((initial, vec![range])),
             }
         }
     }
-    let mut begun = Vec::new();
-    for (configuration, ranges) in founded {
-        store.found_all(&ranges, me, &configuration).await?;
-        begun.extend(ranges.iter().map(|&range| begin(range, me, &configuration)));
+    let mut replicas = Vec::new();
+    for (configuration, ranges) in groups {
+        store.create_replicas(&ranges, me, &configuration).await?;
+        replicas.extend(
+            ranges
+                .iter()
+                .map(|&range| empty_replica(range, me, &configuration)),
+        );
     }
-    Ok(begun)
+    Ok(replicas)
 }
 
-/// A new replica.
-fn begin(range: RangeId, me: Member, configuration: &Configuration) -> Recovered {
-    Recovered {
+fn empty_replica(range: RangeId, me: Member, configuration: &Configuration) -> RecoveredReplica {
+    RecoveredReplica {
         range,
         me,
         state: Default::default(),
         configurations: vec![(0, configuration.clone())],
         applied: LogId::default(),
         applied_time_ms: 0,
-        before: LogId::default(),
+        base: LogId::default(),
         entries: Vec::new(),
     }
 }
 
 /// Starts the node of a store.
 pub(super) async fn start<S: Storage, R: Runtime>(
-    opened: Opened<S, R>,
+    opened: OpenedStore<S, R>,
     transport: Arc<dyn Transport>,
     mut options: DriverOptions,
 ) -> Result<Arc<Parts<S, R>>> {
-    let Opened {
+    let OpenedStore {
         runtime,
         store,
         mut recovered,
     } = opened;
     let destroyed = store.destroyed();
-    if !store.is_used() {
+    if !store.has_had_replica() {
         let mode = match &options.start {
-            Start::FoundTogether { map } => map.mode,
-            Start::Found { .. } | Start::Join { .. } => options.mode,
+            StartMode::BootstrapWithPeers { map } => map.mode,
+            StartMode::Bootstrap { .. } | StartMode::Join { .. } => options.mode,
         };
         store.set_mode(mode).await?;
         recovered = match &options.start {
-            Start::Found { .. } => found(&store, None).await?,
-            Start::FoundTogether { map } => found(&store, Some(map)).await?,
-            Start::Join { .. } => recovered,
+            StartMode::Bootstrap { .. } => bootstrap(&store, None).await?,
+            StartMode::BootstrapWithPeers { map } => bootstrap(&store, Some(map)).await?,
+            StartMode::Join { .. } => recovered,
         };
     }
     let map = read_map(&store).await?;
@@ -173,34 +177,34 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     let ring = ring_options(&env);
     let mut shards = Vec::with_capacity(count);
     for index in 0..count {
-        let mut node = Node::new(env.id, ring.clone(), env.runtime.seed());
-        node.share(index as u64, count as u64);
-        node.set_token(options.health.lineage.current().token);
-        shards.push(Shard::new(&env, node));
+        let mut mux = ReplicaMux::new(env.id, ring.clone(), env.runtime.seed());
+        mux.set_shard(index as u64, count as u64);
+        mux.set_token(options.health.lineage.current().token);
+        shards.push(Shard::new(&env, mux));
     }
     for (range, member) in destroyed {
         let shard = &mut shards[shard_of(range, count)];
-        shard.node.remember_destroyed(range, member.incarnation);
+        shard.mux.record_destroyed(range, member.incarnation);
     }
     for recovered in recovered {
         let (range, me) = (recovered.range, recovered.me);
         let shard = &mut shards[shard_of(range, count)];
-        shard.add_lane(range, me.incarnation);
-        shard.note(range, Exchange::Restored(&recovered));
-        shard.node.restore(recovered);
+        shard.add_queue(range, me.incarnation);
+        shard.notify_observer(range, Exchange::Restored(&recovered));
+        shard.mux.restore(recovered);
     }
-    for range in store.receiving() {
+    for range in store.receiving_ranges() {
         let shard = &mut shards[shard_of(range, count)];
-        shard.node.note_stored_chunks(range);
+        shard.mux.mark_partial_snapshot(range);
     }
-    let held = map.as_ref().map_or(0, |map| map.version);
-    shards[0].node.note_held(held);
-    begin_cluster(&mut shards[0].node, map.as_ref(), env.mode, options);
+    let map_version = map.as_ref().map_or(0, |map| map.version);
+    shards[0].mux.set_meta_version(map_version);
+    bootstrap_or_join(&mut shards[0].mux, map.as_ref(), env.mode, options);
     let parts = Arc::new_cyclic(|this| Parts::new(Arc::clone(&env), shards, this.clone()));
     if let Some(map) = map {
         parts.admin.learn_map(&map);
     }
-    let ticks = tick_forever(Arc::downgrade(&parts), env.runtime.clone());
+    let ticks = run_ticks(Arc::downgrade(&parts), env.runtime.clone());
     env.runtime.spawn(Work::Ring, ticks);
     Ok(parts)
 }
@@ -209,19 +213,19 @@ pub(super) async fn start<S: Storage, R: Runtime>(
 fn ring_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
     let (options, mode) = (&env.options, env.mode);
     let (ring, memory_bytes) = (&options.ring, options.store.memory_bytes);
-    let keep_bytes = memory_bytes / KEPT_SHARE / usize::from(mode.range_count());
-    let unapplied_bytes = (memory_bytes / UNAPPLIED_SHARE).max(2 * ring.message_bytes);
+    let keep_bytes = memory_bytes / RETAINED_MEMORY_DIVISOR / usize::from(mode.range_count());
+    let unapplied_bytes = (memory_bytes / UNAPPLIED_MEMORY_DIVISOR).max(2 * ring.message_bytes);
     let is_standalone = mode == Mode::Standalone;
     replica::Options {
-        keep_bytes: ring.keep_bytes.min(keep_bytes.max(MIN_KEEP_BYTES)),
+        keep_bytes: ring.keep_bytes.min(keep_bytes.max(MIN_RETAINED_BYTES)),
         unapplied_bytes: ring.unapplied_bytes.min(unapplied_bytes),
-        // The one range has the writes of all clients.
+        // In standalone mode, the single range receives the writes of all clients.
         uncommitted_bytes: (ring.uncommitted_bytes)
             .max(usize::from(is_standalone) * env.command_memory.max_bytes),
         announces_commits: is_standalone,
         // Where writes are not synced, an append waits only for the occasional rotation of the WAL, which is three fsyncs.
-        append_ms: match options.store.sync {
-            Sync::Always => ring.append_ms,
+        append_timeout_ms: match options.store.sync {
+            Sync::Always => ring.append_timeout_ms,
             Sync::EverySecond | Sync::No => {
                 (options.health.stall_timeout.as_millis() as u64).saturating_mul(3)
             }
@@ -230,20 +234,27 @@ fn ring_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
     }
 }
 
-fn begin_cluster(node: &mut Node, map: Option<&Map>, mode: Mode, options: &DriverOptions) {
+fn bootstrap_or_join(
+    mux: &mut ReplicaMux,
+    map: Option<&ClusterMap>,
+    mode: Mode,
+    options: &DriverOptions,
+) {
     match &options.start {
-        Start::Join { contacts } => node.meet(contacts.clone()),
-        // The node may have stopped before its first map was taken.
-        Start::Found { quorum } if map.is_none() && node.range(META).is_some() => {
+        StartMode::Join { contacts } => mux.set_contacts(contacts.clone()),
+        // The node may have stopped before its initial cluster map was committed.
+        StartMode::Bootstrap { quorum } if map.is_none() && mux.replica(META).is_some() => {
             let (address, zone) = (options.address.clone(), options.zone.clone());
-            node.found_cluster(Map::alone(node.id(), address, zone, *quorum).in_mode(mode));
+            mux.bootstrap_cluster(
+                ClusterMap::single_node(mux.id(), address, zone, *quorum).with_mode(mode),
+            );
         }
-        Start::FoundTogether { map: first } if map.is_none() => {
-            node.meet(first.members.keys().copied().collect());
-            if node.range(META).is_some() {
-                node.found_cluster(first.clone());
+        StartMode::BootstrapWithPeers { map: initial_map } if map.is_none() => {
+            mux.set_contacts(initial_map.members.keys().copied().collect());
+            if mux.replica(META).is_some() {
+                mux.bootstrap_cluster(initial_map.clone());
             }
         }
-        Start::Found { .. } | Start::FoundTogether { .. } => {}
+        StartMode::Bootstrap { .. } | StartMode::BootstrapWithPeers { .. } => {}
     }
 }

@@ -1,21 +1,21 @@
-//! Builds the parts of a driver from the bottom up, and passes the shards' upcalls back up to them.
+//! Builds the driver's components from the bottom up, and dispatches the shards' upcalls to them.
 
 use std::sync::{Arc, Weak};
 
 use super::executor::job::Deadline;
 use super::remote::calls::Procedure;
 use super::remote::reads::RemoteReads;
-use super::shards::{Listener, Upcall};
+use super::shards::{Upcall, UpcallHandler};
 use super::{
     Admin, Blocking, Cluster, Dispatcher, Env, Eviction, Executor, Expiry, Handles, Health,
     Keyspace, Logs, RemotePages, Rounds, Shard, Shards, Watches,
 };
-use crate::ring::effect::{Outcome, Refusal};
-use crate::ring::node::{Call, NodeInput};
+use crate::ring::effect::{Outcome, Rejection};
+use crate::ring::mux::{Call, MuxInput};
 use crate::ring::replica::Mutation;
 use trilith_store::{Runtime, Storage};
 
-/// All parts of a driver. Each uses only parts that are built before it.
+/// All components of a driver. Each uses only components that are built before it.
 pub struct Parts<S: Storage, R: Runtime> {
     pub env: Arc<Env<S, R>>,
     pub cluster: Arc<Cluster<S, R>>,
@@ -54,13 +54,17 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
         let executor = Executor::new(&handles, &rounds, &keyspace, &watches, &pages).into();
         let dispatcher = Dispatcher::new(&handles, &rounds, &keyspace, &executor, &eviction).into();
         let blocking = Blocking::new(&handles, &dispatcher);
-        if !handles.env.options.ring.breaks(Mutation::SkipWakeUp) {
+        if !handles.env.options.ring.has_mutation(Mutation::SkipWakeUp) {
             handles
                 .env
                 .store
                 .commands()
-                .add_listener(blocking.watcher());
-            handles.env.store.commands().add_listener(watches.watcher());
+                .add_listener(blocking.listener());
+            handles
+                .env
+                .store
+                .commands()
+                .add_listener(watches.listener());
         }
         let admin = Arc::new(Admin::new(&handles));
         Self {
@@ -94,19 +98,19 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
                         .await
                 }
                 Ok(Procedure::Watch(watch)) => watches.serve(range, watch).await,
-                // It may be of a later version.
-                Err(_) => Err(Outcome::Refused(Refusal::Busy)),
+                // The call may come from a newer version.
+                Err(_) => Err(Outcome::Rejected(Rejection::Busy)),
             };
             let outcome = result.map_or_else(|outcome| outcome, Outcome::Returned);
-            shards.gather(shards.shard_of(range), |shard, now| {
-                shard.step(now, NodeInput::Answer { request, outcome });
+            shards.step_buffered(shards.shard_of(range), |shard, now| {
+                shard.step(now, MuxInput::CallFinished { request, outcome });
             });
-            shards.carry_out_gathered().await;
+            shards.execute_buffered().await;
         });
     }
 }
 
-impl<S: Storage, R: Runtime> Listener for Parts<S, R> {
+impl<S: Storage, R: Runtime> UpcallHandler for Parts<S, R> {
     fn handle(&self, upcall: Upcall) {
         match upcall {
             Upcall::Reclaim(range) => self.logs.solo.release(range),
@@ -117,11 +121,12 @@ impl<S: Storage, R: Runtime> Listener for Parts<S, R> {
     }
 }
 
-/// Ticks end with the driver. Without them, background tasks that wait for a request would keep the store open forever.
+/// Ticks stop when the driver is dropped, so expire all requests and holds, or background tasks that wait for them would
+/// keep the store open forever.
 impl<S: Storage, R: Runtime> Drop for Parts<S, R> {
     fn drop(&mut self) {
         self.env.set_closed();
         self.shards.expire_requests(u64::MAX);
-        self.env.store.holds_on_keys().expire(u64::MAX);
+        self.env.store.key_holds().expire(u64::MAX);
     }
 }

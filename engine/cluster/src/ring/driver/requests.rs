@@ -18,36 +18,36 @@ pub struct RequestGroup(Arc<Mutex<Outcomes>>);
 #[derive(Default)]
 struct Outcomes {
     outcomes: Vec<Option<Outcome>>,
-    open: usize,
+    pending: usize,
     waker: Option<Waker>,
 }
 
 impl RequestGroup {
-    /// Adds a request with its outcome, if that is known already. Returns its index.
+    /// Adds a request, with its outcome if that is already known. Returns its index.
     pub fn add(&self, outcome: Option<Outcome>) -> usize {
-        let mut all = self.0.lock();
-        all.open += usize::from(outcome.is_none());
-        all.outcomes.push(outcome);
-        all.outcomes.len() - 1
+        let mut state = self.0.lock();
+        state.pending += usize::from(outcome.is_none());
+        state.outcomes.push(outcome);
+        state.outcomes.len() - 1
     }
 
-    /// Stores the outcome of a request. Returns the waker of the waiting task, if it was the last.
-    fn put(&self, index: usize, outcome: Outcome) -> Option<Waker> {
-        let mut all = self.0.lock();
-        *all.outcomes.get_mut(index)? = Some(outcome);
-        all.open -= 1;
-        (all.open == 0).then(|| all.waker.take())?
+    /// Stores the outcome of a request. Returns the waiting task's waker if no other request is pending.
+    fn complete(&self, index: usize, outcome: Outcome) -> Option<Waker> {
+        let mut state = self.0.lock();
+        *state.outcomes.get_mut(index)? = Some(outcome);
+        state.pending -= 1;
+        (state.pending == 0).then(|| state.waker.take())?
     }
 
     /// Waits for the outcomes of all requests.
-    pub async fn all(&self) -> Vec<Outcome> {
+    pub async fn wait_all(&self) -> Vec<Outcome> {
         poll_fn(|context| {
-            let mut all = self.0.lock();
-            if all.open == 0 {
-                let outcomes = std::mem::take(&mut all.outcomes);
+            let mut state = self.0.lock();
+            if state.pending == 0 {
+                let outcomes = std::mem::take(&mut state.outcomes);
                 return Poll::Ready(outcomes.into_iter().flatten().collect());
             }
-            match &mut all.waker {
+            match &mut state.waker {
                 Some(waker) => waker.clone_from(context.waker()),
                 waker => *waker = Some(context.waker().clone()),
             }
@@ -57,36 +57,37 @@ impl RequestGroup {
     }
 
     /// Waits for the outcome of the only request.
-    pub async fn only(&self) -> Outcome {
-        self.all().await.pop().unwrap_or(Outcome::Unknown)
+    pub async fn wait_one(&self) -> Outcome {
+        self.wait_all().await.pop().unwrap_or(Outcome::Unknown)
     }
 }
 
-/// The outcome of a request that has a reply, and has seen its range at this index.
+/// Builds the outcome of a request that completed with `reply`, at log index `index` of its range.
 pub fn done(reply: Reply, index: u64) -> Outcome {
     let at = LogId { term: 0, index };
     Outcome::Done { reply, at }
 }
 
-struct Pending {
+struct PendingRequest {
     group: RequestGroup,
     index: usize,
-    /// When it times out, by the monotonic clock.
+    /// The time on the monotonic clock at which the request times out.
     deadline_ms: u64,
-    /// Its outcome then, or if the node stops.
+    /// The request's outcome if it times out or the node stops.
     fallback: Outcome,
 }
 
 /// The pending requests of one shard, or those to other nodes.
 pub struct Requests {
-    pending: Queue<Pending>,
+    pending: Queue<PendingRequest>,
     next: RequestId,
-    /// No tick or packet will end a request any more, so each gets its fallback at once.
+    /// Whether the node has stopped. No tick or packet will complete a request any more, so new ones get their fallback
+    /// immediately.
     is_closed: bool,
 }
 
 impl Requests {
-    /// Requests are numbered from `first` on.
+    /// Creates an empty set of requests, whose IDs start at `first`.
     pub fn new(first: RequestId) -> Self {
         Self {
             pending: Queue::new(),
@@ -95,12 +96,12 @@ impl Requests {
         }
     }
 
-    /// Adds a request to a group, and returns its number. At the deadline its outcome is `fallback`.
+    /// Adds a request to a group, and returns its ID. If the deadline passes, its outcome is `fallback`.
     pub fn add(&mut self, group: &RequestGroup, deadline_ms: u64, fallback: Outcome) -> RequestId {
         let index = group.add(self.is_closed.then(|| fallback.clone()));
         if !self.is_closed {
             let group = group.clone();
-            let pending = Pending {
+            let pending = PendingRequest {
                 group,
                 index,
                 deadline_ms,
@@ -112,27 +113,31 @@ impl Requests {
         self.next - 1
     }
 
-    pub fn has(&self, request: RequestId) -> bool {
+    pub fn contains(&self, request: RequestId) -> bool {
         self.pending.get(request).is_some()
     }
 
-    /// The requests that may have an effect.
+    /// The IDs of the pending requests that may have side effects.
     pub fn writes(&self) -> Vec<RequestId> {
         let all = self.pending.iter();
         let writes = all.filter(|(_, pending)| pending.fallback == Outcome::Unknown);
         writes.map(|(request, _)| request).collect()
     }
 
-    pub fn answer(&mut self, request: RequestId, outcome: Outcome) -> Option<Waker> {
+    pub fn complete(&mut self, request: RequestId, outcome: Outcome) -> Option<Waker> {
         let pending = self.pending.remove(request)?;
-        pending.group.put(pending.index, outcome)
+        pending.group.complete(pending.index, outcome)
     }
 
-    /// Ends the requests whose deadline is at most `now_ms`. Returns the tasks to wake once no lock is held.
+    /// Times out the requests whose deadline is at most `now_ms`. Returns the wakers, to be woken after all locks are
+    /// released.
     pub fn expire(&mut self, now_ms: u64, is_closed: bool) -> Vec<Waker> {
         self.is_closed |= is_closed;
-        let late = self.pending.extract_if(|it| it.deadline_ms <= now_ms);
-        let end = |it: Pending| it.group.put(it.index, it.fallback);
-        late.into_iter().filter_map(end).collect()
+        let expired = self
+            .pending
+            .extract_if(|request| request.deadline_ms <= now_ms);
+        let time_out =
+            |request: PendingRequest| request.group.complete(request.index, request.fallback);
+        expired.into_iter().filter_map(time_out).collect()
     }
 }

@@ -1,5 +1,5 @@
-//! The result of a command inside the driver. The failures that the driver acts on are typed, and become text only when
-//! they leave it.
+//! The result of a command inside the driver. Failures that the driver handles are typed, and become error replies only
+//! when they leave the driver.
 
 use crate::ring::effect::Outcome;
 use trilith_redis::command::{Command, Reply};
@@ -7,7 +7,7 @@ use trilith_redis::command::{Command, Reply};
 /// How long a request waits for its range to have a leader, and how long after its arrival a write may be appended.
 pub const RETRY_TIMEOUT_MS: u64 = 5_000;
 
-/// The most bytes that are logged atomically.
+/// The maximum size of an atomic write.
 pub const MAX_ATOMIC_BYTES: usize = 512 << 20;
 
 pub const ATOMIC_LIMIT: Reply = Reply::error(
@@ -18,23 +18,23 @@ pub const NOT_UPGRADED: Reply = Reply::error(
     "ERR this command is unavailable until every member of the cluster is upgraded, and nothing was written: \
      upgrade the other nodes first",
 );
-pub const HALF_DONE: Reply = Reply::error(
+pub const PARTIALLY_APPLIED: Reply = Reply::error(
     "UNKNOWN this write spans several slots and was applied in some of them; the outcome in the others is unknown",
 );
 
-/// A reply, which may be an error that only the client acts on, or a failure.
+/// A command's reply, which may be an error for the client, or a failure that the driver may handle.
 pub type Response = Result<Reply, Failure>;
 
-/// Why a command has no reply of its own.
+/// A failure to execute a command, as opposed to an error reply from the command itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// The write may or may not take effect.
     Unknown,
     /// No node could serve the command in time.
     NoLeader,
-    /// Other commands take all the memory for commands in progress.
+    /// The memory budget for in-flight commands is exhausted.
     TooBusy,
-    /// The client hung up during an outage, and its write was dropped.
+    /// The client disconnected during an outage, and its write was dropped.
     Abandoned,
     /// The read did not run, and a later write of its pipeline may have taken effect.
     Overtaken,
@@ -43,7 +43,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Whether the command has had no effect for a reason that passes, such as an election.
+    /// Whether the command had no effect for a temporary reason, such as an election.
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::NoLeader | Self::TooBusy | Self::Overtaken)
     }
@@ -73,24 +73,25 @@ impl From<Failure> for Reply {
     }
 }
 
-/// Why work on an overlay has not taken effect, or may not have.
-pub enum Abort {
-    /// The final reply to all of its commands.
+/// The reason that a job did not take effect, or may not have.
+pub enum JobError {
+    /// The final reply to all of the job's commands.
     Reply(Reply),
-    /// The log's outcome, which decides whether the work is tried again.
+    /// The log's outcome, which determines whether the job is retried.
     Outcome(Outcome),
 }
 
-/// The work has had no effect, and is tried again wherever its range is led by then.
-pub const RETRY: Abort = Abort::Outcome(Outcome::NotLeader(None));
+/// The job had no effect, and is retried on the current leader of its range.
+pub const RETRY: JobError = JobError::Outcome(Outcome::NotLeader(None));
 
-impl<E: Into<Reply>> From<E> for Abort {
+impl<E: Into<Reply>> From<E> for JobError {
     fn from(error: E) -> Self {
         Self::Reply(error.into())
     }
 }
 
-/// Decodes the reply to an applied entry. Between nodes it is a plain reply, so it gets its type here.
+/// Converts the reply of an applied entry into a `Response`. Nodes exchange plain replies, so the typed failure is
+/// recovered here.
 #[inline]
 pub fn from_entry(reply: Reply) -> Response {
     match reply.is_over_quota() {
@@ -108,13 +109,13 @@ pub fn into_replies(responses: Vec<Response>) -> Vec<Reply> {
     responses.into_iter().map(into_reply).collect()
 }
 
-/// The error of a command that ran in parts, if any part failed. Most errors promise that nothing was written, so a write
-/// returns one of those only if that holds for every part.
+/// Returns the error of a command that ran in parts, if any part failed. Most errors guarantee that nothing was written, so
+/// a write returns such an error only if the guarantee holds for every part.
 pub fn error_of_parts(command: &Command, parts: &[Response]) -> Option<Response> {
     let is_error = |part: &Response| part.as_ref().map_or(true, Reply::is_error);
     let first = parts.iter().find(|part| is_error(part))?;
     if command.is_write() && !parts.iter().all(is_error) {
-        return Some(Ok(HALF_DONE));
+        return Some(Ok(PARTIALLY_APPLIED));
     }
     let unknown = parts
         .iter()

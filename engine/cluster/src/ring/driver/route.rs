@@ -16,37 +16,37 @@ const NO_PATTERNS: Reply = Reply::error(
 );
 pub const NO_KEY: Reply = Reply::error("ERR this command has no key to route by");
 
-/// No part of an MSET or DEL of up to this many words can exceed its quota.
-const MAX_SCATTERED_WORDS: usize = 10_000;
+/// An MSET or DEL with up to this many arguments has no part that can exceed its quota.
+const MAX_SCATTERED_ARGS: usize = 10_000;
 
-/// A transaction with more commands that return values has a round to itself.
+/// A transaction with more value-returning commands than this is the last command of its run.
 const MAX_PIPELINED_VALUES: usize = 256;
 
-/// Fields that expire within this time may have expired when an entry that is routed now is applied.
+/// Fields that expire within this margin may have expired by the time that an entry routed now is applied.
 const EXPIRY_MARGIN_MS: u64 = 1_000;
 
-/// How a command is executed.
+/// The execution path of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// As one operation on the log of this range.
+    /// One operation on the log of this range.
     Range(RangeId),
-    /// As one such operation for each of its slots.
+    /// One operation for each of the command's slots.
     Scatter,
-    /// By the executor, on an overlay. A slow command has one of its own; others share theirs.
+    /// A job on an overlay. A slow command gets its own overlay; other commands share one.
     Overlay { is_slow: bool },
-    /// On every range that is served here.
+    /// A keyspace-wide command, on every range that this node serves.
     Keyspace,
-    /// Not at all: it spans slots, which only a single node allows.
+    /// Rejected: the command spans slots, which only a single node allows.
     CrossSlot,
-    /// Not at all: it needs a key, and names none.
+    /// Rejected: the command needs a key for routing, and has none.
     NoKey,
 }
 
 impl Route {
     pub const SHARED_OVERLAY: Self = Self::Overlay { is_slow: false };
 
-    /// The route of a command that is not large. `can_span` says whether it may span ranges; that never decides between
-    /// [`Route::Range`] and another route.
+    /// Returns the route of a command that is not large. `can_span` is whether the command may span ranges; it never
+    /// affects whether the route is [`Route::Range`].
     #[inline]
     pub fn of(command: &Command, mode: Mode, can_span: bool) -> Self {
         let spanning = |is_slow| match can_span {
@@ -66,20 +66,20 @@ impl Route {
             (Ok(Some(_)), _) if command.has_watches() => Self::SHARED_OVERLAY,
             (Ok(Some(range)), _) => Self::Range(range),
             (Ok(None), _) => Self::NoKey,
-            // Outside database 0 each part has a quota of its own, and a large part could be rejected alone.
-            (_, (1.., Command::MSet(words) | Command::Del(words)))
-                if can_span && words.len() > MAX_SCATTERED_WORDS =>
+            // Outside database 0 each part has its own quota, so a large part could be rejected while the others succeed.
+            (_, (1.., Command::MSet(args) | Command::Del(args)))
+                if can_span && args.len() > MAX_SCATTERED_ARGS =>
             {
                 Self::SHARED_OVERLAY
             }
             (_, (_, Command::MSet(_) | Command::Del(_))) => Self::Scatter,
             (_, (_, Command::MGet(_) | Command::Exists(_))) if !can_span => Self::Scatter,
-            // Alone, each write would wait for the one before it.
+            // Writes share an overlay: as slow jobs, each would wait for the previous one.
             _ => spanning(!command.is_write()),
         }
     }
 
-    /// The one range runs everything that neither scans keys nor watches them.
+    /// Returns the route in standalone mode, where the single range runs every command that neither scans nor watches keys.
     fn in_standalone_mode(command: &Command) -> Self {
         match command {
             Command::Exec(_) if command.has_scans() || command.has_watches() => {
@@ -125,35 +125,36 @@ impl<S: Storage, R: Runtime> Router<S, R> {
     }
 
     #[inline]
-    pub fn route(&self, commands: &[Command], how: Consistency) -> Vec<Route> {
-        let can_span = self.logs.can_span_ranges(how) && how.r <= 1;
-        let is_too_strict = || how.w.max(how.r) > 1 && self.cluster.is_single_node();
-        // Whether an earlier command may give a key a large value, which the present state does not show.
-        let mut is_outdated = false;
-        // The arguments of earlier commands are counted only when that matters.
+    pub fn route(&self, commands: &[Command], consistency: Consistency) -> Vec<Route> {
+        let can_span = self.logs.can_span_ranges(consistency) && consistency.r <= 1;
+        let is_too_strict =
+            || consistency.w.max(consistency.r) > 1 && self.cluster.is_single_node();
+        // Whether an earlier command may give a key a large value that the current state does not reflect.
+        let mut is_state_stale = false;
+        // The argument sizes of earlier commands are summed lazily.
         let (mut counted, mut argument_bytes) = (0, 0);
         let route = |(index, command): (usize, &Command)| {
             let renames =
                 |part: &Command| matches!(part.split_database().1, Command::Rename { .. });
-            is_outdated |= command.parts().iter().any(renames);
+            is_state_stale |= command.parts().iter().any(renames);
             let route = match Route::of(command, self.env.mode, can_span) {
-                // On an overlay a large write runs in steps, and replies in pages. That has to be decided now: once an
-                // entry is rejected, the rest of its run has overtaken it.
+                // On an overlay, a large write runs in increments and replies in pages. This must be decided now: by the
+                // time that an entry is rejected, the rest of its run has overtaken it.
                 Route::Range(range) if command.may_be_large() => {
                     let earlier = &commands[std::mem::replace(&mut counted, index)..index];
                     argument_bytes += earlier.iter().map(Command::argument_bytes).sum::<usize>();
-                    is_outdated |=
+                    is_state_stale |=
                         argument_bytes as u64 > self.env.store.limits().increment_bytes();
-                    match self.is_large(command, range, is_outdated) {
+                    match self.is_large(command, range, is_state_stale) {
                         true => Route::SHARED_OVERLAY,
                         false => Route::Range(range),
                     }
                 }
-                // A single node reads all keys at one moment, or not at all.
+                // A single node reads all keys atomically, or rejects the command.
                 Route::Scatter if !command.is_write() && is_too_strict() => Route::CrossSlot,
                 route => route,
             };
-            is_outdated |= matches!(route, Route::Overlay { .. });
+            is_state_stale |= matches!(route, Route::Overlay { .. });
             route
         };
         commands.iter().enumerate().map(route).collect()
@@ -167,22 +168,22 @@ impl<S: Storage, R: Runtime> Router<S, R> {
             && self.cluster.is_upgraded()
     }
 
-    fn is_large(&self, command: &Command, range: RangeId, is_outdated: bool) -> bool {
+    fn is_large(&self, command: &Command, range: RangeId, is_state_stale: bool) -> bool {
         let (store, time_ms) = (&self.env.store, || self.logs.time_of(range));
-        let is_unknown = || is_outdated || !self.shards.is_here(range);
-        let reads_much = |command: &Command| {
+        let is_unknown = || is_state_stale || !self.shards.has_replica(range);
+        let is_large_read = |command: &Command| {
             command.may_read_whole_value()
-                && (is_unknown() || !store.reads_little(command, time_ms()))
+                && (is_unknown() || !store.is_small_read(command, time_ms()))
         };
-        // An entry would pass over expired fields while all later entries wait.
-        let meets_expired = |command: &Command| {
+        // As an entry, the command would block all later entries while it skips expired fields.
+        let may_skip_expired = |command: &Command| {
             command.may_walk_hash()
                 && (is_unknown()
-                    || store.may_meet_expired_fields(command, time_ms() + EXPIRY_MARGIN_MS))
+                    || store.may_have_expired_fields(command, time_ms() + EXPIRY_MARGIN_MS))
         };
         let is_large_write = command.is_write()
-            && (command.may_build(store.limits()) || command.parts().iter().any(reads_much));
-        (is_large_write || command.needs_entry() && command.parts().iter().any(meets_expired))
+            && (command.may_build(store.limits()) || command.parts().iter().any(is_large_read));
+        (is_large_write || command.needs_entry() && command.parts().iter().any(may_skip_expired))
             && self.cluster.is_upgraded()
     }
 }
@@ -195,7 +196,7 @@ pub fn cross_slot_error(command: &Command) -> Reply {
     }
 }
 
-/// Whether no later command may be submitted together with this one, so that it can run again if it is too large for an entry.
+/// Whether a command must be the last of its run, so that it can be rerun on an overlay if it is too large for an entry.
 #[inline]
 pub fn ends_run(command: &Command) -> bool {
     let returns_values = |part: &&Command| !part.is_write() || part.writes_and_returns_values();
@@ -205,7 +206,7 @@ pub fn ends_run(command: &Command) -> bool {
         && parts.iter().filter(returns_values).count() > MAX_PIPELINED_VALUES
 }
 
-/// The range of a command's keys, all of which have to be in one slot; `None` if it has none to choose by.
+/// Returns the range of a command's keys, which must all be in one slot, or `None` if it has no keys.
 pub fn range_of(command: &Command, mode: Mode) -> Result<Option<RangeId>, Reply> {
     if mode == Mode::Standalone {
         return Ok(Some(0));
@@ -227,23 +228,24 @@ mod tests {
 
     #[test]
     fn the_route_depends_on_the_slots_and_on_the_size_of_the_cluster() {
-        let one = Route::Range(Mode::Cluster.range_of(b"a"));
-        let alone = Route::Overlay { is_slow: true };
-        for (line, as_only_member, among_others) in [
-            ("GET a", one, one),
-            ("MSET a 1 {a}b 2", one, one),
-            ("SORT a", one, one),
+        let one_range = Route::Range(Mode::Cluster.range_of(b"a"));
+        let slow = Route::Overlay { is_slow: true };
+        for (line, single_node, multi_node) in [
+            ("GET a", one_range, one_range),
+            ("MSET a 1 {a}b 2", one_range, one_range),
+            ("SORT a", one_range, one_range),
             ("DEL a b", Route::Scatter, Route::Scatter),
-            ("MGET a b", alone, Route::Scatter),
+            ("MGET a b", slow, Route::Scatter),
             ("MSETNX a 1 b 2", Route::SHARED_OVERLAY, Route::CrossSlot),
-            ("SORT a BY weight:*", alone, Route::CrossSlot),
+            ("SORT a BY weight:*", slow, Route::CrossSlot),
             ("FLUSHDB", Route::Keyspace, Route::Keyspace),
             ("EXPLAIN GET a", Route::Keyspace, Route::Keyspace),
         ] {
             for database in [0, 1] {
                 let command = parse(line).unwrap().in_database(database);
-                let routes = [true, false].map(|it| Route::of(&command, Mode::Cluster, it));
-                assert_eq!(routes, [as_only_member, among_others], "{line}");
+                let routes =
+                    [true, false].map(|can_span| Route::of(&command, Mode::Cluster, can_span));
+                assert_eq!(routes, [single_node, multi_node], "{line}");
             }
         }
     }

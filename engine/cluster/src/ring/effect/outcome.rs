@@ -1,4 +1,4 @@
-//! The answers to clients' requests.
+//! The outcomes of requests to a replica.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,74 +7,74 @@ use crate::ring::ids::{Index, LogId, NodeId};
 use crate::ring::membership::Configuration;
 use trilith_redis::command::Reply;
 
-/// The answer to a client's request.
+/// The outcome of a request to a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Done: acknowledged by as many replicas as required, and applied.
+    /// The write is stored on the required number of replicas, and applied.
     Done {
         /// The command's reply.
         reply: Reply,
-        /// Its entry.
+        /// The write's log entry.
         at: LogId,
     },
-    /// The client may read now: the applied state is recent enough.
+    /// The read may proceed: the applied state is recent enough.
     Read {
-        /// The index that it was confirmed for, or that is applied.
+        /// The confirmed read index, or else the applied index.
         index: Index,
-        /// For a weak read, milliseconds since a leader was last heard.
+        /// For a weak read, the milliseconds since the last message from a leader.
         behind_ms: Option<u64>,
     },
-    /// The members have changed.
+    /// The configuration change is complete.
     Changed(Configuration),
-    /// The request takes no effect: ask the leader, if it is known.
+    /// The request has no effect, and should be sent to the leader, if one is known.
     NotLeader(Option<NodeId>),
-    /// Nothing was appended, and why.
-    Refused(Refusal),
+    /// The request was rejected, and nothing was appended.
+    Rejected(Rejection),
     /// The request may or may not take effect.
     Unknown,
-    /// The leader's driver has run a call, with this result. From semantics 4 on.
+    /// The result of a call that the leader's driver has run. Requires semantics 4.
     Returned(Bytes),
-    /// The first writes of a batch are done, or all of them. From semantics 4 on.
+    /// A prefix of a batch of writes, possibly the whole batch, has completed. Requires semantics 4.
     Batch {
-        /// Their replies, at least one.
+        /// The replies of the completed writes, at least one.
         replies: Vec<Reply>,
-        /// The entry of the first. The others follow it.
+        /// The entry of the first write. The other entries follow consecutively.
         first: LogId,
         /// Whether the remaining writes may take effect. Otherwise they never will.
         is_rest_unknown: bool,
     },
 }
 
-/// Why nothing was appended.
+/// The reason why a request was rejected without being appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
-    /// Fewer replicas are reachable than have to store it.
+pub enum Rejection {
+    /// Fewer replicas are reachable than must store the write.
     TooFewReplicas,
-    /// Too much waits to be committed.
+    /// The leader is busy, for example because too many writes are waiting to be committed.
     Busy,
-    /// Leadership is being handed over, or members are changing.
-    Changing,
-    /// This replica has to be replaced first.
+    /// A leadership transfer or membership change is in progress.
+    ChangeInProgress,
+    /// This replica is void, and must first be replaced by a snapshot.
     Void,
-    /// The leader's store accepts no writes at present, and no other replica can take over.
+    /// The leader's store currently rejects writes, and no other replica can take over.
     ReadOnly,
-    /// There is a leader, so there is nothing to recover from.
-    Led,
-    /// The request makes no sense for this range.
-    Invalid(Invalid),
+    /// Recovery was requested, but the range has a leader.
+    HasLeader,
+    /// The request is invalid for this range.
+    Invalid(InvalidRequest),
 }
 
-/// What is invalid about a request.
+/// The reason why a request is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Invalid {
-    /// It asks for more replicas than the range has.
+pub enum InvalidRequest {
+    /// The request requires more replicas than the range has.
     TooManyReplicas,
-    /// There must be as many voters as N says.
+    /// The number of voters differs from N.
     WrongNumberOfVoters,
-    /// A voter has to be a learner first.
+    /// A new voter must be a learner first.
     NotALearner,
-    /// A node is named twice.
-    NamedTwice,
+    /// A node is listed twice.
+    DuplicateNode,
 }
 
 /// Collects the replies to a batch of writes, whose entries are consecutive in one term.
@@ -94,7 +94,7 @@ impl BatchReplies {
         }
     }
 
-    /// The entry whose reply comes next.
+    /// Returns the id of the next entry without a reply.
     pub fn next(&self) -> LogId {
         self.first.plus(self.replies.len() as u64)
     }
@@ -116,7 +116,7 @@ impl BatchReplies {
         self.replies.push(reply);
     }
 
-    /// The outcome of the batch, given that of the writes without a reply.
+    /// Returns the outcome of the batch, where `rest` is the outcome of the writes without a reply.
     pub fn finish(mut self, rest: Outcome) -> Outcome {
         if self.count == 1 || self.is_empty() {
             let at = self.first;
@@ -131,7 +131,7 @@ impl BatchReplies {
 }
 
 impl Outcome {
-    /// The approximate size of its replies.
+    /// Returns the approximate size of the replies, in bytes.
     pub fn reply_bytes(&self) -> u64 {
         match self {
             Self::Done { reply, .. } => reply.logical_bytes(),
@@ -141,7 +141,7 @@ impl Outcome {
         }
     }
 
-    /// Whether it leaves open if some write takes effect.
+    /// Whether the outcome of any write is unknown.
     pub(in crate::ring) fn has_unknown(&self) -> bool {
         matches!(
             self,

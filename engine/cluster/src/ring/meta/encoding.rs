@@ -1,8 +1,7 @@
-//! The map in serde's formats.
+//! Serialisation of the cluster map.
 //!
-//! Postcard has no optional fields, and nodes of older versions have to read the map of a cluster that is being
-//! upgraded. So a map with the oldest semantics keeps their layout, and any other begins with a version that no map
-//! has:
+//! Postcard has no optional fields, and older nodes must be able to read the map during an upgrade. A map with the oldest
+//! semantics therefore keeps the old layout, and every other layout begins with 0, which is not a valid map version:
 //!
 //! ```text
 //! oldest semantics   version | members | table | quorum | moving | removed | users
@@ -18,7 +17,7 @@ use bytes::Bytes;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::map::{Map, MemberInfo, Moving, OLDEST_SEMANTICS};
+use super::map::{ClusterMap, MemberInfo, MoveSettings, OLDEST_SEMANTICS};
 use super::replacement::Replacements;
 use crate::ring::ids::NodeId;
 use crate::ring::placement::Table;
@@ -27,26 +26,26 @@ use trilith_redis::Mode;
 use trilith_redis::command::SEMANTICS_0_3;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-/// Stands in the place of the version where the semantics follow.
-const MARKER: u64 = 0;
+/// Takes the position of the map version in layouts that include the semantics.
+const EXTENDED_MARKER: u64 = 0;
 
-/// Stands in the place of the semantics in standalone mode, which older versions cannot join.
-const STANDALONE: u8 = 0;
+/// Takes the position of the semantics in standalone mode, which older versions cannot join.
+const STANDALONE_MARKER: u8 = 0;
 
-/// The fields of the longest layout.
-const FIELDS_MAX: usize = 12;
+/// The number of fields in the longest layout.
+const MAX_FIELDS: usize = 12;
 
-/// The map in formats that name their fields.
+/// The layout of the cluster map in human-readable formats, which name their fields.
 #[derive(Serialize, Deserialize)]
-#[serde(remote = "Map")]
-struct Named {
+#[serde(remote = "ClusterMap")]
+struct HumanReadableMap {
     version: u64,
     #[serde(default)]
     mode: Mode,
     members: SortedMap<NodeId, MemberInfo>,
     table: Table,
     quorum: Quorum,
-    moving: Moving,
+    moving: MoveSettings,
     removed: SortedSet<NodeId>,
     #[serde(default)]
     users: SortedMap<String, String>,
@@ -62,10 +61,10 @@ fn oldest_semantics() -> u8 {
     OLDEST_SEMANTICS
 }
 
-impl Serialize for Map {
+impl Serialize for ClusterMap {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            return Named::serialize(self, serializer);
+            return HumanReadableMap::serialize(self, serializer);
         }
         let Self {
             version,
@@ -80,24 +79,34 @@ impl Serialize for Map {
             libraries,
             replacements,
         } = self;
-        let last = Trailing((*semantics >= SEMANTICS_0_3).then_some(replacements));
+        let trailing = TrailingField((*semantics >= SEMANTICS_0_3).then_some(replacements));
         let fields = (
-            version, members, table, quorum, moving, removed, users, last,
+            version, members, table, quorum, moving, removed, users, trailing,
         );
         if *mode == Mode::Standalone {
-            (MARKER, STANDALONE, semantics, libraries, fields).serialize(serializer)
-        } else if *semantics == OLDEST_SEMANTICS && libraries.is_empty() && *version != MARKER {
+            (
+                EXTENDED_MARKER,
+                STANDALONE_MARKER,
+                semantics,
+                libraries,
+                fields,
+            )
+                .serialize(serializer)
+        } else if *semantics == OLDEST_SEMANTICS
+            && libraries.is_empty()
+            && *version != EXTENDED_MARKER
+        {
             fields.serialize(serializer)
         } else {
-            (MARKER, semantics, libraries, fields).serialize(serializer)
+            (EXTENDED_MARKER, semantics, libraries, fields).serialize(serializer)
         }
     }
 }
 
-/// A field that older layouts lack. Unlike `None`, its absence takes no byte.
-struct Trailing<'a>(Option<&'a Replacements>);
+/// A field that older layouts lack. Unlike `None`, an absent field is encoded as zero bytes.
+struct TrailingField<'a>(Option<&'a Replacements>);
 
-impl Serialize for Trailing<'_> {
+impl Serialize for TrailingField<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
             Some(field) => field.serialize(serializer),
@@ -106,57 +115,57 @@ impl Serialize for Trailing<'_> {
     }
 }
 
-impl<'de> Deserialize<'de> for Map {
+impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            return Named::deserialize(deserializer);
+            return HumanReadableMap::deserialize(deserializer);
         }
-        deserializer.deserialize_tuple(FIELDS_MAX, Positional)
+        deserializer.deserialize_tuple(MAX_FIELDS, BinaryMapVisitor)
     }
 }
 
-/// Reads any of the layouts.
-struct Positional;
+/// Deserialises any of the binary layouts.
+struct BinaryMapVisitor;
 
-impl<'de> Visitor<'de> for Positional {
-    type Value = Map;
+impl<'de> Visitor<'de> for BinaryMapVisitor {
+    type Value = ClusterMap;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a cluster map")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Map, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ClusterMap, A::Error> {
         let fields = &mut fields;
-        let ((mode, semantics), libraries, version) = match next(fields)? {
-            MARKER => {
-                let head = match next(fields)? {
-                    STANDALONE => (Mode::Standalone, next(fields)?),
+        let ((mode, semantics), libraries, version) = match next_field(fields)? {
+            EXTENDED_MARKER => {
+                let head = match next_field(fields)? {
+                    STANDALONE_MARKER => (Mode::Standalone, next_field(fields)?),
                     semantics => (Mode::Cluster, semantics),
                 };
-                (head, next(fields)?, next(fields)?)
+                (head, next_field(fields)?, next_field(fields)?)
             }
             version => ((Mode::Cluster, OLDEST_SEMANTICS), SortedMap::new(), version),
         };
-        Ok(Map {
+        Ok(ClusterMap {
             version,
             mode,
-            members: next(fields)?,
-            table: next(fields)?,
-            quorum: next(fields)?,
-            moving: next(fields)?,
-            removed: next(fields)?,
-            users: next(fields)?,
+            members: next_field(fields)?,
+            table: next_field(fields)?,
+            quorum: next_field(fields)?,
+            moving: next_field(fields)?,
+            removed: next_field(fields)?,
+            users: next_field(fields)?,
             semantics,
             libraries,
             replacements: match semantics >= SEMANTICS_0_3 {
-                true => next(fields)?,
+                true => next_field(fields)?,
                 false => Replacements::default(),
             },
         })
     }
 }
 
-fn next<'de, A: SeqAccess<'de>, T: Deserialize<'de>>(fields: &mut A) -> Result<T, A::Error> {
+fn next_field<'de, A: SeqAccess<'de>, T: Deserialize<'de>>(fields: &mut A) -> Result<T, A::Error> {
     fields
         .next_element()?
         .ok_or_else(|| Error::custom("truncated cluster map"))
@@ -169,21 +178,23 @@ mod tests {
     #[test]
     fn the_mode_round_trips() {
         for mode in Mode::ALL {
-            let map = Map::alone(NodeId(1), "1:6379".into(), "a".into(), Quorum::ALONE);
-            let sent = (map.in_mode(mode), 7_u8);
-            let bytes = postcard::to_allocvec(&sent).unwrap();
-            assert_eq!(postcard::from_bytes(&bytes), Ok(sent));
+            let map =
+                ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE);
+            let original = (map.with_mode(mode), 7_u8);
+            let bytes = postcard::to_allocvec(&original).unwrap();
+            assert_eq!(postcard::from_bytes(&bytes), Ok(original));
         }
     }
 
     #[test]
     fn only_later_semantics_change_the_layout() {
         let encoded = |semantics| {
-            let alone = Map::alone(NodeId(1), "1:6379".into(), "a".into(), Quorum::ALONE);
-            // In a packet more may follow a map.
-            let sent = (Map { semantics, ..alone }, 7_u8);
-            let bytes = postcard::to_allocvec(&sent).unwrap();
-            assert_eq!(postcard::from_bytes(&bytes), Ok(sent));
+            let map =
+                ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE);
+            // In a packet, more data may follow the map.
+            let original = (ClusterMap { semantics, ..map }, 7_u8);
+            let bytes = postcard::to_allocvec(&original).unwrap();
+            assert_eq!(postcard::from_bytes(&bytes), Ok(original));
             bytes
         };
         let oldest = encoded(OLDEST_SEMANTICS);

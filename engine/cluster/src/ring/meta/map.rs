@@ -1,4 +1,4 @@
-//! The cluster's map: members, zones, placement and settings.
+//! The cluster map: members, zones, placement and settings.
 
 use std::borrow::Cow;
 
@@ -13,16 +13,15 @@ use trilith_redis::Mode;
 use trilith_redis::command::SEMANTICS;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-/// The most nodes that hold the meta range.
-const META_MOST: usize = 5;
+const MAX_META_REPLICAS: usize = 5;
 
-/// The semantics of a cluster whose map names none: strings in database 0.
+/// The semantics version of a cluster map that records none: strings in database 0.
 pub const OLDEST_SEMANTICS: u8 = 2;
 
-/// A node's address, as its operator wrote it.
+/// A node's address, as configured by the operator.
 pub type Address = String;
 
-/// What every node should know of the cluster.
+/// The cluster-wide metadata that is distributed to every node.
 ///
 /// ```
 /// use trilith_cluster::ring::meta::{Map, Proposal};
@@ -36,56 +35,56 @@ pub type Address = String;
 /// # Ok::<(), trilith_store::Error>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Map {
-    /// Counts the changes; of two maps the one with the higher version is in force.
+pub struct ClusterMap {
+    /// Incremented on every change. A higher version supersedes a lower one.
     pub version: u64,
-    /// How keys are divided among ranges. It never changes.
+    /// The partitioning of keys into ranges. Immutable.
     pub mode: Mode,
-    /// The nodes.
+    /// The member nodes, by id.
     pub members: SortedMap<NodeId, MemberInfo>,
-    /// Which nodes should hold which range.
+    /// The placement table: the nodes that should hold each range.
     pub table: Table,
-    /// N, W and R of the ranges that hold keys.
+    /// N, W and R of the data ranges.
     pub quorum: Quorum,
-    /// How replicas are moved.
-    pub moving: Moving,
-    /// Nodes that were removed. None of them comes back under its old id.
+    /// The rebalancing settings.
+    pub moving: MoveSettings,
+    /// The ids of removed nodes, which can never rejoin.
     pub removed: SortedSet<NodeId>,
-    /// Access rules by user name, as the host writes them. The ring does not read them.
+    /// ACL rules by user name, in the host's encoding. Opaque to the ring.
     pub users: SortedMap<String, String>,
-    /// The [`SEMANTICS`] of commands that every member knows. It never decreases.
+    /// The [`SEMANTICS`] version that every member supports. It never decreases.
     pub semantics: u8,
-    /// The code of libraries of functions, by name. The ring does not read it.
+    /// The source code of function libraries, by name. Opaque to the ring.
     pub libraries: SortedMap<String, Bytes>,
-    /// How dead members are replaced, and which were.
+    /// The policy for replacing dead members, and the members replaced so far.
     pub replacements: Replacements,
 }
 
-/// What the map says of a node.
+/// A member's record in the cluster map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberInfo {
-    /// Its address.
+    /// The node's address, as configured by the operator.
     pub address: Address,
-    /// Its failure domain: nodes of one zone may fail at the same time.
+    /// The node's failure domain: nodes in one zone may fail together.
     pub zone: String,
-    /// Its share of the replicas, relative to that of other nodes.
+    /// The node's share of the replicas, relative to other nodes.
     pub weight: u32,
-    /// Whether it takes replicas or gives them up.
+    /// Whether the node accepts replicas or is being drained.
     pub state: State,
 }
 
-/// How replicas are moved.
+/// Limits on moving replicas between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moving {
-    /// No new move begins while this is set.
+pub struct MoveSettings {
+    /// No new move starts while this is set.
     pub paused: bool,
-    /// Bytes a second that a node sends to new replicas, at most.
+    /// The maximum rate at which a node sends data to new replicas.
     pub bytes_per_second: u64,
-    /// Ranges that a node moves at a time, at most.
+    /// The maximum number of ranges that a node moves concurrently.
     pub at_once: u16,
 }
 
-impl Default for Moving {
+impl Default for MoveSettings {
     fn default() -> Self {
         Self {
             paused: false,
@@ -95,48 +94,48 @@ impl Default for Moving {
     }
 }
 
-/// A change of the map, as an entry of the meta range's log.
+/// A change to the cluster map, logged as an entry of the meta range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proposal {
-    /// The first map of a cluster. It takes effect if there is none yet, or if the one that is there is older: then
-    /// changes were lost with the replicas that had them, and members still know of them.
-    Found(Box<Map>),
-    /// A node joins to hold its share, or changes what the map says of it. One that is being drained stays so.
+    /// Installs the initial cluster map, or replaces an older one. The latter restores changes that were lost with the meta
+    /// replicas but survive in the members' maps.
+    Bootstrap(Box<ClusterMap>),
+    /// Adds a node, or updates its record. A draining node remains draining.
     Join {
-        /// The node.
+        /// The joining node.
         node: NodeId,
-        /// What the map is to say of it; the state is ignored.
+        /// The node's record; its state is ignored.
         info: MemberInfo,
     },
-    /// A node gives up all that it holds.
+    /// Moves all replicas off a node.
     Drain(NodeId),
-    /// A node has gone for good, and the replicas that it held are made anew on others.
+    /// Removes a node permanently; its replicas are rebuilt on other nodes.
     Remove(NodeId),
-    /// New quorums.
+    /// Sets N, W and R.
     Quorum(Quorum),
-    /// New settings for moves.
-    Moving(Moving),
-    /// New rules for users: all of these or none.
+    /// Sets the rebalancing limits.
+    MoveSettings(MoveSettings),
+    /// Changes ACL users atomically.
     Users(Vec<UserChange>),
-    /// Raises the cluster's semantics, unless it has a member that is not named here.
+    /// Raises the cluster's semantics version, provided that every member is listed.
     Semantics {
-        /// The new semantics.
+        /// The new semantics version.
         semantics: u8,
-        /// The nodes that know them.
-        known_by: Vec<NodeId>,
+        /// The nodes that support that version.
+        supported_by: Vec<NodeId>,
     },
-    /// New code for libraries: all of these or none. Nodes of the oldest semantics cannot read this.
+    /// Changes function libraries atomically. Nodes with the oldest semantics cannot decode this variant.
     Libraries(Vec<LibraryChange>),
-    /// Makes a holder the preferred leader. Only for standalone mode, which no node of older semantics can join.
-    Prefer(NodeId),
-    /// Swaps a dead member for a new node, so that no range has fewer holders in between. This and the following need
-    /// semantics 5.
+    /// Makes a voter the preferred leader. Only for standalone mode, which no node with older semantics can join.
+    PreferLeader(NodeId),
+    /// Swaps a dead member for a new node in one change, so that no range drops below N replicas. This and later variants
+    /// need semantics 5.
     Replace {
-        /// The member.
+        /// The member to replace.
         dead: NodeId,
         /// The new node.
         node: NodeId,
-        /// What the map is to say of the new node; the state is ignored.
+        /// The new node's record; its state is ignored.
         info: MemberInfo,
     },
     /// Removes a dead member, unless fewer than N would be left to hold replicas.
@@ -145,36 +144,36 @@ pub enum Proposal {
     ReplaceAfter(u64),
 }
 
-/// New rules for a user.
-pub type UserChange = Replacement<String>;
+/// A change to a user's ACL rules.
+pub type UserChange = CompareAndSwap<String>;
 
-/// New code for a library of functions.
-pub type LibraryChange = Replacement<Bytes>;
+/// A change to a function library's code.
+pub type LibraryChange = CompareAndSwap<Bytes>;
 
-/// A new value for something that the map has by name.
+/// A compare-and-swap of a named value in the cluster map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Replacement<T> {
-    /// The name.
+pub struct CompareAndSwap<T> {
+    /// The name of the user or library.
     pub name: String,
-    /// The value when the change was prepared: if it has changed since, the change is refused.
+    /// The expected value. The change is rejected if the value has been modified since.
     pub before: Option<T>,
     /// The new value; `None` removes the name.
     pub after: Option<T>,
 }
 
-/// Makes all of the changes, or none.
-fn replace<T: Clone + PartialEq>(
+/// Applies all changes atomically.
+fn compare_and_swap_all<T: Clone + PartialEq>(
     values: &mut SortedMap<String, T>,
-    changes: &[Replacement<T>],
-) -> Result<(), Refused> {
-    let is_timely = |change: &Replacement<T>| {
-        let present = values.get(&change.name);
-        present == change.before.as_ref() || present == change.after.as_ref()
+    changes: &[CompareAndSwap<T>],
+) -> Result<(), ProposalError> {
+    let is_applicable = |change: &CompareAndSwap<T>| {
+        let current = values.get(&change.name);
+        current == change.before.as_ref() || current == change.after.as_ref()
     };
-    if !changes.iter().all(is_timely) {
-        return Err(Refused::Changed);
+    if !changes.iter().all(is_applicable) {
+        return Err(ProposalError::Conflict);
     }
-    for Replacement { name, after, .. } in changes {
+    for CompareAndSwap { name, after, .. } in changes {
         match after {
             Some(value) => values.insert(name.clone(), value.clone()),
             None => values.remove(name),
@@ -184,7 +183,7 @@ fn replace<T: Clone + PartialEq>(
 }
 
 impl Proposal {
-    /// The proposal of a node of ordinary weight to join.
+    /// Creates a `Join` proposal with the default weight.
     pub fn join(node: NodeId, address: Address, zone: String) -> Self {
         let info = MemberInfo {
             address,
@@ -196,21 +195,21 @@ impl Proposal {
     }
 }
 
-/// Why a proposal changes nothing.
+/// The reason why a proposal was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refused {
-    /// There is no such node.
+pub enum ProposalError {
+    /// The node is not a member.
     #[error("the node is not a member of the cluster")]
     NoSuchNode,
     /// At least one node has to hold the data.
     #[error("the node is the last active member")]
     LastNode,
-    /// The store of a removed node has missed what happened since.
+    /// A removed node's store is stale.
     #[error("the node was removed and can only rejoin with an empty data directory")]
     Removed,
-    /// Another change came first.
+    /// A concurrent change was applied first.
     #[error("the user or library was modified concurrently")]
-    Changed,
+    Conflict,
     /// A node has joined since the proposal was made.
     #[error("a member may be running an older version")]
     OlderMember,
@@ -222,9 +221,9 @@ pub enum Refused {
     TooFewMembers,
 }
 
-impl Map {
-    /// The map of a cluster with a single node.
-    pub fn alone(node: NodeId, address: Address, zone: String, quorum: Quorum) -> Self {
+impl ClusterMap {
+    /// Creates the map of a single-node cluster.
+    pub fn single_node(node: NodeId, address: Address, zone: String, quorum: Quorum) -> Self {
         let info = MemberInfo {
             address,
             zone,
@@ -237,7 +236,7 @@ impl Map {
             members: SortedMap::from([(node, info)]),
             table: Table::new_single(node),
             quorum,
-            moving: Moving::default(),
+            moving: MoveSettings::default(),
             removed: SortedSet::new(),
             users: SortedMap::new(),
             semantics: SEMANTICS,
@@ -246,9 +245,9 @@ impl Map {
         }
     }
 
-    /// The same first map of a cluster, in a mode.
+    /// Converts an initial map to the given mode.
     #[must_use]
-    pub fn in_mode(self, mode: Mode) -> Self {
+    pub fn with_mode(self, mode: Mode) -> Self {
         let table = self.table.truncated(mode.range_count());
         Self {
             mode,
@@ -257,50 +256,53 @@ impl Map {
         }
     }
 
-    /// Applies a proposal. One that is repeated changes nothing and is no error.
+    /// Applies a proposal. A repeated proposal is a no-op, not an error.
     ///
     /// # Errors
     ///
-    /// Says why nothing has changed.
-    pub fn apply(&mut self, proposal: &Proposal) -> Result<(), Refused> {
+    /// Returns the reason if the proposal is rejected; the map is then unchanged.
+    pub fn apply(&mut self, proposal: &Proposal) -> Result<(), ProposalError> {
         let before = self.clone();
         match proposal {
-            Proposal::Found(newer) => self.catch_up_with(newer),
+            Proposal::Bootstrap(newer) => self.adopt_newer(newer),
             Proposal::Join { node, .. } | Proposal::Replace { node, .. }
                 if self.removed.contains(node) =>
             {
-                return Err(Refused::Removed);
+                return Err(ProposalError::Removed);
             }
             Proposal::Join { node, info } => self.insert(*node, info),
             Proposal::Replace { dead, node, info } => self.replace(*dead, Some((*node, info)))?,
             Proposal::Retire(dead) => self.replace(*dead, None)?,
             Proposal::ReplaceAfter(after_ms) => self.replacements.after_ms = *after_ms,
             Proposal::Drain(node) => {
-                self.check_another_holds(*node)?;
-                let member = self.members.get_mut(node).ok_or(Refused::NoSuchNode)?;
+                self.check_not_last_active(*node)?;
+                let member = self
+                    .members
+                    .get_mut(node)
+                    .ok_or(ProposalError::NoSuchNode)?;
                 member.state = State::Draining;
             }
             Proposal::Remove(node) => {
-                self.check_another_holds(*node)?;
-                self.members.remove(node).ok_or(Refused::NoSuchNode)?;
+                self.check_not_last_active(*node)?;
+                self.members.remove(node).ok_or(ProposalError::NoSuchNode)?;
                 self.removed.insert(*node);
             }
             Proposal::Semantics {
                 semantics,
-                known_by,
+                supported_by,
             } => {
-                if !self.members.keys().all(|node| known_by.contains(node)) {
-                    return Err(Refused::OlderMember);
+                if !self.members.keys().all(|node| supported_by.contains(node)) {
+                    return Err(ProposalError::OlderMember);
                 }
                 self.semantics = self.semantics.max(*semantics);
             }
             Proposal::Quorum(quorum) => self.quorum = *quorum,
-            Proposal::Moving(moving) => self.moving = *moving,
-            Proposal::Users(changes) => replace(&mut self.users, changes)?,
-            Proposal::Libraries(changes) => replace(&mut self.libraries, changes)?,
-            Proposal::Prefer(node) => {
+            Proposal::MoveSettings(moving) => self.moving = *moving,
+            Proposal::Users(changes) => compare_and_swap_all(&mut self.users, changes)?,
+            Proposal::Libraries(changes) => compare_and_swap_all(&mut self.libraries, changes)?,
+            Proposal::PreferLeader(node) => {
                 if self.mode != Mode::Standalone || !self.holders(0).contains(node) {
-                    return Err(Refused::NotVoter);
+                    return Err(ProposalError::NotVoter);
                 }
                 self.table = self.table.led_by(*node);
             }
@@ -317,7 +319,7 @@ impl Map {
         Ok(())
     }
 
-    /// Adds a member, or updates everything about it but its state.
+    /// Adds a member, or updates its record except for its state.
     pub(super) fn insert(&mut self, node: NodeId, info: &MemberInfo) {
         let state = (self.members.get(&node)).map_or(State::Active, |member| member.state);
         let info = MemberInfo {
@@ -327,8 +329,8 @@ impl Map {
         self.members.insert(node, info);
     }
 
-    /// Takes over a newer map. A node that either of the two has removed stays removed.
-    fn catch_up_with(&mut self, newer: &Self) {
+    /// Adopts a newer map. A node that either map has removed stays removed.
+    fn adopt_newer(&mut self, newer: &Self) {
         let mut newer = newer.clone();
         newer.semantics = newer.semantics.max(self.semantics);
         newer.removed.extend(self.removed.iter().copied());
@@ -336,17 +338,17 @@ impl Map {
             .members
             .retain(|node, _| !newer.removed.contains(node));
         let mut members = newer.members.values();
-        let has_holder = members.any(|member| member.state == State::Active);
-        if newer.version > self.version && has_holder && newer.mode == self.mode {
+        let has_active_member = members.any(|member| member.state == State::Active);
+        if newer.version > self.version && has_active_member && newer.mode == self.mode {
             *self = newer;
         }
     }
 
-    fn check_another_holds(&self, node: NodeId) -> Result<(), Refused> {
-        let holds =
+    fn check_not_last_active(&self, node: NodeId) -> Result<(), ProposalError> {
+        let is_other_active =
             |(&id, member): (&NodeId, &MemberInfo)| id != node && member.state == State::Active;
-        let another = self.members.iter().any(holds);
-        another.then_some(()).ok_or(Refused::LastNode)
+        let has_other = self.members.iter().any(is_other_active);
+        has_other.then_some(()).ok_or(ProposalError::LastNode)
     }
 
     fn candidates(&self) -> Vec<Member> {
@@ -359,7 +361,7 @@ impl Map {
         self.members.iter().map(candidate).collect()
     }
 
-    /// Whether a node is giving up what it holds.
+    /// Whether a node is being drained.
     pub fn is_draining(&self, node: NodeId) -> bool {
         let member = self.members.get(&node);
         member.is_some_and(|member| member.state == State::Draining)
@@ -371,9 +373,9 @@ impl Map {
         rows.nth(range as usize).unwrap_or_default()
     }
 
-    /// The nodes that should hold a range, which may be the meta range, and its quorums. Those after the first N
-    /// are learners: in standalone mode, every active member has a replica.
-    pub fn wanted(&self, range: RangeId) -> (Cow<'_, [NodeId]>, Quorum) {
+    /// Returns the target nodes and the quorums of a range, which may be the meta range. Nodes after the first N are
+    /// learners: in standalone mode, every active member has a replica.
+    pub fn target_placement(&self, range: RangeId) -> (Cow<'_, [NodeId]>, Quorum) {
         if range == META {
             return (self.meta_holders().into(), self.meta_quorum());
         }
@@ -388,20 +390,20 @@ impl Map {
         )
     }
 
-    /// The members that take replicas, by id.
+    /// The active members, in order of id.
     pub fn active(&self) -> impl Iterator<Item = NodeId> {
         let members = self.members.iter();
         members.filter_map(|(&node, member)| (member.state == State::Active).then_some(node))
     }
 
-    /// The nodes that should hold the meta range: one, three or five active ones, those with the lowest ids.
+    /// The nodes that should hold the meta range: the one, three or five active members with the lowest ids.
     pub fn meta_holders(&self) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.active().collect();
-        let most = nodes.len().min(META_MOST);
-        nodes.truncate(if most.is_multiple_of(2) {
-            most.max(2) - 1
+        let count = nodes.len().min(MAX_META_REPLICAS);
+        nodes.truncate(if count.is_multiple_of(2) {
+            count.max(2) - 1
         } else {
-            most
+            count
         });
         nodes
     }
@@ -410,7 +412,7 @@ impl Map {
     pub fn meta_quorum(&self) -> Quorum {
         let n = self.meta_holders().len().max(1) as u8;
         let majority = n / 2 + 1;
-        Quorum::new(n, majority, majority).unwrap_or(Quorum::ALONE)
+        Quorum::new(n, majority, majority).unwrap_or(Quorum::SINGLE)
     }
 }
 
@@ -418,9 +420,9 @@ impl Map {
 mod tests {
     use super::*;
 
-    fn map(nodes: u64) -> Map {
+    fn map(nodes: u64) -> ClusterMap {
         let quorum = Quorum::new(3, 2, 2).unwrap();
-        let mut map = Map::alone(NodeId(1), "1:6379".into(), "a".into(), quorum);
+        let mut map = ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), quorum);
         for id in 2..=nodes {
             let join = Proposal::join(NodeId(id), format!("{id}:6379"), "a".into());
             map.apply(&join).unwrap();
@@ -430,35 +432,35 @@ mod tests {
 
     #[test]
     fn each_node_that_joins_takes_its_share() {
-        let held = |map: &Map, node| {
+        let replica_count = |map: &ClusterMap, node| {
             map.table
                 .rows()
                 .filter(|row| row.contains(&NodeId(node)))
                 .count()
         };
-        assert_eq!(held(&map(2), 2), 256);
-        assert_eq!(held(&map(4), 4), 192);
-        assert!((153..=154).contains(&held(&map(5), 5)));
+        assert_eq!(replica_count(&map(2), 2), 256);
+        assert_eq!(replica_count(&map(4), 4), 192);
+        assert!((153..=154).contains(&replica_count(&map(5), 5)));
     }
 
     #[test]
     fn in_standalone_mode_a_join_adds_a_learner_and_moves_nothing() {
-        let mut map = map(1).in_mode(Mode::Standalone);
+        let mut map = map(1).with_mode(Mode::Standalone);
         for (count, id) in (2..).zip([9, 0, 4, 7, 2]) {
             let before = map.holders(0).to_vec();
             let join = Proposal::join(NodeId(id), format!("{id}:6379"), "a".into());
             map.apply(&join).unwrap();
             assert!(map.holders(0).starts_with(&before), "{map:?}");
-            assert_eq!(map.wanted(0).0.len(), count);
+            assert_eq!(map.target_placement(0).0.len(), count);
         }
         assert_eq!((map.table.range_count(), map.holders(0).len()), (1, 3));
         map.apply(&Proposal::Drain(NodeId(7))).unwrap();
-        assert_eq!(*map.wanted(0).0, [1, 9, 0, 2, 4].map(NodeId));
-        assert!(map.wanted(1).0.is_empty());
+        assert_eq!(*map.target_placement(0).0, [1, 9, 0, 2, 4].map(NodeId));
+        assert!(map.target_placement(1).0.is_empty());
     }
 
     #[test]
-    fn a_preferred_leader_outlasts_other_changes_whatever_the_weights() {
+    fn preferred_leader_survives_other_changes_regardless_of_weights() {
         let join = |id, weight| {
             let mut join = Proposal::join(NodeId(id), format!("{id}:6379"), "a".into());
             if let Proposal::Join { info, .. } = &mut join {
@@ -466,23 +468,23 @@ mod tests {
             }
             join
         };
-        let mut standalone = map(1).in_mode(Mode::Standalone);
+        let mut standalone = map(1).with_mode(Mode::Standalone);
         for proposal in [
             join(2, 100),
             join(3, 1),
-            Proposal::Prefer(NodeId(3)),
+            Proposal::PreferLeader(NodeId(3)),
             join(4, 1),
         ] {
             standalone.apply(&proposal).unwrap();
         }
         assert_eq!(standalone.holders(0), [3, 1, 2].map(NodeId));
-        let prefer = |map: &mut Map, id| map.apply(&Proposal::Prefer(NodeId(id)));
-        assert_eq!(prefer(&mut standalone, 4), Err(Refused::NotVoter));
-        assert_eq!(prefer(&mut map(3), 2), Err(Refused::NotVoter));
+        let prefer = |map: &mut ClusterMap, id| map.apply(&Proposal::PreferLeader(NodeId(id)));
+        assert_eq!(prefer(&mut standalone, 4), Err(ProposalError::NotVoter));
+        assert_eq!(prefer(&mut map(3), 2), Err(ProposalError::NotVoter));
     }
 
     #[test]
-    fn a_proposal_that_is_repeated_changes_nothing() {
+    fn repeated_proposal_is_a_no_op() {
         let mut map = map(3);
         let before = map.clone();
         map.apply(&Proposal::join(NodeId(2), "2:6379".into(), "a".into()))
@@ -491,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_drained_is_to_hold_nothing() {
+    fn draining_node_is_assigned_no_replicas() {
         let mut map = map(4);
         map.apply(&Proposal::Drain(NodeId(3))).unwrap();
         assert!(
@@ -503,19 +505,19 @@ mod tests {
     }
 
     #[test]
-    fn a_late_request_to_join_undoes_nothing() {
+    fn delayed_join_does_not_undo_drain_or_removal() {
         let mut map = map(4);
         map.apply(&Proposal::Drain(NodeId(3))).unwrap();
         let late = Proposal::join(NodeId(3), "3:6379".into(), "a".into());
         map.apply(&late).unwrap();
         assert_eq!(map.members[&NodeId(3)].state, State::Draining);
         map.apply(&Proposal::Remove(NodeId(3))).unwrap();
-        assert_eq!(map.apply(&late), Err(Refused::Removed));
+        assert_eq!(map.apply(&late), Err(ProposalError::Removed));
         assert!(!map.members.contains_key(&NodeId(3)));
     }
 
     #[test]
-    fn of_two_changes_of_a_user_the_first_counts() {
+    fn conflicting_user_change_is_rejected() {
         let change = |before: Option<&str>, after: Option<&str>| {
             Proposal::Users(vec![UserChange {
                 name: "alex".into(),
@@ -527,13 +529,16 @@ mod tests {
         for _ in 0..2 {
             map.apply(&change(None, Some("on"))).unwrap();
         }
-        assert_eq!(map.apply(&change(None, Some("off"))), Err(Refused::Changed));
+        assert_eq!(
+            map.apply(&change(None, Some("off"))),
+            Err(ProposalError::Conflict)
+        );
         map.apply(&change(Some("on"), None)).unwrap();
         assert!(map.users.is_empty());
     }
 
     #[test]
-    fn changes_that_the_ring_has_lost_are_taken_from_a_map_that_is_newer() {
+    fn lost_changes_are_restored_from_a_newer_map() {
         let user = UserChange {
             name: "default".into(),
             before: None,
@@ -541,36 +546,40 @@ mod tests {
         };
         let mut newer = map(4);
         newer.apply(&Proposal::Users(vec![user])).unwrap();
-        // The newer map does not know of this change.
+        // The newer map lacks this change.
         let mut older = map(3);
         older.apply(&Proposal::Remove(NodeId(3))).unwrap();
-        let older_than_it = older.clone();
+        let stale = older.clone();
         assert!(newer.version == older.version + 1);
         older
-            .apply(&Proposal::Found(Box::new(newer.clone())))
+            .apply(&Proposal::Bootstrap(Box::new(newer.clone())))
             .unwrap();
         assert_eq!(older.users["default"], "on #1");
         assert!(older.version > newer.version);
         let members: Vec<u64> = older.members.keys().map(|node| node.0).collect();
         assert_eq!(members, [1, 2, 4]);
         assert!(older.removed.contains(&NodeId(3)));
-        // An older map changes nothing, nor does one that a founder proposes twice.
+        // Neither an older map nor a repeated bootstrap proposal has any effect.
         let after = older.clone();
-        for map in [older_than_it, map(1)] {
-            older.apply(&Proposal::Found(Box::new(map))).unwrap();
+        for map in [stale, map(1)] {
+            older.apply(&Proposal::Bootstrap(Box::new(map))).unwrap();
             assert_eq!(older, after);
         }
     }
 
     #[test]
-    fn semantics_rise_once_all_members_know_them_and_never_fall() {
+    fn semantics_upgrade_needs_all_members_and_never_decreases() {
         let raise = |semantics, nodes| Proposal::Semantics {
             semantics,
-            known_by: (1..=nodes).map(NodeId).collect(),
+            supported_by: (1..=nodes).map(NodeId).collect(),
         };
         let mut raised = map(3);
-        assert_eq!(raised.apply(&raise(9, 2)), Err(Refused::OlderMember));
-        for proposal in [raise(9, 3), raise(8, 3), Proposal::Found(Box::new(map(6)))] {
+        assert_eq!(raised.apply(&raise(9, 2)), Err(ProposalError::OlderMember));
+        for proposal in [
+            raise(9, 3),
+            raise(8, 3),
+            Proposal::Bootstrap(Box::new(map(6))),
+        ] {
             raised.apply(&proposal).unwrap();
             assert_eq!(raised.semantics, 9);
         }
@@ -578,22 +587,22 @@ mod tests {
     }
 
     #[test]
-    fn the_last_node_stays() {
+    fn last_node_cannot_be_removed_or_drained() {
         let mut map = map(1);
         assert_eq!(
             map.apply(&Proposal::Remove(NodeId(1))),
-            Err(Refused::LastNode)
+            Err(ProposalError::LastNode)
         );
         assert_eq!(
             map.apply(&Proposal::Drain(NodeId(1))),
-            Err(Refused::LastNode)
+            Err(ProposalError::LastNode)
         );
     }
 
     #[test]
-    fn meta_is_held_by_an_odd_number() {
-        let held = |nodes| map(nodes).meta_holders().len();
-        assert_eq!([1, 2, 3, 4, 5, 8].map(held), [1, 1, 3, 3, 5, 5]);
+    fn meta_range_has_an_odd_number_of_replicas() {
+        let replica_count = |nodes| map(nodes).meta_holders().len();
+        assert_eq!([1, 2, 3, 4, 5, 8].map(replica_count), [1, 1, 3, 3, 5, 5]);
         assert_eq!(map(5).meta_quorum(), Quorum::new(5, 3, 3).unwrap());
     }
 }

@@ -1,8 +1,8 @@
-//! The meta range: which nodes are members, where replicas belong, and the cluster's settings.
+//! The meta range, which stores the cluster map: members, replica placement and cluster settings.
 //!
-//! It decides nothing about any other range: each range's own log holds its members, and its leader moves it towards
-//! the table, one change at a time ([`mover`]). Meta is replicated by majority on up to five nodes and always synced;
-//! every node keeps the newest [`Map`] it has heard of.
+//! The meta range does not control other ranges directly: each range's own log holds its membership, and its leader moves
+//! it towards the placement table, one change at a time ([`mover`]). The meta range uses majority quorums on up to five
+//! nodes, and is always fsynced. Every node keeps the newest [`ClusterMap`] that it has received.
 
 mod encoding;
 mod map;
@@ -11,8 +11,8 @@ mod replacement;
 mod state;
 
 pub use map::{
-    Address, LibraryChange, Map, MemberInfo, Moving, OLDEST_SEMANTICS, Proposal, Refused,
-    Replacement, UserChange,
+    Address, ClusterMap, CompareAndSwap, LibraryChange, MemberInfo, MoveSettings, OLDEST_SEMANTICS,
+    Proposal, ProposalError, UserChange,
 };
 pub use replacement::Replacements;
 pub use state::{apply_entry, decode_map, encode_map, encode_proposal};

@@ -1,14 +1,14 @@
-//! The next change that a range's leader makes to bring the range to where the table wants it.
+//! Computes the next membership change that moves a range towards its target placement.
 //!
-//! Pure: a configuration and a target in, at most one change out. Repeated by whichever replica leads, it ends where
-//! the table says, whatever crashes on the way.
+//! A pure function of the configuration and the target. Each leader calls it repeatedly, so the range converges on the
+//! placement table regardless of crashes.
 
-use crate::ring::effect::Change;
+use crate::ring::effect::ConfigChange;
 use crate::ring::ids::NodeId;
 use crate::ring::membership::Configuration;
 use crate::ring::quorum::Quorum;
 
-/// The next change, or `None` if there is nothing to do, or nothing yet.
+/// Returns the next membership change, or `None` if none is needed or possible yet.
 ///
 /// A cluster of fewer than N nodes has one voter; the others are learners until there are enough of them, and then all
 /// become voters at once.
@@ -28,7 +28,7 @@ pub fn next_change(
     target: &[NodeId],
     quorum: Quorum,
     has_caught_up: impl Fn(NodeId) -> bool,
-) -> Option<Change> {
+) -> Option<ConfigChange> {
     if configuration.is_joint() || target.is_empty() {
         return None;
     }
@@ -39,12 +39,12 @@ pub fn next_change(
         .filter(|node| !is_member(node))
         .collect();
     if !missing.is_empty() {
-        return Some(Change::Learners {
+        return Some(ConfigChange::Learners {
             add: missing,
             remove: Vec::new(),
         });
     }
-    let (voters, quorum) = wanted_voters(configuration, target, quorum);
+    let (voters, quorum) = target_voters(configuration, target, quorum);
     let current = configuration.voters.members.iter();
     let is_current = current.map(|member| &member.node).eq(voters);
     if !is_current || configuration.voters.quorum != quorum {
@@ -52,18 +52,18 @@ pub fn next_change(
             .iter()
             .all(|&node| configuration.is_voter(node) || has_caught_up(node));
         let nodes = voters.to_vec();
-        return ready.then_some(Change::Voters { nodes, quorum });
+        return ready.then_some(ConfigChange::Voters { nodes, quorum });
     }
     let learners = configuration.learners.iter().map(|learner| learner.node);
     let remove: Vec<NodeId> = learners.filter(|node| !target.contains(node)).collect();
-    (!remove.is_empty()).then_some(Change::Learners {
+    (!remove.is_empty()).then_some(ConfigChange::Learners {
         add: Vec::new(),
         remove,
     })
 }
 
-/// The nodes that should vote, and their quorums.
-fn wanted_voters<'a>(
+/// Returns the nodes that should vote, and their quorums.
+fn target_voters<'a>(
     configuration: &Configuration,
     target: &'a [NodeId],
     quorum: Quorum,
@@ -72,14 +72,14 @@ fn wanted_voters<'a>(
     if target.len() >= n {
         return (&target[..n], quorum);
     }
-    // A node that already votes stays the voter, rather than wait for another to catch up.
-    let stays = |node: &&NodeId| configuration.is_voter(**node);
-    let alone = target.iter().find(stays).or(target.first());
-    (alone.map_or(&[], std::slice::from_ref), Quorum::ALONE)
+    // Keep the current voter rather than wait for another node to catch up.
+    let is_voter = |node: &&NodeId| configuration.is_voter(**node);
+    let sole_voter = target.iter().find(is_voter).or(target.first());
+    (sole_voter.map_or(&[], std::slice::from_ref), Quorum::SINGLE)
 }
 
-/// Whether a range is where the table wants it.
-pub fn is_in_place(configuration: &Configuration, target: &[NodeId], quorum: Quorum) -> bool {
+/// Whether a range's configuration matches its target placement.
+pub fn is_at_target(configuration: &Configuration, target: &[NodeId], quorum: Quorum) -> bool {
     !configuration.is_joint() && next_change(configuration, target, quorum, |_| true).is_none()
 }
 
@@ -97,20 +97,20 @@ mod tests {
         Quorum::new(3, 2, 2).unwrap()
     }
 
-    /// Changes a configuration as a leader does, once the change is committed.
-    fn carry_out(configuration: &mut Configuration, change: Change) {
+    /// Applies a committed change to a configuration, as a leader would.
+    fn apply_change(configuration: &mut Configuration, change: ConfigChange) {
         let member = |&node: &NodeId| Member {
             node,
             incarnation: LogId::default(),
         };
         match change {
-            Change::Learners { add, remove } => {
+            ConfigChange::Learners { add, remove } => {
                 configuration.learners.extend(add.iter().map(member));
                 configuration
                     .learners
                     .retain(|learner| !remove.contains(&learner.node));
             }
-            Change::Voters { nodes, quorum } => {
+            ConfigChange::Voters { nodes, quorum } => {
                 configuration
                     .learners
                     .retain(|learner| !nodes.contains(&learner.node));
@@ -119,47 +119,47 @@ mod tests {
                     quorum,
                 };
             }
-            Change::Semantics(_) => {}
+            ConfigChange::Semantics(_) => {}
         }
     }
 
-    fn moved(from: &[u64], quorum: Quorum, to: &[u64]) -> (Configuration, usize) {
-        let mut configuration = Configuration::founding(&nodes(from), quorum);
-        let mut steps = 0;
+    fn converge(from: &[u64], quorum: Quorum, to: &[u64]) -> (Configuration, usize) {
+        let mut configuration = Configuration::initial(&nodes(from), quorum);
+        let mut change_count = 0;
         while let Some(change) = next_change(&configuration, &nodes(to), balanced(), |_| true) {
-            carry_out(&mut configuration, change);
-            steps += 1;
-            assert!(steps < 10, "{configuration:?}");
+            apply_change(&mut configuration, change);
+            change_count += 1;
+            assert!(change_count < 10, "{configuration:?}");
         }
-        (configuration, steps)
+        (configuration, change_count)
     }
 
     #[test]
-    fn a_copy_is_made_before_another_is_given_up() {
-        let (moved, steps) = moved(&[1, 2, 3], balanced(), &[1, 2, 4]);
+    fn new_replica_is_added_before_the_old_one_is_removed() {
+        let (configuration, change_count) = converge(&[1, 2, 3], balanced(), &[1, 2, 4]);
         assert_eq!(
-            moved,
-            Configuration::founding(&nodes(&[1, 2, 4]), balanced())
+            configuration,
+            Configuration::initial(&nodes(&[1, 2, 4]), balanced())
         );
-        assert_eq!(steps, 2);
+        assert_eq!(change_count, 2);
     }
 
     #[test]
     fn two_nodes_have_one_voter_and_three_have_three() {
-        let (two, _) = moved(&[1], Quorum::ALONE, &[2, 1]);
+        let (two, _) = converge(&[1], Quorum::SINGLE, &[2, 1]);
         assert_eq!(two.voters.members.len(), 1);
         assert!(two.is_voter(NodeId(1)));
-        let (three, _) = moved(&[1], Quorum::ALONE, &[2, 1, 3]);
+        let (three, _) = converge(&[1], Quorum::SINGLE, &[2, 1, 3]);
         assert_eq!(three.voters.quorum, balanced());
         assert_eq!(three.rank(NodeId(2)), Some(0));
     }
 
     #[test]
     fn a_replica_does_not_vote_before_it_has_caught_up() {
-        let mut configuration = Configuration::founding(&nodes(&[1, 2, 3]), balanced());
+        let mut configuration = Configuration::initial(&nodes(&[1, 2, 3]), balanced());
         let target = nodes(&[1, 2, 4]);
-        let learn = next_change(&configuration, &target, balanced(), |_| false);
-        carry_out(&mut configuration, learn.unwrap());
+        let add_learner = next_change(&configuration, &target, balanced(), |_| false);
+        apply_change(&mut configuration, add_learner.unwrap());
         assert_eq!(
             next_change(&configuration, &target, balanced(), |_| false),
             None

@@ -1,34 +1,34 @@
-//! Replacing dead members in the map (rule 19). `driver/admin/replacement.rs` decides when.
+//! Replacement of dead members in the cluster map (rule 19). `driver/admin/replacement.rs` decides when.
 
 use serde::{Deserialize, Serialize};
 
-use super::map::{Map, MemberInfo, Refused};
+use super::map::{ClusterMap, MemberInfo, ProposalError};
 use crate::ring::ids::NodeId;
 use trilith_store::sorted::SortedMap;
 
-/// The part of the map that concerns replacements.
+/// The cluster map's replacement policy and history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replacements {
-    /// How long a member may be unreachable before its replicas are rebuilt on the others; 0 for ever.
+    /// The time a member may be unreachable before its replicas are rebuilt on other nodes; 0 for no limit.
     pub after_ms: u64,
-    /// The removed members that no operator has named, each with the new node that took its address, if one did. Their
-    /// data directories are left untouched if they return.
+    /// The members that were removed automatically, each with the new node that took its address, if any. Their data
+    /// directories are left untouched if they return.
     pub replaced: SortedMap<NodeId, Option<NodeId>>,
 }
 
-impl Map {
+impl ClusterMap {
     /// Removes a dead member, and gives its replicas to its successor or else to the other members.
     pub(super) fn replace(
         &mut self,
         dead: NodeId,
         successor: Option<(NodeId, &MemberInfo)>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ProposalError> {
         let new = successor.map(|(node, _)| node);
         if self.replacements.replaced.get(&dead) == Some(&new) {
             return Ok(());
         }
         if !self.members.contains_key(&dead) || new == Some(dead) {
-            return Err(Refused::NoSuchNode);
+            return Err(ProposalError::NoSuchNode);
         }
         match successor {
             Some((node, info)) => {
@@ -37,7 +37,7 @@ impl Map {
                 }
                 self.insert(node, info);
             }
-            None if !self.can_spare(dead) => return Err(Refused::TooFewMembers),
+            None if !self.can_spare(dead) => return Err(ProposalError::TooFewMembers),
             None => {}
         }
         self.members.remove(&dead);
@@ -48,7 +48,7 @@ impl Map {
 
     /// Whether the other members are enough to hold N replicas of every range.
     pub fn can_spare(&self, member: NodeId) -> bool {
-        let has_weight = |node: &NodeId| self.members.get(node).is_some_and(|it| it.weight > 0);
+        let has_weight = |node: &NodeId| self.members.get(node).is_some_and(|info| info.weight > 0);
         let others = self
             .active()
             .filter(|node| *node != member && has_weight(node));
@@ -63,9 +63,10 @@ mod tests {
     use crate::ring::meta::{Proposal, decode_map, encode_map};
     use trilith_redis::Mode;
 
-    fn map_of(mode: Mode, count: u64) -> Map {
+    fn map_of(mode: Mode, count: u64) -> ClusterMap {
         let quorum = Quorum::new(3, 2, 2).unwrap();
-        let mut map = Map::alone(NodeId(1), "1:6379".into(), String::new(), quorum).in_mode(mode);
+        let mut map = ClusterMap::single_node(NodeId(1), "1:6379".into(), String::new(), quorum)
+            .with_mode(mode);
         for id in 2..=count {
             let join = Proposal::join(NodeId(id), format!("{id}:6379"), String::new());
             map.apply(&join).unwrap();
@@ -73,7 +74,7 @@ mod tests {
         map
     }
 
-    fn replace(map: &Map, dead: u64, node: u64) -> Proposal {
+    fn replace(map: &ClusterMap, dead: u64, node: u64) -> Proposal {
         Proposal::Replace {
             dead: NodeId(dead),
             node: NodeId(node),
@@ -95,17 +96,20 @@ mod tests {
             assert_eq!(map.version, before.version + 1);
             assert_eq!(map.table, before.table.substituted(NodeId(2), NodeId(9)));
             assert!(map.removed.contains(&NodeId(2)));
-            assert_eq!(map.apply(&replace(&before, 2, 8)), Err(Refused::NoSuchNode));
+            assert_eq!(
+                map.apply(&replace(&before, 2, 8)),
+                Err(ProposalError::NoSuchNode)
+            );
             assert_eq!(decode_map(&encode_map(&map)).unwrap(), Some(map));
         }
     }
 
     #[test]
-    fn a_member_is_retired_only_while_the_others_make_up_n() {
+    fn member_is_retired_only_if_n_members_remain() {
         let mut map = map_of(Mode::Cluster, 4);
         map.apply(&Proposal::Retire(NodeId(4))).unwrap();
         let before = map.clone();
         let outcome = map.apply(&Proposal::Retire(NodeId(3)));
-        assert_eq!((outcome, map), (Err(Refused::TooFewMembers), before));
+        assert_eq!((outcome, map), (Err(ProposalError::TooFewMembers), before));
     }
 }

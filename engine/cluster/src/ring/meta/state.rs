@@ -1,39 +1,39 @@
-//! The map as the state of the meta range: what its entries make of it.
+//! The meta range's state machine, whose state is the cluster map.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use super::map::{Map, Proposal};
+use super::map::{ClusterMap, Proposal};
 use crate::ring::entry::{Content, Entry};
 use trilith_redis::command::Reply;
 use trilith_store::{Error, Result};
 
-/// A proposal as the payload of an entry.
+/// Encodes a proposal as an entry's payload.
 pub fn encode_proposal(proposal: &Proposal) -> Bytes {
     let encoded = postcard::to_allocvec(proposal);
     encoded
         .map(Bytes::from)
-        .expect("a proposal has nothing that cannot be written")
+        .expect("a proposal is always serializable")
 }
 
-/// A map as the meta range's state.
-pub fn encode_map(map: &Map) -> Bytes {
+/// Encodes a cluster map as the meta range's state.
+pub fn encode_map(map: &ClusterMap) -> Bytes {
     let encoded = postcard::to_allocvec(map);
     encoded
         .map(Bytes::from)
-        .expect("a map has nothing that cannot be written")
+        .expect("a cluster map is always serializable")
 }
 
-/// The map in the meta range's state; `None` before the first.
+/// Decodes the cluster map from the meta range's state; `None` before bootstrap.
 ///
 /// # Errors
 ///
-/// `Corrupt` if it is damaged.
-pub fn decode_map(state: &[u8]) -> Result<Option<Map>> {
+/// `Corrupt` if the state cannot be decoded.
+pub fn decode_map(state: &[u8]) -> Result<Option<ClusterMap>> {
     if state.is_empty() {
         return Ok(None);
     }
-    let map = read(state);
+    let map = decode(state);
     map.map(Some).map_err(|error| {
         Error::corrupt(
             "reading the cluster map",
@@ -42,27 +42,27 @@ pub fn decode_map(state: &[u8]) -> Result<Option<Map>> {
     })
 }
 
-/// Reads a map, or a value that ends in one. Maps that were written before they had users end where the number of users
-/// would stand: they have none.
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<T> {
+/// Decodes a cluster map, or a value that ends in one. Maps written before users were introduced lack the trailing user
+/// count, which is taken as 0.
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<T> {
     postcard::from_bytes(bytes)
         .or_else(|error| postcard::from_bytes(&[bytes, &[0]].concat()).map_err(|_| error))
 }
 
-/// The state after an entry, and the entry's reply: the version of the map, or why nothing has changed.
+/// Applies an entry, and returns the new state and the reply: the map's version, or the reason for a rejection.
 ///
 /// # Errors
 ///
-/// The state is damaged.
+/// `Corrupt` if the state cannot be decoded.
 pub fn apply_entry(state: Option<Bytes>, entry: &Entry) -> Result<(Bytes, Reply)> {
     let before = decode_map(state.as_deref().unwrap_or_default())?;
     let proposal = match &entry.content {
-        Content::Command(payload) => read(payload).ok(),
+        Content::Command(payload) => decode(payload).ok(),
         Content::Empty | Content::Configuration(_) => None,
     };
     let (map, reply) = match (before, proposal) {
-        (None, Some(Proposal::Found(map))) => (*map, Reply::OK),
-        // Nothing here may fail: an entry has to take the same effect on every replica.
+        (None, Some(Proposal::Bootstrap(map))) => (*map, Reply::OK),
+        // Nothing here may fail: an entry must have the same effect on every replica.
         (None, _) => {
             return Ok((
                 Bytes::new(),
@@ -73,7 +73,7 @@ pub fn apply_entry(state: Option<Bytes>, entry: &Entry) -> Result<(Bytes, Reply)
         (Some(mut map), Some(proposal)) => {
             let reply = match map.apply(&proposal) {
                 Ok(()) => Reply::Int(i64::try_from(map.version).unwrap_or(i64::MAX)),
-                Err(refused) => Reply::Error(format!("ERR {refused}").into()),
+                Err(error) => Reply::Error(format!("ERR {error}").into()),
             };
             (map, reply)
         }
@@ -97,15 +97,15 @@ mod tests {
     }
 
     #[test]
-    fn the_first_map_counts_and_every_proposal_says_what_it_did() {
-        let map = Map::alone(NodeId(1), "1:6379".into(), "a".into(), Quorum::ALONE);
-        let found = entry(&Proposal::Found(Box::new(map.clone())));
-        let (state, reply) = apply_entry(None, &found).unwrap();
+    fn bootstrap_is_idempotent_and_every_proposal_gets_a_reply() {
+        let map = ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE);
+        let bootstrap = entry(&Proposal::Bootstrap(Box::new(map.clone())));
+        let (state, reply) = apply_entry(None, &bootstrap).unwrap();
         assert_eq!((decode_map(&state).unwrap(), reply), (Some(map), Reply::OK));
         let join = Proposal::join(NodeId(2), "2:6379".into(), "a".into());
         let (state, reply) = apply_entry(Some(state), &entry(&join)).unwrap();
         assert_eq!(reply, Reply::Int(2));
-        let (again, _) = apply_entry(Some(state.clone()), &found).unwrap();
+        let (again, _) = apply_entry(Some(state.clone()), &bootstrap).unwrap();
         assert_eq!(again, state);
         let (after, reply) =
             apply_entry(Some(state.clone()), &entry(&Proposal::Remove(NodeId(9)))).unwrap();
@@ -113,21 +113,21 @@ mod tests {
     }
 
     #[test]
-    fn a_map_from_before_there_were_users_has_none() {
-        let map = Map::alone(NodeId(1), "1:6379".into(), "a".into(), Quorum::ALONE);
+    fn legacy_map_without_users_is_decoded() {
+        let map = ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE);
         let state = postcard::to_allocvec(&map).unwrap();
         let (count, older) = state.split_last().unwrap();
         assert_eq!((*count, decode_map(older).unwrap()), (0, Some(map.clone())));
-        let found = encode_proposal(&Proposal::Found(Box::new(map.clone())));
+        let bootstrap = encode_proposal(&Proposal::Bootstrap(Box::new(map.clone())));
         assert_eq!(
-            read::<Proposal>(&found[..found.len() - 1]),
-            Ok(Proposal::Found(Box::new(map)))
+            decode::<Proposal>(&bootstrap[..bootstrap.len() - 1]),
+            Ok(Proposal::Bootstrap(Box::new(map)))
         );
         assert!(decode_map(&older[..older.len() - 1]).is_err());
     }
 
     #[test]
-    fn a_proposal_before_the_first_map_changes_nothing() {
+    fn proposal_before_bootstrap_is_rejected() {
         let join = Proposal::join(NodeId(2), "2:6379".into(), "a".into());
         let (state, reply) = apply_entry(None, &entry(&join)).unwrap();
         assert_eq!(decode_map(&state).unwrap(), None);

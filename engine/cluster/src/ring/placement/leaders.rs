@@ -1,15 +1,15 @@
-//! Chooses the leader of each range among its holders. Present leaders stay where they fit, and a path is found for
-//! each range without one.
+//! Chooses each range's leader among its holders. Current leaders are kept where they fit the bounds, and each missing one
+//! is assigned by an augmenting path.
 
-use super::path::{self, DeadEnds, Point, Step, Ways};
-use super::shares::{self, Ideal};
+use super::path::{self, DeadEnds, Edge, ResidualGraph, Vertex};
+use super::shares::{self, IdealShare};
 use super::{OldRow, Roster};
 use trilith_store::sorted::sort_cold_by_key;
 
-/// The leader of each range, one of the members in its row of `rows`.
+/// Returns the leader of each range, chosen from its row in `rows`.
 pub(super) fn assign(roster: &Roster, old: &[OldRow], rows: &[Vec<usize>]) -> Vec<usize> {
     let mut plan = Plan::new(roster, old, rows);
-    plan.hand_over();
+    plan.shed_surplus();
     let is_complete = (1..=roster.len() as i32).any(|limit| plan.fill(limit));
     debug_assert!(is_complete);
     let leaders = plan.leaders.iter().zip(rows);
@@ -22,9 +22,9 @@ struct Plan<'a> {
     roster: &'a Roster,
     old: &'a [OldRow],
     rows: &'a [Vec<usize>],
-    ideals: Vec<Ideal>,
-    /// How many ranges each member should lead: the floor or the ceiling of its ideal. Not every choice of members for
-    /// the ceiling is feasible, so a path may pass a ceiling on to another member.
+    ideals: Vec<IdealShare>,
+    /// The number of ranges that each member should lead: the floor or the ceiling of its ideal share. Not every choice of
+    /// members to round up is feasible, so a path may transfer the rounding to another member.
     shares: Vec<usize>,
     /// The leader of each range, and the ranges that each member leads.
     leaders: Vec<Option<usize>>,
@@ -42,8 +42,8 @@ impl<'a> Plan<'a> {
                 led[leader].push(range);
             }
         }
-        let held: Vec<usize> = led.iter().map(Vec::len).collect();
-        let ideals = shares::of_leaders(roster, rows, &held);
+        let led_counts: Vec<usize> = led.iter().map(Vec::len).collect();
+        let ideals = shares::of_leaders(roster, rows, &led_counts);
         Self {
             shares: shares::apportion(rows.len(), &ideals),
             roster,
@@ -55,52 +55,54 @@ impl<'a> Plan<'a> {
         }
     }
 
-    fn room(&self, member: usize) -> usize {
+    fn spare_capacity(&self, member: usize) -> usize {
         self.shares[member].saturating_sub(self.led[member].len())
     }
 
-    /// Whether the member's share is the ceiling of its ideal, not the floor.
-    fn is_raised(&self, member: usize) -> bool {
+    /// Whether the member's share is the ceiling of its ideal share rather than the floor.
+    fn is_rounded_up(&self, member: usize) -> bool {
         self.shares[member] > self.ideals[member].floor
     }
 
-    /// The number of changes that it takes to have the member lead the range.
+    /// The cost of making the member the range's leader: 1 if that changes the leader, otherwise 0.
     fn cost(&self, range: usize, member: usize) -> i32 {
         i32::from(self.old[range].leader != Some(member))
     }
 
-    fn appoint(&mut self, range: usize, member: usize) {
-        self.dismiss(range);
+    fn set_leader(&mut self, range: usize, member: usize) {
+        self.clear_leader(range);
         self.leaders[range] = Some(member);
         self.led[member].push(range);
     }
 
-    fn dismiss(&mut self, range: usize) {
+    fn clear_leader(&mut self, range: usize) {
         if let Some(leader) = self.leaders[range].take() {
             self.led[leader].retain(|&other| other != range);
         }
     }
 
-    /// Takes from members what they lead beyond their share: first where another holder has room for it.
-    fn hand_over(&mut self) {
+    /// Removes leaderships from members above their share, first those that another holder has the capacity to take.
+    fn shed_surplus(&mut self) {
         for member in 0..self.roster.len() {
             if self.led[member].len() <= self.shares[member] {
                 continue;
             }
             let mut ranges = self.led[member].clone();
-            sort_cold_by_key(&mut ranges, |&range| self.roster.scatter(range, member));
+            sort_cold_by_key(&mut ranges, |&range| self.roster.tie_breaker(range, member));
             let mut surplus = ranges.len() - self.shares[member];
             for &range in &ranges {
                 if surplus > 0
-                    && let Some(successor) = self.freest(range)
+                    && let Some(successor) = self.best_candidate(range)
                 {
-                    self.appoint(range, successor);
+                    self.set_leader(range, successor);
                     surplus -= 1;
                 }
             }
             ranges.retain(|&range| self.leaders[range] == Some(member));
             ranges.truncate(surplus);
-            ranges.into_iter().for_each(|range| self.dismiss(range));
+            ranges
+                .into_iter()
+                .for_each(|range| self.clear_leader(range));
         }
     }
 
@@ -111,15 +113,17 @@ impl<'a> Plan<'a> {
             if self.leaders[range].is_some() {
                 continue;
             }
-            if let Some(member) = self.freest(range) {
-                self.appoint(range, member);
+            if let Some(member) = self.best_candidate(range) {
+                self.set_leader(range, member);
                 continue;
             }
-            let path = path::find(self, Point::Replica(range), limit, &mut DeadEnds::default());
-            for step in path.unwrap_or_default().windows(2) {
-                match *step {
-                    [Point::Replica(range), Point::Member(member)] => self.appoint(range, member),
-                    [Point::Member(raised), Point::Member(lowered)] => {
+            let path = path::find(self, Vertex::Range(range), limit, &mut DeadEnds::default());
+            for edge in path.unwrap_or_default().windows(2) {
+                match *edge {
+                    [Vertex::Range(range), Vertex::Member(member)] => {
+                        self.set_leader(range, member)
+                    }
+                    [Vertex::Member(raised), Vertex::Member(lowered)] => {
                         self.shares[raised] += 1;
                         self.shares[lowered] -= 1;
                     }
@@ -130,45 +134,51 @@ impl<'a> Plan<'a> {
         self.leaders.iter().all(Option::is_some)
     }
 
-    /// The holder of the range with most room to lead it.
-    fn freest(&self, range: usize) -> Option<usize> {
+    /// Returns the range's holder with the most spare capacity for leaderships.
+    fn best_candidate(&self, range: usize) -> Option<usize> {
         let holders = self.rows[range].iter().copied();
         holders
-            .filter(|&member| self.room(member) > 0)
-            .max_by_key(|&member| (self.room(member), self.roster.scatter(range, member)))
+            .filter(|&member| self.spare_capacity(member) > 0)
+            .max_by_key(|&member| {
+                (
+                    self.spare_capacity(member),
+                    self.roster.tie_breaker(range, member),
+                )
+            })
     }
 }
 
-/// The steps that a plan allows: a range looks for a leader among its holders; a member that leads its share gives up
-/// another range, or takes over what a raised member has more than its floor.
-impl Ways for Plan<'_> {
-    fn steps(&self, point: Point, free_only: bool, out: &mut Vec<Step>) {
-        match point {
-            Point::Replica(range) => {
+/// The residual graph of the leader assignment. A range has edges to its holders. A member at its share gives up another
+/// range, or takes over the extra leadership of a member whose share was rounded up.
+impl ResidualGraph for Plan<'_> {
+    fn edges(&self, vertex: Vertex, zero_cost_only: bool, out: &mut Vec<Edge>) {
+        match vertex {
+            Vertex::Range(range) => {
                 let is_other = |&member: &usize| self.leaders[range] != Some(member);
                 let others = self.rows[range].iter().copied().filter(is_other);
-                out.extend(others.map(|member| Step {
-                    to: Point::Member(member),
+                out.extend(others.map(|member| Edge {
+                    to: Vertex::Member(member),
                     cost: self.cost(range, member),
                 }));
             }
-            Point::Member(member) => {
-                out.extend(self.led[member].iter().map(|&range| Step {
-                    to: Point::Replica(range),
+            Vertex::Member(member) => {
+                out.extend(self.led[member].iter().map(|&range| Edge {
+                    to: Vertex::Range(range),
                     cost: -self.cost(range, member),
                 }));
-                if self.ideals[member].rest > 0 && !self.is_raised(member) {
-                    let raised = (0..self.roster.len()).filter(|&other| self.is_raised(other));
-                    let to = raised.map(Point::Member);
-                    out.extend(to.map(|to| Step { to, cost: 0 }));
+                if self.ideals[member].remainder > 0 && !self.is_rounded_up(member) {
+                    let rounded_up =
+                        (0..self.roster.len()).filter(|&other| self.is_rounded_up(other));
+                    let to = rounded_up.map(Vertex::Member);
+                    out.extend(to.map(|to| Edge { to, cost: 0 }));
                 }
             }
-            Point::Spot { .. } => {}
+            Vertex::RangeInZone { .. } => {}
         }
-        out.retain(|step| !free_only || step.cost == 0);
+        out.retain(|edge| !zero_cost_only || edge.cost == 0);
     }
 
-    fn has_room(&self, point: Point) -> bool {
-        matches!(point, Point::Member(member) if self.room(member) > 0)
+    fn has_capacity(&self, vertex: Vertex) -> bool {
+        matches!(vertex, Vertex::Member(member) if self.spare_capacity(member) > 0)
     }
 }

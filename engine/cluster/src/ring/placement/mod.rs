@@ -1,20 +1,18 @@
-//! Placement: which nodes hold the replicas of each range, and which of them should be its leader.
+//! Placement: assigns each range's replicas and preferred leader to nodes.
 //!
-//! [`place`] makes a new [`Table`] from the old one and the members. It is a pure function: the same table and the same
-//! members give the same result on every node, in whatever order they are listed and on whatever platform, as it
-//! computes with integers only. It says where replicas belong, not how they get there: each range decides by itself
-//! which replicas vote, and when data is copied.
+//! [`place`] computes a new [`Table`] from the old one and the members. It is a pure function that uses only integer
+//! arithmetic, so every node gets the same result, on any platform and for any order of the members. The table is only a
+//! target: each range decides which replicas vote, and when data is copied.
 //!
-//! Every bound that a table keeps is the floor or the ceiling of one ideal in which each member holds the same fraction
-//! of every range. A flow with integral bounds has an integral solution, so a table within all bounds exists, and from
-//! any part of one an augmenting path leads on. Hence the three steps: `shares` computes the bounds, `copies` keeps the
-//! existing replicas that fit and finds a path for each that is missing, `leaders` does the same with one leader for
-//! each range.
+//! Every bound on a table is the floor or the ceiling of a fractional solution in which each member holds the same fraction
+//! of every range. A flow with integer bounds has an integer solution, so a valid table exists, and any partial table can
+//! be extended by an augmenting path. There are three phases: `shares` computes the bounds, `replicas` keeps the existing
+//! replicas that fit and finds a path for each missing one, and `leaders` does the same for each range's leader.
 
-mod copies;
 mod leaders;
 mod moves;
 mod path;
+mod replicas;
 mod shares;
 mod table;
 #[cfg(test)]
@@ -35,38 +33,39 @@ use trilith_store::sorted::sort_short;
 /// The stage of a member's life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum State {
-    /// Known, but not ready to hold anything yet.
+    /// Registered, but not yet ready to hold replicas.
     Joining,
-    /// Holds its share.
+    /// Holds its share of the replicas.
     Active,
-    /// Gives up all that it holds, and can be removed when it holds nothing.
+    /// Is giving up its replicas, and can be removed once it has none.
     Draining,
 }
 
-/// A node as placement sees it.
+/// A node's attributes that affect placement.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Member {
-    /// Which node it is.
+    /// The node's id.
     pub id: NodeId,
-    /// Its failure domain: a machine, a rack, a data centre. Replicas of one range avoid sharing one.
+    /// The node's failure domain, such as a machine, rack or data centre. Replicas of one range avoid sharing a zone.
     pub zone: String,
-    /// Its share of replicas and leaders, relative to that of other members. With weight 0 it holds nothing.
+    /// The node's share of replicas and leaders, relative to other members. A node with weight 0 holds no replicas.
     pub weight: u32,
     /// Only an active member holds replicas.
     pub state: State,
 }
 
-/// The table for `members`, with `copies` replicas of each range, or one on every member if there are fewer.
+/// Computes the table for `members`, with `replica_count` replicas of each range, or one on every member if there are fewer
+/// members.
 ///
-/// In this order of precedence:
+/// The goals, in order of priority:
 ///
-/// 1. a member's replicas are its share of all by weight, rounded down or up, and at most one of each range;
+/// 1. each member holds its weighted share of the replicas, rounded down or up, and at most one of each range;
 /// 2. the replicas of a range are spread over as many zones as these shares permit;
 /// 3. replicas stay where they are, as far as 1 and 2 permit;
-/// 4. a member leads its share of ranges by weight, rounded down or up, as near as its replicas permit;
+/// 4. each member leads its weighted share of the ranges, rounded down or up, as far as its replicas permit;
 /// 5. leaders stay the same, as far as 4 permits.
 ///
-/// With no active member there is nowhere to move to, and the old table stays.
+/// Without an active member, the old table is returned unchanged.
 ///
 /// ```
 /// use trilith_cluster::ring::placement::{Member, NodeId, State, Table, moves, place};
@@ -78,25 +77,25 @@ pub struct Member {
 /// assert!(copied.iter().all(|copy| copy.node == NodeId(5)));
 /// ```
 #[must_use]
-pub fn place(old: &Table, members: &[Member], copies: usize) -> Table {
+pub fn place(old: &Table, members: &[Member], replica_count: usize) -> Table {
     let roster = Roster::new(members);
     if roster.ids.is_empty() {
         return old.clone();
     }
-    let old = roster.recognise(old);
-    let copies = copies.clamp(1, roster.ids.len());
-    let holders = copies::assign(&roster, &old, copies);
+    let old = roster.index_rows(old);
+    let replica_count = replica_count.clamp(1, roster.ids.len());
+    let holders = replicas::assign(&roster, &old, replica_count);
     let leaders = leaders::assign(&roster, &old, &holders);
     let rows = holders
         .iter()
         .zip(leaders)
         .zip(&old)
         .map(|((holders, leader), old)| roster.row(holders, leader, old));
-    Table::of_rows(rows.collect())
+    Table::from_rows(rows.collect())
 }
 
-/// The members that can hold replicas, in the order of their ids. Within this module a member is its index in this
-/// order, a zone likewise, and a row is the members that hold replicas of a range.
+/// The members that can hold replicas, in order of id. Within this module, members and zones are identified by their
+/// indexes here, and a row is the list of members that hold a range.
 struct Roster {
     ids: Vec<NodeId>,
     weights: Vec<u32>,
@@ -136,39 +135,38 @@ impl Roster {
         self.ids.len()
     }
 
-    /// The rows of `table`, without members that can no longer hold replicas.
-    fn recognise(&self, table: &Table) -> Vec<OldRow> {
-        let place_of = |id| self.ids.binary_search(id).ok();
+    /// Converts the rows of `table` to member indexes, dropping members that can no longer hold replicas.
+    fn index_rows(&self, table: &Table) -> Vec<OldRow> {
+        let index_of = |id| self.ids.binary_search(id).ok();
         table
             .rows()
             .map(|row| OldRow {
-                leader: place_of(&row[0]),
-                holders: row.iter().filter_map(place_of).collect(),
+                leader: index_of(&row[0]),
+                holders: row.iter().filter_map(index_of).collect(),
             })
             .collect()
     }
 
-    /// A row as tables have it: the leader, then the earlier holders in their order, then the new ones.
+    /// Builds a table row: the leader, then the previous holders in their old order, then the new ones.
     fn row(&self, holders: &[usize], leader: usize, old: &OldRow) -> Vec<NodeId> {
         let rank = |&member: &usize| {
-            let place = old.holders.iter().position(|&other| other == member);
-            (member != leader, place.unwrap_or(usize::MAX), member)
+            let position = old.holders.iter().position(|&other| other == member);
+            (member != leader, position.unwrap_or(usize::MAX), member)
         };
         let mut row = holders.to_vec();
         sort_short(&mut row, rank);
         row.iter().map(|&member| self.ids[member]).collect()
     }
 
-    /// The order in which ranges are taken from or given to a member where nothing else decides. It differs from member
-    /// to member, so that a member shares its ranges with many others, and each of them takes over a little when it
-    /// fails.
-    fn scatter(&self, range: usize, member: usize) -> Reverse<u64> {
+    /// A pseudo-random key that breaks ties when ranges are assigned to or taken from a member. It differs between members,
+    /// so that each shares its ranges with many others, which spreads the load when it fails.
+    fn tie_breaker(&self, range: usize, member: usize) -> Reverse<u64> {
         let seed = self.ids[member].0 ^ (range as u64).rotate_left(48);
         Reverse(Random::new(seed).next())
     }
 }
 
-/// What is left of a range's row in the old table.
+/// A range's row in the old table, restricted to members that can still hold replicas.
 struct OldRow {
     /// The former leader, if it can still hold a replica.
     leader: Option<usize>,

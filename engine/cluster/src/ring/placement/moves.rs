@@ -1,20 +1,20 @@
-//! The difference between two tables: the replicas to make, those to give up, and the leaders that change.
+//! The difference between two placement tables: replicas to create, replicas to drop, and leader changes.
 
 use super::{NodeId, Table};
 
-/// A replica of a range that a node gets, or gives up.
+/// A replica that a node gains or loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Change {
-    /// The range.
+    /// The range's id.
     pub arc: u16,
-    /// The node.
+    /// The node that gains or loses the replica.
     pub node: NodeId,
 }
 
-/// A range that gets another leader: a handover of leadership, with no data of its own.
+/// A transfer of a range's leadership, which moves no data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LeaderChange {
-    /// The range.
+    /// The range's id.
     pub arc: u16,
     /// The former leader.
     pub from: NodeId,
@@ -25,36 +25,41 @@ pub struct LeaderChange {
 /// The changes from one table to another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moves {
-    /// Replicas to make: the data to be sent.
+    /// The replicas to create, whose data must be transferred.
     pub added: Vec<Change>,
-    /// Replicas that are no longer needed once those are made.
+    /// The replicas to drop once the new ones exist.
     pub dropped: Vec<Change>,
-    /// Leaders that change.
+    /// The leader changes.
     pub masters: Vec<LeaderChange>,
 }
 
 impl Moves {
-    /// Whether nothing has to be done.
+    /// Whether there are no changes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.dropped.is_empty() && self.masters.is_empty()
     }
 }
 
-/// The changes from `old` to `new`, range by range. Both are tables of one cluster: ranges that only one of them has
-/// are left out.
+/// Returns the changes from `old` to `new`, in order of range. Ranges that only one of the tables has are ignored.
 #[must_use]
 pub fn moves(old: &Table, new: &Table) -> Moves {
     let mut moves = Moves::default();
-    for (arc, (old, new)) in (0..).zip(old.rows().zip(new.rows())) {
-        let change = |&node| Change { arc, node };
+    for (range, (old, new)) in (0..).zip(old.rows().zip(new.rows())) {
+        let change = |&node| Change { arc: range, node };
         let is_new = |node: &&NodeId| !old.contains(node);
-        let is_gone = |node: &&NodeId| !new.contains(node);
+        let is_dropped = |node: &&NodeId| !new.contains(node);
         moves.added.extend(new.iter().filter(is_new).map(change));
-        moves.dropped.extend(old.iter().filter(is_gone).map(change));
+        moves
+            .dropped
+            .extend(old.iter().filter(is_dropped).map(change));
         let (from, to) = (old[0], new[0]);
         if from != to {
-            moves.masters.push(LeaderChange { arc, from, to });
+            moves.masters.push(LeaderChange {
+                arc: range,
+                from,
+                to,
+            });
         }
     }
     moves
@@ -65,13 +70,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moves_tell_what_is_copied_what_goes_and_which_node_takes_over() {
+    fn moves_list_added_and_dropped_replicas_and_leader_changes() {
         let table = |rows: [[u64; 2]; 2]| {
             Table::try_from(rows.map(|row| row.map(NodeId).to_vec()).to_vec()).unwrap()
         };
         let (old, new) = (table([[1, 2], [3, 4]]), table([[2, 1], [3, 5]]));
-        let change = |arc, node| Change {
-            arc,
+        let change = |range, node| Change {
+            arc: range,
             node: NodeId(node),
         };
         let (from, to) = (NodeId(1), NodeId(2));

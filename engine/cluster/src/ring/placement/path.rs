@@ -1,7 +1,7 @@
-//! Augmenting paths: how room at one member makes room at another.
+//! The search for augmenting paths in the assignment's residual graph.
 //!
-//! A path starts at a range that lacks something and ends at a member with room for it. In between, full members take
-//! over one item and pass on another.
+//! A path starts at a range that lacks a replica or a leader, and ends at a member with spare capacity. Each full member in
+//! between accepts one assignment and gives up another.
 
 use std::collections::VecDeque;
 
@@ -9,100 +9,106 @@ use hashbrown::{HashMap, HashSet};
 
 type Hasher = foldhash::fast::FixedState;
 
-/// A point that paths lead through. What arrives there is one item too many for it.
+/// A vertex of the residual graph. Reaching it leaves it with one unit of excess flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Point {
-    /// A range, before it is decided in which zone.
-    Replica(usize),
-    /// A range's part in a zone.
-    Spot { range: usize, zone: usize },
-    /// A member.
+pub(super) enum Vertex {
+    /// A range, before a zone is chosen.
+    Range(usize),
+    /// A range's replicas within one zone.
+    RangeInZone {
+        range: usize,
+        zone: usize,
+    },
     Member(usize),
 }
 
-/// Points that are known to lead nowhere at cost 0.
-pub(super) type DeadEnds = HashSet<Point, Hasher>;
+/// The vertices from which no path of cost 0 reaches spare capacity.
+pub(super) type DeadEnds = HashSet<Vertex, Hasher>;
 
-/// A way to pass something on.
-pub(super) struct Step {
-    pub to: Point,
-    /// 1 if it gives a member what that one did not have in the old table, -1 if it takes that back.
+/// An edge of the residual graph.
+pub(super) struct Edge {
+    pub to: Vertex,
+    /// 1 if the edge makes an assignment that the old table lacks, -1 if it undoes one, and otherwise 0.
     pub cost: i32,
 }
 
-/// The steps that the present state allows.
-pub(super) trait Ways {
-    /// Appends the steps that are possible from `point`: all, or those that cost nothing.
-    fn steps(&self, point: Point, free_only: bool, out: &mut Vec<Step>);
+/// The residual graph of a partial assignment.
+pub(super) trait ResidualGraph {
+    /// Appends the outgoing edges of `vertex`: all of them, or only those of cost 0.
+    fn edges(&self, vertex: Vertex, zero_cost_only: bool, out: &mut Vec<Edge>);
 
-    /// Whether a path can end here.
-    fn has_room(&self, point: Point) -> bool;
+    /// Whether a path can end at `vertex`.
+    fn has_capacity(&self, vertex: Vertex) -> bool;
 }
 
-/// A path from `start` to room that costs at most `limit`, if there is one.
+/// Finds a path from `start` to a member with spare capacity that costs at most `limit`.
 ///
-/// Paths taken one by one, none before all cheaper ones are used up, add up to the least cost there is
-/// (successive shortest paths). So callers raise the limit from 0.
+/// Exhausting cheaper paths before costlier ones minimises the total cost (successive shortest paths), so callers raise the
+/// limit from 0.
 ///
-/// At limit 0 nothing has moved yet, so no step wins a move back; and what leads nowhere then is led to by
-/// no path, so no path changes it. It is added to `dead_ends`, where no later search need go.
+/// At limit 0 nothing has moved yet, so no edge has a negative cost. A vertex that reaches no spare capacity then lies on
+/// no path, so no augmentation affects it. Such vertices are added to `dead_ends`, which later searches skip.
 pub(super) fn find(
-    ways: &impl Ways,
-    start: Point,
+    graph: &impl ResidualGraph,
+    start: Vertex,
     limit: i32,
     dead_ends: &mut DeadEnds,
-) -> Option<Vec<Point>> {
-    let mut reached = Reached::default();
-    reached.insert(start, (0, start));
-    // Cheapest first, then shortest, more or less; a point that turns out cheaper is visited again.
-    let (mut now, mut later) = (VecDeque::from([(start, 0)]), VecDeque::new());
-    let mut steps = Vec::new();
+) -> Option<Vec<Vertex>> {
+    let mut visited = Visited::default();
+    visited.insert(start, (0, start));
+    // Approximately cheapest first, then shortest. A vertex is revisited if a cheaper path to it is found.
+    let (mut current, mut costlier) = (VecDeque::from([(start, 0)]), VecDeque::new());
+    let mut edges = Vec::new();
     loop {
-        let Some((point, cost)) = now.pop_front() else {
-            if later.is_empty() {
+        let Some((vertex, cost)) = current.pop_front() else {
+            if costlier.is_empty() {
                 break;
             }
-            std::mem::swap(&mut now, &mut later);
+            std::mem::swap(&mut current, &mut costlier);
             continue;
         };
-        if reached[&point].0 < cost {
+        if visited[&vertex].0 < cost {
             continue;
         }
-        ways.steps(point, limit == 0, &mut steps);
-        for step in steps.drain(..) {
-            let (to, total) = (step.to, cost + step.cost);
+        graph.edges(vertex, limit == 0, &mut edges);
+        for edge in edges.drain(..) {
+            let (to, total) = (edge.to, cost + edge.cost);
             if limit == 0 && dead_ends.contains(&to) {
                 continue;
             }
-            if let Some(known) = reached.get(&to)
-                && (known.0 <= total || trace(&reached, point).contains(&to))
+            if let Some(known) = visited.get(&to)
+                && (known.0 <= total || path_to(&visited, vertex).contains(&to))
             {
                 continue;
             }
-            reached.insert(to, (total, point));
-            if total <= limit && ways.has_room(to) {
-                return Some(trace(&reached, to));
+            visited.insert(to, (total, vertex));
+            if total <= limit && graph.has_capacity(to) {
+                return Some(path_to(&visited, to));
             }
-            let queue = if step.cost > 0 { &mut later } else { &mut now };
+            let queue = if edge.cost > 0 {
+                &mut costlier
+            } else {
+                &mut current
+            };
             queue.push_back((to, total));
         }
     }
     if limit == 0 {
-        dead_ends.extend(reached.into_keys());
+        dead_ends.extend(visited.into_keys());
     }
     None
 }
 
-/// What it costs to get to a point, and from which other one. The start comes from itself.
-type Reached = HashMap<Point, (i32, Point), Hasher>;
+/// The cost of reaching each visited vertex, and its predecessor. The start is its own predecessor.
+type Visited = HashMap<Vertex, (i32, Vertex), Hasher>;
 
-/// The points up to `end`, from the start.
-fn trace(reached: &Reached, end: Point) -> Vec<Point> {
+/// Reconstructs the path from the start to `end`.
+fn path_to(visited: &Visited, end: Vertex) -> Vec<Vertex> {
     let mut path = vec![end];
-    let mut point = end;
-    while reached[&point].1 != point {
-        point = reached[&point].1;
-        path.push(point);
+    let mut vertex = end;
+    while visited[&vertex].1 != vertex {
+        vertex = visited[&vertex].1;
+        path.push(vertex);
     }
     path.reverse();
     path

@@ -1,7 +1,7 @@
-//! Shares: how many replicas and leaders each member should have, and how many replicas of a range each zone.
+//! Computes shares: the target numbers of replicas and leaders per member, and of a range's replicas per zone.
 //!
-//! Ideals are fractions, kept as a floor and a remainder over a denominator that all have in common, so
-//! that sums and comparisons are exact.
+//! Ideal shares are fractions, stored as a floor and a remainder over a common denominator, so that sums and comparisons
+//! are exact.
 
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
@@ -11,119 +11,130 @@ use trilith_store::sorted::sort_short;
 
 /// An exact share, before it is rounded down or up.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Ideal {
+pub(super) struct IdealShare {
     pub floor: usize,
     /// The remainder above the floor, as the numerator over the common denominator.
-    pub rest: u128,
-    /// The present number.
-    pub held: usize,
+    pub remainder: u128,
+    /// The number of replicas or leaderships currently assigned.
+    pub current: usize,
 }
 
-impl Ideal {
-    fn new(whole: usize, numerator: u128, denominator: u128, held: usize) -> Self {
+impl IdealShare {
+    fn new(whole: usize, numerator: u128, denominator: u128, current: usize) -> Self {
         Self {
             floor: whole + (numerator / denominator) as usize,
-            rest: numerator % denominator,
-            held,
+            remainder: numerator % denominator,
+            current,
         }
     }
 }
 
-/// Divides `total`: each gets the floor or the ceiling of its ideal. What the floors leave goes first to members or
-/// zones that hold more than their floor, as then nothing has to move, then by the largest remainder.
-pub(super) fn apportion(total: usize, ideals: &[Ideal]) -> Vec<usize> {
+/// Divides `total` by the largest remainder method: each share is the floor or the ceiling of its ideal. Members or zones
+/// that already hold more than their floor are rounded up first, since that moves nothing.
+pub(super) fn apportion(total: usize, ideals: &[IdealShare]) -> Vec<usize> {
     let mut shares: Vec<usize> = ideals.iter().map(|ideal| ideal.floor).collect();
-    let left = total - shares.iter().sum::<usize>();
+    let leftover = total - shares.iter().sum::<usize>();
     let mut order: Vec<usize> = (0..ideals.len())
-        .filter(|&at| ideals[at].rest > 0)
+        .filter(|&at| ideals[at].remainder > 0)
         .collect();
     sort_short(&mut order, |&at| {
-        let Ideal { floor, rest, held } = ideals[at];
-        Reverse((held > floor, rest))
+        let IdealShare {
+            floor,
+            remainder,
+            current,
+        } = ideals[at];
+        Reverse((current > floor, remainder))
     });
-    for at in order.into_iter().take(left) {
+    for at in order.into_iter().take(leftover) {
         shares[at] += 1;
     }
     shares
 }
 
-/// Weights, with full members set apart, whose weight entitles them to more than one replica of each range: they hold
-/// one of each, and the others share what is left.
+/// The members' weights. A member is *full* if its weight entitles it to at least one replica of every range: it holds
+/// exactly one of each, and the other members share the remainder.
 struct Weights<'a> {
     all: &'a [u32],
     is_full: Vec<bool>,
-    /// Replicas of each range that the others share, and their weight, never 0.
-    rest_copies: u128,
+    /// The replicas per range that the members which are not full share, and their total weight (never 0).
+    rest_replicas: u128,
     rest_weight: u128,
 }
 
 impl<'a> Weights<'a> {
-    fn new(all: &'a [u32], copies: usize) -> Self {
+    fn new(all: &'a [u32], replica_count: usize) -> Self {
         let mut is_full = vec![false; all.len()];
-        let mut rest_copies = copies as u128;
+        let mut rest_replicas = replica_count as u128;
         let mut rest_weight: u128 = all.iter().copied().map(u128::from).sum();
         let mut heaviest_first: Vec<usize> = (0..all.len()).collect();
         sort_short(&mut heaviest_first, |&member| Reverse(all[member]));
         for member in heaviest_first {
             let weight = u128::from(all[member]);
-            if rest_copies * weight < rest_weight || rest_copies == 0 {
+            if rest_replicas * weight < rest_weight || rest_replicas == 0 {
                 break;
             }
             is_full[member] = true;
-            rest_copies -= 1;
+            rest_replicas -= 1;
             rest_weight -= weight;
         }
         Self {
             all,
             is_full,
-            rest_copies,
+            rest_replicas,
             rest_weight: rest_weight.max(1),
         }
     }
 
-    /// The ideal number of replicas of some members in total.
-    fn copies(&self, members: &[usize], ranges: usize, held: usize) -> Ideal {
+    /// The ideal total number of replicas of `members`.
+    fn ideal_replicas(&self, members: &[usize], ranges: usize, current: usize) -> IdealShare {
         let full = members.iter().filter(|&&member| self.is_full[member]);
         let others = members.iter().filter(|&&member| !self.is_full[member]);
         let weight: u128 = others.map(|&member| u128::from(self.all[member])).sum();
-        let numerator = ranges as u128 * self.rest_copies * weight;
-        Ideal::new(full.count() * ranges, numerator, self.rest_weight, held)
+        let numerator = ranges as u128 * self.rest_replicas * weight;
+        IdealShare::new(full.count() * ranges, numerator, self.rest_weight, current)
     }
 }
 
-/// How replicas are divided among members and zones.
-pub(super) struct CopyShares {
+/// The division of replicas among members and zones.
+pub(super) struct ReplicaShares {
     /// The number of replicas of each member.
     pub members: Vec<usize>,
-    /// How many replicas of one range are in each zone.
+    /// The bounds on the number of one range's replicas in each zone.
     pub zones: Vec<RangeInclusive<usize>>,
 }
 
 /// Divides replicas among zones, and those of each zone among its members. A zone's replicas are spread evenly over the
 /// ranges, so that each range is in as many zones as possible.
-pub(super) fn of_copies(roster: &Roster, old: &[OldRow], copies: usize) -> CopyShares {
+pub(super) fn of_replicas(roster: &Roster, old: &[OldRow], replica_count: usize) -> ReplicaShares {
     let ranges = old.len();
-    let weights = Weights::new(&roster.weights, copies);
-    let mut held = vec![0; roster.len()];
+    let weights = Weights::new(&roster.weights, replica_count);
+    let mut replica_counts = vec![0; roster.len()];
     for &member in old.iter().flat_map(|row| &row.holders) {
-        held[member] += 1;
+        replica_counts[member] += 1;
     }
-    let zone_ideals: Vec<Ideal> = roster
+    let zone_ideals: Vec<IdealShare> = roster
         .by_zone
         .iter()
-        .map(|zone| weights.copies(zone, ranges, zone.iter().map(|&member| held[member]).sum()))
+        .map(|zone| {
+            weights.ideal_replicas(
+                zone,
+                ranges,
+                zone.iter().map(|&member| replica_counts[member]).sum(),
+            )
+        })
         .collect();
-    let zone_shares = apportion(ranges * copies, &zone_ideals);
+    let zone_shares = apportion(ranges * replica_count, &zone_ideals);
 
     let mut shares = vec![0; roster.len()];
     for (zone, &total) in roster.by_zone.iter().zip(&zone_shares) {
-        let ideal_of = |&member: &usize| weights.copies(&[member], ranges, held[member]);
-        let ideals: Vec<Ideal> = zone.iter().map(ideal_of).collect();
+        let ideal_of =
+            |&member: &usize| weights.ideal_replicas(&[member], ranges, replica_counts[member]);
+        let ideals: Vec<IdealShare> = zone.iter().map(ideal_of).collect();
         for (&member, share) in zone.iter().zip(apportion(total, &ideals)) {
             shares[member] = share;
         }
     }
-    CopyShares {
+    ReplicaShares {
         members: shares,
         zones: zone_shares
             .iter()
@@ -132,25 +143,29 @@ pub(super) fn of_copies(roster: &Roster, old: &[OldRow], copies: usize) -> CopyS
     }
 }
 
-/// The ideal number of ranges that each member leads: a full member's by its weight, another's by the replicas that it
-/// holds.
-pub(super) fn of_leaders(roster: &Roster, rows: &[Vec<usize>], held: &[usize]) -> Vec<Ideal> {
+/// Returns the ideal number of ranges that each member leads: by weight for a full member, and otherwise in proportion to
+/// its replicas.
+pub(super) fn of_leaders(
+    roster: &Roster,
+    rows: &[Vec<usize>],
+    led_counts: &[usize],
+) -> Vec<IdealShare> {
     let ranges = rows.len() as u128;
     let weights = Weights::new(&roster.weights, rows[0].len());
     let total: u128 = roster.weights.iter().copied().map(u128::from).sum();
-    let denominator = total * weights.rest_copies.max(1);
-    let mut copies = vec![0_u128; roster.len()];
+    let denominator = total * weights.rest_replicas.max(1);
+    let mut replica_counts = vec![0_u128; roster.len()];
     for &member in rows.iter().flatten() {
-        copies[member] += 1;
+        replica_counts[member] += 1;
     }
     (0..roster.len())
         .map(|member| {
             let numerator = if weights.is_full[member] {
-                ranges * u128::from(roster.weights[member]) * weights.rest_copies.max(1)
+                ranges * u128::from(roster.weights[member]) * weights.rest_replicas.max(1)
             } else {
-                copies[member] * weights.rest_weight
+                replica_counts[member] * weights.rest_weight
             };
-            Ideal::new(0, numerator, denominator, held[member])
+            IdealShare::new(0, numerator, denominator, led_counts[member])
         })
         .collect()
 }

@@ -1,6 +1,6 @@
-//! The table itself: for each range the nodes that hold its replicas, the preferred leader first.
+//! The placement table: the nodes that hold each range's replicas, preferred leader first.
 //!
-//! Every table has passed [`Table::check`], one that was read from bytes included, so code that has one can rely on it.
+//! Every table, including a deserialized one, has passed [`Table::check`].
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use trilith_redis::slot::{RANGE_COUNT, SLOTS};
 use trilith_store::sorted::sort_cold;
 use trilith_store::{Error, ErrorKind, Result};
 
-/// Where every range's replicas belong.
+/// The target placement of every range's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Vec<NodeId>>", into = "Vec<Vec<NodeId>>")]
 pub struct Table {
@@ -17,24 +17,24 @@ pub struct Table {
 }
 
 impl Table {
-    /// The table of a cluster of one.
+    /// Creates the table of a single-node cluster.
     #[must_use]
     pub fn new_single(node: NodeId) -> Self {
-        Self::of_rows(vec![vec![node]; usize::from(RANGE_COUNT)])
+        Self::from_rows(vec![vec![node]; usize::from(RANGE_COUNT)])
     }
 
-    /// The table of a cluster of one whose ring is cut into `ranges`. The number is fixed when the cluster is made, and
-    /// has to divide the number of slots.
+    /// Creates the table of a single-node cluster with `ranges` ranges. That number is fixed when the cluster is created,
+    /// and must divide the number of slots.
     pub fn with_ranges(node: NodeId, ranges: u16) -> Result<Self> {
         Self::try_from(vec![vec![node]; usize::from(ranges)])
     }
 
-    /// The table of its first `ranges`, a number that divides the number of slots.
+    /// Returns a table of the first `ranges` rows. That number must divide the number of slots.
     pub(crate) fn truncated(&self, ranges: u16) -> Self {
-        Self::of_rows(self.rows.iter().take(ranges.into()).cloned().collect())
+        Self::from_rows(self.rows.iter().take(ranges.into()).cloned().collect())
     }
 
-    /// The table in which `node` is the preferred leader of every range that it holds.
+    /// Returns a table in which `node` is the preferred leader of every range that it holds.
     pub(crate) fn led_by(&self, node: NodeId) -> Self {
         let mut rows = self.rows.clone();
         for row in &mut rows {
@@ -42,25 +42,25 @@ impl Table {
                 row[..=index].rotate_right(1);
             }
         }
-        Self::of_rows(rows)
+        Self::from_rows(rows)
     }
 
-    /// The same table with a node that holds nothing in the place of another.
+    /// Returns a table in which `new`, which must hold no replicas, replaces `old`.
     pub(crate) fn substituted(&self, old: NodeId, new: NodeId) -> Self {
         let mut rows = self.rows.clone();
         for holder in rows.iter_mut().flatten().filter(|holder| **holder == old) {
             *holder = new;
         }
-        Self::of_rows(rows)
+        Self::from_rows(rows)
     }
 
-    pub(super) fn of_rows(rows: Vec<Vec<NodeId>>) -> Self {
+    pub(super) fn from_rows(rows: Vec<Vec<NodeId>>) -> Self {
         let table = Self { rows };
         debug_assert!(table.check().is_ok(), "{:?}", table.check());
         table
     }
 
-    /// How many ranges the ring is cut into.
+    /// The number of ranges.
     #[must_use]
     pub fn range_count(&self) -> u16 {
         self.rows.len() as u16
@@ -78,13 +78,13 @@ impl Table {
         self.range_count()
     }
 
-    /// How many replicas each range has.
+    /// The number of replicas of each range.
     #[must_use]
     pub fn copies(&self) -> usize {
         self.rows[0].len()
     }
 
-    /// The nodes that hold replicas of each range, range by range, the preferred leader first.
+    /// Iterates over the nodes that hold each range, preferred leader first.
     pub fn rows(&self) -> impl ExactSizeIterator<Item = &[NodeId]> {
         self.rows.iter().map(Vec::as_slice)
     }
@@ -107,8 +107,8 @@ impl Table {
         self.holders(slot)[0]
     }
 
-    /// Whether this is a table: ranges that divide the ring evenly, each with equally many replicas, at least one, no
-    /// two of them on one node. Whether it is balanced depends on the members, and is not asked.
+    /// Validates the table: the ranges divide the slots evenly, and all have the same non-zero number of replicas, on
+    /// distinct nodes. Balance depends on the members, and is not checked.
     pub fn check(&self) -> Result<()> {
         let invalid =
             |detail| Error::new(ErrorKind::Invalid, "validating the placement table", detail);
@@ -118,19 +118,19 @@ impl Table {
                 "{SLOTS} slots cannot be divided evenly into {ranges} ranges"
             )));
         }
-        let copies = self.rows[0].len();
+        let replica_count = self.rows[0].len();
         let mut sorted = Vec::new();
         for (range, row) in self.rows.iter().enumerate() {
-            if row.is_empty() || row.len() != copies {
-                let has = row.len();
+            if row.is_empty() || row.len() != replica_count {
+                let len = row.len();
                 return Err(invalid(format!(
-                    "range {range} has {has} replicas, but range 0 has {copies}"
+                    "range {range} has {len} replicas, but range 0 has {replica_count}"
                 )));
             }
             sorted.clone_from(row);
             sort_cold(&mut sorted, Ord::cmp);
-            if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-                let node = twice[0].0;
+            if let Some(duplicate) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
+                let node = duplicate[0].0;
                 return Err(invalid(format!(
                     "node {node:016x} has two replicas of range {range}"
                 )));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_of_one_owns_every_slot() {
+    fn single_node_owns_every_slot() {
         let table = Table::new_single(NodeId(7));
         assert_eq!((table.range_count(), table.copies()), (RANGE_COUNT, 1));
         assert!((0..SLOTS).all(|slot| table.owner(slot) == NodeId(7)));
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_of_a_slot_is_the_first_of_its_range() {
+    fn slot_owner_is_the_first_holder_of_its_range() {
         let table = Table::try_from(rows(&[&[1, 2], &[2, 3]])).unwrap();
         assert_eq!(table.owner(8191), NodeId(1));
         assert_eq!(table.owner(8192), NodeId(2));
@@ -184,8 +184,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_table_is_refused() {
-        for (bad, why) in [
+    fn invalid_tables_are_rejected() {
+        for (bad, expected) in [
             (&[][..], "0 ranges"),
             (&[&[1][..], &[1], &[1]], "3 ranges"),
             (&[&[][..], &[]], "0 replicas"),
@@ -196,13 +196,13 @@ mod tests {
             ),
         ] {
             let error = Table::try_from(rows(bad)).unwrap_err().to_string();
-            assert!(error.contains(why), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
         assert!(Table::with_ranges(NodeId(1), 3).is_err());
     }
 
     #[test]
-    fn a_table_reads_back_as_it_was_written_and_a_bad_one_does_not_read() {
+    fn table_round_trips_and_is_validated_on_decoding() {
         let table = Table::try_from(rows(&[&[1, 2], &[2, 3]])).unwrap();
         let bytes = postcard::to_allocvec(&table).unwrap();
         assert_eq!(postcard::from_bytes::<Table>(&bytes).unwrap(), table);

@@ -1,11 +1,11 @@
-//! Placement as a whole: what holds of every table, and what each kind of change moves.
+//! End-to-end placement tests: the invariants of every table, and the data that each kind of change moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 
-mod fewest;
-mod histories;
+mod optimum;
+mod random_changes;
 
 fn member(id: u64, zone: u64, weight: u32) -> Member {
     Member {
@@ -16,12 +16,12 @@ fn member(id: u64, zone: u64, weight: u32) -> Member {
     }
 }
 
-/// Members of equal weight, dealt out over `zones` zones.
+/// Members of equal weight, assigned round-robin to `zones` zones.
 fn cluster(nodes: u64, zones: u64) -> Vec<Member> {
     (1..=nodes).map(|id| member(id, id % zones, 1)).collect()
 }
 
-fn single(ranges: u16) -> Table {
+fn single_node_table(ranges: u16) -> Table {
     Table::with_ranges(NodeId(1), ranges).unwrap()
 }
 
@@ -33,34 +33,34 @@ fn count<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> BTreeMap<NodeId, usize>
     counts
 }
 
-fn copies_of(table: &Table) -> BTreeMap<NodeId, usize> {
+fn replica_counts(table: &Table) -> BTreeMap<NodeId, usize> {
     count(table.rows().flatten())
 }
 
-fn leaders_of(table: &Table) -> BTreeMap<NodeId, usize> {
+fn leader_counts(table: &Table) -> BTreeMap<NodeId, usize> {
     count(table.rows().map(|row| &row[0]))
 }
 
 /// Asserts that `nodes` nodes have the floor or the ceiling of `total / nodes` each.
 fn assert_even(counts: &BTreeMap<NodeId, usize>, nodes: usize, total: usize) {
     let bounds = total / nodes..=total.div_ceil(nodes);
-    let held: usize = counts.values().sum();
-    assert_eq!(held, total);
-    let least = if counts.len() < nodes {
+    let sum: usize = counts.values().sum();
+    assert_eq!(sum, total);
+    let min = if counts.len() < nodes {
         0
     } else {
         *counts.values().min().unwrap()
     };
-    let most = *counts.values().max().unwrap();
+    let max = *counts.values().max().unwrap();
     assert!(
-        bounds.contains(&least) && bounds.contains(&most),
-        "{least}..={most} of {bounds:?}"
+        bounds.contains(&min) && bounds.contains(&max),
+        "{min}..={max} of {bounds:?}"
     );
 }
 
 #[test]
 fn the_fifth_node_takes_one_fifth_and_nothing_else_moves() {
-    let four = place(&single(256), &cluster(4, 1), 3);
+    let four = place(&single_node_table(256), &cluster(4, 1), 3);
     let five = place(&four, &cluster(5, 1), 3);
     let moves = moves(&four, &five);
     assert!(
@@ -68,7 +68,7 @@ fn the_fifth_node_takes_one_fifth_and_nothing_else_moves() {
         "{}",
         moves.added.len()
     );
-    assert!(moves.added.iter().all(|copy| copy.node == NodeId(5)));
+    assert!(moves.added.iter().all(|change| change.node == NodeId(5)));
     assert_eq!(moves.dropped.len(), moves.added.len());
     assert!(
         (51..=52).contains(&moves.masters.len()),
@@ -79,7 +79,7 @@ fn the_fifth_node_takes_one_fifth_and_nothing_else_moves() {
 }
 
 #[test]
-fn hash_modulo_nodes_moves_most_of_what_placement_leaves() {
+fn placement_moves_far_fewer_replicas_than_modulo_hashing() {
     let naive = |nodes: u64| {
         let row = move |range: u64| {
             (0..3)
@@ -90,41 +90,49 @@ fn hash_modulo_nodes_moves_most_of_what_placement_leaves() {
     };
     let moved = moves(&naive(9), &naive(10)).added.len();
     assert!(moved > 256 * 3 / 2, "{moved}");
-    let nine = place(&single(256), &cluster(9, 1), 3);
+    let nine = place(&single_node_table(256), &cluster(9, 1), 3);
     let ten = place(&nine, &cluster(10, 1), 3);
     assert_eq!(moves(&nine, &ten).added.len(), 256 * 3 / 10);
 }
 
 #[test]
-fn a_node_that_leaves_moves_what_it_held_and_no_more() {
-    let five = place(&single(256), &cluster(5, 1), 3);
-    for gone in 1..=5 {
+fn removing_a_node_moves_only_its_replicas() {
+    let five = place(&single_node_table(256), &cluster(5, 1), 3);
+    for removed in 1..=5 {
         let mut members = cluster(5, 1);
-        members.retain(|member| member.id != NodeId(gone));
+        members.retain(|member| member.id != NodeId(removed));
         let four = place(&five, &members, 3);
         let moves = moves(&five, &four);
-        assert_eq!(moves.added.len(), copies_of(&five)[&NodeId(gone)]);
-        assert!(moves.dropped.iter().all(|copy| copy.node == NodeId(gone)));
-        assert_eq!(moves.masters.len(), leaders_of(&five)[&NodeId(gone)]);
+        assert_eq!(moves.added.len(), replica_counts(&five)[&NodeId(removed)]);
+        assert!(
+            moves
+                .dropped
+                .iter()
+                .all(|change| change.node == NodeId(removed))
+        );
+        assert_eq!(moves.masters.len(), leader_counts(&five)[&NodeId(removed)]);
     }
 }
 
 #[test]
-fn loads_are_even_to_the_integer_at_256_ranges_from_one_node_to_200() {
-    let mut table = single(256);
+fn loads_differ_by_at_most_one_for_1_to_200_nodes() {
+    let mut table = single_node_table(256);
     for nodes in 1..=200 {
         table = place(&table, &cluster(nodes as u64, 1), 3);
-        assert_even(&copies_of(&table), nodes, 256 * 3.min(nodes));
-        assert_even(&leaders_of(&table), nodes, 256);
+        assert_even(&replica_counts(&table), nodes, 256 * 3.min(nodes));
+        assert_even(&leader_counts(&table), nodes, 256);
     }
 }
 
 #[test]
 fn no_node_has_more_than_three_percent_beyond_the_mean_at_8192_ranges() {
-    let mut table = single(8192);
+    let mut table = single_node_table(8192);
     for nodes in [3, 4, 5, 7, 10, 16, 29, 60, 120, 200] {
         table = place(&table, &cluster(nodes, 3), 3);
-        for (counts, total) in [(copies_of(&table), 3 * 8192), (leaders_of(&table), 8192)] {
+        for (counts, total) in [
+            (replica_counts(&table), 3 * 8192),
+            (leader_counts(&table), 8192),
+        ] {
             let max = *counts.values().max().unwrap() as u64;
             assert!(
                 max * nodes * 100 <= 103 * total,
@@ -135,8 +143,8 @@ fn no_node_has_more_than_three_percent_beyond_the_mean_at_8192_ranges() {
 }
 
 #[test]
-fn three_even_zones_have_a_copy_of_every_range_each() {
-    let mut table = single(256);
+fn three_equal_zones_each_hold_every_range() {
+    let mut table = single_node_table(256);
     for nodes in 3..=30 {
         let members = cluster(nodes, 3);
         table = place(&table, &members, 3);
@@ -152,12 +160,12 @@ fn three_even_zones_have_a_copy_of_every_range_each() {
 }
 
 #[test]
-fn a_zone_too_small_for_every_range_is_in_as_many_as_it_can_hold() {
-    // One node of nine in the first zone: its third of ranges has three zones, the rest two.
+fn small_zone_covers_as_many_ranges_as_its_share_allows() {
+    // The first zone has one of nine nodes, so a third of the ranges span three zones, and the rest two.
     let members: Vec<Member> = (0..9)
         .map(|id| member(id, (id > 0) as u64 + (id > 4) as u64, 1))
         .collect();
-    let table = place(&single(256), &members, 3);
+    let table = place(&single_node_table(256), &members, 3);
     let zones = zones_of_ranges(&table, &members);
     assert_eq!(zones.iter().filter(|&&zones| zones == 3).count(), 86);
     assert!(zones.iter().all(|&zones| zones >= 2));
@@ -166,15 +174,15 @@ fn a_zone_too_small_for_every_range_is_in_as_many_as_it_can_hold() {
 #[test]
 fn loads_follow_weights() {
     let members: Vec<Member> = (1..=4).map(|id| member(id, id, id as u32)).collect();
-    let table = place(&single(1024), &members, 2);
+    let table = place(&single_node_table(1024), &members, 2);
     let tenth = 1024 * 2 / 10;
-    for (id, &copies) in &copies_of(&table) {
+    for (id, &replicas) in &replica_counts(&table) {
         assert!(
-            copies.abs_diff(tenth * id.0 as usize) <= id.0 as usize,
-            "{id:?}: {copies}"
+            replicas.abs_diff(tenth * id.0 as usize) <= id.0 as usize,
+            "{id:?}: {replicas}"
         );
     }
-    for (id, &leaders) in &leaders_of(&table) {
+    for (id, &leaders) in &leader_counts(&table) {
         assert!(
             leaders.abs_diff(tenth / 2 * id.0 as usize) <= id.0 as usize,
             "{id:?}: {leaders}"
@@ -183,21 +191,21 @@ fn loads_follow_weights() {
 }
 
 #[test]
-fn a_node_heavier_than_all_others_holds_one_copy_of_each_range() {
+fn dominant_weight_is_capped_at_one_replica_per_range() {
     let members = [
         member(1, 1, 100),
         member(2, 1, 1),
         member(3, 1, 1),
         member(4, 1, 2),
     ];
-    let table = place(&single(256), &members, 3);
-    let copies: Vec<usize> = copies_of(&table).into_values().collect();
-    assert_eq!(copies, [256, 128, 128, 256]);
+    let table = place(&single_node_table(256), &members, 3);
+    let replicas: Vec<usize> = replica_counts(&table).into_values().collect();
+    assert_eq!(replicas, [256, 128, 128, 256]);
 }
 
 #[test]
-fn a_node_that_drains_joins_or_weighs_nothing_holds_nothing() {
-    let four = place(&single(256), &cluster(4, 1), 3);
+fn draining_joining_and_zero_weight_nodes_hold_no_replicas() {
+    let four = place(&single_node_table(256), &cluster(4, 1), 3);
     for change in [
         |member: &mut Member| member.state = State::Draining,
         |member: &mut Member| member.state = State::Joining,
@@ -206,25 +214,25 @@ fn a_node_that_drains_joins_or_weighs_nothing_holds_nothing() {
         let mut members = cluster(4, 1);
         change(&mut members[1]);
         let table = place(&four, &members, 3);
-        assert_eq!(copies_of(&table).get(&NodeId(2)), None);
+        assert_eq!(replica_counts(&table).get(&NodeId(2)), None);
         members.remove(1);
         assert_eq!(table, place(&four, &members, 3));
     }
 }
 
 #[test]
-fn with_fewer_members_than_copies_each_holds_everything() {
-    let two = place(&single(256), &cluster(2, 1), 3);
+fn with_fewer_than_n_members_each_holds_every_range() {
+    let two = place(&single_node_table(256), &cluster(2, 1), 3);
     assert_eq!(two.copies(), 2);
-    assert_even(&leaders_of(&two), 2, 256);
+    assert_even(&leader_counts(&two), 2, 256);
     let one = place(&two, &cluster(1, 1), 3);
     assert_eq!(one, Table::new_single(NodeId(1)));
 }
 
 #[test]
-fn with_nobody_to_move_to_the_table_stays() {
+fn table_is_unchanged_without_active_members() {
     let mut members = cluster(3, 1);
-    let table = place(&single(256), &members, 3);
+    let table = place(&single_node_table(256), &members, 3);
     assert_eq!(place(&table, &[], 3), table);
     for member in &mut members {
         member.state = State::Draining;
@@ -233,15 +241,15 @@ fn with_nobody_to_move_to_the_table_stays() {
 }
 
 #[test]
-fn nodes_that_share_ranges_with_a_node_are_all_the_others() {
-    let table = place(&single(256), &cluster(10, 1), 3);
+fn a_node_shares_ranges_with_every_other_node() {
+    let table = place(&single_node_table(256), &cluster(10, 1), 3);
     let shared = table.rows().filter(|row| row.contains(&NodeId(4)));
     let peers = count(shared.flatten());
     assert_eq!(peers.len(), 10);
     assert!(peers.values().all(|&ranges| ranges >= 5), "{peers:?}");
 }
 
-/// In how many zones each range is.
+/// The number of zones that each range spans.
 fn zones_of_ranges(table: &Table, members: &[Member]) -> Vec<usize> {
     let zones: BTreeMap<NodeId, &str> = members
         .iter()

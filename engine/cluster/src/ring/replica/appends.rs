@@ -5,45 +5,45 @@ use std::collections::VecDeque;
 use crate::ring::ids::Index;
 use crate::ring::message::Message;
 
-/// See the module.
+/// Tracks the WAL appends in flight, and defers messages until the appends that they depend on are durable.
 #[derive(Clone, Debug)]
-pub(super) struct Appends {
-    /// The number of the next append.
+pub(super) struct AppendTracker {
+    /// The sequence number of the next append.
     next: u64,
-    /// Appends up to here are durable.
-    settled: u64,
-    /// Appends that are not durable yet.
-    waiting: VecDeque<Waiting>,
-    /// Messages that wait for an append.
-    held: VecDeque<(u64, Message)>,
-    /// Entries up to here are durable.
+    /// The sequence number of the last durable append.
+    persisted: u64,
+    /// The appends that are not durable yet, oldest first.
+    in_flight: VecDeque<InflightAppend>,
+    /// Deferred messages, each with the append that it waits for.
+    deferred: VecDeque<(u64, Message)>,
+    /// The index of the last durable entry.
     stored: Index,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Waiting {
+struct InflightAppend {
     append: u64,
     last: Index,
     since_ms: u64,
 }
 
-impl Appends {
-    /// Starts with a log that holds everything up to `stored`.
+impl AppendTracker {
+    /// Creates a tracker for a log that is durable up to `stored`.
     pub(super) fn new(stored: Index) -> Self {
         Self {
             next: 1,
-            settled: 0,
-            waiting: VecDeque::new(),
-            held: VecDeque::new(),
+            persisted: 0,
+            in_flight: VecDeque::new(),
+            deferred: VecDeque::new(),
             stored,
         }
     }
 
-    /// Numbers an append, after which `last` is the last entry.
+    /// Registers an append after which the log ends at `last`, and returns its sequence number.
     pub(super) fn begin(&mut self, last: Index, now_ms: u64) -> u64 {
         let append = self.next;
         self.next += 1;
-        self.waiting.push_back(Waiting {
+        self.in_flight.push_back(InflightAppend {
             append,
             last,
             since_ms: now_ms,
@@ -51,74 +51,75 @@ impl Appends {
         append
     }
 
-    /// The number that the next append will have.
+    /// The sequence number of the next append.
     pub(super) fn next(&self) -> u64 {
         self.next
     }
 
-    /// Whether the append of this number is durable.
-    pub(super) fn has_settled(&self, append: u64) -> bool {
-        append <= self.settled
+    /// Whether the append with this sequence number is durable.
+    pub(super) fn is_persisted(&self, append: u64) -> bool {
+        append <= self.persisted
     }
 
-    /// Since when the oldest append has been outstanding.
+    /// The start time of the oldest append in flight.
     pub(super) fn outstanding_since_ms(&self) -> Option<u64> {
-        self.waiting.front().map(|waiting| waiting.since_ms)
+        self.in_flight.front().map(|pending| pending.since_ms)
     }
 
-    /// Entries up to here are durable.
+    /// The index of the last durable entry.
     pub(super) fn stored(&self) -> Index {
         self.stored
     }
 
-    /// Whether the outstanding appends are in order, end within a log of this length, and hold back only messages that
-    /// still have to wait.
+    /// Whether the appends in flight are consecutive and end at or before `last`, and every deferred message waits for an
+    /// append that is not durable yet.
     #[cfg(not(target_os = "unknown"))]
     pub(super) fn is_consistent(&self, last: Index) -> bool {
-        let numbers = self.waiting.iter().map(|waiting| waiting.append);
-        numbers.eq(self.settled + 1..self.next)
-            && self.waiting.iter().all(|waiting| waiting.last <= last)
-            && (self.held.iter()).all(|&(append, _)| self.settled < append && append <= self.next)
+        let numbers = self.in_flight.iter().map(|pending| pending.append);
+        numbers.eq(self.persisted + 1..self.next)
+            && self.in_flight.iter().all(|pending| pending.last <= last)
+            && (self.deferred.iter())
+                .all(|&(append, _)| self.persisted < append && append <= self.next)
     }
 
-    /// Keeps a message back until the append of this number is durable.
-    pub(super) fn hold(&mut self, append: u64, message: Message) {
-        self.held.push_back((append, message));
+    /// Defers a message until the given append is durable.
+    pub(super) fn defer(&mut self, append: u64, message: Message) {
+        self.deferred.push_back((append, message));
     }
 
-    /// Notes that appends are durable; returns the messages that may be sent.
-    pub(super) fn settle(&mut self, upto: u64) -> Vec<Message> {
-        self.settled = self.settled.max(upto);
-        while let Some(waiting) = self.waiting.front()
-            && waiting.append <= upto
+    /// Marks the appends up to `upto` as durable, and returns the messages that may now be sent.
+    pub(super) fn mark_persisted(&mut self, upto: u64) -> Vec<Message> {
+        self.persisted = self.persisted.max(upto);
+        while let Some(pending) = self.in_flight.front()
+            && pending.append <= upto
         {
-            self.stored = self.stored.max(waiting.last);
-            self.waiting.pop_front();
+            self.stored = self.stored.max(pending.last);
+            self.in_flight.pop_front();
         }
-        let mut freed = Vec::new();
-        while let Some((append, _)) = self.held.front()
-            && *append <= self.settled
+        let mut released = Vec::new();
+        while let Some((append, _)) = self.deferred.front()
+            && *append <= self.persisted
         {
-            freed.extend(self.held.pop_front().map(|(_, message)| message));
+            released.extend(self.deferred.pop_front().map(|(_, message)| message));
         }
-        freed
+        released
     }
 
-    /// Entries from `from` on are void, durable or not.
+    /// Discards the entries from `from` on, durable or not.
     pub(super) fn truncate(&mut self, from: Index) {
         let last = from.saturating_sub(1);
         self.stored = self.stored.min(last);
-        for waiting in &mut self.waiting {
-            waiting.last = waiting.last.min(last);
+        for pending in &mut self.in_flight {
+            pending.last = pending.last.min(last);
         }
     }
 
-    /// Everything up to `last` is stored otherwise, as after a snapshot. Outstanding appends do not matter any more,
-    /// nor do the messages that waited for them.
-    pub(super) fn replace(&mut self, last: Index) {
-        self.settled = self.next - 1;
-        self.waiting.clear();
-        self.held.clear();
+    /// Marks the log as durable up to `last` by other means, such as a snapshot. Drops the appends in flight and their
+    /// deferred messages.
+    pub(super) fn reset(&mut self, last: Index) {
+        self.persisted = self.next - 1;
+        self.in_flight.clear();
+        self.deferred.clear();
         self.stored = last;
     }
 }
@@ -128,30 +129,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_count_once_their_append_has_settled() {
-        let mut appends = Appends::new(0);
+    fn entries_count_once_their_append_is_durable() {
+        let mut appends = AppendTracker::new(0);
         let first = appends.begin(3, 0);
         let second = appends.begin(5, 7);
         assert_eq!(appends.stored(), 0);
-        appends.settle(first);
+        appends.mark_persisted(first);
         assert_eq!(
             (appends.stored(), appends.outstanding_since_ms()),
             (3, Some(7))
         );
-        appends.settle(second);
-        assert!(appends.has_settled(second));
+        appends.mark_persisted(second);
+        assert!(appends.is_persisted(second));
         assert_eq!(appends.stored(), 5);
     }
 
     #[test]
-    fn what_was_cut_off_does_not_count_when_it_settles() {
-        let mut appends = Appends::new(0);
+    fn truncated_entries_do_not_count_when_their_append_completes() {
+        let mut appends = AppendTracker::new(0);
         let first = appends.begin(5, 0);
         appends.truncate(4);
         let second = appends.begin(4, 0);
-        appends.settle(first);
+        appends.mark_persisted(first);
         assert_eq!(appends.stored(), 3);
-        appends.settle(second);
+        appends.mark_persisted(second);
         assert_eq!(appends.stored(), 4);
     }
 }

@@ -10,9 +10,9 @@ use crate::ring::trace::Event;
 use trilith_redis::command::Reply;
 
 impl Replica {
-    /// Hands out the entries that are committed and stored here, to be applied.
+    /// Emits the entries that are committed and locally durable, for the driver to apply.
     pub(super) fn apply(&mut self) {
-        let stored = if self.breaks(Mutation::CountUnsynced) {
+        let stored = if self.has_mutation(Mutation::CountUnsynced) {
             self.log.last().index
         } else {
             self.appends.stored()
@@ -23,7 +23,7 @@ impl Replica {
         }
         let mut entries = self.log.slice(self.applying + 1, upto, usize::MAX);
         self.applying = upto;
-        if let Some((at, span)) = self.scrubs_at(upto) {
+        if let Some((at, span)) = self.take_due_scrub(upto) {
             let rest = entries.split_off(entries.partition_point(|entry| entry.index <= at));
             self.request_apply(entries);
             self.out.push(Effect::Digest { at, span });
@@ -38,7 +38,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn note_applied(&mut self, upto: LogId, replies: Vec<(Index, Reply)>) {
+    pub(super) fn on_applied(&mut self, upto: LogId, replies: Vec<(Index, Reply)>) {
         if upto.index > self.applied.index {
             let before = std::mem::replace(&mut self.applied, upto);
             self.report_applied(before.index);
@@ -47,40 +47,40 @@ impl Replica {
             }
             self.trace(|| Event::Applied { upto });
         }
-        self.decide(&replies);
-        self.note_replies(replies);
+        self.resolve_undecided(&replies);
+        self.record_replies(replies);
         self.acknowledge();
         if self.is_leader() {
             self.report_drained();
             self.drive_handover();
-            self.leave_when_done();
+            self.leave_when_drained();
         }
         let applied = self.applied.index;
-        self.reads.applied(applied, &mut self.out);
+        self.reads.on_applied(applied, &mut self.out);
         self.trim();
     }
 
-    pub(super) fn note_flushed(&mut self, upto: Index) {
+    pub(super) fn on_flushed(&mut self, upto: Index) {
         self.flushed = self.flushed.max(upto);
         self.trim();
     }
 
-    /// Forgets applied entries, beyond what is kept for followers that lag.
+    /// Evicts applied entries from memory, beyond those retained for lagging followers.
     pub(super) fn trim(&mut self) {
         if self.log.bytes() <= self.options.keep_bytes {
             return;
         }
         let mut upto = self.applied.index;
         if self.is_leader() {
-            // Entries that may still be lost have to be named then (rule 10).
-            upto = upto.min(self.secured());
+            // Retain entries that a failover could still lose, so that they can be reported (rule 10).
+            upto = upto.min(self.safe_index());
         }
         if self.log.bytes() <= self.options.uncommitted_bytes {
-            upto = upto.min(self.unsecured_from.saturating_sub(1));
+            upto = upto.min(self.at_risk_from.saturating_sub(1));
         }
-        // Beyond this, what follows a snapshot is read from the store's log.
+        // Above this size, the entries that follow a snapshot are read from the WAL instead.
         if self.log.bytes() <= self.options.unapplied_bytes {
-            upto = upto.min(self.restored_upto().unwrap_or(Index::MAX));
+            upto = upto.min(self.snapshot_trim_limit().unwrap_or(Index::MAX));
         }
         self.log.shrink(self.options.keep_bytes, upto);
     }

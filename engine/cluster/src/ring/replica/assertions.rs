@@ -1,4 +1,4 @@
-//! The changes of the commit index and the vote, with the assertions that every build keeps.
+//! Setters of the commit index and the vote, with the assertions that release builds keep.
 //!
 //! A failure aborts the server, which is better than a replica that continues with wrong data. Each assertion therefore
 //! depends only on a condition that its callers test locally, never on the good behaviour of a peer.
@@ -17,20 +17,20 @@ impl Replica {
     /// Marks the entries from `from` on as uncommitted, because the leader has different ones.
     ///
     /// A leader can lack committed entries if W + E <= N, after an election by flagged replicas, and after `recover`. A
-    /// follower cannot tell these cases from a bug. It can give up such entries only until it starts to apply them, and
-    /// must become void after that (rule 10).
+    /// follower cannot distinguish these cases from a bug. It can discard such entries only until it starts to apply them,
+    /// and must become void after that (rule 10).
     pub(super) fn revoke_commit(&mut self, from: Index) {
-        if self.breaks(Mutation::KeepDiverged) {
+        if self.has_mutation(Mutation::KeepDiverged) {
             self.applying = self.applying.min(from - 1);
         }
         assert!(from > self.applying, "applied entry revoked");
         self.commit = self.commit.min(from - 1);
     }
 
-    /// Sets the term and the vote. The caller records them.
+    /// Sets the term and the vote. The caller must persist them.
     pub(super) fn set_vote(&mut self, term: Term, vote: Option<NodeId>) {
-        let is_free = term != self.state.term || self.state.vote.is_none();
-        assert!(is_free, "second vote in a term");
+        let may_vote = term != self.state.term || self.state.vote.is_none();
+        assert!(may_vote, "second vote in a term");
         (self.state.term, self.state.vote) = (term, vote);
     }
 }

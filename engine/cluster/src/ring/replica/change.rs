@@ -1,26 +1,26 @@
-//! Changes of members and quorums, one at a time, through a joint configuration (rule 8).
+//! Membership and quorum changes, one at a time, by joint consensus (rule 8).
 
 use super::{Mutation, Replica, Role};
-use crate::ring::effect::{Change, Invalid, Outcome, Refusal};
+use crate::ring::effect::{ConfigChange, InvalidRequest, Outcome, Rejection};
 use crate::ring::entry::Content;
 use crate::ring::ids::{Index, LogId, NodeId, RequestId};
 use crate::ring::membership::{Configuration, Member, Voters};
 use crate::ring::message::Body;
 use crate::ring::quorum::Quorum;
 
-/// How often members that were removed are told so; one that misses every message asks.
-const TELL_TIMES: u32 = 5;
+/// The number of removal notices sent to a removed member. One that misses them all sends a probe.
+const REMOVAL_NOTICE_COUNT: u32 = 5;
 
-/// Election timeouts for which a removed leader still answers pending requests. Others should take over by then: what
-/// is pending waits for a disk that is busy, or for replicas that are gone.
-const LEAVING_PATIENCE: u64 = 5;
+/// The number of election timeouts for which a removed leader keeps serving its pending requests. Requests still pending
+/// after that are waiting for a busy disk or lost replicas, and another leader should take over.
+const MAX_DRAIN_ELECTION_TIMEOUTS: u64 = 5;
 
 /// A learner may vote once it is within this many entries of the log's end.
-const CAUGHT_UP_WITHIN: Index = 64;
+const MAX_LEARNER_LAG: Index = 64;
 
 impl Replica {
-    pub(super) fn change(&mut self, request: RequestId, change: Change) {
-        match self.plan(change) {
+    pub(super) fn propose_change(&mut self, request: RequestId, change: ConfigChange) {
+        match self.plan_change(change) {
             Err(outcome) => self.reply(request, outcome),
             Ok(None) => {
                 let configuration = self.log.configuration().clone();
@@ -36,30 +36,29 @@ impl Replica {
         }
     }
 
-    /// The configuration to append for a change; `None` if nothing has to change.
-    fn plan(&self, change: Change) -> Result<Option<Configuration>, Outcome> {
+    /// Returns the configuration to append for a change; `None` if the change is a no-op.
+    fn plan_change(&self, change: ConfigChange) -> Result<Option<Configuration>, Outcome> {
         let Role::Leader(leadership) = &self.role else {
             return Err(Outcome::NotLeader(self.following.leader()));
         };
-        // A handover that still waits, perhaps for a write that a lost replica keeps from being acknowledged, gives
-        // way: the change may be what replaces that replica.
-        let hands_over = self.asked_successor().is_some();
-        // A leader that is no longer a member may never hear that a change of its own was committed, and would wait for
-        // it.
-        let busy = hands_over
-            || leadership.out_since_ms.is_some()
+        // A change cancels a handover that is still waiting, for example on a write that a lost replica blocks: the change
+        // may be the one that replaces that replica.
+        let is_handing_over = self.campaigning_successor().is_some();
+        // A removed leader may never learn that its change was committed, and would wait for it indefinitely.
+        let busy = is_handing_over
+            || leadership.removed_since_ms.is_some()
             || self.is_read_only
             || self.log.configuration().is_joint()
-            || self.log.configured_at() > self.secured()
-            || self.commit < leadership.began_at;
+            || self.log.config_index() > self.safe_index()
+            || self.commit < leadership.term_start;
         if busy {
-            return Err(Outcome::Refused(Refusal::Changing));
+            return Err(Outcome::Rejected(Rejection::ChangeInProgress));
         }
         let current = self.log.configuration();
         let next = match change {
-            Change::Learners { add, remove } => self.with_learners(&add, &remove)?,
-            Change::Voters { nodes, quorum } => self.with_voters(&nodes, quorum)?,
-            Change::Semantics(semantics) => Configuration {
+            ConfigChange::Learners { add, remove } => self.with_learners(&add, &remove)?,
+            ConfigChange::Voters { nodes, quorum } => self.with_voters(&nodes, quorum)?,
+            ConfigChange::Semantics(semantics) => Configuration {
                 semantics: semantics.max(current.semantics),
                 ..current.clone()
             },
@@ -88,20 +87,20 @@ impl Replica {
 
     fn with_voters(&self, nodes: &[NodeId], quorum: Quorum) -> Result<Configuration, Outcome> {
         let current = self.log.configuration();
-        let invalid = |why| Err(Outcome::Refused(Refusal::Invalid(why)));
+        let invalid = |reason| Err(Outcome::Rejected(Rejection::Invalid(reason)));
         if nodes.len() != usize::from(quorum.replicas()) {
-            return invalid(Invalid::WrongNumberOfVoters);
+            return invalid(InvalidRequest::WrongNumberOfVoters);
         }
         let mut members = Vec::with_capacity(nodes.len());
         for &node in nodes {
             let Some(member) = current.member(node) else {
-                return invalid(Invalid::NotALearner);
+                return invalid(InvalidRequest::NotALearner);
             };
             if members.contains(&member) {
-                return invalid(Invalid::NamedTwice);
+                return invalid(InvalidRequest::DuplicateNode);
             }
             if !current.is_voter(node) && !self.has_caught_up(node) {
-                return Err(Outcome::Refused(Refusal::Changing));
+                return Err(Outcome::Rejected(Rejection::ChangeInProgress));
             }
             members.push(member);
         }
@@ -112,9 +111,9 @@ impl Replica {
             .copied()
             .collect();
         let voters = Voters { members, quorum };
-        // Where only the order of preference changes, the same sets of members decide as before.
+        // If only the order of preference changes, the quorums are the same, and joint consensus is unnecessary.
         let is_joint =
-            !voters.are_those_of(&current.voters) && !self.breaks(Mutation::ChangeAtOnce);
+            !voters.is_equivalent(&current.voters) && !self.has_mutation(Mutation::ChangeAtOnce);
         let outgoing = is_joint.then(|| current.voters.clone());
         Ok(Configuration {
             learners,
@@ -129,37 +128,38 @@ impl Replica {
         self.follower(node).is_some_and(|follower| {
             // In a short log, even a learner that still waits for its snapshot is close to the end.
             let has_data = follower.stored >= follower.member.incarnation.index;
-            let is_close = follower.stored + CAUGHT_UP_WITHIN >= self.log.last().index;
-            let counts = follower.nonce.is_none() && !follower.is_read_only;
-            has_data && is_close && counts && self.has_heard(follower)
+            let is_close = follower.stored + MAX_LEARNER_LAG >= self.log.last().index;
+            let is_countable = follower.nonce.is_none() && !follower.is_read_only;
+            has_data && is_close && is_countable && self.is_reachable(follower)
         })
     }
 
-    /// Removes a learner whose replica is gone: a configuration that was overwritten meanwhile had begun another one on
-    /// its node. The next learner that is added there is newer than both.
-    pub(super) fn take_gone(&mut self, copy: Member) {
-        if !self.log.configuration().learners.contains(&copy) {
+    /// Removes a learner whose replica has been destroyed, because a configuration that was later overwritten had created
+    /// another incarnation on its node. The next learner added on that node is newer than both.
+    pub(super) fn handle_destroyed_learner(&mut self, learner: Member) {
+        if !self.log.configuration().learners.contains(&learner) {
             return;
         }
-        let leave_out = Change::Learners {
+        let removal = ConfigChange::Learners {
             add: Vec::new(),
-            remove: vec![copy.node],
+            remove: vec![learner.node],
         };
-        if let Ok(Some(next)) = self.plan(leave_out) {
+        if let Ok(Some(next)) = self.plan_change(removal) {
             self.append(Content::from(&next));
         }
     }
 
-    /// Takes the next step of a change, once the last one is committed. Any leader does, whichever began the change.
-    pub(super) fn configuration_committed(&mut self) {
-        let at = self.log.configured_at();
-        if at > self.secured() || self.commit < self.began_at() {
+    /// Advances a membership change once its latest configuration is committed. Any leader does so, regardless of which one
+    /// started the change.
+    pub(super) fn advance_change(&mut self) {
+        let at = self.log.config_index();
+        if at > self.safe_index() || self.commit < self.term_start() {
             return;
         }
         let configuration = self.log.configuration().clone();
         if configuration.is_joint() {
-            // Otherwise the successor does it.
-            if self.asked_successor().is_none() {
+            // During a handover, the successor leaves the joint configuration instead.
+            if self.campaigning_successor().is_none() {
                 self.leave_joint(&configuration);
             }
             return;
@@ -171,43 +171,43 @@ impl Replica {
         if let Some((_, request)) = change {
             self.reply(request, Outcome::Changed(configuration.clone()));
         }
-        self.leave_when_done();
+        self.leave_when_drained();
     }
 
-    /// Destroys a leader that a committed configuration leaves out, once no write is pending or it has waited long
-    /// enough.
-    pub(super) fn leave_when_done(&mut self) {
+    /// Destroys a leader that a committed configuration excludes, once no write is pending or the drain timeout has
+    /// expired.
+    pub(super) fn leave_when_drained(&mut self) {
         let configuration = self.log.configuration();
-        let is_out = configuration.member(self.me.node) != Some(self.me);
-        let is_committed = self.log.configured_at() <= self.secured();
-        if !is_out || !is_committed || self.commit < self.began_at() {
+        let is_removed = configuration.member(self.me.node) != Some(self.me);
+        let is_committed = self.log.config_index() <= self.safe_index();
+        if !is_removed || !is_committed || self.commit < self.term_start() {
             return;
         }
         let now_ms = self.now.monotonic_ms;
-        let patience_ms = LEAVING_PATIENCE * self.options.election_ms;
+        let timeout_ms = MAX_DRAIN_ELECTION_TIMEOUTS * self.options.election_ms;
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        let since_ms = *leadership.out_since_ms.get_or_insert(now_ms);
-        if leadership.writes.is_empty() || now_ms >= since_ms + patience_ms {
+        let since_ms = *leadership.removed_since_ms.get_or_insert(now_ms);
+        if leadership.writes.is_empty() || now_ms >= since_ms + timeout_ms {
             let configuration = configuration.clone();
             self.leave_range(&configuration);
         }
     }
 
-    /// The configuration entry that is in force for good: its index, 0 for the founding one, in the term of what is
-    /// secured. Any later one compares greater. `None` if it may still be overwritten, or if this replica was added and
-    /// has none yet.
-    pub(super) fn secured_configuration(&self) -> Option<LogId> {
-        let (secured, index) = (self.secured(), self.log.configured_at());
-        let term = self.log.term_at(secured)?;
+    /// Identifies the current configuration if no failover can undo it: its index (0 for the initial one), with the term of
+    /// the entry at `safe_index`. Later configurations compare greater. `None` if it may still be overwritten, or if this
+    /// replica is new and has no configuration yet.
+    pub(super) fn safe_configuration(&self) -> Option<LogId> {
+        let (safe_index, index) = (self.safe_index(), self.log.config_index());
+        let term = self.log.term_at(safe_index)?;
         let is_known = !self.log.configuration().voters.members.is_empty();
-        (is_known && index <= secured).then_some(LogId { term, index })
+        (is_known && index <= safe_index).then_some(LogId { term, index })
     }
 
-    /// The index up to which any leader elected next has every entry. A follower knows it only where writes survive: it
-    /// is what is committed.
-    pub(super) fn secured(&self) -> Index {
+    /// The index up to which every future leader has all entries. This is the commit index if W + E > N; otherwise only the
+    /// leader can compute it.
+    pub(super) fn safe_index(&self) -> Index {
         if self.log.configuration().writes_survive() {
             return self.commit;
         }
@@ -216,18 +216,21 @@ impl Replica {
         };
         let own = self.own_stored();
         let stored = |member: Member| self.stored_by(leadership, member, own);
-        self.log.configuration().secured(stored).min(self.commit)
+        self.log
+            .configuration()
+            .secured_index(stored)
+            .min(self.commit)
     }
 
-    fn began_at(&self) -> Index {
+    fn term_start(&self) -> Index {
         match &self.role {
-            Role::Leader(leadership) => leadership.began_at,
+            Role::Leader(leadership) => leadership.term_start,
             _ => Index::MAX,
         }
     }
 
     fn leave_joint(&mut self, joint: &Configuration) {
-        let at = self.append_configuration(&joint.left());
+        let at = self.append_configuration(&joint.leave_joint());
         if let Role::Leader(leadership) = &mut self.role
             && let Some((index, _)) = &mut leadership.change
         {
@@ -235,20 +238,22 @@ impl Replica {
         }
     }
 
-    /// Members that `next` leaves out are told once it is committed, so that their clients' reads do not wait for entries
-    /// that never come.
+    /// Appends a configuration. The members that it removes are notified once it is committed, so that their clients' reads
+    /// do not wait for entries that will never arrive.
     fn append_configuration(&mut self, next: &Configuration) -> LogId {
         let (staying, me) = (next.members(), self.me);
-        let mut gone = self.log.configuration().members();
-        gone.retain(|member| *member != me && !staying.contains(member));
+        let mut removed = self.log.configuration().members();
+        removed.retain(|member| *member != me && !staying.contains(member));
         if let Role::Leader(leadership) = &mut self.role {
-            let told = gone.into_iter().map(|member| (member, TELL_TIMES));
-            leadership.leaving.extend(told);
+            let notices = removed
+                .into_iter()
+                .map(|member| (member, REMOVAL_NOTICE_COUNT));
+            leadership.removal_notices.extend(notices);
         }
         self.append(Content::from(next))
     }
 
-    /// Asks another replica to take over, and destroys this one, which is no longer a member.
+    /// Requests that the most up-to-date voter campaign, and destroys this removed replica.
     fn leave_range(&mut self, configuration: &Configuration) {
         let stored = |member: &&Member| {
             self.follower(member.node)
@@ -261,7 +266,7 @@ impl Replica {
             .rev()
             .max_by_key(stored)
             .copied();
-        self.tell_removed_replicas();
+        self.notify_removed_members();
         self.heartbeat();
         if let Some(successor) = successor {
             self.send(successor, Body::Handover);
@@ -269,9 +274,9 @@ impl Replica {
         self.destroy();
     }
 
-    /// Tells members that a committed change has removed that their replicas are not needed any more.
-    pub(super) fn tell_removed_replicas(&mut self) {
-        let Some(at) = self.secured_configuration() else {
+    /// Sends removal notices to the members that a committed change has removed.
+    pub(super) fn notify_removed_members(&mut self) {
+        let Some(at) = self.safe_configuration() else {
             return;
         };
         if self.log.configuration().is_joint() {
@@ -280,16 +285,18 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        for (_, times) in &mut leadership.leaving {
-            *times = times.saturating_sub(1);
+        for (_, remaining) in &mut leadership.removal_notices {
+            *remaining = remaining.saturating_sub(1);
         }
-        let told: Vec<Member> = leadership
-            .leaving
+        let recipients: Vec<Member> = leadership
+            .removal_notices
             .iter()
             .map(|&(member, _)| member)
             .collect();
-        leadership.leaving.retain(|&(_, times)| times > 0);
-        for member in told {
+        leadership
+            .removal_notices
+            .retain(|&(_, remaining)| remaining > 0);
+        for member in recipients {
             self.send(member, Body::Removed { at });
         }
     }

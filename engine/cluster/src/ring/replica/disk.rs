@@ -1,7 +1,7 @@
 //! A replica whose disk has stalled (rule 16).
 //!
-//! It hands over its leadership and does not campaign. It rejects nothing that could still succeed, because the other
-//! nodes' disks may be no better: only once one of its own appends hangs does it become read-only (`read_only`).
+//! The replica hands over its leadership and does not campaign. It rejects no request that could still succeed, because the
+//! other nodes' disks may be no better, and becomes read-only (`read_only`) only once one of its own appends hangs.
 
 use super::Replica;
 
@@ -12,26 +12,26 @@ pub(super) struct Disk {
     pub rejects_writes: bool,
     /// An operation has exceeded the stall timeout.
     pub is_stalled: bool,
-    /// When the replica last became read-only.
+    /// The time at which the replica last became read-only.
     pub read_only_since_ms: u64,
 }
 
 impl Replica {
     /// Records whether the disk has stalled. The replica acts on it at its next tick.
     pub fn set_stalled(&mut self, is_stalled: bool) {
-        self.disk.is_stalled = is_stalled && !self.breaks(super::Mutation::IgnoreStall);
+        self.disk.is_stalled = is_stalled && !self.has_mutation(super::Mutation::IgnoreStall);
     }
 
-    /// Whether its disk has stalled, so that another node should serve its reads.
+    /// Whether the disk has stalled, so that another node should serve the reads.
     pub fn is_stalled(&self) -> bool {
         self.disk.is_stalled
     }
 
     /// Makes the replica read-only or writable, and hands over its leadership, as the state of the disk requires.
-    pub(super) fn review_disk(&mut self) {
+    pub(super) fn check_disk(&mut self) {
         let is_hanging =
             self.disk.is_stalled && self.has_append_older_than(self.options.election_ms);
-        self.note_read_only(self.disk.rejects_writes || is_hanging);
+        self.set_read_only(self.disk.rejects_writes || is_hanging);
         if self.is_read_only || self.disk.is_stalled {
             self.hand_over_if_electable();
         }

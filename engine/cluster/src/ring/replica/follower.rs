@@ -1,55 +1,56 @@
-//! The follower's side: taking the leader's entries, and reporting what is stored (rules 1, 8, 9, 10).
+//! The follower's side of replication: accepts the leader's entries, and reports which are durable (rules 1, 8, 9, 10).
 
 use std::sync::Arc;
 
-use super::incoming::Incoming;
+use super::incoming::IncomingSnapshot;
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::Effect;
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId};
 use crate::ring::membership::Member;
-use crate::ring::message::{Append, Body, Message, Missing, Report};
+use crate::ring::message::{Append, Body, FollowerReport, LogMismatch, Message};
 use crate::ring::trace::Event;
 
-/// A follower that lags by fewer entries applies a new one about as soon as its leader.
-const MAX_CURRENT_LAG: Index = 20_000;
+/// A follower whose apply lag is below this many entries counts as up to date.
+const MAX_APPLY_LAG: Index = 20_000;
 
-/// What a follower knows of its leader.
-pub(super) struct Following {
+/// A follower's view of its leader, and its own replication progress.
+pub(super) struct FollowerState {
     leader: Option<Member>,
-    /// The last leader that was heard, in any term.
-    known: Option<Member>,
-    heard_ms: u64,
-    /// The log is known to equal the leader's up to here, in the current term.
-    pub verified: Index,
-    /// The round of the last append.
+    /// The most recent leader, of any term.
+    last_leader: Option<Member>,
+    last_seen_ms: u64,
+    /// The index up to which the log is known to match that of the current term's leader.
+    pub matched: Index,
+    /// The confirmation round of the last append message.
     round: u64,
-    /// Whether something was appended and is not reported yet.
-    pub owes_report: bool,
+    /// Whether entries were appended that have not been reported to the leader yet.
+    pub needs_report: bool,
     /// Bytes of the entries that were applied since the last report.
     unreported_bytes: usize,
-    /// The leader's commit index, as last heard.
+    /// The commit index that the leader last sent.
     pub leader_commit: Index,
-    /// A random number that a leader has to answer before this replica counts again.
+    /// Set while the replica is flagged: a random number that a leader must echo before the replica counts towards quorums
+    /// again (rule 9).
     pub nonce: Option<u64>,
-    /// The index up to which entries have to be stored, once the leader has answered.
-    pub remembers_at: Option<Index>,
-    pub incoming: Option<Incoming>,
+    /// The index that must be durable before the flag is cleared. Set once the leader has echoed the nonce.
+    pub clear_flag_at: Option<Index>,
+    pub incoming: Option<IncomingSnapshot>,
 }
 
-impl Following {
+impl FollowerState {
     pub(super) fn new(nonce: Option<u64>) -> Self {
         Self {
             leader: None,
-            known: None,
-            heard_ms: 0,
-            verified: 0,
+            last_leader: None,
+            last_seen_ms: 0,
+            matched: 0,
             round: 0,
-            owes_report: false,
+            needs_report: false,
             unreported_bytes: 0,
             leader_commit: 0,
             nonce,
-            remembers_at: None,
+            clear_flag_at: None,
             incoming: None,
         }
     }
@@ -58,37 +59,37 @@ impl Following {
         self.leader.map(|member| member.node)
     }
 
-    pub(super) fn known(&self) -> Option<Member> {
-        self.known
+    pub(super) fn last_leader(&self) -> Option<Member> {
+        self.last_leader
     }
 
-    pub(super) fn member(&self) -> Option<Member> {
+    pub(super) fn leader_member(&self) -> Option<Member> {
         self.leader
     }
 
-    pub(super) fn lose_leader(&mut self) {
+    pub(super) fn clear_leader(&mut self) {
         self.leader = None;
     }
 
-    /// Forgets what is known of the last term's leader.
+    /// Resets the state that refers to the previous term's leader.
     pub(super) fn begin_term(&mut self) {
         self.leader = None;
-        self.verified = 0;
+        self.matched = 0;
         self.round = 0;
-        self.owes_report = false;
-        self.remembers_at = None;
+        self.needs_report = false;
+        self.clear_flag_at = None;
         if !self.is_installing() {
             self.incoming = None;
         }
     }
 
-    pub(super) fn heard_within(&self, now_ms: u64, time_ms: u64) -> bool {
-        self.leader.is_some() && now_ms < self.heard_ms + time_ms
+    pub(super) fn has_seen_leader_within(&self, now_ms: u64, timeout_ms: u64) -> bool {
+        self.leader.is_some() && now_ms < self.last_seen_ms + timeout_ms
     }
 
-    /// Milliseconds since a leader was last heard.
-    pub(super) fn silent_ms(&self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(self.heard_ms)
+    /// The time since the last message from a leader.
+    pub(super) fn since_leader_seen_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.last_seen_ms)
     }
 
     pub(super) fn is_installing(&self) -> bool {
@@ -106,16 +107,16 @@ impl Replica {
         }
         let before = self.following.leader.replace(leader);
         if before != Some(leader) {
-            self.ask_again();
+            self.resend_read_requests();
         }
-        self.following.known = Some(leader);
-        self.following.heard_ms = self.now.monotonic_ms;
-        self.await_leader();
+        self.following.last_leader = Some(leader);
+        self.following.last_seen_ms = self.now.monotonic_ms;
+        self.reset_election_timer();
     }
 
-    pub(super) fn take_append(&mut self, from: Member, append: Append) {
+    pub(super) fn handle_append(&mut self, from: Member, append: Append) {
         if self.is_leader() {
-            // Two leaders in one term: nothing that this replica could repair.
+            // Two leaders in one term: this replica cannot repair that.
             return;
         }
         if !append.is_consecutive() {
@@ -126,84 +127,84 @@ impl Replica {
         self.following.round = self.following.round.max(append.round);
         self.following.leader_commit = append.commit;
         if self.state.void {
-            return self.report_missing(append.before.index, 0, true);
+            return self.report_missing(append.prev.index, 0, true);
         }
-        if let Err(behind) = self.find(&append) {
-            return self.miss(&append, behind);
+        if let Err(match_hint) = self.check_log_match(&append) {
+            return self.reject_append(&append, match_hint);
         }
         let entries = match self.is_read_only {
-            true => self.known_of(&append.entries),
+            true => self.present_prefix(&append.entries),
             false => &append.entries[..],
         };
         let upto = entries
             .last()
-            .map_or(append.before.index, |entry| entry.index);
+            .map_or(append.prev.index, |entry| entry.index);
         let last = self.log.last();
-        if !self.take_entries(entries) {
-            return self.report_missing(append.before.index, 0, true);
+        if !self.append_entries(entries) {
+            return self.report_missing(append.prev.index, 0, true);
         }
         if self.log.last() != last {
             self.discard_chunks();
         }
-        self.following.verified = self.following.verified.max(upto);
-        if self.following.verified >= self.log.last().index {
-            self.unsecured_from = Index::MAX;
+        self.following.matched = self.following.matched.max(upto);
+        if self.following.matched >= self.log.last().index {
+            self.at_risk_from = Index::MAX;
         }
-        self.take_commit(append.commit);
-        self.take_nonce(append.nonce);
+        self.handle_commit(append.commit);
+        self.handle_nonce_echo(append.nonce);
         if self.records.is_empty() {
             self.report_stored_now();
         } else {
-            self.following.owes_report = true;
+            self.following.needs_report = true;
         }
     }
 
-    /// Checks that the leader's log and this one are equal up to where the entries begin. If not, returns the index up
-    /// to which they may agree.
-    fn find(&self, append: &Append) -> Result<(), Index> {
-        let (before, held) = (append.before, self.log.before());
+    /// Checks that the logs match up to the entry that precedes the message's entries. On a mismatch, returns the highest
+    /// index at which they may match.
+    fn check_log_match(&self, append: &Append) -> Result<(), Index> {
+        let (before, base) = (append.prev, self.log.base());
         if before.index == 0 || self.log.term_at(before.index) == Some(before.term) {
             return Ok(());
         }
-        if before.index < held.index {
-            // The entry there has been applied and forgotten here.
-            let same = append.entries.iter().any(|entry| entry.id() == held);
-            return if same { Ok(()) } else { Err(held.index) };
+        if before.index < base.index {
+            // That entry has been applied and evicted from memory.
+            let same = append.entries.iter().any(|entry| entry.id() == base);
+            return if same { Ok(()) } else { Err(base.index) };
         }
         let last = self.log.last().index;
         if before.index > last {
             return Err(last);
         }
-        let common = self.log.common_with(&append.terms, before.index - 1);
-        Err(common.map_or(held.index.min(before.index - 1), |common| common.index))
+        let common = self.log.last_common(&append.terms, before.index - 1);
+        Err(common.map_or(base.index.min(before.index - 1), |common| common.index))
     }
 
-    fn miss(&mut self, append: &Append, behind: Index) {
-        let before = append.before.index;
-        let disagrees_on_applied = before <= self.applying && before >= self.log.before().index;
-        let is_behind_all = behind < self.log.before().index || before == self.log.before().index;
-        if disagrees_on_applied && is_behind_all {
-            // None of the entries held here is the leader's: the logs agree only further back.
-            self.diverge(LogId::default(), self.log.before().index + 1);
+    fn reject_append(&mut self, append: &Append, match_hint: Index) {
+        let before = append.prev.index;
+        let disagrees_on_applied = before <= self.applying && before >= self.log.base().index;
+        let is_before_base = match_hint < self.log.base().index || before == self.log.base().index;
+        if disagrees_on_applied && is_before_base {
+            // No entry in memory matches the leader's log: the logs diverge earlier.
+            self.mark_diverged(LogId::default(), self.log.base().index + 1);
             return self.report_missing(before, 0, true);
         }
-        self.report_missing(before, behind, false);
+        self.report_missing(before, match_hint, false);
     }
 
-    /// Appends new entries, and cuts off those that differ. False if this replica has diverged.
-    fn take_entries(&mut self, entries: &[Arc<Entry>]) -> bool {
+    /// Appends new entries, truncating conflicting ones. Returns false if this replica has diverged.
+    fn append_entries(&mut self, entries: &[Arc<Entry>]) -> bool {
         for entry in entries {
-            let held = self.log.before();
-            if entry.index <= held.index {
-                if entry.index == held.index && entry.term != held.term {
-                    self.diverge(LogId::default(), held.index + 1);
+            let base = self.log.base();
+            if entry.index <= base.index {
+                if entry.index == base.index && entry.term != base.term {
+                    self.mark_diverged(LogId::default(), base.index + 1);
                     return false;
                 }
                 continue;
             }
             match self.log.term_at(entry.index) {
                 Some(term) if term == entry.term => continue,
-                Some(_) if !self.cut_off(entry.index) => return false,
+                Some(_) if !self.truncate_conflict(entry.index) => return false,
                 _ => {}
             }
             let at = entry.id();
@@ -213,93 +214,100 @@ impl Replica {
         true
     }
 
-    /// Cuts the log off at `from` to make room for the leader's entry. False if the entry there has been applied: then
-    /// this replica has diverged.
-    fn cut_off(&mut self, from: Index) -> bool {
-        let behind = self.log.id_at(from - 1).unwrap_or_default();
-        if from <= self.applying && !self.breaks(Mutation::KeepDiverged) {
-            self.diverge(behind, from);
+    /// Truncates the log at a conflicting entry. Returns false if that entry has been applied, which means that this
+    /// replica has diverged.
+    fn truncate_conflict(&mut self, from: Index) -> bool {
+        let last_common = self.log.id_at(from - 1).unwrap_or_default();
+        if from <= self.applying && !self.has_mutation(Mutation::KeepDiverged) {
+            self.mark_diverged(last_common, from);
             return false;
         }
         self.revoke_commit(from);
-        let cut = self.truncate(from);
+        let removed = self.truncate(from);
         if !self.log.configuration().writes_survive() {
-            // These entries may have been acknowledged by a leader that was alone.
-            self.write_lost(cut, behind);
+            // An isolated leader may have acknowledged these entries.
+            self.record_lost_writes(removed, last_common);
         }
         true
     }
 
-    /// The applied state is not that of the leader's log (rule 10): names the entries that are lost, and makes this
-    /// replica void until a snapshot has replaced the state.
-    pub(super) fn diverge(&mut self, behind: LogId, from: Index) {
+    /// Handles an applied state that conflicts with the leader's log (rule 10): records the lost entries, and marks the
+    /// replica void until a snapshot replaces its state.
+    pub(super) fn mark_diverged(&mut self, last_common: LogId, from: Index) {
         let lost = self.log.slice(from, self.log.last().index, usize::MAX);
         let entries = lost.iter().filter(|entry| entry.is_command()).count() as u64;
-        self.trace(|| Event::Diverged { behind, entries });
+        self.trace(|| Event::Diverged {
+            behind: last_common,
+            entries,
+        });
         self.emit_records();
-        self.write_lost(lost, behind);
+        self.record_lost_writes(lost, last_common);
         self.state.void = true;
         self.record_state();
-        self.following.verified = 0;
+        self.following.matched = 0;
     }
 
-    /// The applied state cannot be relied on, though the log can (rule 13). A snapshot replaces both, and may be of an
-    /// index before what was reported here: until that is stored again, this replica does not count.
-    pub(super) fn distrust(&mut self) {
+    /// Marks the applied state as corrupt, although the log is valid (rule 13). The snapshot that replaces both may be
+    /// older than what this replica has reported, so it is also flagged until it has caught up.
+    pub(super) fn mark_corrupt(&mut self) {
         if !self.log.configuration().writes_survive() {
             // Entries beyond the leader's log may have been acknowledged, and are lost with the rest.
-            let behind = self.log.id_at(self.following.verified).unwrap_or_default();
+            let last_common = self.log.id_at(self.following.matched).unwrap_or_default();
             let last = self.log.last().index;
-            let lost = self.log.slice(behind.index + 1, last, usize::MAX);
+            let lost = self.log.slice(last_common.index + 1, last, usize::MAX);
             self.emit_records();
-            self.write_lost(lost, behind);
+            self.record_lost_writes(lost, last_common);
         }
         self.state.void = true;
-        self.flag();
-        self.following.verified = 0;
+        self.flag_possible_loss();
+        self.following.matched = 0;
     }
 
-    /// Stops leading, campaigning and counting towards quorums, as the store lacks some of what this replica has promised.
+    /// Stops leading, campaigning and counting towards quorums, because the store has lost state that this replica had
+    /// reported as durable.
     pub(super) fn flag_rolled_back(&mut self) {
-        self.resign("its data directory was rolled back");
-        self.flag();
+        self.step_down("its data directory was rolled back");
+        self.flag_possible_loss();
     }
 
-    /// Flags this replica as one that may have forgotten entries (rule 9).
-    fn flag(&mut self) {
-        self.state.amnesiac = true;
+    /// Flags this replica as possibly having lost entries (rule 9).
+    fn flag_possible_loss(&mut self) {
+        self.state.flagged = true;
         self.record_state();
-        self.following.nonce = Some(self.random.next());
-        self.following.remembers_at = None;
+        self.following.nonce = Some(self.rng.next());
+        self.following.clear_flag_at = None;
     }
 
-    pub(super) fn write_lost(&mut self, mut entries: Vec<Arc<Entry>>, behind: LogId) {
+    pub(super) fn record_lost_writes(&mut self, mut entries: Vec<Arc<Entry>>, last_common: LogId) {
         entries.retain(|entry| entry.is_command());
         if !entries.is_empty() {
-            self.out.push(Effect::WriteLost { entries, behind });
+            self.out.push(Effect::WriteLost {
+                entries,
+                last_common,
+            });
         }
     }
 
-    /// Takes the commit index of this term's leader.
-    pub(super) fn take_commit(&mut self, upto: Index) {
+    /// Adopts the commit index of the current term's leader.
+    pub(super) fn handle_commit(&mut self, upto: Index) {
         if !self.is_leader() && !self.state.void {
-            self.commit_upto(upto.min(self.following.verified));
+            self.commit_upto(upto.min(self.following.matched));
         }
     }
 
     /// Whether this replica follows a leader, and has much to receive or apply before it can serve a strong read.
     pub fn is_far_behind(&self) -> bool {
-        let Following {
+        let FollowerState {
             leader,
             leader_commit,
-            verified,
+            matched,
             ..
         } = self.following;
         leader.is_some()
-            && (leader_commit > verified || leader_commit >= self.applied.index + MAX_CURRENT_LAG)
+            && (leader_commit > matched || leader_commit >= self.applied.index + MAX_APPLY_LAG)
     }
 
-    /// Whether this replica follows a leader closely.
+    /// Whether this replica is an up-to-date follower with a working disk.
     pub fn is_current(&self) -> bool {
         self.following.leader.is_some()
             && !self.is_far_behind()
@@ -307,7 +315,8 @@ impl Replica {
             && !self.disk.is_stalled
     }
 
-    /// Reports the entries after an index as applied, if the leader may be waiting for that to send more.
+    /// Accounts for the entries applied after index `after`, and reports them once the leader's flow control may be waiting
+    /// for that.
     pub(super) fn report_applied(&mut self, after: Index) {
         if self.following.leader.is_none() {
             return;
@@ -328,77 +337,82 @@ impl Replica {
         }
     }
 
-    /// Notes that a current leader has answered the nonce: once everything that it had then is stored, nothing that
+    /// Handles a current leader's echo of the nonce. Once the leader's log as of the echo is durable here, no entry that
     /// this replica ever reported to it is missing (rule 9).
-    fn take_nonce(&mut self, answer: Option<(u64, Index)>) {
-        if let (Some(mine), Some((nonce, last))) = (self.following.nonce, answer)
-            && mine == nonce
-            && self.following.remembers_at.is_none()
+    fn handle_nonce_echo(&mut self, echo: Option<(u64, Index)>) {
+        if let (Some(expected), Some((nonce, last))) = (self.following.nonce, echo)
+            && expected == nonce
+            && self.following.clear_flag_at.is_none()
         {
-            self.following.remembers_at = Some(last);
+            self.following.clear_flag_at = Some(last);
         }
-        self.remember();
+        self.maybe_clear_flag();
     }
 
-    pub(super) fn remember(&mut self) {
-        let stored = self.appends.stored().min(self.following.verified);
-        if self.following.remembers_at.is_some_and(|at| stored >= at) {
+    pub(super) fn maybe_clear_flag(&mut self) {
+        let stored = self.appends.stored().min(self.following.matched);
+        if self.following.clear_flag_at.is_some_and(|at| stored >= at) {
             self.following.nonce = None;
-            self.following.remembers_at = None;
-            self.state.amnesiac = false;
+            self.following.clear_flag_at = None;
+            self.state.flagged = false;
             self.record_state();
             self.trace(|| Event::Remembered);
         }
     }
 
-    /// Reports entries that are durable now: the leader may count them.
+    /// Reports newly durable entries, so that the leader can count them.
     pub(super) fn report_stored(&mut self) {
-        self.remember();
-        let is_settled = self.records.is_empty() && self.appends.outstanding_since_ms().is_none();
-        if self.following.owes_report && self.following.leader.is_some() {
-            self.following.owes_report = !is_settled;
+        self.maybe_clear_flag();
+        let is_all_durable =
+            self.records.is_empty() && self.appends.outstanding_since_ms().is_none();
+        if self.following.needs_report && self.following.leader.is_some() {
+            self.following.needs_report = !is_all_durable;
             self.report_stored_now();
         }
     }
 
     pub(super) fn report_stored_now(&mut self) {
-        let stored = if self.breaks(Mutation::CountUnsynced) {
+        let stored = if self.has_mutation(Mutation::CountUnsynced) {
             self.log.last().index
         } else {
             self.appends.stored()
         };
-        let report = self.report(stored.min(self.following.verified), None);
+        let report = self.build_report(stored.min(self.following.matched), None);
         self.following.unreported_bytes = 0;
-        self.send_to_leader(report);
+        self.send_report(report);
     }
 
-    fn report_missing(&mut self, before: Index, behind: Index, snapshot: bool) {
-        let missing = Missing {
-            before,
-            behind,
-            snapshot,
+    fn report_missing(&mut self, prev_index: Index, match_hint: Index, needs_snapshot: bool) {
+        let missing = LogMismatch {
+            prev_index,
+            match_hint,
+            needs_snapshot,
         };
-        let report = self.report(0, Some(missing));
-        self.send_to_leader(report);
+        let report = self.build_report(0, Some(missing));
+        self.send_report(report);
     }
 
-    fn send_to_leader(&mut self, report: Report) {
-        self.tell_leader(Body::Report(report));
+    fn send_report(&mut self, report: FollowerReport) {
+        self.send_to_leader(Body::Report(report));
     }
 
-    pub(super) fn tell_leader(&mut self, body: Body) {
+    pub(super) fn send_to_leader(&mut self, body: Body) {
         if let Some(leader) = self.following.leader {
             self.send(leader, body);
         }
     }
 
-    /// Asks the leader about a sender that is not a member here: where writes may be lost, only the leader can tell
-    /// which replicas are removed for good.
-    pub(super) fn pass_on_strangers(&mut self, message: &Message) {
+    /// Forwards a probe to the leader on behalf of a sender that is not in the local configuration. If W + E <= N, only the
+    /// leader can determine which replicas are permanently removed.
+    pub(super) fn forward_non_member_probe(&mut self, message: &Message) {
         let from = message.from;
-        let is_stranger = self.log.configuration().member(from.node) != Some(from);
-        let again = matches!(message.body, Body::Probe { passed_on: true });
-        let Some(leader) = self.following.leader.filter(|_| is_stranger && !again) else {
+        let is_non_member = self.log.configuration().member(from.node) != Some(from);
+        let is_forwarded = matches!(message.body, Body::Probe { forwarded: true });
+        let Some(leader) = self
+            .following
+            .leader
+            .filter(|_| is_non_member && !is_forwarded)
+        else {
             return;
         };
         self.send_message(Message {
@@ -406,18 +420,22 @@ impl Replica {
             from,
             to: leader,
             term: 0,
-            body: Body::Probe { passed_on: true },
+            body: Body::Probe { forwarded: true },
         });
     }
 
-    pub(super) fn report(&self, stored: Index, missing: Option<Missing>) -> Report {
-        let forgets = !self.breaks(Mutation::ForgetAmnesia);
-        Report {
+    pub(super) fn build_report(
+        &self,
+        stored: Index,
+        mismatch: Option<LogMismatch>,
+    ) -> FollowerReport {
+        let reports_nonce = !self.has_mutation(Mutation::ForgetAmnesia);
+        FollowerReport {
             stored,
-            missing,
+            mismatch,
             applied: self.applied.index,
             round: self.following.round,
-            nonce: self.following.nonce.filter(|_| forgets),
+            nonce: self.following.nonce.filter(|_| reports_nonce),
             wall_ms: self.now.wall_ms,
             is_read_only: self.is_read_only,
         }

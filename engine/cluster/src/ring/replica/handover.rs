@@ -1,40 +1,40 @@
-//! Planned changes of the leader: choosing a successor, asking it to campaign, and its answer (rule 7).
+//! Leadership transfer (handover): choosing a successor, requesting that it campaign, and handling its response (rule 7).
 
-use super::leadership::{Follower, Leadership};
+use super::leadership::{FollowerProgress, Leadership};
 use super::{Replica, Role};
 use crate::ring::ids::NodeId;
 use crate::ring::membership::Member;
 use crate::ring::message::Body;
 use trilith_store::sorted::{SortedMap, sort_short};
 
-/// Election timeouts after which a handover that has not come about is called off.
-const HANDOVER_PATIENCE: u64 = 2;
+/// The number of election timeouts after which an incomplete handover is cancelled.
+const MAX_HANDOVER_ELECTION_TIMEOUTS: u64 = 2;
 
-/// A handover of leadership that is under way.
+/// A leadership transfer in progress.
 pub(super) struct Handover {
     pub to: NodeId,
     pub until_ms: u64,
-    pub asked: bool,
+    pub is_requested: bool,
 }
 
-/// What the health of a follower's node means for its right to lead.
+/// A follower's eligibility for leadership, derived from the health of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// It may lead.
+pub enum Eligibility {
+    /// The follower may become leader.
     Fit,
-    /// It has failed repeatedly, and takes over only from a leader that has to leave (rule 20).
+    /// The follower has failed repeatedly, and takes over only from a leader that has to leave (rule 20).
     OnProbation,
-    /// Only other members reach it, so it can vote for one of them. This is reported only while this node's disk has
-    /// stalled, because the thread that hangs may be the one that serves a connection.
+    /// Only other members reach the follower, so it can vote for one of them. Reported only while this node's disk has
+    /// stalled, because the blocked thread may be the one that serves a connection.
     Detached,
-    /// It must not lead, but can vote.
+    /// The follower must not lead, but can vote.
     Unfit,
-    /// It must not lead, and may be unable to store a vote.
+    /// The follower must not lead, and may be unable to persist a vote.
     Unwritable,
 }
 
 impl Leadership {
-    /// How far the members' median clock is ahead of this one.
+    /// The median offset of the members' wall clocks from the leader's.
     fn median_skew_ms(&self) -> i64 {
         let skews = self.followers.values().map(|follower| follower.skew_ms);
         let mut skews: Vec<i64> = skews.chain([0]).collect();
@@ -44,12 +44,12 @@ impl Leadership {
 }
 
 impl Replica {
-    /// Tells a leader which followers are not [fit](Standing::Fit).
-    pub fn set_standings(&mut self, standings: &SortedMap<NodeId, Standing>) {
+    /// Updates the leader's list of followers that are not [fit](Eligibility::Fit).
+    pub fn set_eligibility(&mut self, by_node: &SortedMap<NodeId, Eligibility>) {
         if let Role::Leader(leadership) = &mut self.role {
             for follower in leadership.followers.values_mut() {
-                let standing = standings.get(&follower.member.node);
-                follower.standing = standing.copied().unwrap_or(Standing::Fit);
+                let eligibility = by_node.get(&follower.member.node);
+                follower.eligibility = eligibility.copied().unwrap_or(Eligibility::Fit);
             }
         }
     }
@@ -57,8 +57,8 @@ impl Replica {
     pub(super) fn hand_over(&mut self, to: Option<NodeId>) {
         let best = to.or_else(|| self.best_successor());
         let now_ms = self.now.monotonic_ms;
-        let until_ms = now_ms + HANDOVER_PATIENCE * self.options.election_ms;
-        let is_staying = best.is_some_and(|to| self.log.configuration().is_staying(to));
+        let until_ms = now_ms + MAX_HANDOVER_ELECTION_TIMEOUTS * self.options.election_ms;
+        let is_staying = best.is_some_and(|to| self.log.configuration().is_incoming_voter(to));
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
@@ -70,43 +70,52 @@ impl Replica {
             leadership.handover = Some(Handover {
                 to,
                 until_ms,
-                asked: false,
+                is_requested: false,
             });
-            leadership.has_offered = true;
+            leadership.has_tried_handover = true;
             self.drive_handover();
         }
     }
 
-    /// The voter with the most entries, of those that are heard and could lead. One that has declined comes last.
+    /// Returns the reachable, eligible voter with the most entries. Voters that have declined a handover rank last.
     pub(super) fn best_successor(&self) -> Option<NodeId> {
         let Role::Leader(leadership) = &self.role else {
             return None;
         };
         let configuration = self.log.configuration();
-        let heard = leadership.followers.values().filter(|follower| {
-            configuration.is_staying(follower.member.node)
+        let candidates = leadership.followers.values().filter(|follower| {
+            configuration.is_incoming_voter(follower.member.node)
                 && follower.nonce.is_none()
                 && !follower.is_read_only
-                && matches!(follower.standing, Standing::Fit | Standing::OnProbation)
-                && self.has_heard(follower)
+                && matches!(
+                    follower.eligibility,
+                    Eligibility::Fit | Eligibility::OnProbation
+                )
+                && self.is_reachable(follower)
         });
-        heard
-            .max_by_key(|it| (!it.has_declined, it.standing == Standing::Fit, it.stored))
+        candidates
+            .max_by_key(|peer| {
+                (
+                    !peer.has_declined,
+                    peer.eligibility == Eligibility::Fit,
+                    peer.stored,
+                )
+            })
             .map(|follower| follower.member.node)
     }
 
-    pub(super) fn has_heard(&self, follower: &Follower) -> bool {
+    pub(super) fn is_reachable(&self, follower: &FollowerProgress) -> bool {
         let since_ms = self
             .now
             .monotonic_ms
             .saturating_sub(self.options.election_ms);
         follower
-            .heard_ms
-            .is_some_and(|heard_ms| heard_ms + follower.slack_ms >= since_ms)
+            .last_seen_ms
+            .is_some_and(|last_seen_ms| last_seen_ms + follower.slack_ms >= since_ms)
     }
 
-    /// Asks the successor to campaign once it has all entries and no write is pending here. A stalled disk may never let
-    /// the writes finish, so the successor's log decides them instead.
+    /// Requests that the successor campaign, once it has all entries and no write is pending. On a stalled disk the writes
+    /// may never finish, so the successor's log resolves them instead.
     pub(super) fn drive_handover(&mut self) {
         let (last, is_stalled) = (self.log.last().index, self.disk.is_stalled);
         let Role::Leader(leadership) = &mut self.role else {
@@ -122,21 +131,21 @@ impl Replica {
             })
             .map(|follower| follower.member);
         if let Some(member) = ready
-            && !handover.asked
+            && !handover.is_requested
         {
-            handover.asked = true;
+            handover.is_requested = true;
             self.send(member, Body::Handover);
         }
     }
 
-    /// The successor that has been asked to campaign. Nothing is appended meanwhile: it would lose the election for
-    /// lack of that entry, after deposing this leader.
-    pub(super) fn asked_successor(&self) -> Option<NodeId> {
+    /// The successor that has been requested to campaign, if any. Nothing is appended meanwhile: lacking that entry, the
+    /// successor would depose this leader and then lose the election.
+    pub(super) fn campaigning_successor(&self) -> Option<NodeId> {
         let Role::Leader(leadership) = &self.role else {
             return None;
         };
         let handover = leadership.handover.as_ref()?;
-        handover.asked.then_some(handover.to)
+        handover.is_requested.then_some(handover.to)
     }
 
     /// Makes this replica decline handovers from now on, because its node is shutting down.
@@ -145,8 +154,8 @@ impl Replica {
     }
 
     /// Campaigns at the leader's request.
-    pub(super) fn take_handover(&mut self, from: Member) {
-        // Earlier versions cannot decode this reply, and would accept no writes until the handover times out.
+    pub(super) fn handle_handover(&mut self, from: Member) {
+        // Earlier versions cannot decode this response, and would accept no writes until the handover times out.
         if (self.is_stopping || self.disk.is_stalled) && self.is_upgraded {
             return self.send(from, Body::HandoverDeclined);
         }
@@ -155,8 +164,8 @@ impl Replica {
         }
     }
 
-    /// Goes on leading, as the successor will not campaign.
-    pub(super) fn take_declined(&mut self, from: NodeId) {
+    /// Cancels the handover, because the successor will not campaign.
+    pub(super) fn handle_handover_declined(&mut self, from: NodeId) {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
@@ -166,7 +175,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn call_off_handover(&mut self) {
+    pub(super) fn expire_handover(&mut self) {
         let now_ms = self.now.monotonic_ms;
         if let Role::Leader(leadership) = &mut self.role {
             leadership
@@ -175,23 +184,27 @@ impl Replica {
         }
     }
 
-    /// The node that should take over from a leader that is not among `nodes`, before these become the voters: a leader
-    /// that leaves while it leads leaves the range without one until another is elected. `None` if no node can take
-    /// over, or once a handover was tried.
+    /// Returns the node to hand over to before `nodes`, which exclude this leader, become the voters. Otherwise the range
+    /// would have no leader until the next election. `None` if no node can take over, or if a handover has already been
+    /// attempted.
     pub fn successor_among(&self, nodes: &[NodeId]) -> Option<NodeId> {
         let Role::Leader(leadership) = &self.role else {
             return None;
         };
         let configuration = self.log.configuration();
-        let may_try = !nodes.contains(&self.me.node) && !leadership.has_offered;
+        let may_try = !nodes.contains(&self.me.node) && !leadership.has_tried_handover;
         let median = leadership.median_skew_ms();
-        let can = |node: &&NodeId| {
-            configuration.is_staying(**node) && self.could_lead(leadership, **node, median)
+        let can_take_over = |node: &&NodeId| {
+            configuration.is_incoming_voter(**node) && self.could_lead(leadership, **node, median)
         };
-        nodes.iter().find(can).copied().filter(|_| may_try)
+        nodes
+            .iter()
+            .find(can_take_over)
+            .copied()
+            .filter(|_| may_try)
     }
 
-    /// Whether leadership should go to the voter that placement prefers, which is heard and can take over.
+    /// Whether leadership should be transferred to the preferred voter, which is reachable and eligible.
     pub fn has_better_leader(&self) -> bool {
         let Role::Leader(leadership) = &self.role else {
             return false;
@@ -203,19 +216,18 @@ impl Replica {
             .is_some_and(|node| node != self.me.node && self.could_lead(leadership, node, median))
     }
 
-    /// Whether a follower is heard and fit, has forgotten nothing, accepts entries, and has a clock close to the members'
-    /// median.
+    /// Whether a follower is reachable, fit, unflagged and writable, and has a clock close to the members' median.
     fn could_lead(&self, leadership: &Leadership, node: NodeId, median_skew_ms: i64) -> bool {
         leadership.followers.get(&node).is_some_and(|follower| {
-            let is_sound = follower.nonce.is_none()
+            let is_eligible = follower.nonce.is_none()
                 && !follower.is_read_only
-                && follower.standing == Standing::Fit;
-            is_sound && !self.is_skewed(follower, median_skew_ms) && self.has_heard(follower)
+                && follower.eligibility == Eligibility::Fit;
+            is_eligible && !self.is_skewed(follower, median_skew_ms) && self.is_reachable(follower)
         })
     }
 
-    fn is_skewed(&self, follower: &Follower, median_skew_ms: i64) -> bool {
-        follower.skew_ms.abs_diff(median_skew_ms) > self.options.skew_ms
+    fn is_skewed(&self, follower: &FollowerProgress, median_skew_ms: i64) -> bool {
+        follower.skew_ms.abs_diff(median_skew_ms) > self.options.max_skew_ms
     }
 
     /// The followers that would hand leadership back because of their clocks. Empty unless this is the leader.
@@ -225,33 +237,33 @@ impl Replica {
         };
         let median = leadership.median_skew_ms();
         let skewed = self
-            .followed()
+            .followers()
             .filter(|follower| self.is_skewed(follower, median));
         skewed.map(|follower| follower.member.node).collect()
     }
 
-    /// Once a second, hands leadership over if placement or the clocks call for it.
-    pub(super) fn look_around(&mut self) {
-        let (now_ms, skew_ms) = (self.now.monotonic_ms, self.options.skew_ms);
+    /// Once a second, hands over leadership to the preferred leader, or away from a skewed clock.
+    pub(super) fn check_leader_placement(&mut self) {
+        let (now_ms, skew_ms) = (self.now.monotonic_ms, self.options.max_skew_ms);
         let last = self.log.last().index;
         let configuration = self.log.configuration().clone();
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        if now_ms < leadership.next_look_ms || leadership.handover.is_some() {
+        if now_ms < leadership.next_placement_check_ms || leadership.handover.is_some() {
             return;
         }
-        leadership.next_look_ms = now_ms + 1000;
+        leadership.next_placement_check_ms = now_ms + 1000;
         let median = leadership.median_skew_ms();
-        // `review_disk` hands these over.
+        // `check_disk` handles the handover in these cases.
         if self.is_read_only || self.disk.is_stalled {
             return;
         }
-        let is_off = median.unsigned_abs() > skew_ms;
+        let is_own_clock_skewed = median.unsigned_abs() > skew_ms;
         let Role::Leader(leadership) = &self.role else {
             return;
         };
-        let can_take_it = |node: NodeId| {
+        let can_take_over = |node: NodeId| {
             let follower = leadership.followers.get(&node);
             let has_all = follower.is_some_and(|follower| follower.stored >= last);
             has_all && self.could_lead(leadership, node, median)
@@ -261,8 +273,8 @@ impl Replica {
             .members
             .first()
             .map(|member| member.node);
-        let to_preferred = preferred.filter(|&node| node != self.me.node && can_take_it(node));
-        let away = || {
+        let to_preferred = preferred.filter(|&node| node != self.me.node && can_take_over(node));
+        let any_successor = || {
             let voters = configuration
                 .voters
                 .members
@@ -270,9 +282,13 @@ impl Replica {
                 .map(|member| member.node);
             voters
                 .into_iter()
-                .find(|&node| node != self.me.node && can_take_it(node))
+                .find(|&node| node != self.me.node && can_take_over(node))
         };
-        let to = if is_off { away() } else { to_preferred };
+        let to = if is_own_clock_skewed {
+            any_successor()
+        } else {
+            to_preferred
+        };
         if to.is_some() && !configuration.is_joint() {
             self.hand_over(to);
         }

@@ -1,69 +1,70 @@
-//! The follower's side of a snapshot: storing its parts in order, and installing it (rules 10, 13).
+//! The follower's side of a snapshot transfer: stores the chunks in order, and installs the snapshot (rules 10, 13).
 
 use bytes::Bytes;
 
-use super::log::term_by;
-use super::snapshots::WINDOW;
-use super::{RangeLog, Replica};
+use super::log::term_at_index;
+use super::snapshots::MAX_INFLIGHT_CHUNKS;
+use super::{MemoryLog, Replica};
 use crate::ring::effect::{Effect, HardState};
 use crate::ring::ids::{Index, LogId};
 use crate::ring::membership::Member;
-use crate::ring::message::{Body, Chunk, SnapshotHead};
+use crate::ring::message::{Body, SnapshotHead, SnapshotPart};
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
 /// A snapshot that is being received.
-pub(super) struct Incoming {
+pub(super) struct IncomingSnapshot {
     head: SnapshotHead,
-    /// The part that the store needs next. A guess until it has answered: it may have parts from before a restart.
+    /// The chunk that the store needs next. An estimate until the store has responded, as it may have chunks from before a
+    /// restart.
     next: u64,
-    /// Parts that wait for their turn, and whether each is the last.
+    /// The received chunks that are not stored yet, by number, each with whether it is the last.
     waiting: SortedMap<u64, (Bytes, bool)>,
-    /// Whether the entries that it loses were named.
-    has_named: bool,
+    /// Whether the entries that the snapshot discards have been recorded as lost writes.
+    has_recorded_losses: bool,
     pub is_installing: bool,
 }
 
-/// Whether the store has parts of a snapshot.
+/// Whether the store holds chunks of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Chunks {
+pub(super) enum ChunkState {
     None,
     Stored,
-    /// It is storing one, and gets no other order about them until it has answered.
+    /// A chunk is being written. No other snapshot effect is emitted until that completes.
     Storing,
 }
 
 impl Replica {
-    /// Records that the store has parts of a snapshot from before a restart.
-    pub fn note_stored_chunks(&mut self) {
-        self.chunks = Chunks::Stored;
+    /// Records that the store has snapshot chunks from before a restart.
+    pub fn mark_partial_snapshot(&mut self) {
+        self.chunk_state = ChunkState::Stored;
     }
 
-    /// Drops the parts of a snapshot that is no longer needed.
+    /// Drops the chunks of a snapshot that is no longer needed.
     pub(super) fn discard_chunks(&mut self) {
         self.following.incoming = None;
-        if self.chunks == Chunks::Stored {
-            self.chunks = Chunks::None;
-            self.out.push(Effect::DiscardChunks);
+        if self.chunk_state == ChunkState::Stored {
+            self.chunk_state = ChunkState::None;
+            self.out.push(Effect::DiscardParts);
         }
     }
 
-    pub(super) fn take_chunk(&mut self, from: Member, chunk: Chunk) {
+    pub(super) fn handle_chunk(&mut self, from: Member, chunk: SnapshotPart) {
         if self.is_leader() {
             return;
         }
         self.follow(from);
         self.following.leader_commit = self.following.leader_commit.max(chunk.head.at.index);
         if self.is_read_only {
-            let report = self.report(0, None);
-            return self.tell_leader(Body::Report(report));
+            let report = self.build_report(0, None);
+            return self.send_to_leader(Body::Report(report));
         }
-        if self.was_taken_back(&chunk) {
-            self.diverge(LogId::default(), self.log.before().index + 1);
+        if self.is_applied_entry_lost(&chunk) {
+            self.mark_diverged(LogId::default(), self.log.base().index + 1);
         }
         let at = chunk.head.at;
-        if !self.state.void && self.has(at, &chunk) {
-            self.following.verified = self.following.verified.max(at.index);
+        if !self.state.void && self.covers_snapshot(at, &chunk) {
+            self.following.matched = self.following.matched.max(at.index);
             self.commit_upto(at.index);
             return self.report_stored_now();
         }
@@ -71,40 +72,47 @@ impl Replica {
         self.store_next_chunk();
     }
 
-    fn queue_chunk(&mut self, chunk: Chunk) {
+    fn queue_chunk(&mut self, chunk: SnapshotPart) {
         let (id, number) = (chunk.head.id, chunk.number);
-        let known = self
+        let existing = self
             .following
             .incoming
             .take()
-            .filter(|known| known.head.id == id);
-        let mut incoming = known.unwrap_or_else(|| Incoming {
+            .filter(|existing| existing.head.id == id);
+        let mut incoming = existing.unwrap_or_else(|| IncomingSnapshot {
             head: chunk.head.clone(),
-            next: if number < WINDOW { 0 } else { number },
+            next: if number < MAX_INFLIGHT_CHUNKS {
+                0
+            } else {
+                number
+            },
             waiting: SortedMap::new(),
-            has_named: false,
+            has_recorded_losses: false,
             is_installing: false,
         });
-        if number == 0 && !std::mem::replace(&mut incoming.has_named, true) {
-            self.name_what_a_snapshot_loses(&chunk);
+        if number == 0 && !std::mem::replace(&mut incoming.has_recorded_losses, true) {
+            self.record_snapshot_losses(&chunk);
         }
         let next = incoming.next;
-        if number.checked_sub(next).is_some_and(|ahead| ahead < WINDOW) {
+        if number
+            .checked_sub(next)
+            .is_some_and(|ahead| ahead < MAX_INFLIGHT_CHUNKS)
+        {
             incoming.waiting.insert(number, (chunk.bytes, chunk.last));
         }
         self.following.incoming = Some(incoming);
-        if number != next && self.chunks != Chunks::Storing {
-            self.tell_leader(Body::ChunkStored { id, next });
+        if number != next && self.chunk_state != ChunkState::Storing {
+            self.send_to_leader(Body::PartStored { id, next });
         }
     }
 
     fn store_next_chunk(&mut self) {
-        if self.chunks != Chunks::Storing
+        if self.chunk_state != ChunkState::Storing
             && let Some(incoming) = &mut self.following.incoming
             && let Some((bytes, last)) = incoming.waiting.remove(&incoming.next)
         {
-            self.chunks = Chunks::Storing;
-            self.out.push(Effect::ChunkStore {
+            self.chunk_state = ChunkState::Storing;
+            self.out.push(Effect::StorePart {
                 id: incoming.head.id,
                 number: incoming.next,
                 bytes,
@@ -113,54 +121,55 @@ impl Replica {
         }
     }
 
-    /// Whether the leader's log has another entry where this replica has applied a committed one. Only the crash of
-    /// enough machines undoes a commit; after that the leader may have too few entries to show it otherwise.
-    fn was_taken_back(&self, chunk: &Chunk) -> bool {
-        let theirs = term_by(&chunk.terms, self.applied.index);
+    /// Whether the leader's log conflicts with a committed entry that this replica has applied. Only the crash of enough
+    /// machines undoes a commit, after which the leader may have too few entries to reveal the conflict by an append.
+    fn is_applied_entry_lost(&self, chunk: &SnapshotPart) -> bool {
+        let leader_term = term_at_index(&chunk.terms, self.applied.index);
         !self.state.void
             && self.log.configuration().writes_survive()
-            && theirs.is_some_and(|term| term != self.applied.term)
+            && leader_term.is_some_and(|term| term != self.applied.term)
     }
 
     /// Whether this replica already has everything in a snapshot.
-    fn has(&self, at: LogId, chunk: &Chunk) -> bool {
+    fn covers_snapshot(&self, at: LogId, chunk: &SnapshotPart) -> bool {
         if self.log.configuration().writes_survive() {
-            // Applied entries are committed, so they are the leader's.
+            // Applied entries are committed, so they match the leader's log.
             return at.index <= self.applied.index || self.log.term_at(at.index) == Some(at.term);
         }
         let agrees = self
             .log
-            .common_with(&chunk.terms, Index::MAX)
+            .last_common(&chunk.terms, Index::MAX)
             .is_some_and(|common| common.index >= self.applied.index.min(at.index));
         agrees && self.log.term_at(at.index) == Some(at.term)
     }
 
-    /// Names the entries that a snapshot skips, where acknowledged writes may be lost (rule 10).
-    fn name_what_a_snapshot_loses(&mut self, chunk: &Chunk) {
+    /// If W + E <= N, records the local entries that a snapshot discards as lost writes (rule 10).
+    fn record_snapshot_losses(&mut self, chunk: &SnapshotPart) {
         if self.log.configuration().writes_survive() || self.state.void {
             return;
         }
-        let behind = self
+        let last_common = self
             .log
-            .common_with(&chunk.terms, Index::MAX)
+            .last_common(&chunk.terms, Index::MAX)
             .unwrap_or_default();
         let lost = self.log.slice(
-            behind.index.max(self.log.before().index) + 1,
+            last_common.index.max(self.log.base().index) + 1,
             self.log.last().index,
             usize::MAX,
         );
-        self.write_lost(lost, behind);
+        self.record_lost_writes(lost, last_common);
     }
 
-    pub(super) fn chunk_stored(&mut self, id: u64, next: Option<u64>) {
-        self.chunks = Chunks::Stored;
+    pub(super) fn on_chunk_stored(&mut self, id: u64, next: Option<u64>) {
+        self.chunk_state = ChunkState::Stored;
         let incoming = self.following.incoming.as_mut();
         match (incoming.filter(|incoming| incoming.head.id == id), next) {
             (Some(incoming), Some(next)) => {
                 incoming.next = next;
-                let is_in_window = |number: &u64| (next..next + WINDOW).contains(number);
+                let is_in_window =
+                    |number: &u64| (next..next + MAX_INFLIGHT_CHUNKS).contains(number);
                 incoming.waiting.retain(|number, _| is_in_window(number));
-                self.tell_leader(Body::ChunkStored { id, next });
+                self.send_to_leader(Body::PartStored { id, next });
             }
             (Some(incoming), None) => {
                 incoming.is_installing = true;
@@ -177,7 +186,7 @@ impl Replica {
         self.store_next_chunk();
     }
 
-    pub(super) fn snapshot_installed(&mut self, id: u64) {
+    pub(super) fn on_snapshot_installed(&mut self, id: u64) {
         let Some(incoming) = self
             .following
             .incoming
@@ -192,26 +201,26 @@ impl Replica {
             configured_at,
             ..
         } = incoming.head;
-        self.chunks = Chunks::None;
-        self.give_up_undecided();
-        self.log = RangeLog::new(at, time_ms, vec![(configured_at, configuration)]);
+        self.chunk_state = ChunkState::None;
+        self.abandon_undecided();
+        self.log = MemoryLog::new(at, time_ms, vec![(configured_at, configuration)]);
         // The clock may have stepped back in the entries that the snapshot replaces.
         self.clock = None;
-        self.appends.replace(at.index);
-        self.unsecured_from = Index::MAX;
+        self.appends.reset(at.index);
+        self.at_risk_from = Index::MAX;
         self.state.void = false;
         self.commit = at.index;
         self.applying = at.index;
         self.applied = at;
         self.applied_time_ms = time_ms;
         self.flushed = at.index;
-        self.following.verified = at.index;
-        self.following.owes_report = false;
+        self.following.matched = at.index;
+        self.following.needs_report = false;
         self.trace(|| Event::SnapshotInstalled { at });
         self.configuration_changed();
-        self.remember();
+        self.maybe_clear_flag();
         self.report_stored_now();
-        // Answers that came during the installation were dropped.
-        self.ask_again();
+        // Read index responses that arrived during the installation were dropped.
+        self.resend_read_requests();
     }
 }

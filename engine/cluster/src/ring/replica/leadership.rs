@@ -1,15 +1,15 @@
-//! What a leader keeps while it leads, and how it steps down (rules 6, 7).
+//! The leader's state, and the conditions under which it steps down (rules 6, 7).
 
 use std::collections::VecDeque;
 
-use super::catch_up::Unapplied;
-use super::fence::Fence;
-use super::handover::{Handover, Standing};
-use super::reads::Rounds;
-use super::scrub::Findings;
-use super::snapshots::Outgoing;
+use super::catch_up::UnappliedWindow;
+use super::gate::WriteGate;
+use super::handover::{Eligibility, Handover};
+use super::reads::ReadRounds;
+use super::scrub::ScrubDigests;
+use super::snapshots::OutgoingSnapshot;
 use super::voter_clocks::{FollowerClock, VoterClocks};
-use super::writes::Writes;
+use super::writes::PendingWrites;
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{Effect, Outcome};
 use crate::ring::entry::Content;
@@ -22,134 +22,136 @@ use trilith_store::sorted::SortedMap;
 /// The state of a leader.
 pub(super) struct Leadership {
     pub since_ms: u64,
-    /// The empty entry that began its term. Until that is committed, nothing is read strongly or changed (rule 3).
-    pub began_at: Index,
-    pub followers: SortedMap<NodeId, Follower>,
+    /// The index of the empty entry that started the term. Strong reads and membership changes wait until it is committed
+    /// (rule 3).
+    pub term_start: Index,
+    pub followers: SortedMap<NodeId, FollowerProgress>,
     pub clocks: VoterClocks,
-    /// Whether it has set the range's clock. Until then its entries repeat the time of the last one.
+    /// Whether the range's clock has been initialised. Until then, new entries repeat the previous entry's timestamp.
     pub has_set_clock: bool,
-    pub writes: Writes,
-    pub fence: Option<Fence>,
-    pub rounds: Rounds,
+    pub writes: PendingWrites,
+    pub gate: Option<WriteGate>,
+    pub read_rounds: ReadRounds,
     pub next_heartbeat_ms: u64,
-    pub next_look_ms: u64,
-    /// The configuration entry that is under way, and the request that waits for it.
+    pub next_placement_check_ms: u64,
+    /// The index of the uncommitted configuration entry, and the request that waits for it.
     pub change: Option<(Index, RequestId)>,
     pub handover: Option<Handover>,
-    /// Whether a handover has begun in this term.
-    pub has_offered: bool,
-    pub findings: Option<Findings>,
-    /// Members that a committed change has left out, and how often they are still to be told.
-    pub leaving: Vec<(Member, u32)>,
-    /// Since when this leader is no longer a member itself, and only answers pending requests.
-    pub out_since_ms: Option<u64>,
+    /// Whether a handover has been attempted in this term.
+    pub has_tried_handover: bool,
+    pub scrub_digests: Option<ScrubDigests>,
+    /// The members that a change has removed, each with the number of removal notices still to be sent.
+    pub removal_notices: Vec<(Member, u32)>,
+    /// The time at which this leader's own removal was committed. Since then it only completes pending requests.
+    pub removed_since_ms: Option<u64>,
 }
 
-/// What the leader knows of a follower.
-pub(super) struct Follower {
+/// The leader's view of one follower's replication progress.
+pub(super) struct FollowerProgress {
     pub member: Member,
-    /// The last entry that it has stored.
+    /// The index up to which the follower has durably stored the leader's log.
     pub stored: Index,
-    /// The newest round when that was reported. Its answers to later rounds must not have less.
-    pub stored_in: u64,
-    /// The entry to send next.
+    /// The newest round when `stored` was reported. Responses to later rounds must not report a lower index.
+    pub stored_round: u64,
+    /// The index of the next entry to send.
     pub next: Index,
-    /// The last entry of each message that is under way.
+    /// The last index of each append message in flight.
     pub inflight: VecDeque<Index>,
-    pub unapplied: Unapplied,
-    /// The entry that is being read from the store's log for it.
-    pub reading: Option<Index>,
-    /// The commit index that it was last sent.
-    pub told_commit: Index,
-    /// Heartbeats without progress.
-    pub stalled: u32,
-    /// Heartbeats that do not count as such, because a large entry is on its way.
-    pub grace: usize,
-    pub pace: Pace,
-    /// It was sent a snapshot and has not caught up since: entries after the snapshot are kept for it.
-    pub catches_up: bool,
-    /// When it was last sent entries or a heartbeat.
-    pub told_ms: u64,
-    /// When it was last heard in this term.
-    pub heard_ms: Option<u64>,
-    /// How much longer than usual it may be silent while a large value is in transit.
+    pub unapplied: UnappliedWindow,
+    /// The first index of the WAL read in progress for this follower.
+    pub pending_log_read: Option<Index>,
+    /// The commit index last sent to the follower.
+    pub sent_commit: Index,
+    /// The number of heartbeats without progress.
+    pub stalled_heartbeats: u32,
+    /// The number of heartbeats that are exempt from `stalled_heartbeats`, because a large entry is in transit.
+    pub grace_heartbeats: usize,
+    pub mode: ReplicationMode,
+    /// Whether the follower is still catching up after a snapshot. The entries after the snapshot are retained for it.
+    pub is_catching_up: bool,
+    /// The time of the last append message or heartbeat sent to the follower.
+    pub last_sent_ms: u64,
+    /// The time of the follower's last response in this term.
+    pub last_seen_ms: Option<u64>,
+    /// Extra time that the follower has to respond while a large value is in transit.
     pub slack_ms: u64,
-    /// When it last sent a message of a newer term, which this leader cannot store.
-    pub ahead_ms: Option<u64>,
-    /// The newest round that it has answered.
+    /// The time of the follower's last message from a newer term, which this leader cannot persist.
+    pub newer_term_seen_ms: Option<u64>,
+    /// The newest confirmation round that the follower has acknowledged.
     pub round: u64,
     pub applied: Index,
-    /// Set while it may have forgotten entries.
+    /// Set while the follower is flagged as possibly having lost entries (rule 9).
     pub nonce: Option<u64>,
-    /// Its store accepts no writes at present.
+    /// Whether the follower's store currently rejects writes.
     pub is_read_only: bool,
-    /// It has declined a handover in this term.
+    /// Whether the follower has declined a handover in this term.
     pub has_declined: bool,
-    pub standing: Standing,
-    /// The newest round in which it reported a nonce.
-    pub forgot_in: u64,
-    /// The last nonce that was answered, and the log's last index at that time.
-    pub answered: Option<(u64, Index)>,
-    /// Its clock minus this node's, in milliseconds.
+    pub eligibility: Eligibility,
+    /// The newest round in which the follower reported a nonce.
+    pub flagged_round: u64,
+    /// The last nonce that was echoed, and the log's last index at that time.
+    pub nonce_echo: Option<(u64, Index)>,
+    /// The follower's wall clock minus the leader's.
     pub skew_ms: i64,
     pub clock: FollowerClock,
 }
 
-/// How a follower is sent entries.
-pub(super) enum Pace {
-    /// One message at a time, until it is known where the logs agree.
+/// The mode in which the leader replicates to a follower.
+pub(super) enum ReplicationMode {
+    /// One message at a time, until the point at which the logs match is found.
     Probe {
         sent: bool,
     },
     Stream,
-    Snapshot(Box<Outgoing>),
+    Snapshot(Box<OutgoingSnapshot>),
 }
 
-impl Follower {
+impl FollowerProgress {
     pub(super) fn new(member: Member, next: Index) -> Self {
         Self {
             member,
             stored: 0,
-            stored_in: 0,
+            stored_round: 0,
             next,
             inflight: VecDeque::new(),
-            unapplied: Unapplied::default(),
-            reading: None,
-            told_commit: 0,
-            stalled: 0,
-            grace: 0,
-            pace: Pace::Probe { sent: false },
-            catches_up: false,
-            told_ms: 0,
-            heard_ms: None,
+            unapplied: UnappliedWindow::default(),
+            pending_log_read: None,
+            sent_commit: 0,
+            stalled_heartbeats: 0,
+            grace_heartbeats: 0,
+            mode: ReplicationMode::Probe { sent: false },
+            is_catching_up: false,
+            last_sent_ms: 0,
+            last_seen_ms: None,
             slack_ms: 0,
-            ahead_ms: None,
+            newer_term_seen_ms: None,
             round: 0,
             applied: 0,
             nonce: None,
             is_read_only: false,
             has_declined: false,
-            standing: Standing::Fit,
-            forgot_in: 0,
-            answered: None,
+            eligibility: Eligibility::Fit,
+            flagged_round: 0,
+            nonce_echo: None,
             skew_ms: 0,
             clock: FollowerClock::default(),
         }
     }
 
-    /// The last entry that counts as stored by it: none while it may have forgotten entries.
-    pub(super) fn counted(&self) -> Index {
+    /// The index that counts towards quorums: `stored`, or 0 while the follower is flagged.
+    pub(super) fn quorum_index(&self) -> Index {
         if self.nonce.is_some() { 0 } else { self.stored }
     }
 }
 
 impl Replica {
-    pub(super) fn begin_leading(&mut self, by_flagged: bool) {
+    pub(super) fn become_leader(&mut self, by_flagged: bool) {
         let last = self.log.last();
         let term = self.state.term;
-        if self.state.amnesiac {
-            // Of all voters it has the most entries: what no replica remembers is lost, and reported.
-            self.state.amnesiac = false;
+        if self.state.flagged {
+            // This replica has the most up-to-date log of all voters. Entries that no replica has are lost, and are
+            // reported.
+            self.state.flagged = false;
             self.record_state();
         }
         self.trace(|| Event::Elected {
@@ -158,56 +160,56 @@ impl Replica {
             by_flagged,
         });
         let now_ms = self.now.monotonic_ms;
-        let recovered = self.recovering.take();
-        let change = recovered.map(|request| (self.log.configured_at(), request));
+        let recovered = self.recovery_request.take();
+        let change = recovered.map(|request| (self.log.config_index(), request));
         self.role = Role::Leader(Box::new(Leadership {
             since_ms: now_ms,
-            began_at: last.index + 1,
+            term_start: last.index + 1,
             followers: SortedMap::new(),
             clocks: VoterClocks::polling(now_ms + self.options.election_ms),
             has_set_clock: false,
-            writes: Writes::default(),
-            fence: None,
-            rounds: Rounds::default(),
+            writes: PendingWrites::default(),
+            gate: None,
+            read_rounds: ReadRounds::default(),
             next_heartbeat_ms: now_ms,
-            next_look_ms: now_ms + 1000,
+            next_placement_check_ms: now_ms + 1000,
             change,
             handover: None,
-            has_offered: false,
-            findings: None,
-            leaving: Vec::new(),
-            out_since_ms: None,
+            has_tried_handover: false,
+            scrub_digests: None,
+            removal_notices: Vec::new(),
+            removed_since_ms: None,
         }));
         self.discard_chunks();
-        self.following = super::Following::new(None);
-        // Without reports from the leaders since, what this replica knows of the clock is out of date.
-        self.clock = self.clock.filter(|_| self.shares_clock());
-        self.adopt_members();
-        self.review_clocks();
+        self.following = super::FollowerState::new(None);
+        // Without clock reports from the intervening leaders, this replica's reading is stale.
+        self.clock = self.clock.filter(|_| self.is_clock_replicated());
+        self.update_followers();
+        self.update_majority_time();
         self.append(Content::Empty);
         self.heartbeat();
-        self.answer_own();
+        self.resume_reads_as_leader();
     }
 
-    /// Keeps a [`Follower`] for every other member, and for no other node.
-    pub(super) fn adopt_members(&mut self) {
+    /// Keeps a [`FollowerProgress`] for exactly the other members of the configuration.
+    pub(super) fn update_followers(&mut self) {
         let next = self.log.last().index + 1;
         let me = self.me.node;
         let members = self.log.configuration().members();
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        let gone = leadership
+        let removed = leadership
             .followers
             .extract_if(|_, follower| !members.contains(&follower.member));
-        for (_, follower) in gone {
-            if let Pace::Snapshot(outgoing) = follower.pace {
+        for (_, follower) in removed {
+            if let ReplicationMode::Snapshot(outgoing) = follower.mode {
                 self.out.push(Effect::SnapshotClose { id: outgoing.id });
             }
         }
         for member in members {
             if member.node != me {
-                let fresh = || Follower::new(member, next);
+                let fresh = || FollowerProgress::new(member, next);
                 leadership
                     .followers
                     .entry(member.node)
@@ -222,37 +224,36 @@ impl Replica {
         let Role::Leader(leadership) = &self.role else {
             return;
         };
-        let stays = self.breaks(Mutation::NeverStepDown) || self.stood_still;
-        // A replica that votes alone stays: no other could take over, and pending requests would be answered as
-        // unknown.
-        let is_hanging = self.has_append_older_than(self.options.append_ms + self.slack_ms);
-        if is_hanging && !self.votes_alone() && !self.stays_read_only() && !stays {
-            return self.resign("its own append is outstanding");
+        let skips_step_down = self.has_mutation(Mutation::NeverStepDown) || self.was_paused;
+        // A sole voter remains leader: no other replica could take over, and pending requests would get an unknown outcome.
+        let is_hanging = self.has_append_older_than(self.options.append_timeout_ms + self.slack_ms);
+        if is_hanging && !self.is_sole_voter() && !self.is_read_only_leader() && !skips_step_down {
+            return self.step_down("its own append is outstanding");
         }
-        // No replica follows a removed leader. All that it has accepted is committed, and answered once it is applied.
-        let is_out = leadership.out_since_ms.is_some();
+        // A removed leader has no followers. All its accepted writes are committed, and get their replies once applied.
+        let is_removed = leadership.removed_since_ms.is_some();
         let is_new = now_ms < leadership.since_ms + election_ms;
-        if !is_new && !is_out && !self.is_confirmed(leadership) && !stays {
-            return self.resign("too few follow it");
+        if !is_new && !is_removed && !self.is_confirmed(leadership) && !skips_step_down {
+            return self.step_down("too few follow it");
         }
-        if self.stood_still {
+        if self.was_paused {
             self.heartbeat();
         } else if now_ms >= leadership.next_heartbeat_ms {
             self.regular_heartbeat();
         }
-        self.review_clocks();
-        self.call_off_handover();
-        self.leave_when_done();
-        self.judge_copies();
-        self.look_around();
+        self.update_majority_time();
+        self.expire_handover();
+        self.leave_when_drained();
+        self.compare_digests();
+        self.check_leader_placement();
     }
 
     /// Whether no other node votes in this range.
-    pub fn votes_alone(&self) -> bool {
-        self.log.configuration().is_alone(self.me)
+    pub fn is_sole_voter(&self) -> bool {
+        self.log.configuration().is_sole_voter(self.me)
     }
 
-    /// Whether enough replicas have lately followed this leader for there to be no other.
+    /// Whether enough replicas have responded within the election timeout to rule out another leader.
     pub(super) fn is_confirmed(&self, leadership: &Leadership) -> bool {
         let since_ms = self
             .now
@@ -265,48 +266,48 @@ impl Replica {
                     .get(&member.node)
                     .is_some_and(|follower| {
                         follower.member == member
-                            && follower.heard_ms.unwrap_or(leadership.since_ms) + follower.slack_ms
+                            && follower.last_seen_ms.unwrap_or(leadership.since_ms)
+                                + follower.slack_ms
                                 >= since_ms
                     })
         };
-        self.log.configuration().confirms(0, follows)
+        self.log.configuration().confirms_leader(0, follows)
     }
 
-    /// Steps down, if this is the leader. The next leader's log tells what becomes of pending writes.
-    pub(super) fn resign(&mut self, why: &'static str) {
+    /// Steps down, if this is the leader. The next leader's log determines the outcome of pending writes.
+    pub(super) fn step_down(&mut self, reason: &'static str) {
         if self.is_leader() && !self.log.configuration().writes_survive() {
-            self.unsecured_from = self.unsecured_from.min(self.secured() + 1);
+            self.at_risk_from = self.at_risk_from.min(self.safe_index() + 1);
         }
         let role = std::mem::replace(&mut self.role, Role::Follower);
-        self.following.lose_leader();
-        self.await_leader();
-        if let Some(request) = self.recovering.take() {
+        self.following.clear_leader();
+        self.reset_election_timer();
+        if let Some(request) = self.recovery_request.take() {
             self.reply(request, Outcome::Unknown);
         }
         let Role::Leader(leadership) = role else {
             return;
         };
         let term = self.state.term;
-        self.trace(|| Event::SteppedDown { term, why });
-        // A follower does not campaign in the same term again; what this replica verified was about another leader's
-        // log.
+        self.trace(|| Event::SteppedDown { term, why: reason });
+        // A follower does not campaign in the same term again. Any matched index referred to another leader's log.
         self.following.begin_term();
-        self.leave_undecided(leadership.writes);
-        if let Some(fence) = leadership.fence {
-            self.release(fence);
+        self.track_undecided(leadership.writes);
+        if let Some(gate) = leadership.gate {
+            self.release_waiters(gate);
         }
         if let Some((_, request)) = leadership.change {
             self.reply(request, Outcome::Unknown);
         }
-        // A read has changed nothing: the client may send it to another node.
-        for request in leadership.rounds.requests() {
+        // Reads have no effects, so the client may retry them on another node.
+        for request in leadership.read_rounds.local_requests() {
             self.reply(request, Outcome::NotLeader(None));
         }
-        for (to, token) in leadership.rounds.askers() {
-            self.send(to, Body::ReadIndex { token, index: None });
+        for (to, token) in leadership.read_rounds.remote_requests() {
+            self.send(to, Body::ReadIndexResponse { token, index: None });
         }
         for follower in leadership.followers.into_values() {
-            if let Pace::Snapshot(outgoing) = follower.pace {
+            if let ReplicationMode::Snapshot(outgoing) = follower.mode {
                 self.out.push(Effect::SnapshotClose { id: outgoing.id });
             }
         }

@@ -1,15 +1,14 @@
-//! One range: a replicated log and its members, as a replica that is stepped and does no I/O.
+//! One replica of a range: the replication protocol as a state machine without I/O.
 //!
-//! A replica follows, campaigns or is the leader. Each file holds one concern of it: `election`, `follower`,
-//! `leadership`, `replication` and `catch_up` (the leader's side), `writes`, `fence`, `reads`, `snapshots` and `incoming`,
-//! `change`, `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`, `disk`; `alone` grants a driver exclusive ownership of a
-//! range with a single replica. `assertions` guards the commit index and the vote in every build, and `invariants` checks
-//! the whole state in tests and the simulator.
+//! A replica is a follower, a candidate or the leader. Each file covers one concern: `election`, `follower`, `leadership`,
+//! `replication` and `catch_up` (the leader's side), `writes`, `gate`, `reads`, `snapshots` and `incoming`, `change`,
+//! `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`, `disk`; `ownership` grants the driver exclusive ownership
+//! of a range with a single replica. `assertions` guards the commit index and the vote in every build, and `invariants`
+//! checks the whole state in tests and the simulator.
 //!
-//! The replica is stepped with inputs and gathers log records; [`Replica::flush`] hands them out after a batch of inputs,
-//! so that many writes are one append and one message to each follower.
+//! Each step buffers log records. [`Replica::flush`] emits them after a batch of inputs, so that many writes share one
+//! append and one message to each follower.
 
-mod alone;
 mod appends;
 mod apply;
 mod assertions;
@@ -18,11 +17,12 @@ mod change;
 mod clock;
 mod disk;
 mod election;
-mod fence;
 mod follower;
+mod gate;
 mod handover;
 mod incoming;
-// The browser's modules have a size budget.
+mod ownership;
+// Omitted from the WebAssembly modules, which have a size budget.
 #[cfg(not(target_os = "unknown"))]
 mod invariants;
 mod leadership;
@@ -31,7 +31,6 @@ mod mutation;
 mod observe;
 mod options;
 mod output;
-mod proof;
 mod read_only;
 mod reads;
 mod recover;
@@ -40,13 +39,14 @@ mod scrub;
 mod snapshots;
 mod undecided;
 mod voter_clocks;
+mod write_check;
 mod writes;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::effect::{Effect, HardState, Input, Now, Outcome, Record, Refusal};
+use super::effect::{Effect, HardState, Input, Now, Outcome, Record, Rejection};
 use super::entry::{Entry, EntryExt as _};
 use super::ids::{Index, LogId, RangeId, RequestId};
 use super::membership::{Configuration, Member};
@@ -54,270 +54,269 @@ use super::message::{Body, Message};
 use super::trace::Event;
 use trilith_store::random::Random;
 
-use appends::Appends;
-use clock::Reading;
+use appends::AppendTracker;
+use clock::ClockReading;
 use disk::Disk;
-use election::Ballots;
-use follower::Following;
-use incoming::Chunks;
+use election::VoteTally;
+use follower::FollowerState;
+use incoming::ChunkState;
 use leadership::Leadership;
-use log::RangeLog;
+use log::MemoryLog;
 use reads::Reads;
-use replication::Feed;
-use scrub::Scrubs;
-use undecided::Undecided;
+use replication::LearnerBudget;
+use scrub::ScrubState;
+use undecided::UndecidedWrite;
 
-pub use alone::Ownership;
-pub use handover::Standing;
+pub use handover::Eligibility;
 #[cfg(not(target_os = "unknown"))]
 pub use invariants::{InvariantChecks, Violations};
 pub use mutation::Mutation;
 pub use options::Options;
+pub use ownership::Ownership;
 
-/// A range as its store found it when it was opened.
+/// A replica's persistent state, as recovered when the store was opened.
 #[derive(Clone, Debug)]
-pub struct Recovered {
-    /// The range.
+pub struct RecoveredReplica {
+    /// The replica's range.
     pub range: RangeId,
-    /// This replica.
+    /// The replica's node and incarnation.
     pub me: Member,
     /// Term, vote and flags.
     pub state: HardState,
-    /// The configurations that are known, the oldest first: the newest at or before `applied`, and those
-    /// among `entries`.
+    /// The known configurations, oldest first: the newest at or before `applied`, and those in `entries`.
     pub configurations: Vec<(Index, Configuration)>,
-    /// The last entry whose effects the store holds.
+    /// The last entry whose effects are in the store.
     pub applied: LogId,
-    /// That entry's time.
+    /// The timestamp of the `applied` entry.
     pub applied_time_ms: u64,
-    /// The entry before the first of `entries`; never after `applied`.
-    pub before: LogId,
-    /// The log's entries since then, without gaps, committed or not.
+    /// The entry that precedes `entries`; never after `applied`.
+    pub base: LogId,
+    /// The consecutive log entries after `base`, committed or not.
     pub entries: Vec<Arc<Entry>>,
 }
 
-/// A tick this many heartbeats after the last one shows that the process stood still.
-const STANDSTILL: u64 = 2;
+/// A gap of this many heartbeat intervals between ticks indicates a process pause.
+const PAUSE_THRESHOLD_HEARTBEATS: u64 = 2;
 
 /// A replica's role in its range.
 enum Role {
     Follower,
-    Candidate(Ballots),
+    Candidate(VoteTally),
     Leader(Box<Leadership>),
 }
 
-/// A replica of a range. See the module.
+/// The replication state machine of one replica of a range.
 pub struct Replica {
     id: RangeId,
     me: Member,
     options: Options,
-    random: Random,
+    rng: Random,
     now: Now,
-    /// The range's clock: as this replica keeps it, or as a leader last reported it.
-    clock: Option<Reading>,
-    /// Whether every member knows semantics 4.
+    /// The range's clock: maintained locally by a leader, and otherwise as the leader last reported it.
+    clock: Option<ClockReading>,
+    /// Whether every member supports semantics 4.
     is_upgraded: bool,
-    /// How much longer than usual the leader, or a leader's own disk, may take while a large value is in transit.
+    /// Extra time allowed for the leader, or for a leader's own disk, while a large value is in transit.
     slack_ms: u64,
 
     state: HardState,
-    log: RangeLog,
-    appends: Appends,
+    log: MemoryLog,
+    appends: AppendTracker,
     /// The records to log at the next flush.
     records: Vec<Record>,
-    /// Whether these are synced before they count, even where writes are not: a replica that forgot its vote, or which
-    /// members vote, could elect a second leader.
-    records_decide: bool,
-    /// The append that holds the newest hard state.
+    /// Whether `records` must be fsynced even if writes are not: a replica that lost its vote or its set of voters could
+    /// help elect a second leader.
+    must_sync: bool,
+    /// The sequence number of the append that contains the newest hard state.
     state_append: u64,
 
     commit: Index,
-    /// Entries up to here have been handed out to be applied.
+    /// The highest index that has been passed to the driver to be applied.
     applying: Index,
     applied: LogId,
     applied_time_ms: u64,
-    /// Entries up to here are in the store's own files.
+    /// The highest index that has been flushed to SSTables.
     flushed: Index,
-    /// Where acknowledged writes may be lost: entries from here on were taken by an earlier leader, or before a
-    /// restart, and no leader is known to have them. They are kept, to be named if they are lost (rule 10).
-    unsecured_from: Index,
+    /// If W + E <= N: the first entry that this replica accepted as a former leader, or before a restart, and that no
+    /// leader is known to have. Entries from this index on are retained, to be reported if they are lost (rule 10).
+    at_risk_from: Index,
 
     role: Role,
-    /// Writes that were pending when this replica last led.
-    undecided: Vec<Undecided>,
-    following: Following,
-    chunks: Chunks,
-    election_due_ms: u64,
-    ticked_ms: u64,
-    /// The last tick came late, as the process stood still. Never set at two ticks in a row.
-    stood_still: bool,
-    /// When candidates that split the votes may take turns again.
-    next_turns_ms: u64,
-    /// A message that asks for a newer term, and waits until a record is stored.
-    unproven: Option<Message>,
+    /// The writes that were pending when this replica stepped down.
+    undecided: Vec<UndecidedWrite>,
+    following: FollowerState,
+    chunk_state: ChunkState,
+    election_deadline_ms: u64,
+    last_tick_ms: u64,
+    /// Whether the last tick was late because the process was paused. Never set for two consecutive ticks.
+    was_paused: bool,
+    /// The earliest time of the next fast retry after a split vote.
+    next_fast_retry_ms: u64,
+    /// A handover message or vote request that waits until a test write to the log is durable.
+    deferred_message: Option<Message>,
     reads: Reads,
-    scrubs: Scrubs,
-    /// How much learners may be sent.
-    feed: Feed,
-    /// The request that waits for this replica to become the whole range.
-    recovering: Option<RequestId>,
+    scrubs: ScrubState,
+    learner_budget: LearnerBudget,
+    /// The pending request to make this replica the range's sole voter.
+    recovery_request: Option<RequestId>,
     disk: Disk,
-    /// Nothing can be stored at present.
+    /// Whether the store currently cannot persist records.
     is_read_only: bool,
     /// The node is shutting down.
     is_stopping: bool,
-    /// The storage has failed, or this replica is destroyed: it does nothing any more.
-    ended: bool,
+    /// Set once the storage has failed or the replica was destroyed. All further input is rejected or ignored.
+    is_terminated: bool,
     out: Vec<Effect>,
 }
 
 impl Replica {
-    /// A founding member of a range.
-    pub fn found(
+    /// Creates a replica of a new range, with its initial configuration.
+    pub fn bootstrap(
         range: RangeId,
         me: Member,
         configuration: Configuration,
         options: Options,
         seed: u64,
     ) -> Self {
-        let recovered = Recovered {
+        let recovered = RecoveredReplica {
             configurations: vec![(0, configuration)],
-            ..Self::nothing(range, me)
+            ..Self::empty_state(range, me)
         };
         Self::restore(recovered, options, seed)
     }
 
-    /// A replica that knows nothing yet, not even the members.
+    /// Creates a replica with no state, not even a configuration.
     pub fn empty(range: RangeId, me: Member, options: Options, seed: u64) -> Self {
-        Self::restore(Self::nothing(range, me), options, seed)
+        Self::restore(Self::empty_state(range, me), options, seed)
     }
 
-    fn nothing(range: RangeId, me: Member) -> Recovered {
-        Recovered {
+    fn empty_state(range: RangeId, me: Member) -> RecoveredReplica {
+        RecoveredReplica {
             range,
             me,
             state: HardState::default(),
             configurations: Vec::new(),
             applied: LogId::default(),
             applied_time_ms: 0,
-            before: LogId::default(),
+            base: LogId::default(),
             entries: Vec::new(),
         }
     }
 
-    /// A replica as its store found it.
-    pub fn restore(recovered: Recovered, options: Options, seed: u64) -> Self {
-        let Recovered {
+    /// Restores a replica from its persistent state.
+    pub fn restore(recovered: RecoveredReplica, options: Options, seed: u64) -> Self {
+        let RecoveredReplica {
             range,
             me,
             state,
             configurations,
             applied,
             applied_time_ms,
-            before,
+            base,
             entries,
         } = recovered;
-        // Configurations among the entries are added with them.
+        // The configurations in `entries` are added as those are pushed.
         let known = configurations
             .into_iter()
-            .filter(|&(at, _)| at <= before.index);
-        let mut log = RangeLog::new(before, applied_time_ms, known.collect());
+            .filter(|&(at, _)| at <= base.index);
+        let mut log = MemoryLog::new(base, applied_time_ms, known.collect());
         for entry in entries {
             log.push(entry);
         }
         let last = log.last().index;
-        let mut random = Random::new(seed);
-        let following = Following::new(state.amnesiac.then(|| random.next()));
-        let reads = Reads::new(random.next());
+        let mut rng = Random::new(seed);
+        let following = FollowerState::new(state.flagged.then(|| rng.next()));
+        let reads = Reads::new(rng.next());
         let mut replica = Self {
             id: range,
             me,
             options,
-            random,
+            rng,
             now: Now::default(),
             clock: None,
             is_upgraded: false,
             slack_ms: 0,
             state,
             log,
-            appends: Appends::new(last),
+            appends: AppendTracker::new(last),
             records: Vec::new(),
-            records_decide: false,
+            must_sync: false,
             state_append: 0,
             commit: applied.index,
             applying: applied.index,
             applied,
             applied_time_ms,
             flushed: applied.index,
-            unsecured_from: Index::MAX,
+            at_risk_from: Index::MAX,
             role: Role::Follower,
             undecided: Vec::new(),
             following,
-            chunks: Chunks::None,
-            election_due_ms: 0,
-            ticked_ms: 0,
-            stood_still: false,
-            next_turns_ms: 0,
-            unproven: None,
+            chunk_state: ChunkState::None,
+            election_deadline_ms: 0,
+            last_tick_ms: 0,
+            was_paused: false,
+            next_fast_retry_ms: 0,
+            deferred_message: None,
             reads,
-            scrubs: Scrubs::default(),
-            feed: Feed::unlimited(),
-            recovering: None,
+            scrubs: ScrubState::default(),
+            learner_budget: LearnerBudget::unlimited(),
+            recovery_request: None,
             disk: Disk::default(),
             is_read_only: false,
             is_stopping: false,
-            ended: false,
+            is_terminated: false,
             out: Vec::new(),
         };
         if !replica.log.configuration().writes_survive() {
-            replica.unsecured_from = replica.log.before().index + 1;
+            replica.at_risk_from = replica.log.base().index + 1;
         }
-        if replica.breaks(Mutation::RunAhead) {
+        if replica.has_mutation(Mutation::RunAhead) {
             replica.raise_commit(last);
         }
         replica.checked(|_| ());
         replica
     }
 
-    /// Takes one input. What it adds to the log or sends to followers comes with the next [`flush`](Self::flush).
+    /// Processes one input. The resulting log records and appends to followers are emitted by the next
+    /// [`flush`](Self::flush).
     pub fn step(&mut self, now: Now, input: Input, out: &mut Vec<Effect>) {
-        self.within(now, out, |replica| replica.take(input));
+        self.run_at(now, out, |replica| replica.handle_input(input));
     }
 
-    /// Hands out what the steps since the last flush have gathered.
+    /// Emits the log records and messages that have accumulated since the last flush.
     pub fn flush(&mut self, now: Now, out: &mut Vec<Effect>) {
-        self.within(now, out, |replica| {
+        self.run_at(now, out, |replica| {
             replica.emit_records();
             replica.replicate();
-            replica.ask_for_index();
+            replica.flush_read_batch();
         });
     }
 
-    fn within(&mut self, now: Now, out: &mut Vec<Effect>, act: impl FnOnce(&mut Self)) {
+    fn run_at(&mut self, now: Now, out: &mut Vec<Effect>, action: impl FnOnce(&mut Self)) {
         if self.now == Now::default() {
             self.now = now;
-            self.begin_waiting();
+            self.start_election_timer();
         }
         let before = std::mem::replace(&mut self.now, now);
         std::mem::swap(&mut self.out, out);
         if before != now {
-            self.watch_own_clock(before);
+            self.detect_clock_step(before);
             self.advance_clock(now);
         }
-        self.checked(act);
+        self.checked(action);
         std::mem::swap(&mut self.out, out);
     }
 
-    /// Replaces the method in `invariants`, which browsers do not get.
+    /// A stub for the method in `invariants`, which WebAssembly builds omit.
     #[cfg(target_os = "unknown")]
     #[inline(always)]
     fn checked<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
         act(self)
     }
 
-    fn take(&mut self, input: Input) {
-        if self.ended {
-            return self.refuse_ended(&input);
+    fn handle_input(&mut self, input: Input) {
+        if self.is_terminated {
+            return self.reject_terminated(&input);
         }
         if self.following.is_installing()
             && !matches!(
@@ -325,106 +324,113 @@ impl Replica {
                 Input::SnapshotInstalled { .. } | Input::Failed | Input::ReadOnly(_)
             )
         {
-            // The state is being replaced: the replica takes no other input until that is done.
-            return self.refuse_busy(&input);
+            // A snapshot is replacing the state, and no other input is processed until it is installed.
+            return self.reject_during_install(&input);
         }
         match input {
             Input::Tick => self.tick(),
-            Input::Message(message) => self.hear(message),
-            Input::Settled { append } => self.settled(append),
+            Input::Message(message) => self.handle_message(message),
+            Input::Persisted { append } => self.on_persisted(append),
             Input::Failed => self.fail(),
             Input::ReadOnly(rejects_writes) => {
                 self.disk.rejects_writes = rejects_writes;
-                self.review_disk();
+                self.check_disk();
             }
             Input::RolledBack => self.flag_rolled_back(),
             Input::Propose {
                 request,
                 ref payloads,
                 ..
-            } if self.is_fenced() => {
+            } if self.is_gate_closed() => {
                 let bytes = payloads.iter().map(Bytes::len).sum();
-                self.wait_at_fence(request, input, bytes)
+                self.wait_at_gate(request, input, bytes)
             }
-            Input::Elapse { request } if self.is_fenced() => self.wait_at_fence(request, input, 0),
+            Input::AdvanceClock { request } if self.is_gate_closed() => {
+                self.wait_at_gate(request, input, 0)
+            }
             Input::Propose {
                 request,
                 payloads,
-                at_least,
+                min_replicas,
                 deadline_ms,
-            } => self.propose(request, payloads, at_least, deadline_ms),
-            Input::Fence { request } => self.raise_fence(request),
-            Input::Commit {
+            } => self.propose(request, payloads, min_replicas, deadline_ms),
+            Input::CloseGate { request } => self.close_gate(request),
+            Input::CommitExclusive {
                 request,
                 payload,
-                at_least,
+                min_replicas,
                 deadline_ms,
-            } => self.commit_fenced(request, payload, at_least, deadline_ms),
-            Input::Unfence => self.lower_fence(),
+            } => self.commit_exclusive(request, payload, min_replicas, deadline_ms),
+            Input::OpenGate => self.open_gate(),
             Input::Read { request, level } => self.read(request, level),
-            Input::Elapse { request } => self.elapse(request),
+            Input::AdvanceClock { request } => self.advance_log_time(request),
             Input::StepBack(swept) => self.step_back(swept),
-            Input::Applied { upto, replies } => self.note_applied(upto, replies),
-            Input::Flushed { upto } => self.note_flushed(upto),
-            Input::Change { request, change } => self.change(request, change),
+            Input::Applied { upto, replies } => self.on_applied(upto, replies),
+            Input::Flushed { upto } => self.on_flushed(upto),
+            Input::Change { request, change } => self.propose_change(request, change),
             Input::Handover { to } => self.hand_over(to),
             Input::Recover { request } => self.recover(request),
             Input::Scrub => self.scrub(),
-            Input::Digested { at, digest, next } => self.digested(at, digest, next),
-            Input::LogRead { request, found } => self.log_read(request, found),
-            Input::SnapshotOpened { id, at, time_ms } => self.snapshot_opened(id, at, time_ms),
+            Input::DigestComputed { at, digest, next } => self.on_digest_computed(at, digest, next),
+            Input::LogRead { request, found } => self.on_log_read(request, found),
+            Input::SnapshotOpened { id, at, time_ms } => self.on_snapshot_opened(id, at, time_ms),
             Input::SnapshotRead {
                 id,
                 number,
                 bytes,
                 last,
-            } => self.snapshot_read(id, number, bytes, last),
-            Input::ChunkStored { id, next } => self.chunk_stored(id, next),
-            Input::SnapshotInstalled { id } => self.snapshot_installed(id),
+            } => self.on_chunk_read(id, number, bytes, last),
+            Input::PartStored { id, next } => self.on_chunk_stored(id, next),
+            Input::SnapshotInstalled { id } => self.on_snapshot_installed(id),
         }
     }
 
-    fn refuse_ended(&mut self, input: &Input) {
+    fn reject_terminated(&mut self, input: &Input) {
         if let Some(request) = request_of(input) {
             self.reply(request, Outcome::NotLeader(None));
         }
     }
 
-    fn refuse_busy(&mut self, input: &Input) {
+    fn reject_during_install(&mut self, input: &Input) {
         if let Some(request) = request_of(input) {
-            self.reply(request, Outcome::Refused(Refusal::Void));
+            self.reply(request, Outcome::Rejected(Rejection::Void));
         }
     }
 
     fn tick(&mut self) {
-        self.note_standstill();
-        self.review_disk();
+        self.detect_pause();
+        self.check_disk();
         if matches!(self.role, Role::Leader(_)) {
             self.tick_leader();
-        } else if self.now.monotonic_ms >= self.election_due_ms + self.slack_ms && !self.stood_still
+        } else if self.now.monotonic_ms >= self.election_deadline_ms + self.slack_ms
+            && !self.was_paused
         {
-            self.election_is_due();
+            self.on_election_timeout();
         }
-        self.expire_fence();
+        self.expire_gate();
         self.expire_undecided();
-        self.reads
-            .expire(self.now.monotonic_ms, self.options.read_ms, &mut self.out);
+        self.reads.expire(
+            self.now.monotonic_ms,
+            self.options.read_timeout_ms,
+            &mut self.out,
+        );
     }
 
-    /// If the whole process has stood still, messages that came meanwhile are yet to be read: no replica counts as
-    /// silent until the next tick. Where every tick is late, silence counts as usual.
-    fn note_standstill(&mut self) {
+    /// Detects a process pause. Messages that arrived during the pause are still unread, so no peer is considered
+    /// unreachable until the next tick. If every tick is late, timeouts still fire.
+    fn detect_pause(&mut self) {
         let now_ms = self.now.monotonic_ms;
-        let is_late = now_ms >= self.ticked_ms + STANDSTILL * self.options.heartbeat_ms;
-        self.stood_still = is_late && !self.stood_still && !self.votes_alone();
-        self.ticked_ms = now_ms;
+        let is_late =
+            now_ms >= self.last_tick_ms + PAUSE_THRESHOLD_HEARTBEATS * self.options.heartbeat_ms;
+        self.was_paused = is_late && !self.was_paused && !self.is_sole_voter();
+        self.last_tick_ms = now_ms;
     }
 
-    /// An append is durable: its entries count, and messages that waited for it are sent.
-    fn settled(&mut self, append: u64) {
+    /// Handles a durable append: counts its entries, and sends the messages that waited for it.
+    fn on_persisted(&mut self, append: u64) {
         let before = self.appends.stored();
-        for message in self.appends.settle(append) {
-            // Messages of a term that is over are dropped.
+        for message in self.appends.mark_persisted(append) {
+            // Drop messages from earlier terms.
             if message.term == self.state.term || matches!(message.body, Body::PreVote { .. }) {
                 self.send_message(message);
             }
@@ -433,61 +439,61 @@ impl Replica {
         if stored > before {
             self.trace(|| Event::Stored { upto: stored });
         }
-        self.take_proven();
+        self.handle_deferred_message();
         match &self.role {
             Role::Follower => self.report_stored(),
             Role::Candidate(_) => self.count_own_vote(),
-            Role::Leader(_) => self.advance(),
+            Role::Leader(_) => self.advance_commit(),
         }
         self.apply();
     }
 
-    /// Nothing can be stored or applied here any more. The outcome of pending writes is unknown.
+    /// Terminates the replica after a storage failure. The outcome of pending writes is unknown.
     fn fail(&mut self) {
-        self.resign("its storage has failed");
-        self.give_up_undecided();
+        self.step_down("its storage has failed");
+        self.abandon_undecided();
         self.reads.drop_all(&mut self.out);
         self.records.clear();
-        self.ended = true;
+        self.is_terminated = true;
     }
 
-    // Shared by all parts.
+    // Helpers for all submodules.
 
     #[inline(always)]
-    fn breaks(&self, mutation: Mutation) -> bool {
-        self.options.breaks(mutation)
+    fn has_mutation(&self, mutation: Mutation) -> bool {
+        self.options.has_mutation(mutation)
     }
 
-    /// Appends an entry to the local log. Followers get it with the next flush.
+    /// Appends an entry to the local log. The next flush sends it to the followers.
     fn push(&mut self, entry: Arc<Entry>) {
         if let Some(next) = entry.configuration() {
-            self.records_decide |= !next.decides_like(self.log.configuration());
+            self.must_sync |= !next.has_same_voters(self.log.configuration());
         }
         self.follow_step_back(&entry);
         self.record(Record::Entry(Arc::clone(&entry)));
-        let configured = self.log.configured_at();
+        let config_index = self.log.config_index();
         self.log.push(entry);
-        if self.log.configured_at() != configured {
+        if self.log.config_index() != config_index {
             self.configuration_changed();
         }
     }
 
-    /// Truncates the log from `from` on, and returns the entries that were cut off.
+    /// Truncates the log from `from` on, and returns the removed entries.
     fn truncate(&mut self, from: Index) -> Vec<Arc<Entry>> {
         assert!(from > self.commit, "committed entry truncated");
-        let configured = self.log.configured_at();
-        let cut = self.log.truncate(from);
+        let config_index = self.log.config_index();
+        let removed = self.log.truncate(from);
         self.appends.truncate(from);
         self.record(Record::Truncate(from));
         self.trace(|| Event::Truncated { from });
-        if self.log.configured_at() != configured {
+        if self.log.config_index() != config_index {
             self.configuration_changed();
         }
-        cut
+        removed
     }
 
     fn configuration_changed(&mut self) {
-        let at = self.log.configured_at();
+        let at = self.log.config_index();
         if self.options.trace {
             let configuration = self.log.configuration();
             let nodes = |members: &[Member]| members.iter().map(|member| member.node).collect();
@@ -500,17 +506,17 @@ impl Replica {
             };
             self.out.push(Effect::Trace(event));
         }
-        self.adopt_members();
+        self.update_followers();
     }
 }
 
 pub(super) fn request_of(input: &Input) -> Option<RequestId> {
     match input {
         Input::Propose { request, .. }
-        | Input::Fence { request }
-        | Input::Commit { request, .. }
+        | Input::CloseGate { request }
+        | Input::CommitExclusive { request, .. }
         | Input::Read { request, .. }
-        | Input::Elapse { request }
+        | Input::AdvanceClock { request }
         | Input::Recover { request }
         | Input::Change { request, .. } => Some(*request),
         _ => None,

@@ -1,45 +1,45 @@
-//! Switches that break one rule each, to show that the tests notice.
+//! Mutations: switches that each break one protocol rule, to verify that the tests detect the bug.
 
-/// A rule that is broken on purpose. Only tests and the simulator set one, and only with the feature `mutations`.
+/// A deliberate violation of a rule. Only tests and the simulator enable one, and only with the feature `mutations`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mutation {
     /// Rule 1: votes and reports are sent, and entries count, before they are durable.
     CountUnsynced,
-    /// Rule 2: a leader is elected by a majority, whatever W is.
+    /// Rule 2: a leader is elected by a majority, regardless of W.
     ElectByMajority,
     /// Rule 3: entries of older terms are committed by counting.
     CommitOlderTerms,
-    /// Rule 4: a leader applies and answers before anything is committed.
+    /// Rule 4: a leader applies and acknowledges writes before they are committed.
     ApplyUncommitted,
-    /// Rule 5: a leader reads without being confirmed.
+    /// Rule 5: a leader serves reads without confirming its leadership.
     ReadUnconfirmed,
-    /// Rule 6: a leader that steps down reports pending writes as not written.
+    /// Rule 6: a leader that steps down reports its pending writes as rejected.
     CallItNotWritten,
-    /// Rule 6: a node overlooks the receipts of its forwarded requests, and sends them again.
+    /// Rule 6: a node ignores the receipts of its forwarded requests, and retries them.
     IgnoreReceipts,
-    /// Rule 7: a leader that is not confirmed keeps leading.
+    /// Rule 7: a leader does not step down when it loses its quorum.
     NeverStepDown,
-    /// Rule 8: voters change at once, without a joint phase.
+    /// Rule 8: voters change without joint consensus.
     ChangeAtOnce,
     /// Rule 8: messages from and to other incarnations are accepted.
     IgnoreIncarnation,
-    /// Rule 9: a replica that may have forgotten entries votes and counts.
+    /// Rule 9: a replica that may have lost entries still votes and counts towards quorums.
     ForgetAmnesia,
-    /// Rule 10: a replica that has diverged continues after the common part.
+    /// Rule 10: a diverged replica keeps its state, and continues after the common prefix of the logs.
     KeepDiverged,
-    /// Rule 11: an entry's time is the host's clock.
+    /// Rule 11: entries are timestamped with the host's wall clock.
     TrustWallClock,
-    /// Rule 11: the range's clock does not follow the steps of a majority.
+    /// Rule 11: the range's clock ignores a step of a majority of the wall clocks.
     IgnoreClockSteps,
-    /// Rule 11: the range's clock follows the steps of the leader's alone.
+    /// Rule 11: the range's clock follows the leader's wall clock only.
     FollowOwnClock,
-    /// Rule 11: the clock steps back while expired keys are still there.
+    /// Rule 11: the clock steps back before expired keys have been removed.
     StepBackUnswept,
     /// Rule 12: after a restart everything in the log counts as committed.
     RunAhead,
-    /// Rule 13: a snapshot is installed over what is there.
+    /// Rule 13: a snapshot is merged into the existing state.
     MergeSnapshot,
-    /// Rule 14: scripts run before the entries in front of the fence are applied.
+    /// Rule 14: scripts run before the entries that precede the write gate are applied.
     FenceUndrained,
     /// Rule 16: a node whose disk has stalled keeps leading.
     IgnoreStall,
@@ -47,7 +47,7 @@ pub enum Mutation {
     ReadyWhenCutOff,
     /// Rule 17: a leader appends writes whose deadline has passed.
     AppendLate,
-    /// Rule 17: the writes of a client that hung up during an outage are executed.
+    /// Rule 17: the writes of a client that disconnected during an outage are executed.
     IgnoreHangUp,
     /// Rule 18: witnesses admit copied and rolled-back data directories.
     AdmitCopies,
@@ -55,7 +55,7 @@ pub enum Mutation {
     ReadyBeforeVoting,
     /// Rule 19: a dead member is replaced while another one is missing.
     ReplaceRashly,
-    /// Rule 20: a preferred leader gets its ranges back at once after every crash.
+    /// Rule 20: a preferred leader regains its ranges immediately after every crash.
     SkipProbation,
     /// The driver does not wake blocked clients when their keys change.
     SkipWakeUp,
@@ -66,7 +66,7 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    /// Every switch.
+    /// All mutations.
     pub const ALL: [Self; 30] = [
         Self::CountUnsynced,
         Self::ElectByMajority,
@@ -100,7 +100,7 @@ impl Mutation {
         Self::IgnoreWatches,
     ];
 
-    /// The rule of ranges that it breaks; 0 if it is about the driver.
+    /// The number of the replication rule that the mutation breaks; 0 for a mutation of the driver.
     pub fn rule(self) -> u8 {
         match self {
             Self::SkipWakeUp | Self::SplitTransactions | Self::IgnoreWatches => 0,

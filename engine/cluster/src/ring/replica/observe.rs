@@ -1,4 +1,4 @@
-//! What a driver, a client or an observer may ask of a replica.
+//! Read-only accessors of a replica, for drivers, clients and observers.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use crate::ring::entry::EntryExt as _;
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, Term};
 use crate::ring::membership::{Configuration, Member};
 
-/// A log with more elections and changes of membership than this is not searched for commands.
+/// A log with more entries than this is not searched for commands, and never counts as blank.
 const MAX_BLANK_ENTRIES: Index = 64;
 
 impl Replica {
-    /// Since when the oldest pending write of this leader has waited.
+    /// The time at which this leader's oldest pending write was proposed.
     pub fn oldest_write_ms(&self) -> Option<u64> {
         match &self.role {
             Role::Leader(leadership) => leadership.writes.oldest_ms(),
@@ -37,22 +37,22 @@ impl Replica {
         last <= MAX_BLANK_ENTRIES && (1..=last).all(has_no_command)
     }
 
-    /// The range.
+    /// The id of the replica's range.
     pub fn id(&self) -> RangeId {
         self.id
     }
 
-    /// This replica.
+    /// This replica's node and incarnation.
     pub fn me(&self) -> Member {
         self.me
     }
 
-    /// Whether this replica is the leader. There may be a newer one that it has not heard of.
+    /// Whether this replica is the leader. A newer leader may exist without its knowledge.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// Whether it campaigns.
+    /// Whether this replica is a candidate in an election or a pre-vote.
     pub fn is_candidate(&self) -> bool {
         matches!(self.role, Role::Candidate(_))
     }
@@ -62,7 +62,7 @@ impl Replica {
         self.state.term
     }
 
-    /// The leader, as far as is known.
+    /// The current leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
         if self.is_leader() {
             return Some(self.me.node);
@@ -70,28 +70,29 @@ impl Replica {
         self.following.leader()
     }
 
-    /// Whether the applied state may be read as the newest there is: no other node can be the leader.
-    pub fn may_read_alone(&self) -> bool {
-        let has_begun = matches!(&self.role, Role::Leader(leadership) if self.applied.index >= leadership.began_at);
-        has_begun && self.votes_alone() && !self.state.void && !self.ended
+    /// Whether strong reads need no confirmation: this leader is the sole voter, and has applied the first entry of its
+    /// term.
+    pub fn may_read_unconfirmed(&self) -> bool {
+        let has_applied_term_start = matches!(&self.role, Role::Leader(leadership) if self.applied.index >= leadership.term_start);
+        has_applied_term_start && self.is_sole_voter() && !self.state.void && !self.is_terminated
     }
 
     /// Whether this is a new leader that has not yet applied all entries of earlier terms, which may be acknowledged.
     pub fn is_taking_over(&self) -> bool {
-        matches!(&self.role, Role::Leader(leadership) if !self.ended && self.applied.index + 1 < leadership.began_at)
+        matches!(&self.role, Role::Leader(leadership) if !self.is_terminated && self.applied.index + 1 < leadership.term_start)
     }
 
-    /// Everything up to here is committed, as far as is known.
+    /// The highest index known to be committed.
     pub fn commit(&self) -> Index {
         self.commit
     }
 
-    /// The last entry that is applied.
+    /// The last applied entry.
     pub fn applied(&self) -> LogId {
         self.applied
     }
 
-    /// The time of the last entry that is applied, in milliseconds, which reads take as the current time.
+    /// The timestamp of the last applied entry, which reads use as the current time.
     pub fn applied_time_ms(&self) -> u64 {
         self.applied_time_ms
     }
@@ -101,7 +102,7 @@ impl Replica {
         self.log.last()
     }
 
-    /// Everything up to here is durable.
+    /// The index of the last durable entry.
     pub fn stored(&self) -> Index {
         self.appends.stored()
     }
@@ -116,22 +117,22 @@ impl Replica {
         self.state
     }
 
-    /// Whether it does nothing any more: its storage failed, or it was destroyed.
-    pub fn has_ended(&self) -> bool {
-        self.ended
+    /// Whether the replica has stopped permanently, because its storage failed or it was destroyed.
+    pub fn is_terminated(&self) -> bool {
+        self.is_terminated
     }
 
-    /// Whether its store accepts no writes at present.
+    /// Whether the store currently cannot persist the replica's records.
     pub fn is_read_only(&self) -> bool {
         self.is_read_only
     }
 
-    /// The term of the entry at an index, if it is still held.
+    /// The term of the entry at an index, if it is still in memory.
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.log.term_at(index)
     }
 
-    /// Entries that are held, from an index on.
+    /// The in-memory entries from an index on.
     pub fn entries_from(&self, from: Index) -> Vec<Arc<Entry>> {
         self.log.slice(from, self.log.last().index, usize::MAX)
     }

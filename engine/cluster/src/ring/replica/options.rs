@@ -1,47 +1,48 @@
-//! How a range behaves: its times and bounds.
+//! A replica's timeouts and limits.
 
 use super::Mutation;
 
-/// A message is given one more heartbeat to be stored for each so many bytes. Copies of a large entry that is still on
-/// its way would only delay it further.
+/// A message gets one extra heartbeat interval to be stored per this many bytes. Retransmitting a large entry that is still
+/// in transit would only delay it further.
 pub(super) const BYTES_PER_HEARTBEAT: usize = 1 << 20;
 
-/// Times and bounds of a range. All of its members should have the same.
+/// A replica's timeouts and limits. All members of a range should use the same values.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Heartbeat interval of a leader. All leaders of a node send theirs at the same moments, so that one packet
-    /// carries them.
+    /// A leader's heartbeat interval. All leaders on a node send their heartbeats at the same time, so that they share
+    /// packets.
     pub heartbeat_ms: u64,
-    /// A replica that has not heard a leader for so long, and up to twice that by chance, campaigns. A leader that is
-    /// not confirmed for so long steps down.
+    /// The election timeout. A follower without a leader campaigns after a random time between this and twice this. A
+    /// leader steps down after this long without a quorum.
     pub election_ms: u64,
-    /// A leader whose own append is not durable after so long steps down.
-    pub append_ms: u64,
-    /// A read that has not been confirmed by then is refused: the client may send it to another node.
-    pub read_ms: u64,
-    /// Bytes of applied entries that are kept for followers that lag.
+    /// A leader steps down if its own append is not durable within this time.
+    pub append_timeout_ms: u64,
+    /// A read is rejected if it is not confirmed within this time. The client may retry it on another node.
+    pub read_timeout_ms: u64,
+    /// The size of the applied entries that are retained in memory for lagging followers.
     pub keep_bytes: usize,
-    /// Bytes of entries that may wait to be committed.
+    /// The maximum size of uncommitted entries.
     pub uncommitted_bytes: usize,
-    /// Bytes of committed entries that a follower may have been sent and not yet applied. As many are kept in memory
-    /// for a follower that receives a snapshot.
+    /// The maximum size of the committed entries that a follower has been sent but has not applied. The same amount is
+    /// retained in memory for a follower that is receiving a snapshot.
     pub unapplied_bytes: usize,
-    /// Bytes of records that one scrub compares.
+    /// The size of the records that one scrub compares.
     pub scrub_bytes: u64,
-    /// Whether followers learn of a commit at once, as they serve clients. Every member must know semantics 4.
+    /// Whether commits are announced to followers immediately, because they serve clients. Needs semantics 4 on every
+    /// member.
     pub announces_commits: bool,
-    /// Bytes of entries in one message.
+    /// The maximum size of the entries in one message.
     pub message_bytes: usize,
-    /// Messages to one follower that may be under way.
-    pub inflight: usize,
-    /// Leaders hand over when their clock is off the members' median by more than this.
-    pub skew_ms: u64,
-    /// Whether all events are traced, and not only those that operators have to see.
+    /// The maximum number of append messages in flight to one follower.
+    pub max_inflight: usize,
+    /// A leader hands over if its clock differs from the members' median by more than this.
+    pub max_skew_ms: u64,
+    /// Whether all events are traced, rather than only those that operators must see.
     pub trace: bool,
     /// Whether each replica checks its invariants after every change. By default, only this crate's tests do.
     #[cfg(not(target_os = "unknown"))]
     pub checks: super::InvariantChecks,
-    /// A rule to break, in tests.
+    /// The deliberate bug to enable, in tests.
     #[cfg(any(test, feature = "mutations"))]
     pub mutation: Option<Mutation>,
 }
@@ -50,7 +51,7 @@ impl Options {
     /// Whether this mutation is enabled. Constant false without the feature `mutations`, so that the compiler removes
     /// the code that depends on it.
     #[inline(always)]
-    pub fn breaks(&self, mutation: Mutation) -> bool {
+    pub fn has_mutation(&self, mutation: Mutation) -> bool {
         #[cfg(any(test, feature = "mutations"))]
         let enabled = self.mutation;
         #[cfg(not(any(test, feature = "mutations")))]
@@ -58,7 +59,7 @@ impl Options {
         enabled == Some(mutation)
     }
 
-    /// The time that a message of this size is allowed beyond that of a small one.
+    /// The extra time allowed for transferring a message of this size.
     pub fn transfer_ms(&self, bytes: u64) -> u64 {
         (bytes / BYTES_PER_HEARTBEAT as u64).saturating_mul(self.heartbeat_ms)
     }
@@ -69,16 +70,16 @@ impl Default for Options {
         Self {
             heartbeat_ms: 100,
             election_ms: 400,
-            append_ms: 400,
-            read_ms: 2_000,
+            append_timeout_ms: 400,
+            read_timeout_ms: 2_000,
             keep_bytes: 1 << 20,
             uncommitted_bytes: 16 << 20,
             unapplied_bytes: 16 << 20,
             scrub_bytes: 8 << 20,
             announces_commits: false,
             message_bytes: 256 << 10,
-            inflight: 64,
-            skew_ms: 500,
+            max_inflight: 64,
+            max_skew_ms: 500,
             trace: false,
             #[cfg(not(target_os = "unknown"))]
             checks: super::InvariantChecks::default(),

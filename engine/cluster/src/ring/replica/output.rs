@@ -1,4 +1,4 @@
-//! What a replica emits: events, replies, messages and log records.
+//! A replica's output: events, replies, messages and log records.
 
 use super::{Mutation, Replica};
 use crate::ring::effect::{Effect, Outcome, Record};
@@ -8,8 +8,8 @@ use crate::ring::message::{Body, Message};
 use crate::ring::trace::Event;
 
 impl Replica {
-    /// Emits an event that operators have to see, whether or not events are traced.
-    pub(super) fn notice(&mut self, event: Event) {
+    /// Emits an event that operators must see, even if tracing is off.
+    pub(super) fn emit_event(&mut self, event: Event) {
         self.out.push(Effect::Trace(event));
     }
 
@@ -31,7 +31,7 @@ impl Replica {
         self.out.push(Effect::Send(message));
     }
 
-    /// Sends a message that depends on term and vote alone, as soon as these are synced (rule 1).
+    /// Sends a message that depends only on the term and the vote, as soon as those are durable (rule 1).
     pub(super) fn send(&mut self, to: Member, body: Body) {
         let message = Message {
             range: self.id,
@@ -49,12 +49,12 @@ impl Replica {
         } else {
             self.state_append
         };
-        if self.appends.has_settled(append) || self.breaks(Mutation::CountUnsynced) {
+        if self.appends.is_persisted(append) || self.has_mutation(Mutation::CountUnsynced) {
             self.send_message(message);
         } else if self.is_read_only {
-            self.send_without_promise(message);
+            self.send_unpersisted(message);
         } else {
-            self.appends.hold(append, message);
+            self.appends.defer(append, message);
         }
     }
 
@@ -62,9 +62,9 @@ impl Replica {
         self.records.push(record);
     }
 
-    /// Logs term, vote and flags as they are now.
+    /// Logs the current term, vote and flags.
     pub(super) fn record_state(&mut self) {
-        self.records_decide = true;
+        self.must_sync = true;
         self.record(Record::HardState(self.state));
     }
 
@@ -76,8 +76,8 @@ impl Replica {
         let has_state = records
             .iter()
             .any(|record| matches!(record, Record::HardState(_)));
-        // The meta range is synced, whatever the quorums of the ranges with keys promise.
-        let synced = std::mem::take(&mut self.records_decide) || self.id == META;
+        // The meta range is always fsynced, regardless of the data ranges' durability settings.
+        let synced = std::mem::take(&mut self.must_sync) || self.id == META;
         let append = self
             .appends
             .begin(self.log.last().index, self.now.monotonic_ms);

@@ -1,13 +1,13 @@
-//! Strong reads at any replica, and weak ones (rule 5).
+//! Strong reads by read index, on any replica, and weak reads (rule 5).
 //!
-//! A strong read is answered from state at or past the index that was committed when it arrived at the
-//! leader, once enough replicas have shown, after its arrival, that this still is the leader.
+//! A strong read is served from state at or past the leader's commit index at the time of its arrival, once a quorum has
+//! confirmed the leadership after that arrival.
 
 use std::collections::VecDeque;
 
-use super::leadership::{Follower, Leadership};
+use super::leadership::{FollowerProgress, Leadership};
 use super::{Mutation, Replica, Role};
-use crate::ring::effect::{Effect, Invalid, Outcome, ReadLevel, Refusal};
+use crate::ring::effect::{Effect, InvalidRequest, Outcome, ReadLevel, Rejection};
 use crate::ring::entry::Content;
 use crate::ring::ids::{Index, NodeId, RequestId};
 use crate::ring::membership::Member;
@@ -15,75 +15,78 @@ use crate::ring::message::Body;
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
-/// Reads of this replica's own clients.
+/// The pending reads of this replica's own clients.
 pub(super) struct Reads {
-    /// Confirmed for an index that is yet to be applied.
-    waiting: SortedMap<Index, Vec<RequestId>>,
-    /// Reads for which the leader has been asked for an index, by token.
-    asked: SortedMap<u64, Asked>,
-    /// The token of the question that the next flush sends. Until then further reads join it.
+    /// The confirmed reads, by the index that must be applied first.
+    awaiting_apply: SortedMap<Index, Vec<RequestId>>,
+    /// The reads that await a read index from the leader, by token.
+    awaiting_index: SortedMap<u64, ReadBatch>,
+    /// The token of the read index request that the next flush sends. Until then, further reads join its batch.
     unsent: Option<u64>,
     next_token: u64,
 }
 
-/// Reads that wait for the leader's answer.
-struct Asked {
+/// The reads that share one read index request to the leader.
+struct ReadBatch {
     requests: Vec<RequestId>,
-    at_least: u8,
+    min_replicas: u8,
     since_ms: u64,
 }
 
-/// Reads that wait for the leader to be confirmed.
+/// The leader's confirmation rounds, and the reads that wait for them.
 #[derive(Default)]
-pub(super) struct Rounds {
-    /// The newest round that messages carry.
+pub(super) struct ReadRounds {
+    /// The newest round that has been started.
     newest: u64,
-    /// Whether a read waits for a round that has not begun.
-    wanted: bool,
-    open: VecDeque<Open>,
+    /// Whether a read waits for a round that has not started.
+    needs_round: bool,
+    pending: VecDeque<PendingRead>,
 }
 
-struct Open {
+struct PendingRead {
     round: u64,
-    /// The index to read at; unknown until the leader has committed an entry of its own term.
+    /// The read index; `None` until the leader has committed an entry of its own term.
     index: Option<Index>,
-    asker: Asker,
-    /// The replica whose question has confirmed the leader.
+    requester: Requester,
+    /// The follower whose read index request counts as its confirmation of the leader.
     confirmer: Option<Member>,
-    at_least: u8,
+    min_replicas: u8,
     since_ms: u64,
 }
 
 #[derive(Clone, Copy)]
-enum Asker {
+enum Requester {
     Client(RequestId),
     Replica(Member, u64),
 }
 
 impl Reads {
-    /// Tokens count up from `first_token`, which must differ from those before a restart: an answer to one of these may
-    /// still be under way, and says nothing of what was written since.
+    /// Tokens count up from `first_token`, which must differ from those before a restart: a response to an old token may
+    /// still be in flight, and its index would miss later writes.
     pub(super) fn new(first_token: u64) -> Self {
         Self {
-            waiting: SortedMap::new(),
-            asked: SortedMap::new(),
+            awaiting_apply: SortedMap::new(),
+            awaiting_index: SortedMap::new(),
             unsent: None,
             next_token: first_token,
         }
     }
 
-    /// Whether any read waits for entries to be applied, and whether any waits for the leader's reply.
+    /// Whether any read waits for entries to be applied, and whether any waits for a read index.
     #[cfg(not(target_os = "unknown"))]
     pub(super) fn are_pending(&self) -> (bool, bool) {
-        (!self.waiting.is_empty(), !self.asked.is_empty())
+        (
+            !self.awaiting_apply.is_empty(),
+            !self.awaiting_index.is_empty(),
+        )
     }
 
-    /// Answers the reads whose index has been reached.
-    pub(super) fn applied(&mut self, applied: Index, out: &mut Vec<Effect>) {
-        while let Some((&index, _)) = self.waiting.first_key_value()
+    /// Completes the reads whose index has been applied.
+    pub(super) fn on_applied(&mut self, applied: Index, out: &mut Vec<Effect>) {
+        while let Some((&index, _)) = self.awaiting_apply.first_key_value()
             && index <= applied
         {
-            for request in self.waiting.remove(&index).into_iter().flatten() {
+            for request in self.awaiting_apply.remove(&index).into_iter().flatten() {
                 let outcome = Outcome::Read {
                     index,
                     behind_ms: None,
@@ -93,20 +96,23 @@ impl Reads {
         }
     }
 
-    /// Gives up on reads for which the leader has not sent an index in time.
-    pub(super) fn expire(&mut self, now_ms: u64, read_ms: u64, out: &mut Vec<Effect>) {
+    /// Rejects the reads for which the leader has not sent an index in time.
+    pub(super) fn expire(&mut self, now_ms: u64, timeout_ms: u64, out: &mut Vec<Effect>) {
         let expired = self
-            .asked
-            .extract_if(|_, asked| asked.since_ms + read_ms <= now_ms);
-        for request in expired.into_iter().flat_map(|(_, asked)| asked.requests) {
+            .awaiting_index
+            .extract_if(|_, batch| batch.since_ms + timeout_ms <= now_ms);
+        for request in expired.into_iter().flat_map(|(_, batch)| batch.requests) {
             let outcome = Outcome::NotLeader(None);
             out.push(Effect::Reply { request, outcome });
         }
     }
 
-    /// Gives up on reads that wait for entries to be applied; their clients try another replica.
+    /// Rejects the reads that wait for entries to be applied, so that their clients try another replica.
     pub(super) fn drop_waiting(&mut self, out: &mut Vec<Effect>) {
-        for request in std::mem::take(&mut self.waiting).into_values().flatten() {
+        for request in std::mem::take(&mut self.awaiting_apply)
+            .into_values()
+            .flatten()
+        {
             let outcome = Outcome::NotLeader(None);
             out.push(Effect::Reply { request, outcome });
         }
@@ -114,31 +120,31 @@ impl Reads {
 
     pub(super) fn drop_all(&mut self, out: &mut Vec<Effect>) {
         self.drop_waiting(out);
-        let asked = std::mem::take(&mut self.asked).into_values();
-        for request in asked.flat_map(|asked| asked.requests) {
+        let batches = std::mem::take(&mut self.awaiting_index).into_values();
+        for request in batches.flat_map(|batch| batch.requests) {
             let outcome = Outcome::NotLeader(None);
             out.push(Effect::Reply { request, outcome });
         }
     }
 }
 
-impl Rounds {
+impl ReadRounds {
     pub(super) fn newest(&self) -> u64 {
         self.newest
     }
 
-    pub(super) fn requests(&self) -> Vec<RequestId> {
-        let clients = self.open.iter().filter_map(|open| match open.asker {
-            Asker::Client(request) => Some(request),
-            Asker::Replica(..) => None,
+    pub(super) fn local_requests(&self) -> Vec<RequestId> {
+        let clients = self.pending.iter().filter_map(|read| match read.requester {
+            Requester::Client(request) => Some(request),
+            Requester::Replica(..) => None,
         });
         clients.collect()
     }
 
-    pub(super) fn askers(&self) -> Vec<(Member, u64)> {
-        let replicas = self.open.iter().filter_map(|open| match open.asker {
-            Asker::Client(_) => None,
-            Asker::Replica(member, token) => Some((member, token)),
+    pub(super) fn remote_requests(&self) -> Vec<(Member, u64)> {
+        let replicas = self.pending.iter().filter_map(|read| match read.requester {
+            Requester::Client(_) => None,
+            Requester::Replica(member, token) => Some((member, token)),
         });
         replicas.collect()
     }
@@ -146,39 +152,40 @@ impl Rounds {
     /// Whether the reads are in order, each with a committed index and a round that has begun or is due.
     #[cfg(not(target_os = "unknown"))]
     pub(super) fn is_consistent(&self, commit: Index) -> bool {
-        let max_round = self.newest + u64::from(self.wanted);
-        self.open.iter().is_sorted_by_key(|open| open.round)
-            && (self.open.iter()).all(|open| open.round <= max_round && open.index <= Some(commit))
+        let max_round = self.newest + u64::from(self.needs_round);
+        self.pending.iter().is_sorted_by_key(|read| read.round)
+            && (self.pending.iter())
+                .all(|read| read.round <= max_round && read.index <= Some(commit))
     }
 
-    /// Whether reads wait for a round to be answered.
-    pub(super) fn is_awaited(&self) -> bool {
-        !self.open.is_empty()
+    /// Whether any read waits for confirmation.
+    pub(super) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
     }
 
-    /// Every heartbeat begins a round; it counts for the reads that wait.
+    /// Starts a round, which covers all waiting reads. Every heartbeat starts one.
     pub(super) fn begin(&mut self) {
-        self.wanted = false;
+        self.needs_round = false;
         self.newest += 1;
     }
 
     /// Whether reads still wait for a round that has begun.
-    fn is_under_way(&self) -> bool {
-        self.open
+    fn is_in_progress(&self) -> bool {
+        self.pending
             .front()
-            .is_some_and(|open| open.round <= self.newest)
+            .is_some_and(|read| read.round <= self.newest)
     }
 }
 
 impl Replica {
     pub(super) fn read(&mut self, request: RequestId, level: ReadLevel) {
         if self.state.void {
-            return self.reply(request, Outcome::Refused(Refusal::Void));
+            return self.reply(request, Outcome::Rejected(Rejection::Void));
         }
         match level {
-            ReadLevel::Strong { at_least } => self.read_strongly(request, at_least),
-            _ if self.may_be_stale(level) => self.read_weakly(request),
-            _ => self.read_strongly(request, 0),
+            ReadLevel::Strong { min_replicas } => self.read_strong(request, min_replicas),
+            _ if self.may_be_stale(level) => self.read_weak(request),
+            _ => self.read_strong(request, 0),
         }
     }
 
@@ -191,9 +198,9 @@ impl Replica {
         }
     }
 
-    fn read_weakly(&mut self, request: RequestId) {
-        let silent_ms = self.following.silent_ms(self.now.monotonic_ms);
-        let behind_ms = if self.is_leader() { 0 } else { silent_ms };
+    fn read_weak(&mut self, request: RequestId) {
+        let since_seen_ms = self.following.since_leader_seen_ms(self.now.monotonic_ms);
+        let behind_ms = if self.is_leader() { 0 } else { since_seen_ms };
         let outcome = Outcome::Read {
             index: self.applied.index,
             behind_ms: Some(behind_ms),
@@ -201,114 +208,133 @@ impl Replica {
         self.reply(request, outcome);
     }
 
-    fn read_strongly(&mut self, request: RequestId, at_least: u8) {
-        if at_least > self.log.configuration().voters.quorum.replicas() {
+    fn read_strong(&mut self, request: RequestId, min_replicas: u8) {
+        if min_replicas > self.log.configuration().voters.quorum.replicas() {
             return self.reply(
                 request,
-                Outcome::Refused(Refusal::Invalid(Invalid::TooManyReplicas)),
+                Outcome::Rejected(Rejection::Invalid(InvalidRequest::TooManyReplicas)),
             );
         }
-        if self.is_stranded() {
-            return self.read_weakly(request);
+        if self.is_readable_without_election() {
+            return self.read_weak(request);
         }
         if self.is_leader() {
-            return self.open_read(Asker::Client(request), None, at_least);
+            return self.start_read(Requester::Client(request), None, min_replicas);
         }
-        if self.following.member().is_none() {
+        if self.following.leader_member().is_none() {
             return self.reply(request, Outcome::NotLeader(None));
         }
-        let unsent = (self.reads.unsent).and_then(|token| self.reads.asked.get_mut(&token));
-        if let Some(asked) = unsent.filter(|asked| asked.at_least == at_least) {
-            return asked.requests.push(request);
+        let unsent =
+            (self.reads.unsent).and_then(|token| self.reads.awaiting_index.get_mut(&token));
+        if let Some(batch) = unsent.filter(|batch| batch.min_replicas == min_replicas) {
+            return batch.requests.push(request);
         }
-        self.ask_for_index();
+        self.flush_read_batch();
         let token = self.reads.next_token;
         self.reads.next_token = token.wrapping_add(1);
-        let asked = Asked {
+        let batch = ReadBatch {
             requests: vec![request],
-            at_least,
+            min_replicas,
             since_ms: self.now.monotonic_ms,
         };
-        self.reads.asked.insert(token, asked);
+        self.reads.awaiting_index.insert(token, batch);
         self.reads.unsent = Some(token);
     }
 
-    /// Sends the question of the reads that have gathered.
-    pub(super) fn ask_for_index(&mut self) {
+    /// Sends the read index request for the current batch of reads.
+    pub(super) fn flush_read_batch(&mut self) {
         if let Some(token) = self.reads.unsent.take() {
-            self.send_question(token);
+            self.request_read_index(token);
         }
     }
 
-    fn send_question(&mut self, token: u64) {
-        let Some(at_least) = self.reads.asked.get(&token).map(|asked| asked.at_least) else {
+    fn request_read_index(&mut self, token: u64) {
+        let Some(min_replicas) = self
+            .reads
+            .awaiting_index
+            .get(&token)
+            .map(|batch| batch.min_replicas)
+        else {
             return;
         };
-        let confirms = self.is_upgraded && !self.state.amnesiac && !self.is_read_only;
-        self.tell_leader(match confirms {
-            true => Body::ConfirmIndex { token, at_least },
-            false => Body::AskIndex { token, at_least },
+        let confirms = self.is_upgraded && !self.state.flagged && !self.is_read_only;
+        self.send_to_leader(match confirms {
+            true => Body::ConfirmingIndexRequest {
+                token,
+                min_replicas,
+            },
+            false => Body::ReadIndexRequest {
+                token,
+                min_replicas,
+            },
         });
     }
 
-    /// Asks again for the indexes that have not come. The leader may have changed: an index of the new one is as good.
-    pub(super) fn ask_again(&mut self) {
+    /// Resends all outstanding read index requests. The leader may have changed, but a new leader's index is equally valid.
+    pub(super) fn resend_read_requests(&mut self) {
         self.reads.unsent = None;
-        for token in self.reads.asked.keys().copied().collect::<Vec<_>>() {
-            self.send_question(token);
+        for token in self
+            .reads
+            .awaiting_index
+            .keys()
+            .copied()
+            .collect::<Vec<_>>()
+        {
+            self.request_read_index(token);
         }
     }
 
-    /// Opens the reads that waited for a leader's answer, as this replica is the leader now.
-    pub(super) fn answer_own(&mut self) {
-        for asked in std::mem::take(&mut self.reads.asked).into_values() {
-            for request in asked.requests {
-                self.open_read(Asker::Client(request), None, asked.at_least);
+    /// Takes over the reads that awaited a read index, now that this replica is the leader.
+    pub(super) fn resume_reads_as_leader(&mut self) {
+        for batch in std::mem::take(&mut self.reads.awaiting_index).into_values() {
+            for request in batch.requests {
+                self.start_read(Requester::Client(request), None, batch.min_replicas);
             }
         }
     }
 
-    /// Answers a read if it needs no round of confirmations, and queues it for the next one otherwise.
-    fn open_read(&mut self, asker: Asker, confirmer: Option<Member>, at_least: u8) {
+    /// Grants a read immediately if it needs no confirmation round, and otherwise queues it for the next round.
+    fn start_read(&mut self, requester: Requester, confirmer: Option<Member>, min_replicas: u8) {
         let Role::Leader(leadership) = &self.role else {
             return;
         };
-        let open = Open {
-            round: leadership.rounds.newest + 1,
-            index: (self.commit >= leadership.began_at).then_some(self.commit),
-            asker,
+        let read = PendingRead {
+            round: leadership.read_rounds.newest + 1,
+            index: (self.commit >= leadership.term_start).then_some(self.commit),
+            requester,
             confirmer,
-            at_least,
+            min_replicas,
             since_ms: self.now.monotonic_ms,
         };
-        if let Some(index) = self.confirmed_index(leadership, &open) {
-            return self.grant_read(&open, index);
+        if let Some(index) = self.confirmed_index(leadership, &read) {
+            return self.grant_read(&read, index);
         }
         if let Role::Leader(leadership) = &mut self.role {
-            leadership.rounds.wanted = true;
-            leadership.rounds.open.push_back(open);
+            leadership.read_rounds.needs_round = true;
+            leadership.read_rounds.pending.push_back(read);
         }
     }
 
-    /// Begins a round for the reads that wait, unless another is still under way: that one began too early for them.
+    /// Starts a round for the waiting reads, unless one is in progress. That round started too early to cover them.
     pub(super) fn begin_round(&mut self) {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        if !leadership.rounds.wanted || leadership.rounds.is_under_way() {
+        if !leadership.read_rounds.needs_round || leadership.read_rounds.is_in_progress() {
             return;
         }
         let Some(node) = self.sole_confirmer() else {
             return self.heartbeat();
         };
         if let Role::Leader(leadership) = &mut self.role {
-            leadership.rounds.begin();
+            leadership.read_rounds.begin();
         }
         self.send_heartbeat(node);
     }
 
-    /// The follower to ask where one answer confirms all waiting reads: the one that has answered last. If it fails, the
-    /// next regular heartbeat asks all. Only where commits are announced, or the others would learn of them late.
+    /// If one follower's response would confirm all waiting reads, returns the follower that has acknowledged the newest
+    /// round. If it fails, the next regular heartbeat goes to all. Requires announced commits, or the other followers would
+    /// learn of commits late.
     fn sole_confirmer(&self) -> Option<NodeId> {
         let Role::Leader(leadership) = &self.role else {
             return None;
@@ -317,18 +343,18 @@ impl Replica {
         {
             return None;
         }
-        let at_least = leadership
-            .rounds
-            .open
+        let min_replicas = leadership
+            .read_rounds
+            .pending
             .iter()
-            .map(|open| open.at_least)
+            .map(|read| read.min_replicas)
             .max()?;
         let configuration = self.log.configuration();
-        let suffices = |follower: &&Follower| {
-            let answers = |member| member == self.me || member == follower.member;
+        let suffices = |follower: &&FollowerProgress| {
+            let responds = |member| member == self.me || member == follower.member;
             follower.nonce.is_none()
                 && !follower.is_read_only
-                && configuration.confirms(at_least, answers)
+                && configuration.confirms_leader(min_replicas, responds)
         };
         let candidates = leadership.followers.values().filter(suffices);
         Some(
@@ -339,102 +365,109 @@ impl Replica {
         )
     }
 
-    /// The index to read at, once enough replicas have shown that this is the leader.
-    fn confirmed_index(&self, leadership: &Leadership, open: &Open) -> Option<Index> {
+    /// Returns the read index, once a quorum has confirmed the leadership.
+    fn confirmed_index(&self, leadership: &Leadership, read: &PendingRead) -> Option<Index> {
         let round_of = |member: Member| match leadership.followers.get(&member.node) {
-            _ if member == self.me || Some(member) == open.confirmer => u64::MAX,
+            _ if member == self.me || Some(member) == read.confirmer => u64::MAX,
             Some(follower) if follower.member == member && follower.nonce.is_none() => {
                 follower.round
             }
             _ => 0,
         };
-        let upto = self.log.configuration().confirmed(open.at_least, round_of);
-        let current = (self.commit >= leadership.began_at).then_some(self.commit);
-        let is_confirmed = open.round <= upto || self.breaks(Mutation::ReadUnconfirmed);
-        open.index.or(current).filter(|_| is_confirmed)
+        let upto = self
+            .log
+            .configuration()
+            .confirmed_round(read.min_replicas, round_of);
+        let current = (self.commit >= leadership.term_start).then_some(self.commit);
+        let is_confirmed = read.round <= upto || self.has_mutation(Mutation::ReadUnconfirmed);
+        read.index.or(current).filter(|_| is_confirmed)
     }
 
-    /// Answers the reads that are confirmed, or have waited too long.
+    /// Completes the reads that are confirmed or have timed out.
     pub(super) fn confirm_reads(&mut self) {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        let mut all = std::mem::take(&mut leadership.rounds.open);
-        all.retain(|open| {
+        let mut pending = std::mem::take(&mut leadership.read_rounds.pending);
+        pending.retain(|read| {
             let confirmed = match &self.role {
-                Role::Leader(leadership) => self.confirmed_index(leadership, open),
+                Role::Leader(leadership) => self.confirmed_index(leadership, read),
                 _ => None,
             };
             match confirmed {
-                Some(index) => self.grant_read(open, index),
-                None if open.since_ms + self.options.read_ms <= self.now.monotonic_ms => {
-                    self.answer_read(open.asker, None);
+                Some(index) => self.grant_read(read, index),
+                None if read.since_ms + self.options.read_timeout_ms <= self.now.monotonic_ms => {
+                    self.respond_to_read(read.requester, None);
                 }
                 None => return true,
             }
             false
         });
         if let Role::Leader(leadership) = &mut self.role {
-            leadership.rounds.open = all;
+            leadership.read_rounds.pending = pending;
         }
     }
 
-    fn grant_read(&mut self, open: &Open, index: Index) {
-        let round = open.round;
+    fn grant_read(&mut self, read: &PendingRead, index: Index) {
+        let round = read.round;
         self.trace(|| Event::Confirmed { round, index });
-        self.answer_read(open.asker, Some(index));
+        self.respond_to_read(read.requester, Some(index));
     }
 
-    fn answer_read(&mut self, asker: Asker, index: Option<Index>) {
-        match (asker, index) {
-            (Asker::Replica(member, token), index) => {
-                self.send(member, Body::ReadIndex { token, index })
+    fn respond_to_read(&mut self, requester: Requester, index: Option<Index>) {
+        match (requester, index) {
+            (Requester::Replica(member, token), index) => {
+                self.send(member, Body::ReadIndexResponse { token, index })
             }
-            (Asker::Client(request), Some(index)) => self.read_at(request, index),
-            (Asker::Client(request), None) => self.reply(request, Outcome::NotLeader(None)),
+            (Requester::Client(request), Some(index)) => self.read_at(request, index),
+            (Requester::Client(request), None) => self.reply(request, Outcome::NotLeader(None)),
         }
     }
 
-    /// Lets a client read once everything up to `index` is applied here.
+    /// Lets a client read once the entries up to `index` are applied locally.
     fn read_at(&mut self, request: RequestId, index: Index) {
         // A replica without a configuration awaits its first snapshot, which may take hours.
         let is_empty = self.log.configuration().voters.members.is_empty();
-        if is_empty || self.lacks(index) {
+        if is_empty || self.is_apply_blocked(index) {
             return self.reply(request, Outcome::NotLeader(self.following.leader()));
         }
         if index <= self.applied.index {
             let behind_ms = None;
             return self.reply(request, Outcome::Read { index, behind_ms });
         }
-        self.reads.waiting.entry(index).or_default().push(request);
+        self.reads
+            .awaiting_apply
+            .entry(index)
+            .or_default()
+            .push(request);
     }
 
-    pub(super) fn take_ask_index(
+    pub(super) fn handle_read_index_request(
         &mut self,
         from: Member,
         token: u64,
-        at_least: u8,
+        min_replicas: u8,
         confirms: bool,
     ) {
         if self.is_leader() {
-            self.open_read(
-                Asker::Replica(from, token),
+            self.start_read(
+                Requester::Replica(from, token),
                 confirms.then_some(from),
-                at_least,
+                min_replicas,
             );
         } else {
-            self.send(from, Body::ReadIndex { token, index: None });
+            self.send(from, Body::ReadIndexResponse { token, index: None });
         }
     }
 
-    pub(super) fn take_read_index(&mut self, token: u64, index: Option<Index>) {
-        let Some(asked) = self.reads.asked.remove(&token) else {
+    pub(super) fn handle_read_index(&mut self, token: u64, index: Option<Index>) {
+        let Some(batch) = self.reads.awaiting_index.remove(&token) else {
             return;
         };
         if let Some(index) = index {
-            self.take_commit(index);
+            self.handle_commit(index);
         }
-        for request in asked.requests {
+        for request in batch.requests {
             match index {
                 Some(index) => self.read_at(request, index),
                 None => self.reply(request, Outcome::NotLeader(None)),
@@ -442,23 +475,23 @@ impl Replica {
         }
     }
 
-    /// Advances the log's clock, for a read that cannot tell whether a key has expired (rule 11).
-    pub(super) fn elapse(&mut self, request: RequestId) {
+    /// Advances the log's time, for a read that cannot determine whether a key has expired (rule 11).
+    pub(super) fn advance_log_time(&mut self, request: RequestId) {
         let time_ms = self.entry_time_ms();
         if !self.is_leader() {
             return self.reply(request, Outcome::NotLeader(self.following.leader()));
         }
-        if let Some(successor) = self.asked_successor() {
+        if let Some(successor) = self.campaigning_successor() {
             return self.reply(request, Outcome::NotLeader(Some(successor)));
         }
-        if let Err(refusal) = self.check_writable() {
-            return self.reply(request, refusal);
+        if let Err(rejection) = self.check_writable() {
+            return self.reply(request, rejection);
         }
-        if self.polls_clocks() {
-            return self.reply(request, Outcome::Refused(Refusal::Busy));
+        if self.is_polling_clocks() {
+            return self.reply(request, Outcome::Rejected(Rejection::Busy));
         }
         let last = self.log.last().index;
-        // An entry that is new enough serves every such read.
+        // A sufficiently recent uncommitted entry serves all such reads.
         let is_new_enough = last > self.commit && self.log.last_time_ms() >= time_ms;
         let index = if is_new_enough {
             last

@@ -1,63 +1,63 @@
-//! An operator makes one replica the whole range (rule 9): when too many others are gone for a leader to be elected,
-//! and only this one is left.
+//! Forced recovery (rule 9): an operator makes one replica the sole voter, after too many others were lost for a leader to
+//! be elected.
 //!
-//! What only the others knew is lost. It never happens by itself.
+//! Entries that only the other replicas had are lost. Recovery is never automatic.
 
 use std::sync::Arc;
 
-use super::{Following, Replica};
-use crate::ring::effect::{Outcome, Refusal};
+use super::{FollowerState, Replica};
+use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{RequestId, Term};
 use crate::ring::membership::{Configuration, Voters};
 use crate::ring::quorum::Quorum;
 use crate::ring::trace::Event;
 
-/// Terms that are skipped, and up to twice that by chance: replicas that are gone may have led in terms that this one
-/// has not heard of, and none of their entries may have the identity of one that is appended here. Nor may those of two
-/// replicas that are both recovered by mistake: the later term wins.
-const TERMS_PASSED: Term = 1 << 20;
+/// Recovery skips a random number of terms between this and twice this. Lost replicas may have led in terms that this one
+/// never saw, and their entries must not share an id with new ones. The randomness separates two replicas that are both
+/// recovered by accident: the later term wins.
+const MIN_SKIPPED_TERMS: Term = 1 << 20;
 
 impl Replica {
     pub(super) fn recover(&mut self, request: RequestId) {
-        if let Some(refusal) = self.cannot_recover() {
-            return self.reply(request, Outcome::Refused(refusal));
+        if let Some(rejection) = self.recovery_rejection() {
+            return self.reply(request, Outcome::Rejected(rejection));
         }
-        self.resign("it is made the whole range");
-        self.following = Following::new(None);
-        let behind = self.log.last();
-        self.trace(|| Event::Recovered { behind });
-        let passed = TERMS_PASSED + self.random.below(TERMS_PASSED);
-        self.set_vote(self.state.term + passed, Some(self.me.node));
-        (self.state.amnesiac, self.state.void) = (false, false);
+        self.step_down("it is made the whole range");
+        self.following = FollowerState::new(None);
+        let last = self.log.last();
+        self.trace(|| Event::Recovered { behind: last });
+        let skipped = MIN_SKIPPED_TERMS + self.rng.below(MIN_SKIPPED_TERMS);
+        self.set_vote(self.state.term + skipped, Some(self.me.node));
+        (self.state.flagged, self.state.void) = (false, false);
         self.record_state();
-        // The entry is in the same append as the vote, and takes effect before it: no other node is asked for a vote.
+        // The entry shares an append with the vote, and takes effect first, so no other node's vote is needed.
         self.push(Arc::new(Entry {
             term: self.state.term,
-            index: behind.index + 1,
+            index: last.index + 1,
             time_ms: self.log.last_time_ms(),
             seed: 0,
-            content: Content::from(&self.alone()),
+            content: Content::from(&self.sole_voter_configuration()),
         }));
-        self.recovering = Some(request);
-        self.stand();
+        self.recovery_request = Some(request);
+        self.become_candidate();
     }
 
-    fn cannot_recover(&self) -> Option<Refusal> {
-        if self.hears_a_leader() || self.is_leader() {
-            return Some(Refusal::Led);
+    fn recovery_rejection(&self) -> Option<Rejection> {
+        if self.has_live_leader() || self.is_leader() {
+            return Some(Rejection::HasLeader);
         }
-        // A replica that was started and never told the members holds nothing.
-        let knows_nothing = self.log.configuration().members().is_empty();
-        knows_nothing.then_some(Refusal::Void)
+        // A new replica that never received a configuration has no data.
+        let is_empty = self.log.configuration().members().is_empty();
+        is_empty.then_some(Rejection::Void)
     }
 
-    /// A configuration with this member only.
-    fn alone(&self) -> Configuration {
+    /// A configuration with this replica as its only member.
+    fn sole_voter_configuration(&self) -> Configuration {
         Configuration {
             voters: Voters {
                 members: vec![self.me],
-                quorum: Quorum::ALONE,
+                quorum: Quorum::SINGLE,
             },
             outgoing: None,
             learners: Vec::new(),

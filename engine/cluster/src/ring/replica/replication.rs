@@ -1,75 +1,75 @@
-//! The leader's side: sending entries, counting the replicas that have stored them, committing (rules 2, 3, 7).
+//! The leader's side of replication: sends entries, tracks which replicas have stored them, and commits them (rules 2, 3,
+//! 7).
 
 use std::sync::Arc;
 
-use super::catch_up::Unapplied;
-use super::leadership::{Follower, Leadership, Pace};
+use super::catch_up::UnappliedWindow;
+use super::leadership::{FollowerProgress, Leadership, ReplicationMode};
 use super::options::BYTES_PER_HEARTBEAT;
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::Effect;
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId};
 use crate::ring::membership::Member;
-use crate::ring::message::{Append, Body, Missing, Report};
+use crate::ring::message::{Append, Body, FollowerReport, LogMismatch};
 use crate::ring::trace::Event;
 
-/// Heartbeats without progress after which a stream of entries starts over.
-const STALLED_MOST: u32 = 3;
+/// The number of heartbeats without progress after which streaming falls back to probing.
+const MAX_STALLED_HEARTBEATS: u32 = 3;
 
-/// How many bytes of entries learners may still be sent, and have been sent.
-pub(super) struct Feed {
-    left: usize,
+/// The bytes of entries that may still be sent to learners, and the bytes already sent.
+pub(super) struct LearnerBudget {
+    remaining: usize,
     sent: usize,
 }
 
-impl Feed {
-    /// No limit.
+impl LearnerBudget {
     pub(super) fn unlimited() -> Self {
         Self {
-            left: usize::MAX,
+            remaining: usize::MAX,
             sent: 0,
         }
     }
 
-    fn eat(&mut self, bytes: usize) {
-        self.left = self.left.saturating_sub(bytes);
+    fn charge(&mut self, bytes: usize) {
+        self.remaining = self.remaining.saturating_sub(bytes);
         self.sent = self.sent.saturating_add(bytes);
     }
 }
 
 impl Replica {
-    /// Limits the entries that learners are sent from now on to about this many bytes.
-    pub fn feed_learners(&mut self, bytes: usize) {
-        self.feed.left = bytes;
+    /// Limits the entries sent to learners from now on to about this many bytes.
+    pub fn set_learner_budget(&mut self, bytes: usize) {
+        self.learner_budget.remaining = bytes;
     }
 
-    /// The bytes of entries that learners were sent since the last call.
-    pub fn take_fed(&mut self) -> usize {
-        std::mem::take(&mut self.feed.sent)
+    /// Returns the bytes of entries sent to learners since the last call.
+    pub fn take_learner_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.learner_budget.sent)
     }
 
-    /// Sends new entries to every follower that can take them.
+    /// Sends new entries to every follower that can accept them.
     pub(super) fn replicate(&mut self) {
         self.begin_round();
-        for node in self.followers() {
+        for node in self.follower_ids() {
             self.send_entries(node);
             self.announce_commit(node);
         }
     }
 
-    /// Tells a follower of a commit that no append has carried, if it waits for that.
+    /// Notifies a follower of a commit that no append message has carried, if the follower is waiting for it.
     fn announce_commit(&mut self, node: NodeId) {
         let (upto, window) = (self.commit, self.options.unapplied_bytes);
         // While entries are uncommitted, another commit follows soon.
         let is_due = self.options.announces_commits && upto == self.log.last().index;
-        let is_untold = |follower: &&mut Follower| {
-            follower.told_commit < upto && matches!(follower.pace, Pace::Stream)
+        let has_stale_commit = |follower: &&mut FollowerProgress| {
+            follower.sent_commit < upto && matches!(follower.mode, ReplicationMode::Stream)
         };
-        let Some(follower) = self.follower_mut(node).filter(is_untold) else {
+        let Some(follower) = self.follower_mut(node).filter(has_stale_commit) else {
             return;
         };
         if is_due {
-            follower.told_commit = upto;
+            follower.sent_commit = upto;
             let member = follower.member;
             self.send(member, Body::Committed { upto });
         } else if follower.unapplied.is_full(window, upto) {
@@ -77,7 +77,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn followers(&self) -> Vec<NodeId> {
+    pub(super) fn follower_ids(&self) -> Vec<NodeId> {
         let Role::Leader(leadership) = &self.role else {
             return Vec::new();
         };
@@ -86,54 +86,55 @@ impl Replica {
 
     /// Sends a heartbeat to every follower.
     pub(super) fn heartbeat(&mut self) {
-        self.beat(|_| true);
+        self.broadcast_heartbeat(|_| true);
     }
 
-    /// Sends the heartbeat that is due. A follower that is sent entries all the time, and answers, needs none: where
-    /// all ranges are busy, the heartbeats of all of them at the same moment would only delay writes.
+    /// Sends the periodic heartbeat. Followers that are receiving and acknowledging entries are skipped: when all ranges
+    /// are busy, their simultaneous heartbeats would only delay writes.
     pub(super) fn regular_heartbeat(&mut self) {
         let since_ms = (self.now.monotonic_ms).saturating_sub(self.options.heartbeat_ms / 2);
         let Role::Leader(leadership) = &self.role else {
             return;
         };
-        if leadership.rounds.is_awaited() {
+        if leadership.read_rounds.has_pending() {
             return self.heartbeat();
         }
-        self.beat(|follower| {
-            follower.told_ms < since_ms || follower.heard_ms.is_none_or(|at_ms| at_ms < since_ms)
+        self.broadcast_heartbeat(|follower| {
+            follower.last_sent_ms < since_ms
+                || follower.last_seen_ms.is_none_or(|at_ms| at_ms < since_ms)
         });
     }
 
-    fn beat(&mut self, must_hear: impl Fn(&Follower) -> bool) {
-        let beats = self.now.monotonic_ms / self.options.heartbeat_ms;
-        let next_ms = (beats + 1) * self.options.heartbeat_ms;
+    fn broadcast_heartbeat(&mut self, needs_heartbeat: impl Fn(&FollowerProgress) -> bool) {
+        let intervals = self.now.monotonic_ms / self.options.heartbeat_ms;
+        let next_ms = (intervals + 1) * self.options.heartbeat_ms;
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        // Reads begin rounds far more often than timeouts are counted in.
+        // Reads start extra rounds, which must not advance the timeouts that are counted in heartbeats.
         let is_regular = leadership.next_heartbeat_ms <= self.now.monotonic_ms;
         leadership.next_heartbeat_ms = next_ms;
-        leadership.rounds.begin();
-        let round = leadership.rounds.newest();
-        for node in self.followers() {
+        leadership.read_rounds.begin();
+        let round = leadership.read_rounds.newest();
+        for node in self.follower_ids() {
             self.exchange_clocks(node, round);
             if is_regular {
-                self.unstall(node);
+                self.retransmit_if_stalled(node);
             }
-            if self.follower(node).is_some_and(&must_hear) {
+            if self.follower(node).is_some_and(&needs_heartbeat) {
                 self.send_heartbeat(node);
             }
         }
         if is_regular {
             self.drive_snapshots();
         }
-        self.tell_removed_replicas();
+        self.notify_removed_members();
     }
 
-    /// Sends again what was not answered for some time, to followers that answer heartbeats: others would get the same
-    /// at each heartbeat, and all that has been written since.
-    fn unstall(&mut self, node: NodeId) {
-        let heard_least_ms = self
+    /// Retransmits unacknowledged entries, but only to followers that respond to heartbeats. An unreachable follower would
+    /// otherwise be sent a growing backlog at every heartbeat.
+    fn retransmit_if_stalled(&mut self, node: NodeId) {
+        let since_ms = self
             .now
             .monotonic_ms
             .saturating_sub(self.options.election_ms);
@@ -143,23 +144,24 @@ impl Replica {
         let Some(follower) = leadership.followers.get_mut(&node) else {
             return;
         };
-        if follower.grace > 0 {
-            follower.grace -= 1;
+        if follower.grace_heartbeats > 0 {
+            follower.grace_heartbeats -= 1;
             return;
         }
-        follower.stalled += 1;
-        let waits = !follower.inflight.is_empty() && follower.stalled >= STALLED_MOST;
-        let answers = follower
-            .heard_ms
-            .is_some_and(|heard_ms| heard_ms >= heard_least_ms);
-        match &mut follower.pace {
-            Pace::Probe { sent } => *sent &= !answers,
-            Pace::Stream if waits => {
+        follower.stalled_heartbeats += 1;
+        let is_stalled =
+            !follower.inflight.is_empty() && follower.stalled_heartbeats >= MAX_STALLED_HEARTBEATS;
+        let is_responsive = follower
+            .last_seen_ms
+            .is_some_and(|last_seen_ms| last_seen_ms >= since_ms);
+        match &mut follower.mode {
+            ReplicationMode::Probe { sent } => *sent &= !is_responsive,
+            ReplicationMode::Stream if is_stalled => {
                 follower.next = follower.stored + 1;
                 follower.inflight.clear();
-                follower.pace = Pace::Probe { sent: false };
+                follower.mode = ReplicationMode::Probe { sent: false };
             }
-            Pace::Stream | Pace::Snapshot(_) => {}
+            ReplicationMode::Stream | ReplicationMode::Snapshot(_) => {}
         }
     }
 
@@ -168,101 +170,104 @@ impl Replica {
             return;
         };
         let sent = || follower.unapplied.id_at(follower.stored);
-        let before = self.log.id_at(follower.stored).or_else(sent);
-        self.send_append(node, before.unwrap_or_default(), Vec::new());
+        let previous = self.log.id_at(follower.stored).or_else(sent);
+        self.send_append(node, previous.unwrap_or_default(), Vec::new());
     }
 
-    pub(super) fn follower(&self, node: NodeId) -> Option<&Follower> {
+    pub(super) fn follower(&self, node: NodeId) -> Option<&FollowerProgress> {
         let Role::Leader(leadership) = &self.role else {
             return None;
         };
         leadership.followers.get(&node)
     }
 
-    pub(super) fn follower_mut(&mut self, node: NodeId) -> Option<&mut Follower> {
+    pub(super) fn follower_mut(&mut self, node: NodeId) -> Option<&mut FollowerProgress> {
         let Role::Leader(leadership) = &mut self.role else {
             return None;
         };
         leadership.followers.get_mut(&node)
     }
 
-    /// Sends a follower the entries that it lacks, as many as may be under way.
+    /// Sends a follower its missing entries, up to the limit on messages in flight.
     fn send_entries(&mut self, node: NodeId) {
         while let Some((next, max_bytes)) = self.next_message(node) {
-            let Some(before) = self.log.id_at(next - 1) else {
+            let Some(previous) = self.log.id_at(next - 1) else {
                 return self.read_log(node, max_bytes);
             };
             let entries = self.log.slice(next, self.log.last().index, max_bytes);
-            self.send_next(node, before, entries);
+            self.send_next(node, previous, entries);
         }
     }
 
-    /// The first entry and the size of the message that a follower may be sent now.
+    /// Returns the first index and the maximum size of the next append message, if one may be sent now.
     pub(super) fn next_message(&self, node: NodeId) -> Option<(Index, usize)> {
         let follower = self.follower(node)?;
-        let may = match follower.pace {
-            Pace::Probe { sent } => !sent,
-            Pace::Stream => {
+        let may_send = match follower.mode {
+            ReplicationMode::Probe { sent } => !sent,
+            ReplicationMode::Stream => {
                 follower.next <= self.log.last().index
-                    && follower.inflight.len() < self.options.inflight
+                    && follower.inflight.len() < self.options.max_inflight
                     && !(follower.unapplied).is_full(self.options.unapplied_bytes, self.commit)
             }
-            Pace::Snapshot(_) => false,
+            ReplicationMode::Snapshot(_) => false,
         };
-        // A learner without a share gets more with a later flush, and heartbeats until then.
+        // Once the learner budget is exhausted, a learner gets only heartbeats until a later flush.
         let max_bytes = match self.log.configuration().is_voter(node) {
             true => self.options.message_bytes,
-            false => self.options.message_bytes.min(self.feed.left),
+            false => self
+                .options
+                .message_bytes
+                .min(self.learner_budget.remaining),
         };
-        (may && !follower.is_read_only && max_bytes > 0).then_some((follower.next, max_bytes))
+        (may_send && !follower.is_read_only && max_bytes > 0).then_some((follower.next, max_bytes))
     }
 
     /// Sends a follower its next entries.
-    pub(super) fn send_next(&mut self, node: NodeId, before: LogId, entries: Vec<Arc<Entry>>) {
-        let last = entries.last().map_or(before, |entry| entry.id());
+    pub(super) fn send_next(&mut self, node: NodeId, previous: LogId, entries: Vec<Arc<Entry>>) {
+        let last = entries.last().map_or(previous, |entry| entry.id());
         let bytes: usize = entries.iter().map(|entry| entry.bytes()).sum();
         if !self.log.configuration().is_voter(node) {
-            self.feed.eat(bytes);
+            self.learner_budget.charge(bytes);
         }
-        self.send_append(node, before, entries);
+        self.send_append(node, previous, entries);
         let Some(follower) = self.follower_mut(node) else {
             return;
         };
-        follower.grace = follower.grace.max(bytes / BYTES_PER_HEARTBEAT);
-        if let Pace::Probe { sent } = &mut follower.pace {
+        follower.grace_heartbeats = follower.grace_heartbeats.max(bytes / BYTES_PER_HEARTBEAT);
+        if let ReplicationMode::Probe { sent } = &mut follower.mode {
             *sent = true;
             return;
         }
         if follower.inflight.is_empty() {
-            follower.stalled = 0;
+            follower.stalled_heartbeats = 0;
         }
         follower.inflight.push_back(last.index);
         follower.unapplied.add(last, bytes);
         follower.next = last.index + 1;
     }
 
-    fn send_append(&mut self, node: NodeId, before: LogId, entries: Vec<Arc<Entry>>) {
+    fn send_append(&mut self, node: NodeId, previous: LogId, entries: Vec<Arc<Entry>>) {
         let last = self.log.last().index;
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        let round = leadership.rounds.newest();
+        let round = leadership.read_rounds.newest();
         let Some(follower) = leadership.followers.get_mut(&node) else {
             return;
         };
-        follower.told_ms = self.now.monotonic_ms;
-        follower.told_commit = self.commit;
-        // The answer to a nonce is the log's last index at a time after the nonce was drawn.
-        let nonce = follower.nonce.map(|nonce| match follower.answered {
-            Some((answered, last)) if answered == nonce => (nonce, last),
+        follower.last_sent_ms = self.now.monotonic_ms;
+        follower.sent_commit = self.commit;
+        // The echo of a nonce carries the log's last index at a time after the nonce was generated.
+        let nonce = follower.nonce.map(|nonce| match follower.nonce_echo {
+            Some((echoed, last)) if echoed == nonce => (nonce, last),
             _ => {
-                follower.answered = Some((nonce, last));
+                follower.nonce_echo = Some((nonce, last));
                 (nonce, last)
             }
         });
         let member = follower.member;
         let append = Append {
-            before,
+            prev: previous,
             entries,
             commit: self.commit,
             round,
@@ -272,43 +277,45 @@ impl Replica {
         self.send(member, Body::Append(append));
     }
 
-    pub(super) fn take_report(&mut self, from: Member, report: &Report) {
+    pub(super) fn handle_report(&mut self, from: Member, report: &FollowerReport) {
         let now_ms = self.now.monotonic_ms;
         let wall_ms = self.now.wall_ms;
-        let ignores = self.breaks(Mutation::IgnoreIncarnation);
+        let ignores_incarnation = self.has_mutation(Mutation::IgnoreIncarnation);
         let Role::Leader(leadership) = &self.role else {
             return;
         };
-        let round = leadership.rounds.newest();
+        let round = leadership.read_rounds.newest();
         let Some(follower) = self.follower_mut(from.node) else {
             return;
         };
-        if follower.member != from && !ignores {
+        if follower.member != from && !ignores_incarnation {
             return;
         }
-        if report.nonce.is_none() && follower.nonce.is_some() && report.round <= follower.forgot_in
+        if report.nonce.is_none()
+            && follower.nonce.is_some()
+            && report.round <= follower.flagged_round
         {
-            // Sent before the follower forgot entries, and late: it may no longer have what it had then.
+            // A delayed report from before the follower was flagged. It may claim entries that have since been lost.
             return;
         }
         if report.nonce.is_some() {
-            follower.forgot_in = follower.forgot_in.max(report.round);
+            follower.flagged_round = follower.flagged_round.max(report.round);
         }
-        follower.heard_ms = Some(now_ms);
+        follower.last_seen_ms = Some(now_ms);
         follower.round = follower.round.max(report.round);
         follower.applied = report.applied;
         follower.unapplied.release(report.applied);
         follower.nonce = report.nonce;
         follower.skew_ms = report.wall_ms.wrapping_sub(wall_ms) as i64;
         self.sample_clock(from.node, report);
-        self.note_followers_store(from, report.is_read_only);
-        if let Some(missing) = report.missing {
-            self.take_missing(from.node, missing, report);
+        self.set_follower_read_only(from, report.is_read_only);
+        if let Some(missing) = report.mismatch {
+            self.handle_append_rejection(from.node, missing, report);
         } else if let Some(follower) = self.follower_mut(from.node)
             && report.stored > follower.stored
         {
-            (follower.stored, follower.stored_in) = (report.stored, round);
-            follower.stalled = 0;
+            (follower.stored, follower.stored_round) = (report.stored, round);
+            follower.stalled_heartbeats = 0;
             follower.next = follower.next.max(report.stored + 1);
             while follower
                 .inflight
@@ -318,90 +325,96 @@ impl Replica {
                 follower.inflight.pop_front();
             }
             if follower.inflight.is_empty() {
-                follower.grace = 0;
+                follower.grace_heartbeats = 0;
             }
-            let (by, upto) = (from.node, report.stored);
-            self.trace(|| Event::Acked { by, upto });
+            let (node, upto) = (from.node, report.stored);
+            self.trace(|| Event::Acked { by: node, upto });
         }
-        self.settle_pace(from.node);
-        self.advance();
+        self.update_replication_mode(from.node);
+        self.advance_commit();
         self.confirm_reads();
         self.drive_handover();
     }
 
-    /// Goes from probing to streaming, or from a snapshot to probing, when a report shows that it is time.
-    fn settle_pace(&mut self, node: NodeId) {
+    /// Switches from probing to streaming, or from a snapshot to probing, once a report shows enough progress.
+    fn update_replication_mode(&mut self, node: NodeId) {
         let commit = self.commit;
         let Some(follower) = self.follower_mut(node) else {
             return;
         };
         let stored = follower.stored;
-        follower.catches_up &= stored < commit;
-        match &follower.pace {
-            Pace::Probe { .. } if stored + 1 >= follower.next => {
-                follower.pace = Pace::Stream;
-                follower.unapplied = Unapplied::default();
+        follower.is_catching_up &= stored < commit;
+        match &follower.mode {
+            ReplicationMode::Probe { .. } if stored + 1 >= follower.next => {
+                follower.mode = ReplicationMode::Stream;
+                follower.unapplied = UnappliedWindow::default();
                 follower.inflight.clear();
             }
-            Pace::Snapshot(outgoing) if outgoing.is_behind(stored) => {
+            ReplicationMode::Snapshot(outgoing) if outgoing.is_obsolete(stored) => {
                 let id = outgoing.id;
-                follower.pace = Pace::Probe { sent: false };
+                follower.mode = ReplicationMode::Probe { sent: false };
                 follower.next = stored + 1;
-                follower.catches_up = true;
+                follower.is_catching_up = true;
                 self.out.push(Effect::SnapshotClose { id });
             }
             _ => {}
         }
     }
 
-    fn take_missing(&mut self, node: NodeId, missing: Missing, report: &Report) {
+    fn handle_append_rejection(
+        &mut self,
+        node: NodeId,
+        missing: LogMismatch,
+        report: &FollowerReport,
+    ) {
         let Some(follower) = self.follower_mut(node) else {
             return;
         };
-        if matches!(follower.pace, Pace::Snapshot(_)) || follower.is_read_only {
+        if matches!(follower.mode, ReplicationMode::Snapshot(_)) || follower.is_read_only {
             return;
         }
-        if missing.snapshot {
+        if missing.needs_snapshot {
             follower.stored = 0;
             return self.begin_snapshot(node);
         }
-        // Entries that it had stored are gone after a crash of its machine, or after a rollback that no witness has noticed.
-        let is_unaware = report.nonce.is_none()
-            && report.round > follower.stored_in
-            && missing.behind < missing.before
-            && missing.before <= follower.stored;
-        if report.nonce.is_some() || is_unaware {
-            follower.stored = follower.stored.min(missing.behind);
+        // The follower has lost stored entries in a machine crash, or in a rollback that no witness detected.
+        let is_unflagged_loss = report.nonce.is_none()
+            && report.round > follower.stored_round
+            && missing.match_hint < missing.prev_index
+            && missing.prev_index <= follower.stored;
+        if report.nonce.is_some() || is_unflagged_loss {
+            follower.stored = follower.stored.min(missing.match_hint);
         }
-        let next = (missing.behind + 1).max(follower.stored + 1);
-        let is_news = missing.before + 1 >= next && next < follower.next
-            || missing.before + 1 == follower.next;
-        if is_news {
+        let next = (missing.match_hint + 1).max(follower.stored + 1);
+        let is_fresh = missing.prev_index + 1 >= next && next < follower.next
+            || missing.prev_index + 1 == follower.next;
+        if is_fresh {
             follower.next = next;
             follower.inflight.clear();
-            follower.pace = Pace::Probe { sent: false };
+            follower.mode = ReplicationMode::Probe { sent: false };
         }
-        if is_unaware {
-            self.notice(Event::EntriesLost { node });
+        if is_unflagged_loss {
+            self.emit_event(Event::EntriesLost { node });
         }
     }
 
-    /// Commits what enough replicas have stored, as far as this term's entries reach (rule 3).
-    pub(super) fn advance(&mut self) {
+    /// Advances the commit index to what a quorum has stored, if that entry is from the current term (rule 3).
+    pub(super) fn advance_commit(&mut self) {
         let own = self.own_stored();
         let Role::Leader(leadership) = &self.role else {
             return;
         };
         let stored = |member: Member| self.stored_by(leadership, member, own);
-        // The leader has to store what it commits, even if the configuration leaves it out.
-        let upto = self.log.configuration().committed(stored).min(own);
-        let upto = if self.breaks(Mutation::ApplyUncommitted) {
+        // The leader must have stored what it commits, even if the configuration excludes it.
+        let upto = self.log.configuration().committed_index(stored).min(own);
+        let upto = if self.has_mutation(Mutation::ApplyUncommitted) {
             self.log.last().index
         } else {
             upto
         };
-        let of_this_term = self.log.term_at(upto) == Some(self.state.term);
-        if upto > self.commit && (of_this_term || self.breaks(Mutation::CommitOlderTerms)) {
+        let is_current_term = self.log.term_at(upto) == Some(self.state.term);
+        if upto > self.commit && (is_current_term || self.has_mutation(Mutation::CommitOlderTerms))
+        {
             self.raise_commit(upto);
             if let Some(upto) = self.log.id_at(upto) {
                 self.trace(|| Event::Committed { upto });
@@ -409,13 +422,13 @@ impl Replica {
             self.apply();
             self.confirm_reads();
         }
-        self.configuration_committed();
+        self.advance_change();
         self.acknowledge();
     }
 
-    /// Entries that the leader itself has stored.
+    /// The index up to which the leader's own log is durable.
     pub(super) fn own_stored(&self) -> Index {
-        if self.breaks(Mutation::CountUnsynced) {
+        if self.has_mutation(Mutation::CountUnsynced) {
             return self.log.last().index;
         }
         self.appends.stored()
@@ -428,6 +441,6 @@ impl Replica {
         let follower = leadership.followers.get(&member.node);
         follower
             .filter(|follower| follower.member == member)
-            .map_or(0, |follower| follower.counted())
+            .map_or(0, |follower| follower.quorum_index())
     }
 }

@@ -1,9 +1,9 @@
-//! Comparing the replicas' states at one index (rule 13), and replacing the one that differs.
+//! Scrubbing: compares the replicas' states at one index (rule 13), and replaces a replica that differs.
 //!
-//! The leader appends an empty entry and tells the followers before they can have applied it. Every replica computes a
-//! digest of a span of its keys there; one that was told too late does not answer. The state that more than half of them
-//! have is right. Of two replicas that is the leader's; where three or more are to hold the range, two that differ wait
-//! for a third. The next scrub continues after the span, or repeats it if it could not be judged.
+//! The leader appends an empty entry, and notifies the followers before they can have applied it. At that entry, every
+//! replica computes a digest of a span of its keys; one that was notified too late does not respond. The majority's digest
+//! is taken as correct. With two members, the leader's wins; with more, two conflicting digests need a third. The next
+//! scrub continues after the span, or repeats it if the result was inconclusive.
 
 use bytes::Bytes;
 
@@ -15,41 +15,41 @@ use crate::ring::message::{Body, ScrubSpan};
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
-/// Election timeouts for which the leader waits for its own digest, and after that for the others.
-const OWN_TIMEOUT: u64 = 150;
-const OTHERS_TIMEOUT: u64 = 4;
+/// The numbers of election timeouts for which the leader waits for its own digest, and then for the followers'.
+const OWN_DIGEST_WAIT_TIMEOUTS: u64 = 150;
+const PEER_DIGEST_WAIT_TIMEOUTS: u64 = 4;
 
-/// A replica's part in a comparison.
+/// A replica's progress in the current scrub.
 #[derive(Default)]
-pub(super) struct Scrubs {
-    /// The entry to compute the digest at, once it is applied.
-    wanted: Option<(LogId, ScrubSpan)>,
-    /// Where the next span starts.
+pub(super) struct ScrubState {
+    /// The entry at which to compute a digest once it is applied, and the keys to cover.
+    requested: Option<(LogId, ScrubSpan)>,
+    /// The first key of the next span.
     from: Bytes,
     /// The entry of the digest that is being computed.
-    underway: Option<LogId>,
+    in_progress: Option<LogId>,
     /// The entry whose digest was sent to the leader.
-    told: Option<LogId>,
+    reported: Option<LogId>,
 }
 
 /// The digests that the leader has received.
-pub(super) struct Findings {
+pub(super) struct ScrubDigests {
     at: Index,
     until_ms: u64,
     digests: SortedMap<NodeId, u64>,
-    /// Where the span ends at the leader.
+    /// The key at which the leader's span ended.
     next: Bytes,
 }
 
 impl Replica {
     pub(super) fn scrub(&mut self) {
         let commit = self.commit;
-        let until_ms = self.now.monotonic_ms + OWN_TIMEOUT * self.options.election_ms;
+        let until_ms = self.now.monotonic_ms + OWN_DIGEST_WAIT_TIMEOUTS * self.options.election_ms;
         match &self.role {
             Role::Leader(leadership)
-                if leadership.findings.is_none()
-                    && commit >= leadership.began_at
-                    && self.asked_successor().is_none()
+                if leadership.scrub_digests.is_none()
+                    && commit >= leadership.term_start
+                    && self.campaigning_successor().is_none()
                     && !self.is_read_only => {}
             _ => return,
         }
@@ -59,14 +59,14 @@ impl Replica {
         }
         let at = self.append(Content::Empty);
         let (span, body) = self.next_span(at.index);
-        self.scrubs.wanted = Some((at, span));
+        self.scrubs.requested = Some((at, span));
         for member in self.log.configuration().members() {
             if member != self.me {
                 self.send(member, body.clone());
             }
         }
         if let Role::Leader(leadership) = &mut self.role {
-            leadership.findings = Some(Findings {
+            leadership.scrub_digests = Some(ScrubDigests {
                 at: at.index,
                 until_ms,
                 digests: SortedMap::new(),
@@ -75,7 +75,8 @@ impl Replica {
         }
     }
 
-    /// The keys to compare next, and the message that asks for them. Earlier versions compare all.
+    /// Returns the next span of keys to compare, and the message that requests its digest. Earlier versions compare the
+    /// whole range.
     fn next_span(&self, at: Index) -> (ScrubSpan, Body) {
         if !self.is_upgraded {
             return (ScrubSpan::ALL, Body::Scrub { at });
@@ -87,129 +88,129 @@ impl Replica {
         (span.clone(), Body::ScrubSpan { at, span })
     }
 
-    pub(super) fn take_scrub(&mut self, index: Index, span: ScrubSpan) {
+    pub(super) fn handle_scrub_request(&mut self, index: Index, span: ScrubSpan) {
         if !self.is_leader() && !self.state.void && index > self.applying {
             let term = self.state.term;
             // The next leader continues from here.
             self.scrubs.from = span.from.clone();
-            self.scrubs.wanted = Some((LogId { term, index }, span));
+            self.scrubs.requested = Some((LogId { term, index }, span));
         }
     }
 
-    /// The digest to compute, if its entry is among those that are handed out now, up to `upto`.
-    pub(super) fn scrubs_at(&mut self, upto: Index) -> Option<(Index, ScrubSpan)> {
-        let (wanted, span) = self.scrubs.wanted.take_if(|(at, _)| at.index <= upto)?;
-        if self.log.id_at(wanted.index) != Some(wanted) {
+    /// Returns the digest to compute, if its entry is among those about to be applied, up to `upto`.
+    pub(super) fn take_due_scrub(&mut self, upto: Index) -> Option<(Index, ScrubSpan)> {
+        let (requested, span) = self.scrubs.requested.take_if(|(at, _)| at.index <= upto)?;
+        if self.log.id_at(requested.index) != Some(requested) {
             return None;
         }
-        self.scrubs.underway = Some(wanted);
-        Some((wanted.index, span))
+        self.scrubs.in_progress = Some(requested);
+        Some((requested.index, span))
     }
 
-    pub(super) fn digested(&mut self, at: Index, digest: u64, next: Bytes) {
+    pub(super) fn on_digest_computed(&mut self, at: Index, digest: u64, next: Bytes) {
         let term = self.state.term;
-        let underway = self.scrubs.underway.take_if(|id| id.index == at);
-        let Some(id) = underway.filter(|id| id.term == term && !self.state.void) else {
+        let in_progress = self.scrubs.in_progress.take_if(|id| id.index == at);
+        let Some(id) = in_progress.filter(|id| id.term == term && !self.state.void) else {
             return;
         };
         if let Role::Leader(leadership) = &mut self.role {
-            if let Some(findings) = &mut leadership.findings {
-                findings.until_ms =
-                    self.now.monotonic_ms + OTHERS_TIMEOUT * self.options.election_ms;
-                findings.next = next;
+            if let Some(scrub) = &mut leadership.scrub_digests {
+                scrub.until_ms =
+                    self.now.monotonic_ms + PEER_DIGEST_WAIT_TIMEOUTS * self.options.election_ms;
+                scrub.next = next;
             }
-            return self.note_digest(self.me.node, at, digest);
+            return self.record_digest(self.me.node, at, digest);
         }
-        self.scrubs.told = Some(id);
-        self.tell_leader(Body::Digested { at, digest });
+        self.scrubs.reported = Some(id);
+        self.send_to_leader(Body::ScrubResponse { at, digest });
     }
 
-    pub(super) fn take_digest(&mut self, from: Member, at: Index, digest: u64) {
+    pub(super) fn handle_digest(&mut self, from: Member, at: Index, digest: u64) {
         let follower = self.follower(from.node);
         if follower.is_some_and(|follower| follower.member == from) {
-            self.note_digest(from.node, at, digest);
+            self.record_digest(from.node, at, digest);
         }
     }
 
-    fn note_digest(&mut self, node: NodeId, at: Index, digest: u64) {
+    fn record_digest(&mut self, node: NodeId, at: Index, digest: u64) {
         if let Role::Leader(leadership) = &mut self.role
-            && let Some(findings) = &mut leadership.findings
-            && findings.at == at
+            && let Some(scrub) = &mut leadership.scrub_digests
+            && scrub.at == at
         {
-            findings.digests.insert(node, digest);
-            self.judge_copies();
+            scrub.digests.insert(node, digest);
+            self.compare_digests();
         }
     }
 
-    /// Compares the digests, once all have arrived or the time is up.
-    pub(super) fn judge_copies(&mut self) {
+    /// Compares the digests, once all have arrived or the deadline has passed.
+    pub(super) fn compare_digests(&mut self) {
         let members = self.log.configuration().members();
         let now_ms = self.now.monotonic_ms;
         let me = self.me.node;
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        let is_over = |findings: &mut Findings| {
-            let is_in = |member: &Member| findings.digests.contains_key(&member.node);
-            findings.until_ms <= now_ms || members.iter().all(is_in)
+        let is_complete = |scrub: &mut ScrubDigests| {
+            let has_reported = |member: &Member| scrub.digests.contains_key(&member.node);
+            scrub.until_ms <= now_ms || members.iter().all(has_reported)
         };
-        let Some(Findings {
+        let Some(ScrubDigests {
             at, digests, next, ..
-        }) = leadership.findings.take_if(is_over)
+        }) = leadership.scrub_digests.take_if(is_complete)
         else {
             return;
         };
         let Some(&own) = digests.get(&me) else {
             return;
         };
-        let holders = |digest: u64| digests.values().filter(|&&other| other == digest).count();
-        let is_held_by_most = |digest: &u64| 2 * holders(*digest) > digests.len();
-        let most = digests.values().copied().find(is_held_by_most);
-        let Some(right) = most.or((members.len() < 3).then_some(own)) else {
+        let count_of = |digest: u64| digests.values().filter(|&&other| other == digest).count();
+        let has_majority = |digest: &u64| 2 * count_of(*digest) > digests.len();
+        let majority = digests.values().copied().find(has_majority);
+        let Some(correct) = majority.or((members.len() < 3).then_some(own)) else {
             if digests.len() == members.len() {
-                self.notice(Event::Undecided { at });
+                self.emit_event(Event::Undecided { at });
                 self.scrubs.from = next;
             }
             return;
         };
-        if digests.len() > 1 && right == own {
+        if digests.len() > 1 && correct == own {
             self.scrubs.from = next;
         }
-        let differ = digests.iter().filter(|&(_, &digest)| digest != right);
-        let differ: Vec<NodeId> = differ.map(|(&node, _)| node).collect();
-        for node in differ {
-            self.notice(Event::Mismatch { node, at });
+        let mismatched = digests.iter().filter(|&(_, &digest)| digest != correct);
+        let mismatched: Vec<NodeId> = mismatched.map(|(&node, _)| node).collect();
+        for node in mismatched {
+            self.emit_event(Event::Mismatch { node, at });
             if node == me {
-                self.give_way();
+                self.step_down_on_mismatch();
             } else if let Some(member) = self.follower(node).map(|follower| follower.member) {
                 self.send(member, Body::Replace { at });
             }
         }
     }
 
-    /// The leader's own state is the one that differs: another replica has to lead, and to replace it.
-    fn give_way(&mut self) {
+    /// Gives up leadership because the leader's own state differs. The next leader replaces this replica.
+    fn step_down_on_mismatch(&mut self) {
         if self.log.configuration().writes_survive() {
-            // It must not answer from its state any longer, so it does not wait for the successor to catch up.
+            // The leader must stop serving reads immediately, so it does not wait for the successor to catch up.
             let successor = self.best_successor().and_then(|node| self.follower(node));
             if let Some(successor) = successor.map(|follower| follower.member) {
                 self.send(successor, Body::Handover);
             }
-            self.resign("its state differs from the others'");
-            self.distrust();
+            self.step_down("its state differs from the others'");
+            self.mark_corrupt();
         } else {
             // Entries that only this replica has stored have yet to reach the others.
             self.hand_over(None);
         }
     }
 
-    pub(super) fn take_replace(&mut self, at: Index) {
-        let told = self.scrubs.told.take_if(|id| id.index == at);
-        let is_of_term = told.is_some_and(|id| id.term == self.state.term);
-        if is_of_term && !self.is_leader() && !self.state.void {
-            // It may have begun to campaign since it sent its digest, and a void replica must not lead.
+    pub(super) fn handle_replace(&mut self, at: Index) {
+        let reported = self.scrubs.reported.take_if(|id| id.index == at);
+        let is_current_term = reported.is_some_and(|id| id.term == self.state.term);
+        if is_current_term && !self.is_leader() && !self.state.void {
+            // The replica may have started to campaign since it sent its digest, and a void replica must not lead.
             self.role = Role::Follower;
-            self.distrust();
+            self.mark_corrupt();
         }
     }
 }

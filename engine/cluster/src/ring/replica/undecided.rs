@@ -1,60 +1,68 @@
-//! Writes that were pending when their leader stepped down: the log of its successor tells their outcome (rule 6).
+//! Writes that were pending when their leader stepped down. The successor's log determines their outcome (rule 6).
 //!
-//! An entry that is applied is committed, and its write is answered. Once an entry of a newer term is applied, and the
-//! write's entry is not before it in the log, the write can never be committed: every later leader has the newer entry.
-//! Then the client may send it again. If no successor commits anything in time, the outcome is unknown.
+//! Once a write's entry is applied, it is committed, and the write is acknowledged. Once an entry of a newer term is
+//! applied without the write's entry before it, the write can never be committed, because every later leader has the newer
+//! entry. The client may then retry. If no successor commits anything in time, the outcome is unknown.
 
-use super::writes::{Pending, Writes};
+use super::writes::{PendingWrite, PendingWrites};
 use super::{Mutation, Replica};
-use crate::ring::effect::{Outcome, Refusal};
+use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::ids::Index;
 use trilith_redis::command::Reply;
 
-/// Election timeouts for which a successor is waited for.
-const PATIENCE: u64 = 5;
+/// How long to wait for a successor, in election timeouts.
+const MAX_WAIT_TIMEOUTS: u64 = 5;
 
 /// A batch of writes whose entries may or may not be committed.
-pub(super) struct Undecided {
-    pub pending: Pending,
-    until_ms: u64,
+pub(super) struct UndecidedWrite {
+    pub pending: PendingWrite,
+    deadline_ms: u64,
 }
 
 impl Replica {
     /// Takes over the writes that were pending in a term that this replica led.
-    pub(super) fn leave_undecided(&mut self, writes: Writes) {
-        let until_ms = self.now.monotonic_ms + PATIENCE * self.options.election_ms;
+    pub(super) fn track_undecided(&mut self, writes: PendingWrites) {
+        let deadline_ms = self.now.monotonic_ms + MAX_WAIT_TIMEOUTS * self.options.election_ms;
         for pending in writes.into_pending() {
             let configuration = self.log.configuration();
-            // An applied entry may still lack replicas that only a leader can count.
-            let is_counted = pending.replies.is_empty()
+            // An applied entry may not yet be on all required replicas, which only a leader can count.
+            let commit_suffices = pending.replies.is_empty()
                 || (!pending.replies.is_complete()
-                    && configuration.commit_acknowledges(pending.at_least));
-            // Where writes may be lost, a committed entry may be lost, and one that was replaced may win after all.
-            let will_tell = configuration.writes_survive() && is_counted;
-            if self.breaks(Mutation::CallItNotWritten) {
-                self.reply(pending.request, Outcome::Refused(Refusal::TooFewReplicas));
-            } else if will_tell {
-                self.undecided.push(Undecided { pending, until_ms });
+                    && configuration.commit_implies_ack(pending.min_replicas));
+            // If the quorums allow lost writes, a committed entry may be lost, and an overwritten one may still be
+            // committed.
+            let is_decidable = configuration.writes_survive() && commit_suffices;
+            if self.has_mutation(Mutation::CallItNotWritten) {
+                self.reply(
+                    pending.request,
+                    Outcome::Rejected(Rejection::TooFewReplicas),
+                );
+            } else if is_decidable {
+                self.undecided.push(UndecidedWrite {
+                    pending,
+                    deadline_ms,
+                });
             } else {
                 self.reply(pending.request, Outcome::Unknown);
             }
         }
     }
 
-    /// Answers the writes that are decided by the entries just applied, with the replies of their commands.
-    pub(super) fn decide(&mut self, replies: &[(Index, Reply)]) {
+    /// Completes the writes that the newly applied entries decide, with the replies of their commands.
+    pub(super) fn resolve_undecided(&mut self, replies: &[(Index, Reply)]) {
         for mut write in std::mem::take(&mut self.undecided) {
             match self.collect_replies(&mut write.pending, replies) {
-                Some(rest) => self.answer_undecided(write, rest),
+                Some(rest) => self.finish_undecided(write, rest),
                 None => self.undecided.push(write),
             }
         }
     }
 
-    /// Adds the replies to a batch's entries. Returns the outcome of its other writes; `None` as long as that is open.
+    /// Collects the replies for a batch's applied entries. Returns the outcome of its remaining writes, or `None` while
+    /// that is undecided.
     fn collect_replies(
         &self,
-        pending: &mut Pending,
+        pending: &mut PendingWrite,
         replies: &[(Index, Reply)],
     ) -> Option<Outcome> {
         let configuration = self.log.configuration();
@@ -68,7 +76,7 @@ impl Replica {
                 return Some(Outcome::NotLeader(self.leader()));
             }
             match replies.binary_search_by_key(&at.index, |&(index, _)| index) {
-                Ok(position) if configuration.commit_acknowledges(pending.at_least) => {
+                Ok(position) if configuration.commit_implies_ack(pending.min_replicas) => {
                     pending.replies.push(replies[position].1.clone());
                 }
                 _ => break,
@@ -77,30 +85,34 @@ impl Replica {
         Some(Outcome::Unknown)
     }
 
-    fn answer_undecided(&mut self, write: Undecided, rest: Outcome) {
+    fn finish_undecided(&mut self, write: UndecidedWrite, rest: Outcome) {
         self.reply(write.pending.request, write.pending.replies.finish(rest));
     }
 
-    /// Waits longer for the successor, which this process could not hear while it was paused.
+    /// Extends the deadlines after a pause of this process, during which it received nothing from a successor.
     pub(crate) fn postpone_undecided(&mut self, pause_ms: u64) {
         for write in &mut self.undecided {
-            write.until_ms += pause_ms;
+            write.deadline_ms += pause_ms;
         }
     }
 
-    /// Answers writes as unknown that no successor has decided in time.
+    /// Reports an unknown outcome for the writes that no successor has decided in time.
     pub(super) fn expire_undecided(&mut self) {
         let now_ms = self.now.monotonic_ms;
-        let is_late = |write: &mut Undecided| write.until_ms <= now_ms;
-        for write in self.undecided.extract_if(.., is_late).collect::<Vec<_>>() {
-            self.answer_undecided(write, Outcome::Unknown);
+        let is_expired = |write: &mut UndecidedWrite| write.deadline_ms <= now_ms;
+        for write in self
+            .undecided
+            .extract_if(.., is_expired)
+            .collect::<Vec<_>>()
+        {
+            self.finish_undecided(write, Outcome::Unknown);
         }
     }
 
-    /// Answers all undecided writes as unknown.
-    pub(super) fn give_up_undecided(&mut self) {
+    /// Reports an unknown outcome for all undecided writes.
+    pub(super) fn abandon_undecided(&mut self) {
         for write in std::mem::take(&mut self.undecided) {
-            self.answer_undecided(write, Outcome::Unknown);
+            self.finish_undecided(write, Outcome::Unknown);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Client writes at the leader: refused before the append, or acknowledged once they are stored by W replicas and
-//! applied (rules 2, 4, 6).
+//! Client writes at the leader. A write is either rejected before it is appended, or acknowledged once it is stored by W
+//! replicas and applied (rules 2, 4, 6).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,41 +8,41 @@ use bytes::Bytes;
 
 use super::leadership::Leadership;
 use super::{Mutation, Replica, Role};
-use crate::ring::effect::{BatchReplies, Effect, Invalid, Outcome, Refusal};
+use crate::ring::effect::{BatchReplies, Effect, InvalidRequest, Outcome, Rejection};
 use crate::ring::entry::{Content, Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, RequestId};
 use crate::ring::membership::Member;
 use crate::ring::trace::Event;
 use trilith_redis::command::{Reply, removes_expired};
 
-/// Batches of writes that clients wait for, in the order of their entries.
+/// Unacknowledged batches of client writes, in log order.
 #[derive(Default)]
-pub(super) struct Writes {
-    pub pending: VecDeque<Pending>,
-    /// Bytes of the entries that are pending, about.
+pub(super) struct PendingWrites {
+    pub pending: VecDeque<PendingWrite>,
+    /// The approximate size of the pending entries.
     pub bytes: usize,
 }
 
-pub(super) struct Pending {
+pub(super) struct PendingWrite {
     pub request: RequestId,
-    pub at_least: u8,
+    pub min_replicas: u8,
     pub bytes: usize,
-    since_ms: u64,
-    /// Those of the entries that are applied.
+    proposed_ms: u64,
+    /// The replies of the entries applied so far.
     pub replies: BatchReplies,
 }
 
-impl Writes {
+impl PendingWrites {
     pub(super) fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// Since when the oldest write has waited.
+    /// The time at which the oldest pending write was proposed.
     pub(super) fn oldest_ms(&self) -> Option<u64> {
-        self.pending.front().map(|pending| pending.since_ms)
+        self.pending.front().map(|pending| pending.proposed_ms)
     }
 
-    pub(super) fn into_pending(self) -> impl Iterator<Item = Pending> {
+    pub(super) fn into_pending(self) -> impl Iterator<Item = PendingWrite> {
         self.pending.into_iter()
     }
 }
@@ -52,14 +52,14 @@ impl Replica {
         &mut self,
         request: RequestId,
         payloads: Vec<Bytes>,
-        at_least: u8,
+        min_replicas: u8,
         deadline_ms: u64,
     ) {
-        if self.holds_too_much() {
+        if self.exceeds_memory_limit() {
             self.trim();
         }
-        if let Err(refusal) = self.may_propose(&payloads, at_least, deadline_ms) {
-            return self.reply(request, refusal);
+        if let Err(rejection) = self.check_proposal(&payloads, min_replicas, deadline_ms) {
+            return self.reply(request, rejection);
         }
         let first = LogId {
             term: self.state.term,
@@ -75,71 +75,79 @@ impl Replica {
         let bytes = self.log.bytes() - bytes_before;
         if let Role::Leader(leadership) = &mut self.role {
             leadership.writes.bytes += bytes;
-            leadership.writes.pending.push_back(Pending {
+            leadership.writes.pending.push_back(PendingWrite {
                 request,
-                at_least,
+                min_replicas,
                 bytes,
-                since_ms: self.now.monotonic_ms,
+                proposed_ms: self.now.monotonic_ms,
                 replies: BatchReplies::new(first, count),
             });
         }
     }
 
-    /// The leader's state, if this replica leads and is not about to stop.
-    pub(super) fn check_leads(&self) -> Result<&Leadership, Outcome> {
+    /// Returns the leader's state, or `NotLeader` if this replica does not lead or is about to step down.
+    pub(super) fn check_leader(&self) -> Result<&Leadership, Outcome> {
         let Role::Leader(leadership) = &self.role else {
             return Err(Outcome::NotLeader(self.following.leader()));
         };
         if leadership.handover.is_some() {
-            return Err(Outcome::NotLeader(self.asked_successor()));
+            return Err(Outcome::NotLeader(self.campaigning_successor()));
         }
         let configuration = self.log.configuration();
         if configuration.member(self.me.node) != Some(self.me) {
-            // A leader that is left out only answers pending writes.
+            // A leader that has been removed only completes its pending writes.
             let next = configuration.voters.members.first();
             return Err(Outcome::NotLeader(next.map(|member| member.node)));
         }
         Ok(leadership)
     }
 
-    /// Checks everything for which a write can be refused, before it is appended.
-    fn may_propose(
+    /// Checks every condition under which a write is rejected, before it is appended.
+    fn check_proposal(
         &self,
         payloads: &[Bytes],
-        at_least: u8,
+        min_replicas: u8,
         deadline_ms: u64,
     ) -> Result<(), Outcome> {
-        let leadership = self.check_leads()?;
+        let leadership = self.check_leader()?;
         self.check_writable()?;
-        let is_late = self.now.monotonic_ms >= deadline_ms && !self.breaks(Mutation::AppendLate);
+        let is_late =
+            self.now.monotonic_ms >= deadline_ms && !self.has_mutation(Mutation::AppendLate);
         if is_late
             || leadership.writes.bytes > self.options.uncommitted_bytes
-            || self.holds_too_much()
+            || self.exceeds_memory_limit()
         {
-            return Err(Outcome::Refused(Refusal::Busy));
+            return Err(Outcome::Rejected(Rejection::Busy));
         }
         let configuration = self.log.configuration();
-        if at_least > configuration.voters.quorum.replicas() {
-            return Err(Outcome::Refused(Refusal::Invalid(Invalid::TooManyReplicas)));
+        if min_replicas > configuration.voters.quorum.replicas() {
+            return Err(Outcome::Rejected(Rejection::Invalid(
+                InvalidRequest::TooManyReplicas,
+            )));
         }
-        if !configuration.can_acknowledge(at_least, |member| self.reaches(leadership, member)) {
-            return Err(Outcome::Refused(Refusal::TooFewReplicas));
+        if !configuration
+            .can_acknowledge(min_replicas, |member| self.is_available(leadership, member))
+        {
+            return Err(Outcome::Rejected(Rejection::TooFewReplicas));
         }
-        if self.doubts_clock(self.now) && !payloads.iter().all(|payload| removes_expired(payload)) {
-            return Err(Outcome::Refused(Refusal::Busy));
+        if self.is_clock_uncertain(self.now)
+            && !payloads.iter().all(|payload| removes_expired(payload))
+        {
+            return Err(Outcome::Rejected(Rejection::Busy));
         }
         Ok(())
     }
 
-    /// Where writes may be lost, a commit waits for no follower, but entries stay in memory until one has them.
-    fn holds_too_much(&self) -> bool {
+    /// Whether the in-memory log is over its limit. If the quorums allow lost writes, a commit waits for no follower, but
+    /// entries stay in memory until a follower has them.
+    fn exceeds_memory_limit(&self) -> bool {
         let options = &self.options;
         let max_bytes = options.uncommitted_bytes + options.unapplied_bytes + options.keep_bytes;
         self.log.bytes() > max_bytes && !self.log.configuration().writes_survive()
     }
 
-    /// Whether a member has lately been heard, counts, and accepts entries.
-    pub(super) fn reaches(&self, leadership: &Leadership, member: Member) -> bool {
+    /// Whether a member was seen recently, is not flagged, and accepts entries.
+    pub(super) fn is_available(&self, leadership: &Leadership, member: Member) -> bool {
         member == self.me
             || leadership
                 .followers
@@ -148,7 +156,7 @@ impl Replica {
                     follower.member == member
                         && follower.nonce.is_none()
                         && !follower.is_read_only
-                        && self.has_heard(follower)
+                        && self.is_reachable(follower)
                 })
     }
 
@@ -157,35 +165,37 @@ impl Replica {
         let entry = self.next_entry(content);
         let at = entry.id();
         self.push(Arc::new(entry));
-        if self.breaks(Mutation::ApplyUncommitted) || self.breaks(Mutation::CountUnsynced) {
-            self.advance();
+        if self.has_mutation(Mutation::ApplyUncommitted)
+            || self.has_mutation(Mutation::CountUnsynced)
+        {
+            self.advance_commit();
         }
         at
     }
 
-    /// The entry that this leader appends next.
+    /// Builds the entry that this leader appends next.
     pub(super) fn next_entry(&mut self, content: Content) -> Entry {
         let is_command = matches!(content, Content::Command(_));
         Entry {
             term: self.state.term,
             index: self.log.last().index + 1,
             time_ms: self.entry_time_ms(),
-            seed: if is_command { self.random.next() } else { 0 },
+            seed: if is_command { self.rng.next() } else { 0 },
             content,
         }
     }
 
-    pub(super) fn note_replies(&mut self, replies: Vec<(Index, Reply)>) {
+    pub(super) fn record_replies(&mut self, replies: Vec<(Index, Reply)>) {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        let mut all = leadership.writes.pending.iter_mut().peekable();
+        let mut writes = leadership.writes.pending.iter_mut().peekable();
         for (index, reply) in replies {
-            while all
+            while writes
                 .next_if(|pending| pending.replies.last_index() < index)
                 .is_some()
             {}
-            match all.peek_mut() {
+            match writes.peek_mut() {
                 Some(pending) if pending.replies.next().index == index => {
                     pending.replies.push(reply)
                 }
@@ -195,9 +205,9 @@ impl Replica {
         }
     }
 
-    /// Answers writes that are applied, and stored by as many replicas as required.
+    /// Acknowledges the writes that are applied, and stored by as many replicas as they require.
     pub(super) fn acknowledge(&mut self) {
-        for (removed, position) in self.acknowledged().into_iter().enumerate() {
+        for (removed, position) in self.completed_positions().into_iter().enumerate() {
             if let Role::Leader(leadership) = &mut self.role
                 && let Some(pending) = leadership.writes.pending.remove(position - removed)
             {
@@ -207,12 +217,13 @@ impl Replica {
         }
     }
 
-    /// The positions of the pending writes that can be answered.
-    fn acknowledged(&self) -> Vec<usize> {
+    /// The positions of the pending writes that can be acknowledged.
+    fn completed_positions(&self) -> Vec<usize> {
         let Role::Leader(leadership) = &self.role else {
             return Vec::new();
         };
-        let is_applied = |pending: &&Pending| pending.replies.last_index() <= self.applied.index;
+        let is_applied =
+            |pending: &&PendingWrite| pending.replies.last_index() <= self.applied.index;
         let mut applied = leadership
             .writes
             .pending
@@ -224,14 +235,15 @@ impl Replica {
         }
         let (own, configuration) = (self.own_stored(), self.log.configuration());
         let stored = |member: Member| self.stored_by(leadership, member, own);
-        let by_quorum = configuration.acknowledged(0, stored);
-        let is_done = |(_, pending): &(usize, &Pending)| {
-            let upto = match pending.at_least {
+        let by_quorum = configuration.acknowledged_index(0, stored);
+        let is_done = |(_, pending): &(usize, &PendingWrite)| {
+            let upto = match pending.min_replicas {
                 0 => by_quorum,
-                at_least => configuration.acknowledged(at_least, stored),
+                min_replicas => configuration.acknowledged_index(min_replicas, stored),
             };
             let is_stored = pending.replies.last_index() <= upto;
-            pending.replies.is_complete() && (is_stored || self.breaks(Mutation::ApplyUncommitted))
+            pending.replies.is_complete()
+                && (is_stored || self.has_mutation(Mutation::ApplyUncommitted))
         };
         let done = applied.enumerate().filter(is_done);
         done.map(|(position, _)| position).collect()

@@ -1,5 +1,4 @@
-//! A range's keys at one index, read from the first to the last while further entries are applied: the content of a
-//! backup.
+//! Backups: a range's keys at one log index, read in order while later entries are applied.
 
 use bytes::Bytes;
 
@@ -12,27 +11,27 @@ use trilith_store::db::{Pin, Range};
 use trilith_store::ranges::{EntryMeta, RangeStatus};
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
-/// A position in a range's log, and when it was written.
+/// A position in a range's log, with its timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
-    /// The entry.
+    /// The entry's term and index.
     pub at: LogId,
-    /// Its time in milliseconds, by the log's clock.
+    /// The entry's timestamp in milliseconds, by the range's clock.
     pub time_ms: u64,
 }
 
-/// A string of database 0, as it is backed up.
+/// A string key of database 0 in a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackedUp {
-    /// The key.
+pub struct BackupItem {
+    /// The key as clients see it, without the internal prefix.
     pub key: Bytes,
-    /// Its value.
+    /// The complete string value.
     pub value: Bytes,
-    /// When it expires, in milliseconds since 1970; 0 for never.
+    /// The expiry time in Unix milliseconds; 0 for none.
     pub deadline_ms: u64,
 }
 
-/// A range's keys at one index, pinned until this is dropped: until then compaction keeps them.
+/// A range's keys at one index. They are pinned, and so protected from compaction, until this is dropped.
 pub struct RangeBackup<S: Storage, R: Runtime> {
     store: RangeStore<S, R>,
     range: RangeId,
@@ -40,39 +39,39 @@ pub struct RangeBackup<S: Storage, R: Runtime> {
     items: Box<RdbItems<S, R>>,
 }
 
-/// The keys of all ranges at one moment, pinned until this and every range that was read from it are dropped.
+/// A consistent view of all ranges, pinned until it and every [`RangeBackup`] made from it are dropped.
 pub struct StoreBackup<S: Storage, R: Runtime> {
     store: RangeStore<S, R>,
     pin: Pin<S, R>,
-    /// By range.
+    /// Indexed by range id.
     statuses: Vec<RangeStatus>,
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Pins a range's keys as they are.
+    /// Pins a range's current state for a backup.
     ///
     /// # Errors
-    /// `Invalid` if the range is not here, or has no keys.
+    /// `Invalid` if this node has no replica of the range, or it is not a data range.
     pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
         span_of(range)?;
-        let prefix = u16::try_from(range).map_err(|_| refused("not a data range"))?;
+        let prefix = u16::try_from(range).map_err(|_| backup_error("not a data range"))?;
         let ranges = self.ranges();
         ranges.await_counts().await?;
-        // Nothing is applied while this is held, so the state matches the index.
+        // Holding the right to apply ensures that the pinned state matches the index.
         let applying = ranges.begin_apply().await?;
         let status = ranges.status(range)?;
         if status.is_replacing {
-            return Err(refused("the replica is being replaced"));
+            return Err(backup_error("the replica is being replaced"));
         }
         let pin = ranges.pin();
         drop(applying);
         Ok(self.read_pinned(prefix, status, pin, &[]))
     }
 
-    /// Pins the keys of all ranges as they are, between two atomic batches.
+    /// Pins the current state of all ranges, between two atomic batches.
     ///
     /// # Errors
-    /// `Invalid` if a range is not here.
+    /// `Invalid` if this node lacks a replica of any range.
     pub async fn backup_all(&self) -> Result<StoreBackup<S, R>> {
         let ranges = self.ranges();
         ranges.await_counts().await?;
@@ -112,61 +111,61 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 }
 
 impl<S: Storage, R: Runtime> StoreBackup<S, R> {
-    /// One of its ranges, to be read from the first key.
+    /// Returns the backup of one range, positioned at its first key.
     ///
     /// # Errors
-    /// `Invalid` if the range has no keys.
+    /// `Invalid` if it is not a data range.
     pub fn range(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
         let status = self.statuses.get(range as usize);
-        let status = *status.ok_or_else(|| refused("not a data range"))?;
+        let status = *status.ok_or_else(|| backup_error("not a data range"))?;
         let pin = self.pin.clone();
         Ok(self.store.read_pinned(range as u16, status, pin, &[]))
     }
 
-    /// The index of the last entry of each range that it contains, by range.
+    /// The index of each range's last entry in the backup, ordered by range id.
     pub(crate) fn indexes(&self) -> impl Iterator<Item = u64> {
         self.statuses.iter().map(|status| status.applied.index)
     }
 }
 
 impl<S: Storage, R: Runtime> RangeBackup<S, R> {
-    /// The last entry that it contains.
+    /// The last entry in the backup.
     pub fn position(&self) -> Position {
         position(self.status.applied)
     }
 
-    /// The last entry that changed the keys, or a later one where that is not known. Two backups of a range for which
-    /// it is equal hold the same keys, except those that have expired meanwhile.
-    pub fn changed(&self) -> Position {
+    /// The last entry that changed the keys, or a later entry if that is unknown. Two backups of a range with the same
+    /// value contain the same keys, except for keys that have expired in between.
+    pub fn last_change(&self) -> Position {
         position(self.status.last_change)
     }
 
-    /// How many keys there are, and how many of them have a deadline, expired ones that are yet to be removed included.
-    pub fn keys(&self) -> (u64, u64) {
+    /// The number of keys, and the number with a deadline. Both include expired keys that are not removed yet.
+    pub fn key_counts(&self) -> (u64, u64) {
         let count = |count: i64| u64::try_from(count).unwrap_or(0);
         let counts = self.status.counts;
         (count(counts.keys), count(counts.with_deadline))
     }
 
-    /// Where the next items begin, for [`Self::starting_at`]; `None` within a collection and after the last.
+    /// The position of the next item, for [`Self::starting_at`]. `None` inside a collection and after the last item.
     pub fn boundary(&mut self) -> Option<Bytes> {
         Some(self.items.resume_key()?.slice(size_of::<u16>()..))
     }
 
-    /// The same state, to be read from a [boundary](Self::boundary) on, as the items of another file. The empty
-    /// boundary is the beginning.
+    /// Returns a reader of the same state that starts at a [boundary](Self::boundary), for the items of another file. An
+    /// empty boundary is the start of the range.
     #[must_use]
     pub fn starting_at(&self, boundary: &[u8]) -> Self {
         let pin = self.items.walk.pin().clone();
         (self.store).read_pinned(self.range as u16, self.status, pin, boundary)
     }
 
-    /// The next items of an RDB file, of about `bytes`; an empty part after the last. Keys that had expired by the
-    /// log's time are left out.
+    /// Reads about `bytes` of RDB items, or returns an empty part at the end. Skips keys that had expired by the log's
+    /// time.
     ///
     /// # Errors
-    /// `Invalid` once the replica has gone or was replaced; those of storage, damage included. The backup cannot be
-    /// read on then.
+    /// `Invalid` once the replica has been destroyed or replaced; storage errors, including corruption. The backup cannot
+    /// continue after an error.
     pub async fn next_rdb(&mut self, bytes: usize) -> Result<RdbPart> {
         let mut part = RdbPart::default();
         self.items.next(&mut part, bytes).await?;
@@ -174,11 +173,11 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
         Ok(part)
     }
 
-    /// The same as keys and values, for programs that know only strings in database 0.
+    /// As [`Self::next_rdb`], but returns keys and values, for programs that support only strings in database 0.
     ///
     /// # Errors
-    /// `Invalid` at any other key, and those of [`Self::next_rdb`].
-    pub async fn next(&mut self, mut bytes: usize) -> Result<Vec<BackedUp>> {
+    /// `Invalid` at any other key, and the errors of [`Self::next_rdb`].
+    pub async fn next(&mut self, mut bytes: usize) -> Result<Vec<BackupItem>> {
         let mut part = Vec::new();
         while (bytes > 0 || part.is_empty())
             && let Some(record) = self.items.walk.next().await?
@@ -186,13 +185,13 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
             if !is_alive(record.deadline_ms, self.status.applied.time_ms) {
                 continue;
             }
-            let (home, (of, is_chunked)) = (record.home, Type::decode(record.value_type)?);
-            if of != Type::String || home.database != 0 {
-                return Err(refused(
+            let (home, (key_type, is_chunked)) = (record.home, Type::decode(record.value_type)?);
+            if key_type != Type::String || home.database != 0 {
+                return Err(backup_error(
                     "the range has collections or databases other than 0; use a newer version of trilith backup",
                 ));
             }
-            let mut item = BackedUp {
+            let mut item = BackupItem {
                 key: Bytes::copy_from_slice(record.key),
                 value: Bytes::copy_from_slice(record.value),
                 deadline_ms: record.deadline_ms,
@@ -207,18 +206,18 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
         Ok(part)
     }
 
-    /// Prepares for a long wait, and checks that the part was read from the replica that was pinned.
+    /// Pauses the scan before a possibly long wait, and checks that the pinned replica has not been replaced.
     fn end_part(&mut self) -> Result<()> {
         self.items.walk.pause();
-        let now = self.store.ranges().status(self.range)?;
-        match now.generation == self.status.generation {
+        let status = self.store.ranges().status(self.range)?;
+        match status.generation == self.status.generation {
             true => Ok(()),
-            false => Err(refused("the replica was replaced during the backup")),
+            false => Err(backup_error("the replica was replaced during the backup")),
         }
     }
 }
 
-fn refused(detail: &'static str) -> Error {
+fn backup_error(detail: &'static str) -> Error {
     Error::new(ErrorKind::Invalid, "backing up a range", detail)
 }
 

@@ -1,4 +1,4 @@
-//! Runs a transaction's [`DeferredReads`] on the state before it, as its client receives their replies.
+//! Runs a transaction's [`DeferredReads`] against the state before the transaction, as the client consumes their replies.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use trilith_store::{Result, Runtime, Storage};
 
 use super::{Overlay, RangeStore};
 
-/// A page ends at this much memory. The records that were read count too, because replies share their buffers.
-const PAGE_BYTES: u64 = 2 << 20;
-/// It also ends after this time, so that a node that has asked for it does not give up.
-const PAGE_TIME: Duration = Duration::from_millis(5);
+/// The memory limit of a page. It includes the records that were read, because replies share their buffers.
+const MAX_PAGE_BYTES: u64 = 2 << 20;
+/// The time limit of a page, so that the node that requested it does not time out.
+const MAX_PAGE_TIME: Duration = Duration::from_millis(5);
 
-/// The usual error says that nothing was written.
+/// Replaces the usual quota error, which states that nothing was written.
 const OVER_QUOTA: Reply = Reply::error(
     "ERR this read exceeds the memory limit of a request; the rest of its transaction has taken effect; read less at a time",
 );
@@ -36,14 +36,14 @@ impl<S: Storage, R: Runtime> DeferredPages<S, R> {
         }
     }
 
-    /// Returns the reply, and the memory that it may hold.
+    /// Runs one read. Returns its reply, and the bytes of memory that the reply may retain.
     async fn read(
         &self,
         overlay: &mut Overlay<'_, S, R>,
         command: &Command,
     ) -> Result<(Reply, u64)> {
         let scope = Scope {
-            seed: self.store.seed_of_read(command),
+            seed: self.store.read_seed(command),
             ..self.scope.clone()
         };
         let read = |state: &mut State<'_>| {
@@ -58,7 +58,7 @@ impl<S: Storage, R: Runtime> DeferredPages<S, R> {
         overlay.attach(&mut reply, pagers);
         Ok(match reply {
             reply if reply.is_over_quota() => (OVER_QUOTA, bytes),
-            reply if reply.has_long() => (reply, PAGE_BYTES),
+            reply if reply.has_long() => (reply, MAX_PAGE_BYTES),
             reply => (reply, bytes),
         })
     }
@@ -71,13 +71,14 @@ impl<S: Storage, R: Runtime> Pages for DeferredPages<S, R> {
             let mut overlay = self
                 .store
                 .overlay_on(self.store.ranges().share_pin(&self.pin));
-            let (mut page, mut bytes, until) = (Vec::new(), 0, runtime.monotonic() + PAGE_TIME);
+            let (mut page, mut bytes, deadline) =
+                (Vec::new(), 0, runtime.monotonic() + MAX_PAGE_TIME);
             let next_command = || self.commands.lock().next();
             while let Some(command) = next_command() {
                 let (reply, held_bytes) = self.read(&mut overlay, &command).await?;
                 page.push(reply);
                 bytes += held_bytes;
-                if bytes >= PAGE_BYTES || runtime.monotonic() >= until {
+                if bytes >= MAX_PAGE_BYTES || runtime.monotonic() >= deadline {
                     break;
                 }
             }

@@ -1,4 +1,4 @@
-//! The ring's records and hard states as the store has them.
+//! Conversions between the replica's records and hard state and their representation in the store.
 
 use std::sync::Arc;
 
@@ -6,14 +6,14 @@ use crate::ring::effect::{HardState, Record};
 use crate::ring::entry::{Content, EntryExt as _};
 use crate::ring::ids::{LogId, NodeId};
 use crate::ring::membership::{Configuration, Member};
-use crate::ring::replica::Recovered;
+use crate::ring::replica::RecoveredReplica;
 use trilith_store::Result;
 use trilith_store::ranges::{AMNESIAC, LogOperation, StoredHardState, StoredRange};
 
 const VOID: u32 = 2;
 
-pub(super) fn stored(state: &HardState) -> StoredHardState {
-    let amnesiac = if state.amnesiac { AMNESIAC } else { 0 };
+pub(super) fn stored_hard_state(state: &HardState) -> StoredHardState {
+    let amnesiac = if state.flagged { AMNESIAC } else { 0 };
     let void = if state.void { VOID } else { 0 };
     StoredHardState {
         version: 0,
@@ -23,12 +23,12 @@ pub(super) fn stored(state: &HardState) -> StoredHardState {
     }
 }
 
-fn hard_state(hard: &StoredHardState) -> HardState {
+fn hard_state(stored: &StoredHardState) -> HardState {
     HardState {
-        term: hard.term,
-        vote: hard.vote.map(NodeId),
-        amnesiac: hard.flags & AMNESIAC != 0,
-        void: hard.flags & VOID != 0,
+        term: stored.term,
+        vote: stored.vote.map(NodeId),
+        flagged: stored.flags & AMNESIAC != 0,
+        void: stored.flags & VOID != 0,
     }
 }
 
@@ -38,47 +38,47 @@ pub(super) fn operation(record: &Record) -> Result<LogOperation> {
             return Err(super::invalid("a command is never empty"));
         }
         Record::Entry(entry) => LogOperation::Append(Arc::clone(entry)),
-        Record::HardState(state) => LogOperation::HardState(stored(state)),
+        Record::HardState(state) => LogOperation::HardState(stored_hard_state(state)),
         Record::Truncate(index) => LogOperation::Truncate(*index),
     })
 }
 
-pub(super) fn member(found: &StoredRange) -> Member {
+pub(super) fn member(stored: &StoredRange) -> Member {
     Member {
-        node: NodeId(found.node),
-        incarnation: LogId::from_number(found.incarnation),
+        node: NodeId(stored.node),
+        incarnation: LogId::from_number(stored.incarnation),
     }
 }
 
-/// Whether this replica is the only voter of a configuration.
-pub(super) fn votes_alone(node: u64, incarnation: u128, configuration: &[u8]) -> bool {
+/// Whether the given replica is the only voter in an encoded configuration.
+pub(super) fn is_sole_voter(node: u64, incarnation: u128, configuration: &[u8]) -> bool {
     let me = Member {
         node: NodeId(node),
         incarnation: LogId::from_number(incarnation),
     };
-    Configuration::decode(configuration).is_ok_and(|configuration| configuration.is_alone(me))
+    Configuration::decode(configuration).is_ok_and(|configuration| configuration.is_sole_voter(me))
 }
 
-pub(super) fn recovered(found: StoredRange) -> Result<Recovered> {
-    let (at, members) = &found.config;
+pub(super) fn recovered(stored: StoredRange) -> Result<RecoveredReplica> {
+    let (at, members) = &stored.config;
     let mut configurations = vec![(*at, Configuration::decode(members)?)];
-    for entry in &found.entries {
+    for entry in &stored.entries {
         if let Content::Configuration(members) = &entry.content {
             configurations.push((entry.index, Configuration::decode(members)?));
         }
     }
     let applied = LogId {
-        term: found.applied.term,
-        index: found.applied.index,
+        term: stored.applied.term,
+        index: stored.applied.index,
     };
-    Ok(Recovered {
-        range: found.range,
-        me: member(&found),
-        state: hard_state(&found.hard_state),
+    Ok(RecoveredReplica {
+        range: stored.range,
+        me: member(&stored),
+        state: hard_state(&stored.hard_state),
         configurations,
         applied,
-        applied_time_ms: found.applied.time_ms,
-        before: applied,
-        entries: found.entries,
+        applied_time_ms: stored.applied.time_ms,
+        base: applied,
+        entries: stored.entries,
     })
 }

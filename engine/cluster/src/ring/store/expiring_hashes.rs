@@ -12,7 +12,8 @@ use trilith_store::{Result, Runtime, Storage, Work};
 use super::RangeStore;
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// The number of such hashes in each database, over all ranges here. `None` if a range cannot be counted at present.
+    /// The number of hashes with expiring fields in each database, over all local ranges. `None` if a range cannot be
+    /// counted at present.
     ///
     /// The first call for a range starts a scan of its index, which continues if the call is cancelled.
     pub async fn expiring_hashes(&self) -> Option<HashCounts> {
@@ -22,12 +23,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             if !(0..DATABASES).any(|database| census.has_field_deadlines(database)) {
                 continue;
             }
-            let known = || self.commands().expiring_hashes().range_counts(range);
-            // While the disk is full, the task that applies may wait for a long time.
-            if known().is_none() && self.trouble().is_none() {
+            let cached = || self.commands().expiring_hashes().range_counts(range);
+            // Counting needs the right to apply, which may be unavailable for a long time while the disk is full.
+            if cached().is_none() && self.transient_error().is_none() {
                 self.count_in_background(range).await;
             }
-            for (sum, count) in sum.iter_mut().zip(known()?) {
+            for (sum, count) in sum.iter_mut().zip(cached()?) {
                 *sum += count;
             }
         }
@@ -35,8 +36,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     async fn count_in_background(&self, range: u16) {
-        let end = Arc::new((Signal::default(), Mutex::new(None)));
-        let (store, shared) = (self.clone(), Arc::clone(&end));
+        let done = Arc::new((Signal::default(), Mutex::new(None)));
+        let (store, shared) = (self.clone(), Arc::clone(&done));
         self.db().runtime().spawn(Work::Upkeep, async move {
             if let Err(error) = store.count_expiring_hashes(range).await {
                 tracing::warn!(%error, range, "cannot count the hashes that have fields with a TTL");
@@ -44,12 +45,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             *shared.1.lock() = Some(());
             shared.0.notify();
         });
-        end.0.wait(|| *end.1.lock()).await;
+        done.0.wait(|| *done.1.lock()).await;
     }
 
     async fn count_expiring_hashes(&self, range: u16) -> Result<()> {
         let hashes = self.commands().expiring_hashes();
-        let _turn = self.inner.counting.acquire().await;
+        let _turn = self.inner.count_lock.acquire().await;
         let pin = {
             let _applying = self.ranges().begin_apply().await?;
             let status = self.ranges().status(range.into());

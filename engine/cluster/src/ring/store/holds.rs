@@ -11,81 +11,82 @@ use trilith_store::record::hash_key;
 use trilith_store::signal::Signal;
 use trilith_store::sorted::SortedMap;
 
-/// The holds of all nodes, by their owners.
+/// The holds of all nodes, indexed by owner.
 #[derive(Default)]
 pub(crate) struct Holds {
-    all: Mutex<SortedMap<u64, Hold>>,
-    is_any: AtomicBool,
+    by_owner: Mutex<SortedMap<u64, Hold>>,
+    has_any: AtomicBool,
     released: Signal,
 }
 
 struct Hold {
     /// The hashes of the keys, in any database.
     keys: BTreeSet<u64>,
-    /// When it lapses, if it is another node's.
+    /// The expiry time of the lease, if the hold belongs to another node.
     lease_ms: Option<u64>,
 }
 
 impl Holds {
     #[inline]
-    pub fn is_any(&self) -> bool {
-        self.is_any.load(Relaxed)
+    pub fn has_any(&self) -> bool {
+        self.has_any.load(Relaxed)
     }
 
-    /// Whether an owner is at work, so that its nodes must not be swept.
+    /// Whether `owner` still has a hold, in which case its chunks must not be swept.
     pub fn has_owner(&self, owner: u64) -> bool {
-        self.all.lock().contains_key(&owner)
+        self.by_owner.lock().contains_key(&owner)
     }
 
     /// The owner of a hold on this key.
     #[inline]
     pub fn owner_of(&self, key: &[u8]) -> Option<u64> {
-        let hash = self.is_any().then(|| hash_key(key))?;
-        self.all
+        let hash = self.has_any().then(|| hash_key(key))?;
+        self.by_owner
             .lock()
             .iter()
             .find(|(_, hold)| hold.keys.contains(&hash))
             .map(|(&owner, _)| owner)
     }
 
-    /// Creates a hold of this node, unless another one has any of the keys. The error is that one's owner.
+    /// Creates a local hold, unless another hold covers any of the keys. The error is the owner of that hold.
     pub fn try_add(&self, owner: u64, hashes: impl IntoIterator<Item = u64>) -> Result<(), u64> {
         let mut keys = BTreeSet::new();
         keys.extend(hashes);
-        let mut all = self.all.lock();
-        if let Some((&other, _)) = all.iter().find(|(_, hold)| !hold.keys.is_disjoint(&keys)) {
+        let mut holds = self.by_owner.lock();
+        if let Some((&other, _)) = holds.iter().find(|(_, hold)| !hold.keys.is_disjoint(&keys)) {
             return Err(other);
         }
-        all.insert(
+        holds.insert(
             owner,
             Hold {
                 keys,
                 lease_ms: None,
             },
         );
-        self.is_any.store(true, Relaxed);
+        self.has_any.store(true, Relaxed);
         Ok(())
     }
 
     /// Creates, extends or renews a hold.
     pub fn add(&self, owner: u64, keys: impl IntoIterator<Item = u64>, lease_ms: Option<u64>) {
-        let mut all = self.all.lock();
-        let hold = all.entry(owner).or_insert_with(|| Hold {
+        let mut holds = self.by_owner.lock();
+        let hold = holds.entry(owner).or_insert_with(|| Hold {
             keys: BTreeSet::new(),
             lease_ms,
         });
         hold.keys.extend(keys);
         hold.lease_ms = lease_ms;
-        self.is_any.store(true, Relaxed);
+        self.has_any.store(true, Relaxed);
     }
 
-    /// This node's holds that have keys.
-    pub fn own(&self) -> Vec<(u64, Vec<u64>)> {
-        let all = self.all.lock();
-        let own = all
+    /// The owners and key hashes of this node's non-empty holds.
+    pub fn local(&self) -> Vec<(u64, Vec<u64>)> {
+        let holds = self.by_owner.lock();
+        let local = holds
             .iter()
             .filter(|(_, hold)| hold.lease_ms.is_none() && !hold.keys.is_empty());
-        own.map(|(&owner, hold)| (owner, hold.keys.iter().copied().collect()))
+        local
+            .map(|(&owner, hold)| (owner, hold.keys.iter().copied().collect()))
             .collect()
     }
 
@@ -93,16 +94,16 @@ impl Holds {
         self.retain(|other, _| other != owner);
     }
 
-    /// Releases the holds whose leases have lapsed.
+    /// Releases the holds whose leases have expired.
     pub fn expire(&self, now_ms: u64) {
         self.retain(|_, hold| hold.lease_ms.is_none_or(|lease_ms| lease_ms > now_ms));
     }
 
-    fn retain(&self, keeps: impl Fn(u64, &Hold) -> bool) {
-        let mut all = self.all.lock();
-        all.retain(|&owner, hold| keeps(owner, hold));
-        self.is_any.store(!all.is_empty(), Relaxed);
-        drop(all);
+    fn retain(&self, keep: impl Fn(u64, &Hold) -> bool) {
+        let mut holds = self.by_owner.lock();
+        holds.retain(|&owner, hold| keep(owner, hold));
+        self.has_any.store(!holds.is_empty(), Relaxed);
+        drop(holds);
         self.released.notify();
     }
 

@@ -1,4 +1,5 @@
-//! Receives a leader's [snapshot](super::snapshot): its parts go straight to tables, which are then installed at once.
+//! Receives a leader's [snapshot](super::snapshot). Its parts are written directly to SSTables, which are then installed
+//! atomically.
 
 use bytes::Bytes;
 
@@ -13,17 +14,17 @@ use trilith_store::record::ValueType;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// The ranges of which parts of a snapshot are stored.
-    pub fn receiving(&self) -> Vec<RangeId> {
+    /// The ranges for which snapshot parts are stored.
+    pub fn receiving_ranges(&self) -> Vec<RangeId> {
         self.inner.incoming.lock().keys().copied().collect()
     }
 
-    /// Stores a part of snapshot `id` if it is the next one. Returns the part that is needed then; `None` once all are
-    /// stored. Part 0 replaces any other snapshot of the range.
+    /// Stores a part of snapshot `id` if it is the expected one. Returns the number of the next part needed, or `None` once
+    /// all are stored. Part 0 replaces any other snapshot of the range.
     ///
     /// # Errors
-    /// `Corrupt` for a malformed part; those of storage.
-    pub async fn chunk_store(
+    /// `Corrupt` for a malformed part; storage errors.
+    pub async fn store_snapshot_part(
         &self,
         range: RangeId,
         (id, number): (u64, u64),
@@ -32,22 +33,22 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<Option<u64>> {
         let part = decode_part(range, &bytes, is_last)
             .ok_or_else(|| Error::corrupt("receiving a snapshot", "malformed chunk"))?;
-        self.with_room(|| self.try_to_store(range, (id, number), &part))
+        self.retry_when_full(|| self.try_store_part(range, (id, number), &part))
             .await
     }
 
-    async fn try_to_store(
+    async fn try_store_part(
         &self,
         range: RangeId,
         (id, number): (u64, u64),
         part: &IngestPart,
     ) -> Result<Option<u64>> {
-        // Taken out while it is written to: one part is stored at a time.
+        // The ingest is removed from the map while it is written, so only one part is stored at a time.
         let mut ingest = match self.take_ingest(range, id) {
             Some(ingest) => ingest,
             None if number > 0 => return Ok(Some(0)),
             None => {
-                self.try_to_discard_chunks(range).await?;
+                self.try_discard_parts(range).await?;
                 Ingest::new(range, span_of(range)?, id)
             }
         };
@@ -61,27 +62,27 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .as_ref()
             .is_err_and(|error| error.kind() == ErrorKind::Full)
         {
-            // The leader gives up a snapshot for a read-only replica, and these tables may be what keeps it so.
-            self.try_to_discard_chunks(range).await?;
+            // The leader abandons a snapshot for a read-only replica, and these SSTables may be what keeps the disk full.
+            self.try_discard_parts(range).await?;
         }
         stored.map(|()| next)
     }
 
     fn take_ingest(&self, range: RangeId, id: u64) -> Option<Ingest<S, R>> {
         let mut incoming = self.inner.incoming.lock();
-        let is_this = incoming.get(&range)?.snapshot() == id;
-        is_this.then(|| incoming.remove(&range))?
+        let is_match = incoming.get(&range)?.snapshot() == id;
+        is_match.then(|| incoming.remove(&range))?
     }
 
-    /// Removes the stored parts of a range.
+    /// Removes a range's stored snapshot parts.
     ///
     /// # Errors
-    /// Those of storage.
-    pub async fn discard_chunks(&self, range: RangeId) -> Result<()> {
-        self.with_room(|| self.try_to_discard_chunks(range)).await
+    /// Storage errors.
+    pub async fn discard_snapshot_parts(&self, range: RangeId) -> Result<()> {
+        self.retry_when_full(|| self.try_discard_parts(range)).await
     }
 
-    pub(super) async fn try_to_discard_chunks(&self, range: RangeId) -> Result<()> {
+    pub(super) async fn try_discard_parts(&self, range: RangeId) -> Result<()> {
         let Some(mut ingest) = self.inner.incoming.lock().remove(&range) else {
             return Ok(());
         };
@@ -92,36 +93,36 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         discarded
     }
 
-    /// Replaces a range's state by the stored parts, its hard state by `state`, and its log by an empty one: all in one
-    /// commit. Durable on return. Nothing of the range may be applied meanwhile.
+    /// Atomically replaces a range's data with the stored snapshot, its hard state with `state`, and its log with an empty
+    /// one. Durable on return. No entry of the range may be applied meanwhile.
     ///
     /// # Errors
-    /// `Invalid` unless all parts of this very snapshot are stored; those of storage: then nothing has changed.
-    pub async fn snapshot_install(
+    /// `Invalid` unless all parts of this snapshot are stored; storage errors, which leave the range unchanged.
+    pub async fn install_snapshot(
         &self,
         range: RangeId,
         head: &SnapshotHead,
         state: HardState,
     ) -> Result<()> {
-        self.with_room(|| self.try_to_install(range, head, state))
+        self.retry_when_full(|| self.try_install(range, head, state))
             .await
     }
 
-    async fn try_to_install(
+    async fn try_install(
         &self,
         range: RangeId,
         head: &SnapshotHead,
         state: HardState,
     ) -> Result<()> {
-        let found = self.stored(range)?;
+        let stored = self.stored_range(range)?;
         let ingest = (self.take_ingest(range, head.id))
             .ok_or_else(|| invalid("the snapshot's chunks are missing"))?;
-        let new = Replacement {
+        let replacement = Replacement {
             range,
-            node: found.node,
-            incarnation: found.incarnation,
+            node: stored.node,
+            incarnation: stored.incarnation,
             destroyed: false,
-            hard_state: encode::stored(&state),
+            hard_state: encode::stored_hard_state(&state),
             config: (head.configured_at, head.configuration.encode()),
             applied: EntryMeta {
                 term: head.at.term,
@@ -130,16 +131,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             },
             counts: Counts::default(),
         };
-        let replaced = self.ranges().replace_range(new, &ingest).await;
+        let replaced = self.ranges().replace_range(replacement, &ingest).await;
         if replaced.is_err() {
-            // The installation is tried again when there may be room.
+            // The installation is retried once there may be free space.
             self.inner.incoming.lock().insert(range, ingest);
         }
         replaced
     }
 }
 
-/// The records of a part; `None` if it is malformed.
+/// Decodes the records of a snapshot part. Returns `None` if it is malformed.
 pub(in crate::ring) fn decode_part(
     range: RangeId,
     bytes: &Bytes,
@@ -152,14 +153,14 @@ pub(in crate::ring) fn decode_part(
     };
     let mut input = Decoder::new(bytes);
     while !input.is_empty() {
-        let (mut of, mut rest) = (ValueType::BYTES, input.bytes()?);
+        let (mut value_type, mut rest) = (ValueType::BYTES, input.bytes()?);
         if rest.is_empty() {
-            of = ValueType::new(input.u8()?)?;
+            value_type = ValueType::new(input.u8()?)?;
             rest = input.bytes()?;
         }
         let record = IngestRecord {
             key: [&prefix, rest].concat(),
-            value_type: of,
+            value_type,
             deadline_ms: input.varint()?,
             value: bytes.slice_ref(input.bytes()?),
         };

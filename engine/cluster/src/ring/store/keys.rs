@@ -14,23 +14,23 @@ use trilith_store::db::{Range, Scan};
 use trilith_store::random::Random;
 use trilith_store::{Result, Runtime, Storage};
 
-/// A listing passes no more dead keys than this. Other writes may be waiting for its script or transaction.
+/// The maximum deleted or expired keys that a listing skips. Other writes may be waiting for its script or transaction.
 const MAX_DEAD_KEYS: usize = 50_000;
 
-/// How many more records a listing of keys may examine.
+/// The number of records that a key listing may still examine.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyBudget {
-    /// Live keys.
+    /// The remaining number of live keys.
     pub live: usize,
-    /// Deleted and expired ones.
+    /// The remaining number of deleted or expired keys.
     pub dead: usize,
-    /// The length of both.
+    /// The remaining total length of live and dead keys.
     pub bytes: usize,
 }
 
 impl KeyBudget {
-    /// The budget for so many live keys.
-    pub fn of(live: usize) -> Self {
+    /// Creates a budget for `live` live keys.
+    pub fn new(live: usize) -> Self {
         Self {
             live,
             dead: (1_000 + 10 * live).min(MAX_DEAD_KEYS),
@@ -40,31 +40,31 @@ impl KeyBudget {
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// How many keys each database has in these ranges, those that have expired and are yet to be removed included.
-    /// Waits until those that were written while the log was replayed are counted.
+    /// The number of keys per database in these ranges, including expired keys that are not removed yet. Waits until the
+    /// keys written during WAL replay have been counted.
     ///
     /// # Errors
-    /// Those of storage.
-    pub async fn databases(&self, ranges: &[RangeId]) -> Result<DatabaseCounts> {
+    /// Storage errors.
+    pub async fn database_counts(&self, ranges: &[RangeId]) -> Result<DatabaseCounts> {
         self.ranges().await_counts().await?;
         let mut sum = DatabaseCounts::default();
         for range in ranges.iter().filter_map(|&range| u16::try_from(range).ok()) {
-            for (sum, counts) in sum.iter_mut().zip(self.databases_of(range).await?) {
+            for (sum, counts) in sum.iter_mut().zip(self.database_counts_of(range).await?) {
                 *sum = sum.plus(counts);
             }
         }
         Ok(sum)
     }
 
-    async fn databases_of(&self, range: u16) -> Result<DatabaseCounts> {
+    async fn database_counts_of(&self, range: u16) -> Result<DatabaseCounts> {
         let ranges = self.ranges();
-        let all = ranges.counts(range.into());
+        let total = ranges.counts(range.into());
         let census = self.census(range).await?;
-        // While the disk is full, the task that applies may wait for a long time.
-        if census == Census::default() || self.trouble().is_some() {
-            return Ok(census.database_counts(all));
+        // The right to apply may be unavailable for a long time while the disk is full.
+        if census == Census::default() || self.transient_error().is_some() {
+            return Ok(census.database_counts(total));
         }
-        // The two agree between entries only.
+        // The census and the counts are consistent only between entries.
         let _applying = ranges.begin_apply().await?;
         Ok(self
             .census(range)
@@ -76,7 +76,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Census::decode(self.db().get(&census_key(range)).await?.as_deref())
     }
 
-    /// How many keys there are in all ranges and databases, those that have expired and are yet to be removed included.
+    /// The number of keys in all ranges and databases, including expired keys that are not removed yet.
     pub fn dbsize(&self) -> u64 {
         self.commands().keys()
     }
@@ -85,7 +85,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// budget, returns the last key that was examined.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     pub async fn keys(
         &self,
         home: Namespace,
@@ -103,9 +103,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }
         let snapshot = KeySnapshot::new(self.ranges());
         let mut keys = snapshot.scan((home, now_ms), bounds)?;
-        while let Some((key, of)) = keys.next().await? {
-            if let Some(of) = of {
-                visit(key, of);
+        while let Some((key, key_type)) = keys.next().await? {
+            if let Some(key_type) = key_type {
+                visit(key, key_type);
                 budget.live = budget.live.saturating_sub(1);
             } else {
                 budget.dead = budget.dead.saturating_sub(1);
@@ -118,26 +118,26 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(None)
     }
 
-    /// The reply of SCANRANGE for a database in these ranges, each at its own time.
+    /// Returns the reply to SCANRANGE for a database in these ranges. Each range is paired with its current time.
     ///
     /// # Errors
-    /// Those of storage.
-    pub async fn in_order(
+    /// Storage errors.
+    pub async fn scan_range(
         &self,
         keys: &KeyRange,
         ranges: &[(RangeId, u64)],
         database: u8,
     ) -> Result<Reply> {
-        let quota = ReplyQuota::new(self.command_bytes());
+        let quota = ReplyQuota::new(self.max_command_bytes());
         let snapshot = KeySnapshot::new(self.ranges());
         keys_in_order(keys, homes(ranges, database), quota, &snapshot).await
     }
 
-    /// The live key of this rank, counted through the ranges one after the other, each at its own time; the last one if
-    /// there are fewer.
+    /// Returns the live key at `rank`, counting through the ranges in order, or the last key if there are fewer. Each range
+    /// is paired with its current time.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     pub async fn key_of_rank(
         &self,
         ranges: &[(RangeId, u64)],
@@ -148,19 +148,19 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         key_at_rank(homes(ranges, database), rank, &snapshot).await
     }
 
-    /// A random live key of the first of these ranges that has any, each at its own time.
+    /// Returns a random live key from the first non-empty range. Each range is paired with its current time.
     ///
     /// # Errors
-    /// Those of storage.
-    pub async fn key_by_seeking(
+    /// Storage errors.
+    pub async fn random_key_by_seek(
         &self,
         ranges: &[(RangeId, u64)],
         database: u8,
     ) -> Result<Option<Bytes>> {
         let snapshot = KeySnapshot::new(self.ranges());
         for home in homes(ranges, database) {
-            let random = Random::new(self.db().runtime().seed());
-            if let Some(key) = random_key_by_seeking(home, random, &snapshot).await? {
+            let rng = Random::new(self.db().runtime().seed());
+            if let Some(key) = random_key_by_seeking(home, rng, &snapshot).await? {
                 return Ok(Some(key));
             }
         }
@@ -175,14 +175,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
 fn homes(ranges: &[(RangeId, u64)], database: u8) -> Vec<(Namespace, u64)> {
     let home = |&(range, now_ms): &(RangeId, u64)| {
-        let range = number_of(range).ok()?;
+        let range = data_range_number(range).ok()?;
         Some((Namespace { range, database }, now_ms))
     };
     ranges.iter().filter_map(home).collect()
 }
 
-/// The number of a range that has keys.
-pub(super) fn number_of(range: RangeId) -> Result<u16> {
+/// Converts the id of a data range to its 16-bit number.
+pub(super) fn data_range_number(range: RangeId) -> Result<u16> {
     let number = u16::try_from(range)
         .ok()
         .filter(|&range| range < RANGE_COUNT);

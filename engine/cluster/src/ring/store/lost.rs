@@ -1,6 +1,6 @@
-//! The lost-writes file: writes that were perhaps acknowledged, and will not be in the log (rule 10).
+//! The lost-writes file, which lists writes that may have been acknowledged but were dropped from the log (rule 10).
 //!
-//! One line for each entry, for people: range, index, term, time and the command's words. It only grows.
+//! The file is append-only, with one human-readable line per entry: range, index, term, time and the command's arguments.
 
 use std::fmt::Write as _;
 use std::pin::{Pin, pin};
@@ -27,13 +27,13 @@ fn object() -> Object {
     Object::Archive(LOST_WRITES.into())
 }
 
-/// Memory for lines that wait for a stalled disk. Once it is full, further lines are only counted.
+/// The memory limit for lines queued behind a stalled disk. Further lines are only counted.
 const MAX_BACKLOG_BYTES: usize = 8 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-type Appending = Pin<Box<dyn Task<Result<()>>>>;
+type AppendFuture = Pin<Box<dyn Task<Result<()>>>>;
 
-/// The state of the file's writers.
+/// State shared by the writers of the lost-writes file.
 #[derive(Default)]
 pub(super) struct LostWrites {
     /// Held while a caller waits for the file.
@@ -42,7 +42,7 @@ pub(super) struct LostWrites {
     backlog: Mutex<Option<Backlog>>,
 }
 
-/// Lines that wait behind a stalled write.
+/// Lines queued behind a stalled write.
 #[derive(Default)]
 struct Backlog {
     lines: String,
@@ -66,7 +66,7 @@ impl LostWrites {
         &self,
         context: &Context<S, R>,
         mut lines: String,
-        mut appending: Appending,
+        mut appending: AppendFuture,
     ) {
         loop {
             if appending.await.is_err() {
@@ -83,7 +83,7 @@ impl LostWrites {
         }
     }
 
-    /// Takes the waiting lines, or ends the backlog if there are none.
+    /// Takes the queued lines, or ends the backlog if there are none.
     fn take_backlog(&self) -> Option<String> {
         let mut backlog = self.backlog.lock();
         let Backlog { mut lines, omitted } =
@@ -101,27 +101,27 @@ impl LostWrites {
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Writes entries to the lost-writes file, and syncs it. `behind` is the last entry that is not lost. After the stall
-    /// timeout it returns all the same, and the entries are written in the background.
+    /// Writes entries to the lost-writes file, and syncs it. `last_common` is the last entry that is not lost. Returns
+    /// after the stall timeout at the latest, in which case the entries are written in the background.
     ///
     /// # Errors
-    /// Those of storage; nothing may be discarded then.
+    /// Storage errors, after which the caller must not discard the entries.
     pub async fn write_lost(
         &self,
         range: RangeId,
         entries: &[Arc<Entry>],
-        behind: LogId,
+        last_common: LogId,
     ) -> Result<()> {
         let mut lines = String::new();
         for entry in entries {
-            write_line(&mut lines, range, entry, behind);
+            write_line(&mut lines, range, entry, last_common);
         }
-        self.with_room(|| self.try_to_write_lost(&lines)).await
+        self.retry_when_full(|| self.try_write_lost(&lines)).await
     }
 
-    async fn try_to_write_lost(&self, lines: &str) -> Result<()> {
+    async fn try_write_lost(&self, lines: &str) -> Result<()> {
         let LostWrites { turns, backlog } = &*self.inner.lost;
-        let _one_at_a_time = turns.acquire().await;
+        let _turn = turns.acquire().await;
         if let Some(backlog) = &mut *backlog.lock() {
             backlog.add(lines);
             return Ok(());
@@ -137,18 +137,18 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         *backlog.lock() = Some(Backlog::default());
         let (lost, context) = (Arc::clone(&self.inner.lost), Arc::clone(context));
         let lines = lines.to_owned();
-        // Not a task of the context, for which closing the store would wait.
+        // Spawned on the runtime, because closing the store waits for the context's tasks.
         context.runtime().clone().spawn(Work::Archive, async move {
             lost.write_backlog(&context, lines, appending).await;
         });
         Ok(())
     }
 
-    /// The lines of the lost-writes file.
+    /// Reads the lines of the lost-writes file.
     ///
     /// # Errors
-    /// Those of storage.
-    pub async fn lost(&self) -> Result<Vec<String>> {
+    /// Storage errors.
+    pub async fn lost_writes(&self) -> Result<Vec<String>> {
         let Some(reader) = open(&self.inner.storage).await? else {
             return Ok(Vec::new());
         };
@@ -158,7 +158,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 }
 
-fn start_append(storage: &impl Storage, lines: String) -> Appending {
+fn start_append(storage: &impl Storage, lines: String) -> AppendFuture {
     let storage = storage.clone();
     Box::pin(async move { append(&storage, lines).await })
 }
@@ -172,21 +172,21 @@ async fn append(storage: &impl Storage, mut lines: String) -> Result<()> {
         lines.insert(0, '\n');
     }
     let writer = storage.resume(object(), reader.len()).await?;
-    match settle(writer, lines.as_bytes()).await {
-        // Once a sync has failed, nothing makes what is appended to that file durable.
+    match append_and_sync(writer, lines.as_bytes()).await {
+        // After a failed fsync, appends to the same file can never be made durable.
         Err(error) if error.kind() == ErrorKind::Failed => {
             let mut bytes = read_all(&reader).await?;
             bytes.extend_from_slice(lines.as_bytes());
             create(storage, &bytes).await
         }
-        settled => settled,
+        result => result,
     }
 }
 
 /// Writes a new file, and replaces the old one with it once it is durable.
 async fn create(storage: &impl Storage, bytes: &[u8]) -> Result<()> {
     let draft = draft_of(LOST_WRITES);
-    settle(storage.create(draft.clone()).await?, bytes).await?;
+    append_and_sync(storage.create(draft.clone()).await?, bytes).await?;
     storage.replace(draft, object()).await
 }
 
@@ -198,7 +198,7 @@ async fn open<S: Storage>(storage: &S) -> Result<Option<S::Reader>> {
     }
 }
 
-async fn settle(mut writer: impl Writer, bytes: &[u8]) -> Result<()> {
+async fn append_and_sync(mut writer: impl Writer, bytes: &[u8]) -> Result<()> {
     let upto = writer.append(bytes)?;
     writer.settle(upto, Durability::Synced).await
 }
@@ -212,12 +212,12 @@ async fn read_all(reader: &impl Reader) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn write_line(text: &mut String, range: RangeId, entry: &Entry, behind: LogId) {
+fn write_line(text: &mut String, range: RangeId, entry: &Entry, last_common: LogId) {
     let (index, term, time_ms) = (entry.index, entry.term, entry.time_ms);
     // Writing to a string does not fail.
     let _ = write!(
         text,
-        "range {range} index {index} term {term} time {time_ms} behind {behind}: "
+        "range {range} index {index} term {term} time {time_ms} behind {last_common}: "
     );
     match &entry.content {
         Content::Empty => text.push_str("(nothing)"),

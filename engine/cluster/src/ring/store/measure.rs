@@ -7,14 +7,14 @@ use trilith_store::{Result, Runtime, Storage};
 
 use super::RangeStore;
 
-/// The scan reports what it has found, and yields, after this many records.
-const RECORDS_PER_STEP: u64 = 1024;
+/// The number of records after which the scan publishes its progress and yields.
+const RECORDS_PER_YIELD: u64 = 1024;
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Measures a range, unless it is being replaced. Only one task at a time may do so.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     pub async fn measure(&self, range: u16) -> Result<()> {
         let sizes = self.commands().data_size();
         let pin = {
@@ -51,7 +51,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 bytes += key_size(key, scan.value_len()?, scan.deadline_ms());
             }
             records += 1;
-            if records.is_multiple_of(RECORDS_PER_STEP) {
+            if records.is_multiple_of(RECORDS_PER_YIELD) {
                 if !sizes.add_scanned(home, std::mem::take(&mut bytes))
                     || self.ranges().has_stopped()
                 {

@@ -1,4 +1,4 @@
-//! The nodes that a store's manifest names, found without opening the store, as it may not open.
+//! Reads the cluster's members from a manifest without opening the store, which may be impossible to open.
 
 use crate::ring::ids::NodeId;
 use crate::ring::membership::Configuration;
@@ -6,21 +6,21 @@ use trilith_store::Result;
 use trilith_store::ranges::read_manifest;
 use trilith_store::sorted::SortedSet;
 
-/// The nodes that a store's manifest names.
+/// The node ids recorded in a store's manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Named {
+pub struct ManifestNodes {
     /// The store's own node.
     pub node: NodeId,
-    /// All nodes that hold replicas of its ranges, by the configurations of its tables: the log may have newer ones.
+    /// All nodes with replicas of the store's ranges, according to the flushed configurations. The WAL may have newer ones.
     pub members: SortedSet<NodeId>,
 }
 
-impl Named {
-    /// The nodes that the manifest `meta` names.
+impl ManifestNodes {
+    /// Extracts the node ids from the encoded manifest `meta`.
     ///
     /// # Errors
-    /// `Corrupt` and `Newer`.
-    pub fn by(meta: &[u8]) -> Result<Self> {
+    /// `Corrupt` or `Newer` if the manifest cannot be decoded.
+    pub fn decode(meta: &[u8]) -> Result<Self> {
         let (store_id, ranges) = read_manifest(meta)?;
         let mut members = SortedSet::new();
         for range in ranges.iter().filter(|range| !range.destroyed) {
@@ -34,7 +34,7 @@ impl Named {
     }
 }
 
-/// The id of a store's node.
+/// Derives a node's id from its store's id.
 pub(super) fn node_of(store_id: u128) -> NodeId {
     NodeId(((store_id >> 64) as u64 ^ store_id as u64).max(1))
 }

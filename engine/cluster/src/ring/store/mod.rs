@@ -1,22 +1,19 @@
 //! Many ranges in one store, which keeps the entries, the applied state and the hard state of their replicas.
 //!
-//! The ranges share one log and one tree. A record is logged at once, is safe when it is durable, and takes effect when
-//! the range's replica says that it is committed; the store itself never decides that. When it is opened, it returns
-//! everything that was durable, and says what may have been forgotten.
+//! The ranges share one WAL and one LSM tree. A record is appended immediately, is safe once it is durable, and takes
+//! effect when the range's replica declares it committed; the store never decides that. Opening the store returns
+//! everything that was durable, and flags the ranges that may have lost records.
 //!
-//! A log that fails, or has no room, is repaired while the store goes on: pending records keep their order and become
-//! durable once it is repaired, and [`RangeStore::trouble`] says that nothing more should be asked for until then.
-//! Operations that have no room wait for it. If the repair fails, pending requests end with its error, nothing more is
-//! taken, and when the store is opened again every range is marked as one that may have forgotten something (rule 9). A
-//! failure to apply an entry is an error of its range, which has to stop, as the next entry cannot be applied without
-//! this one.
+//! A WAL that fails or runs out of space is repaired online. Pending records keep their order and become durable after the
+//! repair, and until then [`RangeStore::transient_error`] signals that no more work should be submitted. Operations that
+//! lack free space wait for it. If the repair fails, pending requests fail with its error, no more are accepted, and on the
+//! next open every range is flagged as having possibly lost entries (rule 9). A failure to apply an entry stops its range,
+//! because later entries depend on it.
 
 mod backup;
 mod deferred;
-mod due;
 mod encode;
 mod expiring_hashes;
-mod history;
 mod holds;
 pub(super) mod incoming;
 mod keys;
@@ -24,14 +21,16 @@ mod lost;
 mod measure;
 mod members;
 mod overlay;
+mod piggyback;
 mod prepare;
 mod read;
 mod recreate;
+mod replay;
 mod retention;
-mod riders;
-mod room;
 mod searches;
 mod snapshot;
+mod space;
+mod sweep;
 #[cfg(test)]
 mod tests;
 mod victims;
@@ -46,7 +45,7 @@ use super::effect::Record;
 use super::entry::{Entry, EntryExt as _};
 use super::ids::{Index, LogId, META, NodeId, RangeId};
 use super::membership::{Configuration, Member};
-use super::replica::Recovered;
+use super::replica::RecoveredReplica;
 use trilith_redis::Mode;
 use trilith_redis::archiver::Archiver;
 use trilith_redis::collection::Limits;
@@ -62,24 +61,24 @@ use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Operation;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
-pub use backup::{BackedUp, Position, RangeBackup, StoreBackup};
-pub use due::SweepCursor;
+pub use backup::{BackupItem, Position, RangeBackup, StoreBackup};
 pub use keys::KeyBudget;
 pub use lost::LOST_WRITES;
-pub use members::Named;
+pub use members::ManifestNodes;
 pub(crate) use overlay::Overlay;
-pub use read::Seen;
-pub(super) use recreate::anew_at;
-pub use riders::{PlacedRider, Rider};
+pub use piggyback::{PiggybackedRead, PositionedRead};
+pub use read::ReadResult;
+pub(super) use recreate::recreation_log_id;
 pub use snapshot::RangeSnapshot;
+pub use sweep::SweepCursor;
 pub use trilith_store::db::Ticket;
 pub use trilith_store::ranges::LocalEntry;
-pub(super) use victims::{Hand, Victim};
+pub(super) use victims::{ClockHand, Victim};
 
-/// The commands of [`LocalEntry`]s and their answers, which are complete once the append is [finished](RangeDb::finish).
+/// The commands of [`LocalEntry`]s and their replies, which are complete once the append is [finished](RangeDb::finish).
 pub type Submission<S, R> = trilith_store::ranges::Submission<S, R, CommandMachine>;
 
-/// A store of ranges. See the [module](self). Clones share it; its background work ends when the last one is dropped.
+/// A handle to a node's store of replicas. Clones share the store, whose background work ends when the last is dropped.
 pub struct RangeStore<S: Storage, R: Runtime> {
     inner: Arc<Inner<S, R>>,
 }
@@ -97,23 +96,22 @@ struct Inner<S: Storage, R: Runtime> {
     ranges: RangeDb<S, R, CommandMachine>,
     archiver: Arc<Archiver<S, R>>,
     storage: S,
-    /// Stored parts of leaders' snapshots that are yet to be installed.
+    /// Received snapshots, complete or partial, that are not installed yet.
     incoming: Mutex<SortedMap<RangeId, Ingest<S, R>>>,
     lost: Arc<lost::LostWrites>,
-    /// Operations that wait for room.
-    waits: Mutex<room::Waits>,
-    /// The sizes of collections that new entries state.
+    space_waiters: Mutex<space::SpaceWaiters>,
+    /// The collection size limits that are recorded in new entries.
     limits: Mutex<Limits>,
     read_ahead: prepare::ReadAhead,
-    /// Counts the steps back of ranges' clocks, each before it is applied.
-    steps_back: AtomicU64,
-    /// The most bytes of the log that a follower may lag by and still be served from it.
+    /// The number of backward steps of the ranges' clocks. Incremented before each is applied.
+    clock_steps_back: AtomicU64,
+    /// The maximum WAL bytes by which a follower may lag and still catch up from the log.
     wal_retention: AtomicU64,
-    history: history::History,
+    replay: replay::ReplayState,
     holds: holds::Holds,
     searches: searches::RecentSearches,
     /// Held while the expiring hashes of a range are counted.
-    counting: FifoLock,
+    count_lock: FifoLock,
 }
 
 /// The internal keys that a range spans.
@@ -124,11 +122,11 @@ fn span_of(range: RangeId) -> Result<Span> {
     Err(invalid(format!("range {range} does not exist")))
 }
 
-/// Entries of one range that are applied before other ranges have their turn: a range that catches up must not hold up
-/// those that clients wait for.
-const APPLIED_AT_ONCE: usize = 64;
-/// The same in standalone mode, where only the meta range waits. A yield moves the rest to another thread.
-const APPLIED_AT_ONCE_ALONE: usize = 2048;
+/// The maximum entries of one range to apply before yielding, so that a range that is catching up does not delay the ranges
+/// that clients wait for.
+const MAX_ENTRIES_PER_YIELD: usize = 64;
+/// The limit in standalone mode, where only the meta range waits. A yield moves the rest to another thread.
+const MAX_ENTRIES_PER_YIELD_STANDALONE: usize = 2048;
 
 /// The internal key of the state of [`META`].
 const META_KEY: &[u8] = &[0xff, 0xff, 0];
@@ -138,23 +136,27 @@ fn invalid(detail: impl Into<String>) -> Error {
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Opens the store in `storage`, or makes one there, and returns what it holds of each range. Entries that were not
-    /// in tables are not applied yet.
+    /// Opens or creates the store in `storage`, and returns the recovered state of each replica. Entries that had not been
+    /// flushed to SSTables are not applied yet.
     ///
     /// # Errors
-    /// As [`Db::open`]; `Invalid` if the store was not made by a ring.
-    pub async fn open(storage: S, runtime: R, options: Options) -> Result<(Self, Vec<Recovered>)> {
-        let commands = CommandMachine::for_ranges(encode::votes_alone);
+    /// As [`Db::open`]; `Invalid` if the store was not created by a ring node.
+    pub async fn open(
+        storage: S,
+        runtime: R,
+        options: Options,
+    ) -> Result<(Self, Vec<RecoveredReplica>)> {
+        let commands = CommandMachine::for_ranges(encode::is_sole_voter);
         let opening = OpeningRanges::begin(storage.clone(), runtime, commands, options).await?;
         let (ranges, archiver) = (opening.ranges(), Archiver::open(&opening).await);
         let db = opening.finish().await?;
-        let found = ranges.stored();
-        let live = found.into_iter().filter(|found| !found.destroyed);
-        let recovered: Result<Vec<Recovered>> = live.map(encode::recovered).collect();
+        let stored = ranges.stored();
+        let live = stored.into_iter().filter(|stored| !stored.destroyed);
+        let recovered: Result<Vec<RecoveredReplica>> = live.map(encode::recovered).collect();
         let recovered = recovered?;
         let incoming = ranges.staged_ingests(span_of).await?;
         let inner = Arc::new(Inner {
-            history: history::History::of(&recovered),
+            replay: replay::ReplayState::new(&recovered),
             db,
             ranges,
             archiver,
@@ -162,52 +164,52 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             incoming: Mutex::new(incoming.into_iter().collect()),
             lost: Arc::default(),
             holds: holds::Holds::default(),
-            waits: Mutex::default(),
+            space_waiters: Mutex::default(),
             limits: Mutex::default(),
             read_ahead: prepare::ReadAhead::default(),
             searches: searches::RecentSearches::default(),
-            counting: FifoLock::default(),
-            steps_back: AtomicU64::new(0),
+            count_lock: FifoLock::default(),
+            clock_steps_back: AtomicU64::new(0),
             wal_retention: AtomicU64::new(0),
         });
         Ok((Self { inner }, recovered))
     }
 
-    /// The replicas that were destroyed here: they are never made again under the same incarnation.
+    /// The replicas that were destroyed on this node. They are never recreated with the same incarnation.
     pub fn destroyed(&self) -> Vec<(RangeId, Member)> {
-        let found = self.ranges().stored().into_iter();
-        found
-            .filter(|found| found.destroyed)
-            .map(|found| (found.range, encode::member(&found)))
+        let stored = self.ranges().stored().into_iter();
+        stored
+            .filter(|stored| stored.destroyed)
+            .map(|stored| (stored.range, encode::member(&stored)))
             .collect()
     }
 
-    /// The node's id: the store's own identity, which no other store has.
+    /// The node's id, derived from the store's unique id.
     pub fn node_id(&self) -> NodeId {
         members::node_of(self.ranges().context().store_id())
     }
 
-    /// How its keys are divided among ranges.
+    /// The store's mode, which determines how keys are divided among ranges.
     #[inline]
     pub fn mode(&self) -> Mode {
         Mode::of_store(self.ranges().has_single_range())
     }
 
     /// Whether the store has ever had a replica, which fixes its mode.
-    pub(crate) fn is_used(&self) -> bool {
+    pub(crate) fn has_had_replica(&self) -> bool {
         !self.ranges().stored().is_empty()
     }
 
     /// Sets the mode of a store that has never had a replica. Durable on return.
     ///
     /// # Errors
-    /// `Invalid` if it has had one; those of storage.
+    /// `Invalid` if the store has had a replica; storage errors.
     pub async fn set_mode(&self, mode: Mode) -> Result<()> {
-        if self.is_used() {
+        if self.has_had_replica() {
             return Err(invalid("the mode of an existing store cannot be changed"));
         }
         let ranges = self.ranges();
-        self.with_room(|| ranges.set_single_range(mode == Mode::Standalone))
+        self.retry_when_full(|| ranges.set_single_range(mode == Mode::Standalone))
             .await
     }
 
@@ -216,37 +218,37 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         &self.inner.db
     }
 
-    /// Its ranges.
+    /// The range-level interface of the underlying store.
     #[inline]
     pub fn ranges(&self) -> &RangeDb<S, R, CommandMachine> {
         &self.inner.ranges
     }
 
     #[inline]
-    pub(crate) fn holds_on_keys(&self) -> &holds::Holds {
+    pub(crate) fn key_holds(&self) -> &holds::Holds {
         &self.inner.holds
     }
 
-    /// The oldest I/O operation in progress on its own files.
+    /// The oldest I/O operation in progress on the store's own files.
     pub fn oldest_operation(&self) -> Option<Operation> {
         self.inner.storage.oldest_operation()
     }
 
-    /// Its AOF and snapshots.
+    /// The writer of the store's AOF and RDB snapshots.
     pub fn archiver(&self) -> &Archiver<S, R> {
         &self.inner.archiver
     }
 
-    /// The interpreter of its entries.
+    /// The state machine that interprets the store's entries.
     #[inline]
     pub fn commands(&self) -> &CommandMachine {
         self.ranges().machine()
     }
 
-    /// Logs records of a range. Their order is fixed when this returns; they are safe once they are durable.
+    /// Appends a range's records to the WAL. Their order is fixed on return, but they are not yet durable.
     ///
     /// # Errors
-    /// `Invalid` if this replica of the range is not here. Any other error is final: nothing is logged any more.
+    /// `Invalid` if this node lacks that replica. Any other error is permanent: all later appends fail too.
     pub fn append(&self, range: RangeId, incarnation: LogId, records: &[Record]) -> Result<Ticket> {
         let operations = records.iter().map(encode::operation);
         let operations: Vec<LogOperation> = operations.collect::<Result<_>>()?;
@@ -254,15 +256,15 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .append(range, incarnation.to_number(), operations)
     }
 
-    /// Waits, if necessary, until writes are admitted: a leader asks before it appends a command.
+    /// Applies backpressure: waits until writes are admitted. A leader calls this before it appends a command.
     ///
     /// # Errors
-    /// `Full`, `ReadOnly` and `Closed` if no write is taken at present.
+    /// `Full`, `ReadOnly` or `Closed` if the store currently accepts no writes.
     pub async fn admit(&self, bytes: usize) -> Result<()> {
         let ranges = self.ranges();
         let admitted = std::pin::pin!(ranges.admit(bytes));
         match self.unless_unwritable(admitted).await.flatten() {
-            // Which writes are accepted is decided when they are appended.
+            // In delete-only mode, each write is accepted or rejected when it is appended.
             Err(error) if error.kind() == ErrorKind::Full && ranges.is_delete_only() => Ok(()),
             admitted => admitted,
         }
@@ -272,83 +274,83 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// atomically with the range's applied index, or not at all.
     ///
     /// # Errors
-    /// The range must stop: an entry could not be applied. Those before it have been.
+    /// An entry could not be applied, so the range must stop. The entries before it have been applied.
     pub async fn apply(
         &self,
         range: RangeId,
         entries: &[Arc<Entry>],
     ) -> Result<Vec<(Index, Reply)>> {
-        self.apply_with_riders(range, entries, &[]).await
+        self.apply_with_reads(range, entries, &[]).await
     }
 
-    /// The same, and starts each rider after its entry. They are in the order of their entries' indexes.
-    pub(crate) async fn apply_with_riders(
+    /// As [`Self::apply`], and starts each piggybacked read after its entry. `reads` must be sorted by entry index.
+    pub(crate) async fn apply_with_reads(
         &self,
         range: RangeId,
         entries: &[Arc<Entry>],
-        mut riders: &[PlacedRider<S, R>],
+        mut reads: &[PositionedRead<S, R>],
     ) -> Result<Vec<(Index, Reply)>> {
         let ranges = self.ranges();
         let mut replies = Vec::with_capacity(entries.len());
-        let steps_back = |entry: &Arc<Entry>| is_clock_step_back(entry.payload());
-        let at_once = match self.mode() {
-            Mode::Cluster => APPLIED_AT_ONCE,
-            Mode::Standalone => APPLIED_AT_ONCE_ALONE,
+        let is_clock_step = |entry: &Arc<Entry>| is_clock_step_back(entry.payload());
+        let per_yield = match self.mode() {
+            Mode::Cluster => MAX_ENTRIES_PER_YIELD,
+            Mode::Standalone => MAX_ENTRIES_PER_YIELD_STANDALONE,
         };
-        for (slice, entries) in entries.chunks(at_once).enumerate() {
-            if slice > 0 {
+        for (i, entries) in entries.chunks(per_yield).enumerate() {
+            if i > 0 {
                 ranges.yield_apply().await;
             }
             if self.should_read_ahead(entries.len()) {
-                Box::pin(self.read_ahead_of_entries(entries)).await;
+                Box::pin(self.read_ahead_for_entries(entries)).await;
             }
-            let (mut applying, mut left) = (ranges.begin_apply().await?, entries);
-            while let [first, others @ ..] = left {
+            let (mut applying, mut remaining) = (ranges.begin_apply().await?, entries);
+            while let [first, others @ ..] = remaining {
                 applying = applying.await_memory().await?;
-                if steps_back(first) {
-                    self.inner.steps_back.fetch_add(1, SeqCst);
+                if is_clock_step(first) {
+                    self.inner.clock_steps_back.fetch_add(1, SeqCst);
                 }
-                // A step back is counted when everything before it is visible.
-                let is_history = self.is_history(range, first);
-                let joins = |next: &&Arc<Entry>| {
-                    !steps_back(next) && (!is_history || self.is_history(range, next))
+                // A backward clock step is counted only once all earlier entries are visible.
+                let is_replay = self.is_replayed(range, first);
+                let joins_batch = |next: &&Arc<Entry>| {
+                    !is_clock_step(next) && (!is_replay || self.is_replayed(range, next))
                 };
                 let others = others.iter().take(MAX_APPLY_BATCH_ENTRIES - 1);
-                let step = &left[..=others.take_while(joins).count()];
-                let replaying = is_history.then(|| self.begin_replaying());
-                let applied = applying.apply(range, step, |entry, reply, state| {
+                let batch = &remaining[..=others.take_while(joins_batch).count()];
+                let replay_guard = is_replay.then(|| self.begin_replay());
+                let applied = applying.apply(range, batch, |entry, reply, state| {
                     replies.push((entry.index, reply));
-                    self.run_riders(&mut riders, entry, state)
+                    self.run_piggybacked(&mut reads, entry, state)
                 });
                 let count = applied.await?;
-                drop(replaying);
-                self.pin_riders(&mut riders, &left[count - 1]);
-                left = &left[count..];
+                drop(replay_guard);
+                self.pin_piggybacked(&mut reads, &remaining[count - 1]);
+                remaining = &remaining[count..];
             }
         }
         Ok(replies)
     }
 
-    /// As [`RangeStore::apply`], for [`META`]: `step` makes the next state from the present one and a command.
+    /// As [`RangeStore::apply`], for [`META`]. `transition` computes the next state from the current state and a command.
     ///
     /// # Errors
-    /// As [`RangeStore::apply`], and those of `step`.
+    /// As [`RangeStore::apply`], and the errors of `transition`.
     pub async fn apply_meta(
         &self,
         entries: &[Arc<Entry>],
-        mut step: impl FnMut(Option<Bytes>, &Entry) -> Result<(Bytes, Reply)>,
+        mut transition: impl FnMut(Option<Bytes>, &Entry) -> Result<(Bytes, Reply)>,
     ) -> Result<Vec<(Index, Reply)>> {
         let ranges = self.ranges();
         let mut replies = Vec::new();
-        let mut state = self.with_room(|| self.meta()).await?;
+        let mut state = self.retry_when_full(|| self.meta()).await?;
         for entry in entries {
             if !entry.is_command() {
                 let mut applying = ranges.begin_apply().await?.await_memory().await?;
                 (applying.apply(META, std::slice::from_ref(entry), |_, _, _| false)).await?;
                 continue;
             }
-            // This may take long, so it runs before the right to apply is taken, which all ranges need.
-            let (next, reply) = step(state, entry)?;
+            // This may be slow, so it runs before taking the right to apply, which all ranges share.
+            let (next, reply) = transition(state, entry)?;
             let mut applying = ranges.begin_apply().await?.await_memory().await?;
             applying.apply_put(META, entry, META_KEY, &next)?;
             state = Some(next);
@@ -360,50 +362,50 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// The state of [`META`]; `None` before its first command.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     pub async fn meta(&self) -> Result<Option<Bytes>> {
         self.db().get(META_KEY).await
     }
 
-    /// Begins an empty replica of a range. A founder knows the configuration; a node that was added does not. Durable
-    /// on return.
+    /// Creates an empty replica of a range. The configuration is known at bootstrap, but not on a node that is added later.
+    /// Durable on return.
     ///
     /// # Errors
-    /// `Invalid` if a replica is here, or if this incarnation was destroyed here.
-    pub async fn found(
+    /// `Invalid` if this node already has a replica, or has destroyed this incarnation.
+    pub async fn create_replica(
         &self,
         range: RangeId,
         me: Member,
         configuration: &Configuration,
     ) -> Result<()> {
-        self.found_all(&[range], me, configuration).await
+        self.create_replicas(&[range], me, configuration).await
     }
 
-    /// As [`RangeStore::found`], for many ranges at once: all of them, or none.
+    /// As [`RangeStore::create_replica`], for several ranges atomically.
     ///
     /// # Errors
-    /// As [`RangeStore::found`].
-    pub async fn found_all(
+    /// As [`RangeStore::create_replica`].
+    pub async fn create_replicas(
         &self,
         ranges: &[RangeId],
         me: Member,
         configuration: &Configuration,
     ) -> Result<()> {
-        self.with_room(|| self.try_to_found(ranges, me, configuration))
+        self.retry_when_full(|| self.try_create_replicas(ranges, me, configuration))
             .await
     }
 
-    async fn try_to_found(
+    async fn try_create_replicas(
         &self,
         ranges: &[RangeId],
         me: Member,
         configuration: &Configuration,
     ) -> Result<()> {
         let configuration = configuration.encode();
-        let mut news = Vec::with_capacity(ranges.len());
+        let mut replacements = Vec::with_capacity(ranges.len());
         for &range in ranges {
             span_of(range)?;
-            news.push(Replacement {
+            replacements.push(Replacement {
                 range,
                 node: me.node.0,
                 incarnation: me.incarnation.to_number(),
@@ -414,43 +416,44 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 counts: Counts::default(),
             });
         }
-        self.ranges().create_ranges(news).await
+        self.ranges().create_ranges(replacements).await
     }
 
-    /// Destroys a replica: its keys, log and hard state are removed; its incarnation is remembered. Takes seconds, so
-    /// that others can be destroyed in the same batch; see [`RangeDb::expedite_destroys`].
+    /// Destroys a replica: removes its keys, log and hard state, and records its incarnation. Takes seconds, so that other
+    /// replicas can be destroyed in the same batch; see [`RangeDb::expedite_destroys`].
     ///
     /// # Errors
-    /// `Invalid` if it is not here, and those of storage: then it is still here.
+    /// `Invalid` if this node has no such replica; storage errors, which leave the replica in place.
     pub async fn destroy(&self, range: RangeId) -> Result<()> {
-        self.with_room(|| self.try_to_destroy(range)).await
+        self.retry_when_full(|| self.try_destroy(range)).await
     }
 
-    async fn try_to_destroy(&self, range: RangeId) -> Result<()> {
+    async fn try_destroy(&self, range: RangeId) -> Result<()> {
         let span = span_of(range)?;
-        self.try_to_discard_chunks(range).await?;
-        let found = self.stored(range)?;
-        let new = Replacement {
+        self.try_discard_parts(range).await?;
+        let stored = self.stored_range(range)?;
+        let replacement = Replacement {
             range,
-            node: found.node,
-            incarnation: found.incarnation,
+            node: stored.node,
+            incarnation: stored.incarnation,
             destroyed: true,
             hard_state: StoredHardState::default(),
             config: (0, Bytes::new()),
             applied: EntryMeta::default(),
             counts: Counts::default(),
         };
-        self.ranges().destroy_range(new, span).await
+        self.ranges().destroy_range(replacement, span).await
     }
 
-    /// What is stored of a replica.
-    fn stored(&self, range: RangeId) -> Result<StoredRange> {
-        let mut all = self.ranges().stored().into_iter();
-        all.find(|found| found.range == range && !found.destroyed)
+    /// Returns the persisted state of a replica that has not been destroyed.
+    fn stored_range(&self, range: RangeId) -> Result<StoredRange> {
+        let mut ranges = self.ranges().stored().into_iter();
+        ranges
+            .find(|stored| stored.range == range && !stored.destroyed)
             .ok_or_else(|| invalid(format!("this node has no replica of range {range}")))
     }
 
-    /// Closes the store cleanly. Nothing is forgotten then, whatever happens to the machine.
+    /// Closes the store cleanly, after which even a power loss loses nothing.
     ///
     /// # Errors
     /// As [`Db::close`].

@@ -1,4 +1,4 @@
-//! Runs commands on the state of all ranges at one moment, without changing it.
+//! Runs commands against a consistent view of all ranges, without changing the store.
 
 use std::sync::Arc;
 
@@ -14,35 +14,34 @@ use trilith_store::db::{Pin, ScopedPin};
 use trilith_store::ranges::{Changes, Lookups, RangeDb, Records};
 use trilith_store::{Result, Runtime, Storage};
 
-/// See the module.
+/// A pinned state on which commands run. Their writes never reach the store.
 pub(crate) struct Overlay<'a, S: Storage, R: Runtime> {
     store: &'a RangeStore<S, R>,
-    /// Pins the state that is read.
-    held: ScopedPin<'a, S, R>,
-    below: Lookups<'a, S, R, CommandMachine>,
+    scoped_pin: ScopedPin<'a, S, R>,
+    lookups: Lookups<'a, S, R, CommandMachine>,
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// An overlay over the state as it is now.
+    /// Creates an overlay on the current state.
     pub(crate) fn overlay(&self) -> Overlay<'_, S, R> {
         self.overlay_on(self.ranges().scoped_pin())
     }
 
-    /// An overlay over a pinned state.
-    pub(super) fn overlay_on<'a>(&'a self, held: ScopedPin<'a, S, R>) -> Overlay<'a, S, R> {
+    /// Creates an overlay on a pinned state.
+    pub(super) fn overlay_on<'a>(&'a self, scoped_pin: ScopedPin<'a, S, R>) -> Overlay<'a, S, R> {
         Overlay {
             store: self,
-            below: self.ranges().lookups(held.seq()),
-            held,
+            lookups: self.ranges().lookups(scoped_pin.seq()),
+            scoped_pin,
         }
     }
 }
 
 impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
-    /// Runs `work` on a new state, again and again until it no longer halts.
+    /// Runs `work` on a fresh `State`, and again after each cache miss until it completes.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     pub(crate) async fn run<T>(
         &mut self,
         scope: &Scope,
@@ -58,7 +57,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         .await
     }
 
-    /// The same for reads that no write waits for. Runs the searches that they ask for.
+    /// As [`Self::run`], for reads that block no write. Also runs the searches that they request.
     pub(super) async fn run_with_searches<T>(
         &mut self,
         scope: &Scope,
@@ -71,32 +70,32 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
                 Ok((work(state)?, state.take_search()))
             });
             let search = match run.await? {
-                (done, None) => return Ok(done),
+                (value, None) => return Ok(value),
                 (_, Some(search)) => search,
             };
             results.add(Box::pin(self.store.search(self.pin(), search)).await?);
         }
     }
 
-    /// As [`Self::run`], for work that makes its own state.
+    /// As [`Self::run`], for work that builds its own `State`.
     pub(crate) async fn run_on_records<T>(
         &mut self,
         mut work: impl FnMut(&dyn Records) -> Result<T, Abort>,
     ) -> Result<T> {
-        self.below.run(|records| work(records)).await
+        self.lookups.run(|records| work(records)).await
     }
 
-    /// The pinned state, as far as it is in memory.
+    /// The records of the pinned state that are in memory.
     pub(super) fn records(&self) -> &dyn Records {
-        &self.below
+        &self.lookups
     }
 
-    /// Keeps the state beyond the life of the overlay.
+    /// Returns a pin of the state that outlives the overlay.
     pub(crate) fn pin(&self) -> Pin<S, R> {
-        self.store.ranges().extend_pin(&self.held)
+        self.store.ranges().extend_pin(&self.scoped_pin)
     }
 
-    /// Makes the long parts of a reply read their pages from this state, which they pin until they are dropped.
+    /// Connects the paged parts of a reply to this state, which they pin until they are dropped.
     #[inline]
     pub(crate) fn attach(&self, reply: &mut Reply, pagers: Vec<Pager>) {
         if pagers.is_empty() {
@@ -131,8 +130,8 @@ struct PinnedPages<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> Pages for PinnedPages<S, R> {
     fn next(&self) -> std::pin::Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>> {
         Box::pin(async {
-            let mut below = self.ranges.lookups(self.pin.seq());
-            below.run(|nodes| self.pager.lock()(nodes)).await
+            let mut lookups = self.ranges.lookups(self.pin.seq());
+            lookups.run(|chunks| self.pager.lock()(chunks)).await
         })
     }
 

@@ -18,37 +18,37 @@ use trilith_store::abort::Abort;
 use trilith_store::db::{EntryFootprint, SIZE_CHECK_THRESHOLD_BYTES};
 use trilith_store::{Result, Runtime, Storage};
 
-/// How many commands are read ahead after one has needed the disk.
+/// The number of commands to read ahead after one has needed a disk read.
 const READ_AHEAD_COMMANDS: usize = 1_000;
 
-/// How many commands of a batch wait for the disk at a time.
+/// The maximum number of a batch's commands that read from disk concurrently.
 const MAX_CONCURRENT_LOADS: usize = 8;
 
-/// The records of more keys would push the first ones out of the processor's cache again.
+/// Prefetching more keys would evict the first records from the CPU cache.
 const MAX_PREFETCHED_KEYS: usize = 1024;
 
-/// Reading ahead runs a command twice, so it is only done while commands need the disk.
+/// Decides when to read ahead. Doing so runs a command twice, so it is enabled only while commands need disk reads.
 #[derive(Default)]
 pub(super) struct ReadAhead {
-    /// How often applying had waited for the disk when that was last checked.
-    waits: AtomicU64,
-    /// Commands that are still to be read ahead.
-    left: AtomicUsize,
+    /// The number of disk reads during apply, as of the last check.
+    disk_reads: AtomicU64,
+    /// The number of commands still to be read ahead.
+    remaining: AtomicUsize,
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Sets the sizes that collections aim at in the entries that this node proposes. Tests make them small.
+    /// Sets the collection size limits for the entries that this node proposes. Tests use small limits.
     pub fn set_limits(&self, limits: Limits) {
         *self.inner.limits.lock() = limits;
     }
 
-    /// The memory that one command, transaction or script may take on this node.
-    pub(crate) fn command_bytes(&self) -> u64 {
+    /// The memory limit of one command, transaction or script on this node.
+    pub(crate) fn max_command_bytes(&self) -> u64 {
         self.ranges().max_command_bytes() as u64
     }
 
-    /// The memory that the records of one entry may take without spilling.
-    pub(crate) fn entry_bytes(&self) -> usize {
+    /// The maximum memory that one entry's records may use without spilling.
+    pub(crate) fn max_entry_bytes(&self) -> usize {
         self.ranges().max_entry_bytes()
     }
 
@@ -56,7 +56,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         *self.inner.limits.lock()
     }
 
-    /// What new entries state.
+    /// The limits and quota to record in new entries.
     pub(crate) fn bounds(&self, quota: Quota) -> Bounds {
         Bounds {
             limits: self.limits(),
@@ -67,8 +67,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Fails if an entry is too large for the log, or for the memory budget where no quota limits it at apply.
     ///
     /// # Errors
-    /// `Invalid`.
-    pub(crate) fn check_needs(
+    /// `Invalid` if the entry is too large.
+    pub(crate) fn check_entry_size(
         &self,
         command: &Command,
         payload: &[u8],
@@ -97,7 +97,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                     value.len().min(large_value_bytes)
                 });
             let key_bytes = DEADLINE_PREFIX_BYTES + key.len();
-            // The record itself; where there is a deadline, the old one's tombstone and the new one.
+            // The record itself and, if it has a deadline, the new deadline and the old one's tombstone.
             match command {
                 Command::Del(_) => needs.add(key_bytes),
                 _ => needs.add(key_bytes + inline),
@@ -107,11 +107,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         db.check_size(payload.len(), &needs)
     }
 
-    /// Brings the records of commands' keys into the processor's cache, all at once, instead of one miss after the other.
+    /// Prefetches the records of these keys into the CPU cache, so that their cache misses overlap.
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
         let (mode, mut hashes, mut len) = (self.mode(), [0; 32], 0);
         let hash_of = |(database, key)| prefetch_hash(mode.namespace_of(database, key), key);
-        // Not even the slot of a long one is computed: it may be any word, such as a script.
+        // Skip long keys before computing their slots: they may be any argument, such as a script.
         let keys = keys.filter(|(_, key)| key.len() <= MAX_PREFETCHED_KEY_BYTES);
         for hash in keys.take(MAX_PREFETCHED_KEYS).filter_map(hash_of) {
             hashes[len] = hash;
@@ -123,7 +123,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.ranges().prefetch(&hashes[..len]);
     }
 
-    /// The same for the first key of each command.
+    /// Prefetches the record of each command's first key.
     pub(crate) fn prefetch_first_keys<'a>(&self, commands: impl Iterator<Item = &'a Command>) {
         self.prefetch(commands.filter_map(|command| {
             let (database, command) = command.split_database();
@@ -131,24 +131,27 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }));
     }
 
-    /// Whether the next so many commands are to be [read ahead](Self::read_ahead).
+    /// Whether the next `commands` commands should be [read ahead](Self::read_ahead).
     pub(crate) fn should_read_ahead(&self, commands: usize) -> bool {
-        // These are hints: updates that get lost between threads do no harm.
-        let ReadAhead { waits, left } = &self.inner.read_ahead;
-        let waited = self.ranges().apply_reads();
-        if waits.load(Relaxed) != waited {
-            waits.store(waited, Relaxed);
-            left.store(READ_AHEAD_COMMANDS, Relaxed);
+        // The counters are only hints, so lost updates between threads are harmless.
+        let ReadAhead {
+            disk_reads,
+            remaining,
+        } = &self.inner.read_ahead;
+        let current = self.ranges().apply_reads();
+        if disk_reads.load(Relaxed) != current {
+            disk_reads.store(current, Relaxed);
+            remaining.store(READ_AHEAD_COMMANDS, Relaxed);
         }
-        let before = left.load(Relaxed);
+        let before = remaining.load(Relaxed);
         if before > 0 {
-            left.store(before.saturating_sub(commands), Relaxed);
+            remaining.store(before.saturating_sub(commands), Relaxed);
         }
         before > 0
     }
 
-    /// Loads into memory what commands will read when they are applied, each with its time and seed: entries are applied
-    /// one after the other, and a read from the disk would hold up those after it. Returns the first error.
+    /// Loads the records that commands, each with its time and seed, will read at apply. Entries are applied serially, so a
+    /// disk read there would delay all later ones. Returns the first error.
     pub(crate) async fn read_ahead(&self, commands: &[(&Command, u64, u64)]) -> Result<()> {
         let mut outcome = Ok(());
         for commands in commands.chunks(MAX_CONCURRENT_LOADS) {
@@ -172,8 +175,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         outcome
     }
 
-    /// The same for committed entries. An error shows again when its entry is applied, after those before it.
-    pub(super) async fn read_ahead_of_entries(&self, entries: &[Arc<Entry>]) {
+    /// Reads ahead for committed entries. Errors are ignored: each recurs when its entry is applied, after the earlier
+    /// ones.
+    pub(super) async fn read_ahead_for_entries(&self, entries: &[Arc<Entry>]) {
         let decode =
             |entry: &Arc<Entry>| Some((command_in(entry.payload())?, entry.time_ms, entry.seed));
         let decoded: Vec<_> = entries.iter().filter_map(decode).collect();
@@ -183,18 +187,18 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let _read = self.read_ahead(&commands.collect::<Vec<_>>()).await;
     }
 
-    /// The same for the removals of a sweep, each of which reads hundreds of records.
-    pub(crate) async fn read_ahead_of_sweep(&self, range: u16, payloads: &[Bytes], now_ms: u64) {
+    /// Reads ahead for a sweep's removals, each of which reads hundreds of records.
+    pub(crate) async fn read_ahead_for_sweep(&self, range: u16, payloads: &[Bytes], now_ms: u64) {
         let mut scope = Scope {
             ranges: range..range + 1,
             bounds: self.bounds(Quota::Memory(u64::MAX)),
             ..Scope::at(self.mode(), now_ms, 0)
         };
-        // As when they are applied.
+        // Use the same semantics as at apply.
         scope.bounds.semantics = METERED_SINCE;
         for payload in payloads {
             let read = |state: &mut State<'_>| prefetch_for_maintenance(payload, state);
-            // An error shows again when the entry is applied.
+            // An error recurs when the entry is applied.
             let _read = self.load_for(&scope, read).await;
         }
     }
@@ -204,9 +208,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             return Ok(());
         }
         let scope = Scope {
-            // Together they take no more memory than one command may.
+            // The concurrent runs share the memory limit of one command.
             bounds: self.bounds(Quota::Memory(
-                self.command_bytes() / MAX_CONCURRENT_LOADS as u64,
+                self.max_command_bytes() / MAX_CONCURRENT_LOADS as u64,
             )),
             ..Scope::at(self.mode(), now_ms, seed)
         };
@@ -214,7 +218,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .await
     }
 
-    /// Runs `work` without an effect. Reading ahead continues if that has needed the disk.
+    /// Runs `work` and discards its effects. Extends read-ahead if it needed a disk read.
     async fn load_for(
         &self,
         scope: &Scope,
@@ -229,7 +233,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         if runs > 1 {
             self.inner
                 .read_ahead
-                .left
+                .remaining
                 .store(READ_AHEAD_COMMANDS, Relaxed);
         }
         Ok(())

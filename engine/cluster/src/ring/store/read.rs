@@ -1,4 +1,4 @@
-//! Runs reads on applied state. The caller gives the time: the log's, not the clock's.
+//! Runs reads on the applied state. The caller supplies the time, which is the log's rather than the wall clock's.
 
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -14,128 +14,128 @@ use trilith_redis::command::{
 use trilith_store::db::{Meta, Pin};
 use trilith_store::{Result, Runtime, Storage};
 
-/// The result of a read.
+/// A read's reply and statistics.
 #[derive(Clone, Debug)]
-pub struct Seen {
-    /// The reply by the log's time.
+pub struct ReadResult {
+    /// The reply as of the log's time.
     pub reply: Reply,
-    /// The reply by the clock, where that is ahead and makes a difference.
-    pub later: Option<Reply>,
-    /// A key has expired by the clock and not by the log: a read that has to be certain waits for the log.
-    pub elapses: bool,
-    /// Keys that were found.
+    /// The reply as of the range's clock, if the clock is ahead of the log and that affects the reply.
+    pub reply_at_clock: Option<Reply>,
+    /// Whether a key has expired by the clock but not by the log's time. A strong read then waits for the log to advance.
+    pub has_unlogged_expiry: bool,
+    /// The number of keys found.
     pub hits: u64,
-    /// Keys that were not found.
+    /// The number of keys not found.
     pub misses: u64,
-    /// See [`ReadSummary::expired_field_ms`]. It is by the log's time.
+    /// [`ReadSummary::expired_field_ms`], as of the log's time.
     pub expired_field_ms: Option<u64>,
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// The reply to a read-only command on the applied state, all of its keys at one moment.
+    /// Runs a read-only command on a consistent view of the applied state.
     ///
     /// # Errors
-    /// Those of storage; `Invalid` for a command that writes.
+    /// Storage errors; `Invalid` for a command that writes.
     pub async fn read(&self, command: &Command, now_ms: u64) -> Result<Reply> {
-        let scope = self.scope_of_read(command, now_ms, Paging::Never);
+        let scope = self.read_scope(command, now_ms, Paging::Never);
         Ok(self.overlay().read(command, &scope).await?.0)
     }
 
-    /// As [`RangeStore::read`], at the time of the range's log, of a range that has applied `at_least`; `clock`
-    /// reads the range's clock (rule 11). `None` if the read has to be repeated: the replica is being replaced, or a
-    /// clock has just stepped back.
+    /// As [`RangeStore::read`], at the time of the range's log, provided that the range has applied `min_index`. `clock`
+    /// reads the range's clock (rule 11). Returns `None` if the read must be retried: the replica is behind or being
+    /// replaced, or a clock has just stepped back.
     ///
     /// # Errors
-    /// As [`RangeStore::read`]; `Invalid` if the range is not here.
-    pub async fn read_in(
+    /// As [`RangeStore::read`]; `Invalid` if this node has no replica of the range.
+    pub async fn read_range(
         &self,
         range: RangeId,
         command: &Command,
-        at_least: Index,
+        min_index: Index,
         clock: impl FnOnce() -> u64,
         paging: Paging,
-    ) -> Result<Option<Seen>> {
-        let steps_back = self.inner.steps_back.load(SeqCst);
+    ) -> Result<Option<ReadResult>> {
+        let clock_steps_back = self.inner.clock_steps_back.load(SeqCst);
         let mut overlay = self.overlay();
-        // Read after the state was pinned, which may be older than this time, and not newer.
+        // Read the status after pinning, so that the state is never newer than this time.
         let status = self.ranges().status(range)?;
         let applied = status.applied;
-        // The state before a step back has keys that would be alive by the time after it.
-        let has_stepped_back = self.inner.steps_back.load(SeqCst) != steps_back;
-        if status.is_replacing || applied.index < at_least || has_stepped_back {
+        // The state before a backward clock step has expired keys that would be live at the time after it.
+        let has_stepped_back = self.inner.clock_steps_back.load(SeqCst) != clock_steps_back;
+        if status.is_replacing || applied.index < min_index || has_stepped_back {
             return Ok(None);
         }
-        let mut scope = self.scope_of_read(command, applied.time_ms, paging);
+        let mut scope = self.read_scope(command, applied.time_ms, paging);
         let (reply, reads) = overlay.read(command, &scope).await?;
-        let tells_time = tells_time(command);
-        let now_ms = match tells_time || reads.first_deadline_ms.is_some() {
+        let depends_on_time = reply_depends_on_time(command);
+        let now_ms = match depends_on_time || reads.first_deadline_ms.is_some() {
             true => clock(),
             false => 0,
         };
-        let elapses = reads
+        let has_unlogged_expiry = reads
             .first_deadline_ms
             .is_some_and(|deadline_ms| deadline_ms <= now_ms);
-        let mut later = None;
-        if elapses || (tells_time && now_ms > scope.now_ms) {
+        let mut reply_at_clock = None;
+        if has_unlogged_expiry || (depends_on_time && now_ms > scope.now_ms) {
             scope.now_ms = now_ms;
-            later = Some(overlay.read(command, &scope).await?.0);
+            reply_at_clock = Some(overlay.read(command, &scope).await?.0);
         }
-        Ok(Some(Seen {
+        Ok(Some(ReadResult {
             reply,
-            later,
-            elapses,
+            reply_at_clock,
+            has_unlogged_expiry,
             hits: reads.hits,
             misses: reads.misses,
             expired_field_ms: reads.expired_field_ms,
         }))
     }
 
-    /// Looks a string up in memory alone. True if it is there, with its value appended to `out`; false if it is not
-    /// there. `None` if [`RangeStore::read_in`] has to be asked. Neither the log's time nor the clock's may be later
-    /// than `now_ms`.
+    /// Looks up a string in memory only. Returns `true` and appends its value to `out` if it exists, `false` if it does
+    /// not, and `None` if [`RangeStore::read_range`] is needed. Neither the log's time nor the clock may be later than
+    /// `now_ms`.
     #[inline]
-    pub(crate) fn get_now(
+    pub(crate) fn get_cached(
         &self,
         home: Namespace,
         key: &[u8],
         now_ms: impl Fn() -> u64,
         out: &mut Vec<u8>,
     ) -> Option<bool> {
-        // Keys that may have expired by one of the clocks are not decided here.
+        // Leave keys that may have expired by either clock to the slow path.
         let alive = |Meta {
-                         value_type: of,
+                         value_type,
                          deadline_ms,
                      }| {
             let is_alive = deadline_ms == 0 || is_alive(deadline_ms, now_ms());
-            (of == Type::String.encode(false) && is_alive).then_some(true)
+            (value_type == Type::String.encode(false) && is_alive).then_some(true)
         };
         self.ranges()
             .get_now(&internal_key(home, key), out, alive)
             .ok()?
     }
 
-    /// Answers a GET from memory, if the range has applied `at_least`. `None` if [`RangeStore::read_in`] has to be asked.
+    /// Serves a GET from memory, if the range has applied `min_index`. `None` if [`RangeStore::read_range`] is needed.
     #[inline]
-    pub(crate) fn get_in(
+    pub(crate) fn try_get(
         &self,
         range: RangeId,
         command: &Command,
-        at_least: Index,
+        min_index: Index,
         clock: impl Fn() -> u64,
     ) -> Option<Reply> {
         let (database, Command::Get(key)) = command.split_database() else {
             return None;
         };
-        let steps_back = self.inner.steps_back.load(SeqCst);
+        let clock_steps_back = self.inner.clock_steps_back.load(SeqCst);
         let applied = self.ranges().status(range).ok()?.applied;
-        // The clock steps back when that entry is appended, and the state only when it is applied.
+        // The clock steps back when the step's entry is appended, but the state's time only when it is applied.
         let now_ms = || clock().max(applied.time_ms);
         let (home, mut value) = (self.mode().namespace_of(database, key), Vec::new());
-        let is_found = self.get_now(home, key, now_ms, &mut value)?;
+        let is_found = self.get_cached(home, key, now_ms, &mut value)?;
         let status = self.ranges().status(range).ok()?;
         let is_valid = !status.is_replacing
-            && status.applied.index >= at_least
-            && self.inner.steps_back.load(SeqCst) == steps_back;
+            && status.applied.index >= min_index
+            && self.inner.clock_steps_back.load(SeqCst) == clock_steps_back;
         is_valid.then(|| {
             if is_found {
                 Reply::Bulk(value.into())
@@ -145,14 +145,18 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         })
     }
 
-    /// Answers any read from memory whose reply is short and no error.
-    pub(crate) fn read_now(&self, command: &Command, now_ms: u64) -> Option<(Reply, ReadSummary)> {
-        let scope = self.scope_of_read(command, now_ms, Paging::IfLong);
+    /// Serves any read from memory, provided that its reply is short and not an error.
+    pub(crate) fn read_cached(
+        &self,
+        command: &Command,
+        now_ms: u64,
+    ) -> Option<(Reply, ReadSummary)> {
+        let scope = self.read_scope(command, now_ms, Paging::IfLong);
         read_now(command, self.overlay().records(), scope)
     }
 
-    /// Whether a command that [may read much](Command::may_read_whole_value) is known not to, on the state as it is.
-    pub(crate) fn reads_little(&self, command: &Command, now_ms: u64) -> bool {
+    /// Whether a command that [may read a lot](Command::may_read_whole_value) is known to read little in the current state.
+    pub(crate) fn is_small_read(&self, command: &Command, now_ms: u64) -> bool {
         let (overlay, database) = (self.overlay(), command.split_database().0);
         let max_bytes = self.limits().increment_bytes();
         let is_small = |key: &Bytes| {
@@ -178,22 +182,23 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             || !is_digest && read_now(command, overlay.records(), scope).is_some()
     }
 
-    /// Whether a command's key may have a large hash of which fields have expired by a time.
-    pub(crate) fn may_meet_expired_fields(&self, command: &Command, by_ms: u64) -> bool {
+    /// Whether any of a command's keys may be a large hash with fields that have expired by `by_ms`.
+    pub(crate) fn may_have_expired_fields(&self, command: &Command, by_ms: u64) -> bool {
         let (overlay, database) = (self.overlay(), command.split_database().0);
         command.keys().any(|key| {
-            let place = internal_key(self.mode().namespace_of(database, key), key);
-            match overlay.records().meta(&place) {
+            let stored_key = internal_key(self.mode().namespace_of(database, key), key);
+            match overlay.records().meta(&stored_key) {
                 Ok(Some(meta)) if meta.value_type == Type::expiring_hash(true) => {}
                 found => return found.is_err(),
             }
-            let is_early =
+            let has_expired_field =
                 |(header, _): (Bytes, Meta)| first_field_deadline(&header, true) <= by_ms;
-            (overlay.records().get(&place)).map_or(true, |record| record.is_some_and(is_early))
+            (overlay.records().get(&stored_key))
+                .map_or(true, |record| record.is_some_and(has_expired_field))
         })
     }
 
-    /// Runs a read on a pinned state. With `streams` the reply may be a [`Reply::Long`].
+    /// Runs a read on a pinned state. If `can_stream`, the reply may be a [`Reply::Long`].
     ///
     /// # Errors
     /// As [`RangeStore::read`].
@@ -202,32 +207,32 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         pin: &Pin<S, R>,
         command: &Command,
         now_ms: u64,
-        streams: bool,
+        can_stream: bool,
     ) -> Result<(Reply, ReadSummary)> {
-        let scope = self.scope_of_read(command, now_ms, Paging::direct(streams));
+        let scope = self.read_scope(command, now_ms, Paging::direct(can_stream));
         let mut overlay = self.overlay_on(self.ranges().share_pin(pin));
         overlay.read(command, &scope).await
     }
 
-    /// A read has no entry, and so no seed: the host has one for those that pick at random.
-    pub(super) fn seed_of_read(&self, command: &Command) -> u64 {
+    /// The random seed for a read. Reads have no log entry to supply one, so it comes from the runtime.
+    pub(super) fn read_seed(&self, command: &Command) -> u64 {
         match command.split_database().1 {
             Command::Call(_) | Command::Exec(_) => self.db().runtime().seed(),
             _ => 0,
         }
     }
 
-    fn scope_of_read(&self, command: &Command, now_ms: u64, paging: Paging) -> Scope {
-        let seed = self.seed_of_read(command);
+    fn read_scope(&self, command: &Command, now_ms: u64, paging: Paging) -> Scope {
+        let seed = self.read_seed(command);
         Scope {
             paging,
-            bounds: Bounds::with_quota(Quota::Memory(self.command_bytes())),
+            bounds: Bounds::with_quota(Quota::Memory(self.max_command_bytes())),
             ..Scope::at(self.mode(), now_ms, seed)
         }
     }
 
-    /// Whether a replica of this range is here.
-    pub fn holds(&self, range: RangeId) -> bool {
+    /// Whether this node has a replica of the range.
+    pub fn has_replica(&self, range: RangeId) -> bool {
         self.ranges().applied(range).is_ok()
     }
 }
@@ -250,14 +255,14 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
     }
 }
 
-/// Whether the reply has a duration in it, which changes even where the log stands still.
-fn tells_time(command: &Command) -> bool {
+/// Whether the reply contains a duration, which changes even if the log does not advance.
+fn reply_depends_on_time(command: &Command) -> bool {
     match command.split_database().1 {
         Command::Call(call) => matches!(
             call.name(),
             "ttl" | "pttl" | "httl" | "hpttl" | "expiretime" | "pexpiretime" | "xinfo" | "xpending"
         ),
-        Command::Exec(transaction) => transaction.commands().iter().any(tells_time),
+        Command::Exec(transaction) => transaction.commands().iter().any(reply_depends_on_time),
         _ => false,
     }
 }

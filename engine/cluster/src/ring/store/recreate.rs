@@ -1,4 +1,4 @@
-//! Recreates a range whose replicas are all gone for good.
+//! Recreates a range after all of its replicas were permanently lost.
 
 use bytes::Bytes;
 
@@ -6,30 +6,33 @@ use super::{META_KEY, RangeStore, encode, invalid, span_of};
 use crate::ring::effect::HardState;
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
-use crate::ring::replica::Recovered;
+use crate::ring::replica::RecoveredReplica;
 use trilith_store::ranges::{Counts, EntryMeta, Ingest, IngestPart, IngestRecord, Replacement};
 use trilith_store::record::ValueType;
 use trilith_store::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Recreates a range with this replica as the only member, at the entry that `me` names as its incarnation. It has
-    /// no keys; `map` is the first state of [`META`]. Durable on return.
+    /// Recreates an empty range with this replica as its only member, starting at the entry of `me`'s incarnation. `map` is
+    /// the initial state of [`META`]. Durable on return.
     ///
     /// # Errors
-    /// `Invalid` if a replica is here that knows its members, and those of storage.
-    pub async fn begin_anew(
+    /// `Invalid` if this node has a replica with a known configuration; storage errors.
+    pub async fn recreate(
         &self,
         range: RangeId,
         me: Member,
         time_ms: u64,
         map: Option<Bytes>,
-    ) -> Result<Recovered> {
-        let found = self.ranges().stored().into_iter();
-        let mut live = found.filter(|found| found.range == range && !found.destroyed);
+    ) -> Result<RecoveredReplica> {
+        let stored = self.ranges().stored().into_iter();
+        let mut live = stored.filter(|stored| stored.range == range && !stored.destroyed);
         match live.next().map(encode::recovered).transpose()? {
-            None => self.found(range, me, &Configuration::unknown()).await?,
-            // This replica is left from a crash, or from a leader that wanted one here and is gone.
-            Some(copy) if knows_nobody(&copy) => {}
+            None => {
+                self.create_replica(range, me, &Configuration::unknown())
+                    .await?
+            }
+            // An uninitialised replica, left by a crash or by a leader that added it and was then lost.
+            Some(replica) if has_no_members(&replica) => {}
             Some(_) => {
                 return Err(invalid(format!(
                     "this node already has a replica of range {range}"
@@ -41,13 +44,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             term: at.term,
             ..HardState::default()
         };
-        let configuration = Configuration::alone(me);
-        let new = Replacement {
+        let configuration = Configuration::single(me);
+        let replacement = Replacement {
             range,
             node: me.node.0,
             incarnation: at.to_number(),
             destroyed: false,
-            hard_state: encode::stored(&state),
+            hard_state: encode::stored_hard_state(&state),
             config: (at.index, configuration.encode()),
             applied: EntryMeta {
                 term: at.term,
@@ -71,33 +74,33 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             counts: Counts::default(),
             is_last: true,
         };
-        self.try_to_discard_chunks(range).await?;
+        self.try_discard_parts(range).await?;
         let mut ingest = Ingest::new(range, span_of(range)?, 0);
         self.ranges().ingest_part(&mut ingest, &part).await?;
-        self.ranges().replace_range(new, &ingest).await?;
-        Ok(Recovered {
+        self.ranges().replace_range(replacement, &ingest).await?;
+        Ok(RecoveredReplica {
             range,
             me,
             state,
             configurations: vec![(at.index, configuration)],
             applied: at,
             applied_time_ms: time_ms,
-            before: at,
+            base: at,
             entries: Vec::new(),
         })
     }
 }
 
-fn knows_nobody(copy: &Recovered) -> bool {
-    let last = copy.configurations.last();
+fn has_no_members(replica: &RecoveredReplica) -> bool {
+    let last = replica.configurations.last();
     last.is_none_or(|(_, configuration)| configuration.members().is_empty())
 }
 
-/// The entry at which a range begins that is recreated at this time: later than everything that lost replicas can have
+/// The first entry of a range that is recreated at `wall_ms`. It is later than any entry that the lost replicas can have
 /// had.
-pub fn anew_at(wall_ms: u64) -> LogId {
+pub fn recreation_log_id(wall_ms: u64) -> LogId {
     LogId {
-        // Other terms are small counts, so this one is later; and a range that is lost again begins in a later one.
+        // Ordinary terms are small counters, so this one is higher. A range that is lost again gets a higher one still.
         term: wall_ms,
         index: 1,
     }

@@ -1,4 +1,4 @@
-//! Decides how much of the log is retained for followers that lag, and when reading it is cheaper than a snapshot.
+//! Decides how much WAL to retain for lagging followers, and when reading it is cheaper than sending a snapshot.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,13 +10,13 @@ use trilith_store::{Runtime, Storage};
 
 /// Scanning this many bytes of the log costs about as much as one byte of a snapshot.
 const LOG_BYTES_PER_TABLE_BYTE: u64 = 8;
-/// So much of the log is always scanned instead of sending a snapshot.
-const MIN_DISTANCE: u64 = 1 << 20;
-/// While a snapshot is sent, the log may exceed its limit by this many times the size of the tables.
+/// The number of WAL bytes that are always scanned in preference to sending a snapshot.
+const MIN_SCAN_BYTES: u64 = 1 << 20;
+/// While a snapshot is sent, the retained WAL may exceed its limit by this multiple of the SSTables' size.
 const SNAPSHOT_HEADROOM: u64 = 2;
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Retains up to `max_bytes` of the log as far as it may be useful, and more if a snapshot needs it.
+    /// Retains up to `max_bytes` of WAL, if that much is useful, and more while a snapshot needs it.
     pub(crate) fn retain_log(&self, max_bytes: u64, has_snapshot: bool) {
         self.inner.wal_retention.store(max_bytes, Relaxed);
         let ranges = self.ranges();
@@ -24,16 +24,17 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         ranges.set_log_retention(match has_snapshot {
             true => max_bytes
                 .saturating_add(SNAPSHOT_HEADROOM * (ranges.stored_bytes() + segment_bytes)),
-            false => self.max_distance(),
+            false => self.max_scan_bytes(),
         });
     }
 
-    /// How far back in the log a range's entries are worth reading. All ranges share it, so each scans the others' too.
-    fn max_distance(&self) -> u64 {
+    /// How many bytes back the WAL is worth scanning for one range. The ranges share it, so each scans the others' entries
+    /// too.
+    fn max_scan_bytes(&self) -> u64 {
         let ranges = self.ranges();
         let segment_bytes = ranges.context().options().segment_bytes;
-        let all = LOG_BYTES_PER_TABLE_BYTE * ranges.stored_bytes() + segment_bytes;
-        let useful = MIN_DISTANCE.max(all / u64::from(self.mode().range_count()));
+        let total = LOG_BYTES_PER_TABLE_BYTE * ranges.stored_bytes() + segment_bytes;
+        let useful = MIN_SCAN_BYTES.max(total / u64::from(self.mode().range_count()));
         useful.min(self.inner.wal_retention.load(Relaxed))
     }
 
@@ -50,7 +51,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             max_bytes: request.max_bytes,
             max_distance: match request.is_required {
                 true => u64::MAX,
-                false => self.max_distance(),
+                false => self.max_scan_bytes(),
             },
         };
         self.ranges().read_log(read).await.unwrap_or_else(|error| {

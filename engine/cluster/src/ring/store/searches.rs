@@ -1,4 +1,4 @@
-//! Runs the [searches](Search) that commands ask for, on a pinned state and in steps between which other tasks run.
+//! Runs the [searches](Search) that commands request on a pinned state, yielding to other tasks between steps.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use super::RangeStore;
 /// The number of hashes whose last result is kept.
 const MAX_RECENT: usize = 4;
 
-/// The latest results. Searches run one at a time, so that many readers of one hash share a single walk.
+/// The latest search results. Searches run one at a time, so that many readers of one hash share a single scan.
 #[derive(Default)]
 pub(super) struct RecentSearches {
     turns: FifoLock,
@@ -48,9 +48,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let _turn = recent.turns.acquire().await;
         recent.prepare(&mut search);
         loop {
-            // Each step has look-ups of its own, which drop what it has loaded.
+            // Each step uses fresh lookups, so that the records that it loaded are released.
             let mut lookups = self.ranges().lookups(pin.seq());
-            if let Some(result) = lookups.run(|nodes| search.step(nodes)).await? {
+            if let Some(result) = lookups.run(|chunks| search.step(chunks)).await? {
                 recent.record(&result);
                 return Ok(result);
             }

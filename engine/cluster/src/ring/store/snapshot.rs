@@ -5,7 +5,7 @@
 //! record    [0 · type u8] · internal key bytes, without the range · deadline varint · value bytes
 //! ```
 //!
-//! The type is left out where the value is plain bytes; no internal key is empty, so the 0 is no length.
+//! The type is omitted if the value is plain bytes. No internal key is empty, so the 0 cannot be mistaken for a length.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,9 +20,9 @@ use trilith_store::db::{Pin, Range};
 use trilith_store::record::ValueType;
 use trilith_store::{Result, Runtime, Storage};
 
-/// Bytes of the range at the start of an internal key.
-const RANGE_BYTES: usize = 2;
-/// What a record counts towards a span besides its length. Replicas must agree on it.
+/// The length of the range prefix of an internal key.
+const RANGE_PREFIX_BYTES: usize = 2;
+/// The fixed cost of a record towards the size of a scrub span. Replicas must agree on it.
 const RECORD_COST_BYTES: u64 = 64;
 
 /// A range's applied state, pinned.
@@ -31,31 +31,31 @@ pub struct RangeSnapshot<S: Storage, R: Runtime> {
     pin: Pin<S, R>,
     at: LogId,
     time_ms: u64,
-    /// Where each part begins that has been reached so far.
+    /// The first key of each part reached so far.
     starts: Mutex<Vec<Bytes>>,
 }
 
 impl<S: Storage, R: Runtime> RangeSnapshot<S, R> {
-    /// The last entry that it contains.
+    /// The last entry in the snapshot.
     pub fn at(&self) -> LogId {
         self.at
     }
 
-    /// That entry's time.
+    /// The timestamp of the last entry in the snapshot.
     pub fn time_ms(&self) -> u64 {
         self.time_ms
     }
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Pins a range's applied state, to be read from while further entries are applied.
+    /// Pins a range's applied state, so that it can be read while later entries are applied.
     ///
     /// # Errors
-    /// `Invalid` if the range is not here.
-    pub async fn snapshot_open(&self, range: RangeId) -> Result<RangeSnapshot<S, R>> {
+    /// `Invalid` if this node has no replica of the range.
+    pub async fn open_snapshot(&self, range: RangeId) -> Result<RangeSnapshot<S, R>> {
         let span = span_of(range)?;
         let ranges = self.ranges();
-        // Nothing is applied while this is held, so the state matches the index.
+        // Holding the right to apply ensures that the pinned state matches the index.
         let applying = ranges.begin_apply().await?;
         let (applied, _) = ranges.applied(range)?;
         let pin = ranges.pin();
@@ -72,16 +72,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         })
     }
 
-    /// Reads a part of about `bytes_most`, and returns whether it is the last. A part may be read again, with the same
-    /// `bytes_most`; one that has not been reached yet may not be skipped to.
+    /// Reads a part of about `max_bytes`, and returns it with a flag for the last part. A part may be read again with the
+    /// same `max_bytes`, but none may be skipped.
     ///
     /// # Errors
-    /// `Invalid` for a part that is not next; those of storage.
-    pub async fn snapshot_read(
+    /// `Invalid` if a part was skipped; storage errors.
+    pub async fn read_snapshot_part(
         &self,
         snapshot: &RangeSnapshot<S, R>,
         number: u64,
-        bytes_most: usize,
+        max_bytes: usize,
     ) -> Result<(Bytes, bool)> {
         let number = usize::try_from(number).unwrap_or(usize::MAX);
         let start = snapshot.starts.lock().get(number).cloned();
@@ -94,20 +94,20 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let mut scan = snapshot.pin.scan(bounds)?;
         let (mut part, mut copied) = (Vec::new(), Vec::new());
         let mut next = None;
-        while let Some((place, value)) = scan.next().await? {
-            if !part.is_empty() && part.len() + place.len() + value.len() > bytes_most {
-                next = Some(Bytes::copy_from_slice(place));
+        while let Some((key, value)) = scan.next().await? {
+            if !part.is_empty() && part.len() + key.len() + value.len() > max_bytes {
+                next = Some(Bytes::copy_from_slice(key));
                 break;
             }
-            // The scan lends these only until its next call.
+            // The key and value are borrowed only until the scan's next call.
             copied.clear();
-            copied.extend_from_slice(&place[RANGE_BYTES..]);
+            copied.extend_from_slice(&key[RANGE_PREFIX_BYTES..]);
             let key_len = copied.len();
             copied.extend_from_slice(value);
             let (rest, value) = copied.split_at(key_len);
-            let of = scan.value_type();
-            if of != ValueType::BYTES {
-                part.extend([0, of.number()]);
+            let value_type = scan.value_type();
+            if value_type != ValueType::BYTES {
+                part.extend([0, value_type.number()]);
             }
             put_bytes(&mut part, rest);
             put_varint(&mut part, scan.deadline_ms());
@@ -123,11 +123,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok((part.into(), last))
     }
 
-    /// A checksum of a span of a pinned state, equal where the states are: of every key that is alive by the log, with
-    /// its value, type and deadline. Also returns where the next span starts, which is empty after the last.
+    /// Computes a checksum of a span of a snapshot, over every key that is live at the log's time, with its value, type and
+    /// deadline. Equal states have equal checksums. Also returns the start of the next span, which is empty after the last.
     ///
     /// # Errors
-    /// Those of storage, damage included.
+    /// Storage errors, including corruption.
     pub async fn digest(
         &self,
         snapshot: &RangeSnapshot<S, R>,
@@ -135,35 +135,39 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<(u64, Bytes)> {
         let range = span_of(snapshot.range)?;
         let bounds = Range {
-            start: Some([&range.start[..RANGE_BYTES], &span.from].concat().into()),
+            start: Some(
+                [&range.start[..RANGE_PREFIX_BYTES], &span.from]
+                    .concat()
+                    .into(),
+            ),
             end: range.end,
             reverse: false,
         };
         let mut scan = snapshot.pin.scan(bounds)?;
-        let (mut sum, mut bytes) = (Xxh3Default::new(), 0);
-        while let Some((place, value)) = scan.next().await? {
-            // A deadline's internal key follows from the key, and each replica removes it in its own time.
-            if matches!(internal_key_kind(place), Some(InternalKeyKind::Deadline)) {
+        let (mut hasher, mut bytes) = (Xxh3Default::new(), 0);
+        while let Some((key, value)) = scan.next().await? {
+            // Deadline index entries are derived from the keys, and each replica removes them at a different time.
+            if matches!(internal_key_kind(key), Some(InternalKeyKind::Deadline)) {
                 continue;
             }
-            let (key_len, value_len) = (place.len() as u64, value.len() as u64);
-            let next =
-                (bytes >= span.max_bytes).then(|| Bytes::copy_from_slice(&place[RANGE_BYTES..]));
-            let key_sum = xxh3_64_with_seed(place, key_len);
-            let value_sum = xxh3_64_with_seed(value, value_len);
-            // The sum of plain bytes is that of nodes which know no types.
-            let of = u64::from(scan.value_type().number()) << 56;
+            let (key_len, value_len) = (key.len() as u64, value.len() as u64);
+            let next = (bytes >= span.max_bytes)
+                .then(|| Bytes::copy_from_slice(&key[RANGE_PREFIX_BYTES..]));
+            let key_hash = xxh3_64_with_seed(key, key_len);
+            let value_hash = xxh3_64_with_seed(value, value_len);
+            // For plain bytes, the checksum matches that of older nodes without value types.
+            let type_bits = u64::from(scan.value_type().number()) << 56;
             let deadline_ms = scan.deadline_ms();
             if deadline_ms == 0 || deadline_ms > snapshot.time_ms {
                 if let Some(next) = next {
-                    return Ok((sum.digest(), next));
+                    return Ok((hasher.digest(), next));
                 }
                 bytes += key_len + value_len + RECORD_COST_BYTES;
-                for part in [key_sum, value_sum, deadline_ms ^ of] {
-                    sum.update(&part.to_le_bytes());
+                for part in [key_hash, value_hash, deadline_ms ^ type_bits] {
+                    hasher.update(&part.to_le_bytes());
                 }
             }
         }
-        Ok((sum.digest(), Bytes::new()))
+        Ok((hasher.digest(), Bytes::new()))
     }
 }

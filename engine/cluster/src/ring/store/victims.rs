@@ -1,9 +1,9 @@
 //! Chooses keys to evict.
 //!
-//! An LSM tree cannot draw a random key cheaply, so a *hand* goes round the keys in their
-//! stored order, or round the index of deadlines. Under a random policy it takes a sample of those that it passes. Under LRU
-//! and LFU it takes those whose rank would have been in the lowest eighth of the last lap. Neighbouring keys are often
-//! used alike, so comparing a key with its neighbours would not do.
+//! An LSM tree cannot pick a random key cheaply, so a clock hand cycles through the keys in stored order, or through the
+//! deadline index. Under a random policy it samples the keys that it visits. Under LRU and LFU it selects those whose rank
+//! would have been in the lowest eighth of the previous lap. Neighbouring keys often have similar access patterns, so
+//! comparing a key with its neighbours would not work.
 
 use bytes::Bytes;
 use trilith_redis::collection::Namespace;
@@ -17,40 +17,40 @@ use trilith_store::{Result, Runtime, Storage};
 
 use super::RangeStore;
 
-/// Of the keys without a rank, the hand takes one in so many. That also makes it overtake a client that appends keys in order.
+/// The hand selects one in this many unranked keys. Skipping also lets it overtake a client that appends keys in order.
 const SAMPLE_ONE_IN: u64 = 4;
-/// The most records that one call passes.
-const MAX_PASSED: usize = 8192;
-/// A lap takes about one in so many ranked keys. Fewer would be closer to true LRU, and cost more scanning.
+/// The maximum number of records that one call scans.
+const MAX_SCANNED_RECORDS: usize = 8192;
+/// A lap selects about one in this many ranked keys. Selecting fewer would be closer to true LRU, but scan more.
 const LOWEST_ONE_IN: usize = 8;
 /// The number of scores from which the next lap's cutoff is estimated.
 const SAMPLE_LEN: usize = 256;
-/// A score is a rank followed by so many random bits, which break ties.
+/// The number of random bits that follow the rank in a score, to break ties.
 const TIE_BITS: u32 = 8;
 const MIN_CUTOFF: u64 = (1 << TIE_BITS) / SAMPLE_ONE_IN - 1;
 
 /// A key to evict.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::ring) struct Victim {
-    /// Where the index of deadlines lists it; 0 if it was chosen among all keys.
+    /// The key's timestamp in the deadline index; 0 if the key was chosen among all keys.
     pub listed_ms: u64,
     pub home: Namespace,
     pub key: Bytes,
 }
 
-/// The position of the search for victims, and its criterion.
-pub(in crate::ring) struct Hand {
+/// The clock hand of eviction: the scan's position, and the criterion for selecting victims.
+pub(in crate::ring) struct ClockHand {
     only_volatile: bool,
     uses_ranks: bool,
-    random: Random,
-    /// The internal key at which it continues.
+    rng: Random,
+    /// The internal key at which the scan resumes.
     position: Vec<u8>,
     /// The highest score of a victim in this lap.
     cutoff: u64,
     survivors: Reservoir,
 }
 
-/// A uniform sample of the scores of the keys that a lap has spared.
+/// A uniform sample of the scores of the keys that were not selected in a lap.
 #[derive(Default)]
 struct Reservoir {
     scores: Vec<u64>,
@@ -58,13 +58,12 @@ struct Reservoir {
 }
 
 impl Reservoir {
-    fn offer(&mut self, score: u64, random: &mut Random) {
+    fn offer(&mut self, score: u64, rng: &mut Random) {
         self.offered += 1;
         if self.scores.len() < SAMPLE_LEN {
             return self.scores.push(score);
         }
-        if let slot @ ..SAMPLE_LEN =
-            usize::try_from(random.below(self.offered)).unwrap_or(usize::MAX)
+        if let slot @ ..SAMPLE_LEN = usize::try_from(rng.below(self.offered)).unwrap_or(usize::MAX)
         {
             self.scores[slot] = score;
         }
@@ -76,37 +75,37 @@ impl Reservoir {
     }
 }
 
-impl Hand {
+impl ClockHand {
     pub fn new(only_volatile: bool, uses_ranks: bool, seed: u64) -> Self {
         Self {
             only_volatile,
             uses_ranks,
-            random: Random::new(seed),
+            rng: Random::new(seed),
             position: Vec::new(),
             cutoff: MIN_CUTOFF,
             survivors: Reservoir::default(),
         }
     }
 
-    /// Whether it is about to begin a lap.
+    /// Whether the hand is at the start of a lap.
     pub fn is_at_start(&self) -> bool {
         self.position.is_empty()
     }
 
     /// Decides whether the next key is a victim.
-    fn takes(&mut self, rank: impl FnOnce() -> u64) -> bool {
+    fn selects(&mut self, rank: impl FnOnce() -> u64) -> bool {
         let rank = if self.uses_ranks { rank() } else { 0 };
-        let is_victim = self.draw_score(rank) <= self.cutoff;
+        let is_victim = self.random_score(rank) <= self.cutoff;
         if !is_victim && self.uses_ranks {
-            // A new draw, as the next lap will make: the survivors of a tie all had high ones.
-            let score = self.draw_score(rank);
-            self.survivors.offer(score, &mut self.random);
+            // Use new tie-break bits, as the next lap will: the keys that survived a tie all had high ones.
+            let score = self.random_score(rank);
+            self.survivors.offer(score, &mut self.rng);
         }
         is_victim
     }
 
-    fn draw_score(&mut self, rank: u64) -> u64 {
-        rank << TIE_BITS | self.random.below(1 << TIE_BITS)
+    fn random_score(&mut self, rank: u64) -> u64 {
+        rank << TIE_BITS | self.rng.below(1 << TIE_BITS)
     }
 
     fn end_lap(&mut self) {
@@ -117,14 +116,15 @@ impl Hand {
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Moves the hand through `homes`, which ascend, until it has `count` victims, has done enough work, or ends a lap.
+    /// Advances the hand through `homes` (in ascending order) until it has `count` victims, has scanned
+    /// `MAX_SCANNED_RECORDS`, or ends a lap.
     pub(in crate::ring) async fn sample_victims(
         &self,
         homes: &[Namespace],
-        hand: &mut Hand,
+        hand: &mut ClockHand,
         count: usize,
     ) -> Result<Vec<Victim>> {
-        let (mut victims, mut passed) = (Vec::new(), 0);
+        let (mut victims, mut scanned) = (Vec::new(), 0);
         for &home in homes {
             let (start, end) = if hand.only_volatile {
                 deadline_index_bounds(home)
@@ -135,16 +135,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 continue;
             }
             let mut scan = self.scan(Range::between(hand.position.as_slice().max(&start), &end))?;
-            while let Some((place, is_alive)) = scan.next_key().await? {
-                if victims.len() == count || passed == MAX_PASSED {
-                    place.clone_into(&mut hand.position);
+            while let Some((record_key, is_alive)) = scan.next_key().await? {
+                if victims.len() == count || scanned == MAX_SCANNED_RECORDS {
+                    record_key.clone_into(&mut hand.position);
                     return Ok(victims);
                 }
-                passed += 1;
-                let listed = split_deadline(place).filter(|_| hand.only_volatile);
-                let (listed_ms, key) = listed.unwrap_or((0, &place[KEYS_PREFIX_BYTES..]));
+                scanned += 1;
+                let index_entry = split_deadline(record_key).filter(|_| hand.only_volatile);
+                let (listed_ms, key) = index_entry.unwrap_or((0, &record_key[KEYS_PREFIX_BYTES..]));
                 let rank = || self.ranges().eviction_rank(&internal_key(home, key));
-                if is_alive && hand.takes(rank) {
+                if is_alive && hand.selects(rank) {
                     victims.push(Victim {
                         listed_ms,
                         home,
@@ -157,15 +157,15 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(victims)
     }
 
-    /// Up to `count` of the keys that expire first from `from_ms` on, in that order.
+    /// Returns up to `count` keys with the earliest deadlines from `from_ms` on, in deadline order.
     pub(in crate::ring) async fn soonest_victims(
         &self,
         homes: &[Namespace],
         from_ms: u64,
         count: usize,
     ) -> Result<Vec<Victim>> {
-        // Nothing is known about the deadlines after `known_ms` in some home.
-        let (mut victims, mut known_ms) = (Vec::new(), u64::MAX);
+        // At least one home's index has not been scanned beyond `horizon_ms`.
+        let (mut victims, mut horizon_ms) = (Vec::new(), u64::MAX);
         let per_home = (2 * count / homes.len().max(1) + 8).min(count);
         for &home in homes {
             let (prefix, end) = deadline_index_bounds(home);
@@ -174,9 +174,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 &end,
             ))?;
             let full_len = victims.len() + per_home;
-            while let Some((place, _)) = index.next().await?
-                && let Some((listed_ms, key)) = split_deadline(place)
-                && listed_ms <= known_ms
+            while let Some((record_key, _)) = index.next().await?
+                && let Some((listed_ms, key)) = split_deadline(record_key)
+                && listed_ms <= horizon_ms
             {
                 victims.push(Victim {
                     listed_ms,
@@ -184,12 +184,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                     key: Bytes::copy_from_slice(key),
                 });
                 if victims.len() == full_len {
-                    known_ms = listed_ms;
+                    horizon_ms = listed_ms;
                     break;
                 }
             }
         }
-        victims.retain(|victim| victim.listed_ms <= known_ms);
+        victims.retain(|victim| victim.listed_ms <= horizon_ms);
         sort_cold(&mut victims, Ord::cmp);
         victims.truncate(count);
         Ok(victims)

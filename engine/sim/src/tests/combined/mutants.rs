@@ -20,7 +20,7 @@ fn violations_after_tampering(key: &[u8], includes_leader: bool) -> String {
     };
     let mut options = options_of(&setup);
     // A scrub would repair the difference first.
-    options.scrub_every = Duration::from_secs(3600);
+    options.scrub_interval = Duration::from_secs(3600);
     let mut run = Run::new(options, setup);
     run.load();
     run.simulation.cluster.machines[0].spawn(|node| async move {

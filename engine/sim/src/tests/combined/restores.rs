@@ -6,8 +6,8 @@ use super::contents::Contents;
 use super::records::Records;
 use crate::TestRuntime;
 use crate::wire::Node;
-use trilith_cluster::restore::{self, Depth, Log, NewNode, Options, Recovery, Sink};
-use trilith_cluster::ring::driver::{DriverOptions, NoPeers, Start};
+use trilith_cluster::restore::{self, AofDir, NewNode, Options, Recovery, ScanDepth, Sink};
+use trilith_cluster::ring::driver::{DriverOptions, NoPeers, StartMode};
 use trilith_cluster::ring::{Quorum, RangeId};
 use trilith_redis::Mode;
 use trilith_redis::archive::aof::names;
@@ -78,8 +78,8 @@ impl Source {
     async fn load(self, mode: Mode, runtime: &TestRuntime) -> Result<Node> {
         let mut options = DriverOptions::new(
             "restored:6379",
-            Start::Found {
-                quorum: Quorum::ALONE,
+            StartMode::Bootstrap {
+                quorum: Quorum::SINGLE,
             },
         );
         (options.mode, options.store.memory_bytes) = (mode, 16 << 20);
@@ -99,14 +99,14 @@ impl Source {
             }
             Self::Aof(disk) => {
                 disk.load().await?;
-                let log = Log::open(disk, names::manifest()).await?;
-                let survey = log.survey(Depth::Newest, None, |_| {}).await?;
+                let log = AofDir::open(disk, names::manifest()).await?;
+                let survey = log.scan(ScanDepth::Newest, None, |_| {}).await?;
                 log.load(&survey, options_at(now_ms), &mut sink, |_| {})
                     .await?;
             }
             Self::Archive(disk) => {
                 disk.load().await?;
-                if let Some(recovery) = Recovery::look(disk, |_| {}).await? {
+                if let Some(recovery) = Recovery::inspect(disk, |_| {}).await? {
                     recovery.load(options_at(now_ms), &mut sink, |_| {}).await?;
                 }
             }

@@ -56,7 +56,7 @@ pub(super) fn options_of(setup: &Setup) -> DriverOptions {
     let (mut options, mut random) = (driver_options(setup), Random::new(!setup.seed));
     options.store.memory_bytes = 4 << 20;
     options.store.memtable_bytes = Some(48 << 10);
-    options.part_bytes = 4 << 10;
+    options.snapshot_part_bytes = 4 << 10;
     options.store.archive = ArchiveOptions {
         aof: true,
         // A rewrite replaces the commands so far, so some runs must do without.

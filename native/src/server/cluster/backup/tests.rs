@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use trilith::ring::Quorum;
-use trilith::ring::driver::{Driver, DriverOptions, NoPeers, Start};
+use trilith::ring::driver::{Driver, DriverOptions, NoPeers, StartMode};
 
 use super::super::testing::error;
 use super::*;
@@ -17,7 +17,7 @@ async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
     let root = tempfile::tempdir().unwrap();
     let storage = FileStorage::new(root.path().join("data"));
     let quorum = Quorum::new(3, 2, 2).unwrap();
-    let options = DriverOptions::new("127.0.0.1:6379", Start::Found { quorum });
+    let options = DriverOptions::new("127.0.0.1:6379", StartMode::Bootstrap { quorum });
     let driver = Driver::open(storage, NativeRuntime::new(), Arc::new(NoPeers), options);
     let driver = driver.await.unwrap();
     driver.catch_up().await;

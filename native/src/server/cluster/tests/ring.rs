@@ -2,7 +2,7 @@
 
 use trilith::ring::Quorum;
 use trilith::ring::driver::RangeStatus;
-use trilith::ring::meta::{Moving, Proposal};
+use trilith::ring::meta::{MoveSettings, Proposal};
 use trilith::{Error, ErrorKind};
 
 use super::*;
@@ -24,7 +24,7 @@ fn ring_with(view: &View, replicas: &[RangeStatus], line: &str) -> Result<Operat
 #[test]
 fn ring_status_is_one_object() {
     let view = View {
-        silent: [C].into(),
+        unreachable: [C].into(),
         ..in_blocks()
     };
     let reached = Reached::default();
@@ -75,7 +75,7 @@ fn ring_ranges_are_rows_with_ids_as_texts() {
 #[test]
 fn ring_proposes_what_it_is_asked_to() {
     let view = View {
-        silent: [C].into(),
+        unreachable: [C].into(),
         ..interleaved()
     };
     let lines = [
@@ -86,7 +86,7 @@ fn ring_proposes_what_it_is_asked_to() {
         "MOVING PAUSE",
         "MOVING RATE 1000 2",
     ];
-    let now = Moving::default();
+    let now = MoveSettings::default();
     assert_eq!(
         lines.map(|line| ring(&view, line).unwrap()),
         [
@@ -94,11 +94,11 @@ fn ring_proposes_what_it_is_asked_to() {
             Proposal::Drain(B),
             Proposal::Remove(C),
             Proposal::Quorum(Quorum::new(3, 3, 1).unwrap()),
-            Proposal::Moving(Moving {
+            Proposal::MoveSettings(MoveSettings {
                 paused: true,
                 ..now
             }),
-            Proposal::Moving(Moving {
+            Proposal::MoveSettings(MoveSettings {
                 bytes_per_second: 1000,
                 at_once: 2,
                 ..now

@@ -11,9 +11,9 @@ use trilith::ring::health::{Condition, HealthReport};
 use trilith::ring::lineage::{Claim, Lineage, Verdict};
 use trilith::ring::message::{Body, Message, ScrubSpan};
 use trilith::ring::meta::{Proposal, encode_map, encode_proposal};
-use trilith::ring::node::{
-    Deadline, Forwarded, ForwardedRead, Inquiry, OldestWaiter, Packet, PageRequest, RequestKind,
-    RequestStatus, Said,
+use trilith::ring::mux::{
+    Deadline, ForwardedRead, ForwardedRequest, Inquiry, OldestWaiter, Packet, PageRequest,
+    PeerMessage, RequestKind, RequestStatus,
 };
 use trilith::ring::{LogId, Mode, NodeId};
 use trilith_frontend::broadcast::Broadcast;
@@ -43,10 +43,10 @@ pub fn write_all() -> Outcome {
     let resume = [&[1; 16][..], &[0; 9], b"\x04\0\0\0news"].concat();
     packet(
         "gap",
-        vec![Said::Greeting],
+        vec![PeerMessage::MapGossip],
         &[(5, &resume), (3, b"\x04\0\0\0newsrain")],
     )?;
-    let standalone = map(3).in_mode(Mode::Standalone);
+    let standalone = map(3).with_mode(Mode::Standalone);
     write("cluster", "standalone", &[0], encode_map(&standalone))?;
     write(
         "cluster",
@@ -58,13 +58,13 @@ pub fn write_all() -> Outcome {
         "cluster",
         "found",
         &[1],
-        encode_proposal(&Proposal::Found(standalone.into())),
+        encode_proposal(&Proposal::Bootstrap(standalone.into())),
     )?;
     write(
         "cluster",
         "prefer",
         &[1],
-        encode_proposal(&Proposal::Prefer(NodeId(2))),
+        encode_proposal(&Proposal::PreferLeader(NodeId(2))),
     )?;
     replacements()?;
     calls()?;
@@ -73,7 +73,7 @@ pub fn write_all() -> Outcome {
 }
 
 /// Writes a packet after other frames, so that it is understood only if they are.
-fn packet(name: &str, said: Vec<Said>, frames: &[(u8, &[u8])]) -> Outcome {
+fn packet(name: &str, said: Vec<PeerMessage>, frames: &[(u8, &[u8])]) -> Outcome {
     let mut out = Vec::new();
     for (kind, payload) in frames {
         put_frame(&mut out, *kind, payload);
@@ -82,32 +82,32 @@ fn packet(name: &str, said: Vec<Said>, frames: &[(u8, &[u8])]) -> Outcome {
         from: NodeId(1),
         to: NodeId(2),
         map_version: 5,
-        said,
+        messages: said,
     }) {
         put_frame(&mut out, 0, &bytes);
     }
     write("bus", name, &[2], out)
 }
 
-fn forwarding() -> Vec<Said> {
+fn forwarding() -> Vec<PeerMessage> {
     let (request, range, term) = (7, 3, Some(2));
-    let asked = |kind| Said::AskedInTerm {
-        asked: Forwarded {
+    let asked = |kind| PeerMessage::RequestInTerm {
+        forwarded: ForwardedRequest {
             request,
             range,
             payload: "first".into(),
-            at_least: 2,
+            min_replicas: 2,
         },
-        more: words("second third"),
+        more_writes: words("second third"),
         kind,
         term,
     };
-    let answered = |outcome| Said::Answered { request, outcome };
-    let status = |status| Said::Status { request, status };
+    let answered = |outcome| PeerMessage::Response { request, outcome };
+    let status = |status| PeerMessage::Status { request, status };
     vec![
         asked(RequestKind::Write),
         asked(RequestKind::Call),
-        Said::Inquiry(Inquiry {
+        PeerMessage::Inquiry(Inquiry {
             range,
             term,
             requests: vec![request],
@@ -123,50 +123,50 @@ fn forwarding() -> Vec<Said> {
     ]
 }
 
-fn pages() -> Vec<Said> {
+fn pages() -> Vec<PeerMessage> {
     vec![
-        Said::AskedToPage(ForwardedRead {
+        PeerMessage::PagedReadRequest(ForwardedRead {
             request: 7,
             range: 3,
             level: ReadLevel::Weak,
             payload: "read".into(),
         }),
-        Said::Pages(PageRequest::Fetch {
+        PeerMessage::Pages(PageRequest::Fetch {
             request: 8,
             id: 1,
             number: 0,
         }),
-        Said::Pages(PageRequest::Renew(1)),
-        Said::Pages(PageRequest::Close(1)),
+        PeerMessage::Pages(PageRequest::Renew(1)),
+        PeerMessage::Pages(PageRequest::Close(1)),
     ]
 }
 
-fn notices() -> Vec<Said> {
+fn notices() -> Vec<PeerMessage> {
     vec![
-        Said::Waiting(vec![OldestWaiter {
+        PeerMessage::Waiters(vec![OldestWaiter {
             database: 1,
             key: "k".into(),
             source: Source::Claim("g".into(), 5),
             client: 2,
             waited_ms: 3,
         }]),
-        Said::Watches {
+        PeerMessage::Watches {
             ended: vec![1],
             renewed: vec![2, 3],
         },
-        Said::AskedHost {
+        PeerMessage::HostRequest {
             request: 7,
             payload: "request".into(),
         },
-        Said::LargeTransfer(1 << 28),
-        Said::Hold {
+        PeerMessage::LargeTransfer(1 << 28),
+        PeerMessage::Hold {
             owner: 1,
             keys: vec![2, 3],
         },
     ]
 }
 
-fn health() -> Vec<Said> {
+fn health() -> Vec<PeerMessage> {
     let deadline = Deadline {
         token: 5,
         at_ms: 6_000,
@@ -177,21 +177,21 @@ fn health() -> Vec<Said> {
         absent_voters: vec![NodeId(3)],
         ..HealthReport::default()
     };
-    let extend = Said::Extend {
+    let extend = PeerMessage::ExtendDeadline {
         request: 7,
         range: 3,
         deadline,
     };
-    let mut said = vec![Said::Health(report.into()), extend];
+    let mut said = vec![PeerMessage::Health(report.into()), extend];
     said.extend(forwarding().into_iter().filter_map(|said| match said {
-        Said::AskedInTerm {
-            asked,
-            more,
+        PeerMessage::RequestInTerm {
+            forwarded: asked,
+            more_writes: more,
             kind,
             term,
-        } => Some(Said::Request {
-            asked,
-            more,
+        } => Some(PeerMessage::RequestWithDeadline {
+            forwarded: asked,
+            more_writes: more,
             kind,
             term,
             deadline,
@@ -220,7 +220,7 @@ fn replacements() -> Outcome {
     (proposals.iter()).try_for_each(|(name, it)| write("cluster", name, &[1], encode_proposal(it)))
 }
 
-fn replication() -> Vec<Said> {
+fn replication() -> Vec<PeerMessage> {
     let random = &mut Random::new(1);
     let span = ScrubSpan {
         from: "key".into(),
@@ -231,14 +231,14 @@ fn replication() -> Vec<Said> {
         Body::ScrubSpan { at: 9, span },
         Body::Replace { at: 9 },
         Body::Committed { upto: 9 },
-        Body::ConfirmIndex {
+        Body::ConfirmingIndexRequest {
             token: 1,
-            at_least: 2,
+            min_replicas: 2,
         },
         Body::HandoverDeclined,
     ];
     let said = |body| {
-        Said::Replica(Message {
+        PeerMessage::Replica(Message {
             range: 3,
             from: member(random),
             to: member(random),

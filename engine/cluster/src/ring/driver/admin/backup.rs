@@ -1,4 +1,4 @@
-//! Pins a range, or all ranges of a single node, for a backup, once it is confirmed that the replica here has every
+//! Pins a range, or all ranges of a single node, for a backup, after confirming that the local replica has every
 //! acknowledged write.
 
 use super::Admin;
@@ -7,9 +7,9 @@ use crate::ring::ids::RangeId;
 use crate::ring::store::{RangeBackup, StoreBackup};
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
-const REPLACED: &str = "the replica on this node is being replaced";
+const REPLICA_REPLACED: &str = "the replica on this node is being replaced";
 
-fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
+fn backup_error(kind: ErrorKind, detail: impl Into<String>) -> Error {
     Error::new(kind, "backing up a range", detail)
 }
 
@@ -18,8 +18,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         if let Some(error) = self.env.failure() {
             return Err(error);
         }
-        if !self.shards.is_here(range) {
-            return Err(failed(
+        if !self.shards.has_replica(range) {
+            return Err(backup_error(
                 ErrorKind::Invalid,
                 "this node has no replica of the range",
             ));
@@ -27,7 +27,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         let index = self.confirm_index(range).await?;
         let pinned = self.env.store.backup(range).await?;
         if pinned.position().at.index < index {
-            return Err(failed(ErrorKind::Failed, REPLACED));
+            return Err(backup_error(ErrorKind::Failed, REPLICA_REPLACED));
         }
         Ok(pinned)
     }
@@ -47,21 +47,21 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         if pinned
             .indexes()
             .zip(confirmed)
-            .any(|(has, must)| has < must)
+            .any(|(index, required)| index < required)
         {
-            return Err(failed(ErrorKind::Failed, REPLACED));
+            return Err(backup_error(ErrorKind::Failed, REPLICA_REPLACED));
         }
         // A node may have joined meanwhile.
         Ok(self.cluster.is_single_node().then_some(pinned))
     }
 
-    /// An index of the range that includes every acknowledged write, once it is applied here.
+    /// Waits until the local replica has applied every acknowledged write, and returns the read index.
     async fn confirm_index(&self, range: RangeId) -> Result<u64> {
-        let level = ReadLevel::Strong { at_least: 0 };
+        let level = ReadLevel::Strong { min_replicas: 0 };
         (self.logs.read_barrier(range, level).await).map_err(|outcome| {
             let detail =
                 format!("cannot confirm that the replica on this node is up to date: {outcome:?}");
-            failed(ErrorKind::Failed, detail)
+            backup_error(ErrorKind::Failed, detail)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of the cluster map. A node stores a map durably before it uses it and passes it on.
+//! Cluster map changes. A node persists a map before it uses or propagates it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -9,126 +9,130 @@ use crate::ring::driver::env::poll_once;
 use crate::ring::driver::shards::SHARD_TIMEOUT_MS;
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{META, NodeId};
-use crate::ring::meta::{Map, MemberInfo, OLDEST_SEMANTICS, Proposal, encode_proposal};
-use crate::ring::node::NodeInput;
+use crate::ring::meta::{ClusterMap, MemberInfo, OLDEST_SEMANTICS, Proposal, encode_proposal};
+use crate::ring::mux::MuxInput;
 use crate::ring::placement::State;
 use trilith_redis::command::{Reply, SEMANTICS, SEMANTICS_0_3};
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage, Work};
 
-/// How long a new map may take to reach this node and the others.
-const NEWS_MS: u64 = 2_000;
+/// How long to wait for a new cluster map to reach this node and the others.
+const PROPAGATION_TIMEOUT_MS: u64 = 2_000;
 
 /// How long a proposal waits for the meta range to have a leader.
 const LEADER_TIMEOUT_MS: u64 = SHARD_TIMEOUT_MS / 2;
 
-fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
+fn map_error(kind: ErrorKind, detail: impl Into<String>) -> Error {
     Error::new(kind, "updating the cluster map", detail)
 }
 
 fn no_leader() -> Error {
     // `trilith cluster` of every version matches "the meta range had no master".
     let detail = "the meta range had no master to accept the change";
-    failed(ErrorKind::Failed, detail)
+    map_error(ErrorKind::Failed, detail)
 }
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
-    /// Adopts a map, if it is newer than the one known.
-    pub fn learn_map(&self, map: &Map) {
-        if self.cluster.adopt(map, || self.logs.clocks.time_of_keys()) {
-            (self.shards.each()).for_each(|mut shard| shard.node.learn(map.clone()));
+    /// Adopts a cluster map if it is newer than the current one.
+    pub fn learn_map(&self, map: &ClusterMap) {
+        if self.cluster.adopt(map, || self.logs.clocks.data_time()) {
+            (self.shards.lock_each()).for_each(|mut shard| shard.mux.update_map(map.clone()));
             self.shards.refresh_view();
         }
     }
 
-    /// Has the host keep a map that another node has sent. True if that has to be waited for: the map is learned
-    /// afterwards.
-    pub fn must_keep(self: &Arc<Self>, map: &Map) -> bool {
+    /// Makes the host persist a cluster map from another node. Returns true if that is still in progress, in which case the
+    /// map is adopted when it completes.
+    pub fn defer_until_persisted(self: &Arc<Self>, map: &ClusterMap) -> bool {
         if map.version <= self.cluster.map_version() {
             return false;
         }
-        // On a stalled disk, repetitions would pile up.
-        if self.keeping.fetch_max(map.version, SeqCst) >= map.version {
+        // Skip duplicates, which would pile up on a stalled disk.
+        if self.persisting_version.fetch_max(map.version, SeqCst) >= map.version {
             return true;
         }
         let (transport, map) = (self.env.transport.clone(), map.clone());
-        let mut keeping = Box::pin(async move {
-            transport.keep(&map).await;
+        let mut persist = Box::pin(async move {
+            transport.persist_map(&map).await;
             map
         });
-        if poll_once(&mut keeping).is_some() {
+        if poll_once(&mut persist).is_some() {
             return false;
         }
         let this = Arc::clone(self);
         self.env.runtime.spawn(Work::Ring, async move {
-            let map = keeping.await;
+            let map = persist.await;
             this.learn_map(&map);
         });
         true
     }
 
-    /// Whether this node knows the newest map, which the meta range's leader confirms.
+    /// Confirms with the meta range's leader that this node has the newest cluster map.
     pub async fn confirm_map(&self) -> bool {
-        // An empty proposal changes nothing, and is answered with the version.
-        let nothing = Proposal::Users(Vec::new());
-        self.propose_and_hear(&nothing).await.unwrap_or(false)
+        // An empty proposal changes nothing, and its reply is the current version.
+        let no_op = Proposal::Users(Vec::new());
+        self.propose_and_wait(&no_op).await.unwrap_or(false)
     }
 
     pub async fn propose(&self, proposal: &Proposal) -> Result<()> {
-        self.propose_and_hear(proposal).await.map(drop)
+        self.propose_and_wait(proposal).await.map(drop)
     }
 
-    /// Has the meta range's leader change the map. Returns whether this node has heard of the new map in time.
-    async fn propose_and_hear(&self, proposal: &Proposal) -> Result<bool> {
+    /// Proposes a cluster map change to the meta range's leader. Returns whether the new map reached this node in time.
+    async fn propose_and_wait(&self, proposal: &Proposal) -> Result<bool> {
         let is_oldest = self.cluster.semantics() == OLDEST_SEMANTICS;
         if is_oldest && matches!(proposal, Proposal::Libraries(_)) {
             let detail = "functions are unavailable until every member is upgraded";
-            return Err(failed(ErrorKind::Failed, detail));
+            return Err(map_error(ErrorKind::Failed, detail));
         }
         if self.cluster.semantics() < SEMANTICS_0_3 && matches!(proposal, Proposal::ReplaceAfter(_))
         {
             let detail =
                 "dead members cannot be replaced automatically until every member is upgraded";
-            return Err(failed(ErrorKind::Invalid, detail));
+            return Err(map_error(ErrorKind::Invalid, detail));
         }
         self.check_space_for(proposal)?;
-        let began_ms = self.env.now_ms();
+        let start_ms = self.env.now_ms();
         let reply = loop {
             if let Some(error) = self.env.stop_reason() {
                 return Err(error);
             }
-            // Its client may have given up while this process was suspended (rule 17).
+            // The client may have timed out while this process was suspended (rule 17).
             let is_from_client = matches!(proposal, Proposal::Users(_) | Proposal::Libraries(_));
-            if is_from_client && self.env.now_ms() > began_ms + LEADER_TIMEOUT_MS {
+            if is_from_client && self.env.now_ms() > start_ms + LEADER_TIMEOUT_MS {
                 return Err(no_leader());
             }
             let payloads = vec![encode_proposal(proposal)];
-            let write = |request| NodeInput::Write {
+            let write = |request| MuxInput::Write {
                 request,
                 range: META,
                 payloads,
-                at_least: 0,
-                has_riders: false,
+                min_replicas: 0,
+                has_piggybacked_reads: false,
                 deadline_ms: u64::MAX,
             };
             let group = RequestGroup::default();
             let timeout = (SHARD_TIMEOUT_MS, Outcome::Unknown);
             self.shards.add_request(&group, META, timeout, write);
-            match group.only().await {
+            match group.wait_one().await {
                 Outcome::Done { reply, .. } => break reply,
                 Outcome::Unknown => {
                     let detail = "the change may or may not have been committed";
-                    return Err(failed(ErrorKind::Unknown, detail));
+                    return Err(map_error(ErrorKind::Unknown, detail));
                 }
-                _ if self.env.due_ms() >= began_ms + LEADER_TIMEOUT_MS => return Err(no_leader()),
+                _ if self.env.deadline_clock_ms() >= start_ms + LEADER_TIMEOUT_MS => {
+                    return Err(no_leader());
+                }
                 _ => self.env.sleep_ms(50).await,
             }
         };
         match reply {
             Reply::Error(text) => {
                 let detail = text.strip_prefix("ERR ").unwrap_or(&text);
-                Err(failed(ErrorKind::Invalid, detail))
+                Err(map_error(ErrorKind::Invalid, detail))
             }
-            Reply::Int(version) => Ok(self.await_news(proposal, version.unsigned_abs()).await),
+            Reply::Int(version) => Ok(self
+                .await_propagation(proposal, version.unsigned_abs())
+                .await),
             _ => Ok(self.cluster.map().is_some()),
         }
     }
@@ -147,32 +151,32 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         Ok(())
     }
 
-    /// Waits briefly for the map that a proposal has led to, so that the caller sees the result on this node. A change
-    /// of users or libraries also waits for every reachable node, so that none goes back to the old ones afterwards.
+    /// Waits briefly for the cluster map that resulted from a proposal, so that the caller sees the change on this node. A
+    /// change of users or libraries also waits for every reachable node, so that none serves the old ones afterwards.
     /// Returns whether this node has the map.
-    async fn await_news(&self, proposal: &Proposal, version: u64) -> bool {
-        let until_ms = self.env.now_ms() + NEWS_MS;
+    async fn await_propagation(&self, proposal: &Proposal, version: u64) -> bool {
+        let deadline_ms = self.env.now_ms() + PROPAGATION_TIMEOUT_MS;
         let is_known = || {
             let view = self.cluster.view();
             view.map.as_ref().is_some_and(|map| map.version >= version)
         };
-        let is_for_all = matches!(proposal, Proposal::Users(changes) if !changes.is_empty())
+        let needs_all_nodes = matches!(proposal, Proposal::Users(changes) if !changes.is_empty())
             || matches!(proposal, Proposal::Libraries(_));
-        let is_pending = || !is_known() || is_for_all && !self.cluster.is_known_to_all(version);
-        self.env.wait_while(until_ms, is_pending).await;
+        let is_pending = || !is_known() || needs_all_nodes && !self.cluster.has_propagated(version);
+        self.env.wait_while(deadline_ms, is_pending).await;
         is_known()
     }
 
-    /// Proposes what the map lacks: this node's entry, if it is missing or out of date, the end of an upgrade, or the
+    /// Proposes any pending cluster map update: this node's missing or outdated entry, the completion of an upgrade, or the
     /// removal of a dead member.
     pub fn update_map(self: &Arc<Self>) {
         let Some(map) = self.cluster.map() else {
             return;
         };
-        let join = (self.wants_to_be(&map)).and_then(|info| self.admission(&map, info));
+        let join = (self.updated_member_info(&map)).and_then(|info| self.join_proposal(&map, info));
         let Some(proposal) = join
-            .or_else(|| self.upgrade())
-            .or_else(|| self.retirement(&map))
+            .or_else(|| self.upgrade_proposal())
+            .or_else(|| self.removal_proposal(&map))
         else {
             return;
         };
@@ -209,49 +213,53 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         });
     }
 
-    /// The proposal that completes an upgrade, if this node leads the meta range and every member knows its semantics.
-    pub(super) fn upgrade(&self) -> Option<Proposal> {
+    /// Returns the proposal that completes an upgrade, if this node leads the meta range and every member supports the new
+    /// semantics.
+    pub(super) fn upgrade_proposal(&self) -> Option<Proposal> {
         if self.cluster.semantics() >= SEMANTICS || !self.shards.leads(META) {
             return None;
         }
-        let known_by: Vec<NodeId> = self.cluster.map()?.members.keys().copied().collect();
-        let knows = |&node: &NodeId| {
+        let supported_by: Vec<NodeId> = self.cluster.map()?.members.keys().copied().collect();
+        let is_upgraded = |&node: &NodeId| {
             node == self.env.id || self.env.transport.semantics_of(node) >= SEMANTICS
         };
-        known_by.iter().all(knows).then_some(Proposal::Semantics {
-            semantics: SEMANTICS,
-            known_by,
-        })
+        supported_by
+            .iter()
+            .all(is_upgraded)
+            .then_some(Proposal::Semantics {
+                semantics: SEMANTICS,
+                supported_by,
+            })
     }
 
-    /// This node's entry for the map, if it is missing there or out of date.
-    fn wants_to_be(&self, map: &Map) -> Option<MemberInfo> {
+    /// Returns this node's entry for the cluster map, if the stored one is missing or outdated.
+    fn updated_member_info(&self, map: &ClusterMap) -> Option<MemberInfo> {
         if map.removed.contains(&self.env.id) {
             return None;
         }
-        let present = map.members.get(&self.env.id);
+        let current = map.members.get(&self.env.id);
         let info = MemberInfo {
-            address: self.address(present),
+            address: self.address(current),
             zone: self.env.options.zone.clone(),
             weight: self.env.options.weight,
-            state: present.map_or(State::Active, |member| member.state),
+            state: current.map_or(State::Active, |member| member.state),
         };
-        (present != Some(&info)).then_some(info)
+        (current != Some(&info)).then_some(info)
     }
 
-    /// The address of this node. As long as its host is not known, the one in the map is kept.
-    pub(super) fn address(&self, present: Option<&MemberInfo>) -> String {
-        let given = &self.env.options.address;
-        if !given.starts_with(':') {
-            return given.clone();
+    /// Returns this node's address. Until its host name is known, the one in the cluster map is kept.
+    pub(super) fn address(&self, current: Option<&MemberInfo>) -> String {
+        let configured = &self.env.options.address;
+        if !configured.starts_with(':') {
+            return configured.clone();
         }
         let learned = self.env.transport.own_address();
         learned.unwrap_or_else(|| {
-            let known = present.and_then(|member| member.address.rsplit_once(':'));
+            let known = current.and_then(|member| member.address.rsplit_once(':'));
             let host = known.map_or("", |(host, _)| host);
-            // Nodes of version 0.1.0 have stored the address that they listen on.
-            let is_any = matches!(host, "0.0.0.0" | "[::]");
-            format!("{}{given}", if is_any { "" } else { host })
+            // Version 0.1.0 stored the listen address, which may be a wildcard.
+            let is_wildcard = matches!(host, "0.0.0.0" | "[::]");
+            format!("{}{configured}", if is_wildcard { "" } else { host })
         })
     }
 }

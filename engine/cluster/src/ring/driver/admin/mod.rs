@@ -1,4 +1,4 @@
-//! Administration of a node: changes of the map, status, readiness, backups, recovery and planned stops.
+//! Node administration: cluster map changes, status, readiness, backups, recovery and graceful shutdown.
 
 mod backup;
 mod map;
@@ -14,16 +14,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use super::{Cluster, Env, Handles, Logs, Shards};
 use trilith_store::{Runtime, Storage};
 
-/// Carries out operators' requests, and keeps this node's entry in the map up to date.
+/// Executes operators' requests, and keeps this node's entry in the cluster map up to date.
 pub struct Admin<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     logs: Arc<Logs<S, R>>,
-    /// A proposal of this node's own is in progress.
+    /// Whether a background proposal from `update_map` is in progress.
     is_updating_map: AtomicBool,
-    /// The newest version of the map that the host was asked to keep.
-    keeping: AtomicU64,
+    /// The newest cluster map version that was passed to the host to persist.
+    persisting_version: AtomicU64,
 }
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
@@ -34,7 +34,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             shards: Arc::clone(&handles.shards),
             logs: Arc::clone(&handles.logs),
             is_updating_map: AtomicBool::new(false),
-            keeping: AtomicU64::new(0),
+            persisting_version: AtomicU64::new(0),
         }
     }
 }

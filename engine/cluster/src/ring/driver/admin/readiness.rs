@@ -1,4 +1,4 @@
-//! Whether the replicas on this node have caught up after a start, and with their leaders, as they must before another node is stopped.
+//! Checks that local replicas have caught up: after a start, and with their leaders before another node may be stopped.
 
 use super::Admin;
 use crate::ring::driver::RequestGroup;
@@ -8,30 +8,31 @@ use crate::ring::ids::{META, RangeId};
 use crate::ring::replica::Replica;
 use trilith_store::{Runtime, Storage};
 
-/// The pause before a replica that is missing, or has no leader, is asked again.
-const RETRY_MS: u64 = 10;
+/// The delay before retrying a read on a replica that is missing or has no leader.
+const RETRY_DELAY_MS: u64 = 10;
 
-const STRONG: ReadLevel = ReadLevel::Strong { at_least: 0 };
+const STRONG: ReadLevel = ReadLevel::Strong { min_replicas: 0 };
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
     pub async fn catch_up(&self) {
-        let is_behind = |range: &Replica| {
-            let can_lead = range.votes_alone() && !range.state().void && !range.has_ended();
-            can_lead && !range.may_read_alone() && !range.is_stranded()
+        let is_behind = |replica: &Replica| {
+            let can_lead =
+                replica.is_sole_voter() && !replica.state().void && !replica.is_terminated();
+            can_lead && !replica.may_read_unconfirmed() && !replica.is_readable_without_election()
         };
-        // Elections and the first map would otherwise wait for ticks, which is most of the time that a start takes.
+        // Elections and the first cluster map would otherwise wait for ticks, which would dominate the startup time.
         self.shards.check_store();
         self.logs.solo.tick_ranges();
         (self.env.wait_while(u64::MAX, || self.shards.any(is_behind))).await;
-        let founds = || self.shards.leads(META) && self.cluster.map().is_none();
-        if founds() {
+        let needs_bootstrap = || self.shards.leads(META) && self.cluster.map().is_none();
+        if needs_bootstrap() {
             self.shards.step(self.shards.shard_of(META), |shard, now| {
-                shard.node.propose_founding(now, &mut shard.effects);
+                shard.mux.propose_bootstrap(now, &mut shard.effects);
             });
-            self.env.wait_while(u64::MAX, founds).await;
+            self.env.wait_while(u64::MAX, needs_bootstrap).await;
         }
-        // A node that is the whole cluster serves every command from its first request on.
-        if let Some(upgrade) = self.upgrade()
+        // Upgrade a single node now, so that it supports every command from its first request.
+        if let Some(upgrade) = self.upgrade_proposal()
             && let Err(error) = self.propose(&upgrade).await
         {
             tracing::warn!(%error, "cannot finalize the cluster upgrade yet");
@@ -46,12 +47,13 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             if self.env.is_overdue(deadline_ms) {
                 return false;
             }
-            self.env.sleep_ms(RETRY_MS).await;
+            self.env.sleep_ms(RETRY_DELAY_MS).await;
         }
         true
     }
 
-    /// A strong read is the test: it is granted once the replica has applied the commit index of a confirmed leader.
+    /// Returns the lagging ranges. The test is a strong read, which succeeds once the replica has applied a confirmed
+    /// leader's commit index.
     pub async fn lagging(&self, mut ranges: Vec<RangeId>) -> Vec<RangeId> {
         // An owned range has no other voter, and every acknowledged write is applied.
         ranges.retain(|&range| !self.logs.solo.owns(range) && self.counts_for_quorum(range));
@@ -59,20 +61,23 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         for &range in &ranges {
             self.shards.add_read(&group, range, STRONG);
         }
-        let mut outcomes = group.all().await.into_iter();
+        let mut outcomes = group.wait_all().await.into_iter();
         ranges.retain(|&range| {
             let is_confirmed = matches!(outcomes.next(), Some(Outcome::Read { .. }));
-            !is_confirmed || self.shards.is(range, |replica| replica.state().amnesiac)
+            !is_confirmed
+                || self
+                    .shards
+                    .replica_matches(range, |replica| replica.state().flagged)
         });
         ranges
     }
 
-    /// Learners do not count, as a move may take hours or be paused. Nor does a replica that was moved away while this
-    /// node was down: no leader will ever answer it.
+    /// Excludes learners, as a move may take hours or be paused. Also excludes a replica that was moved away while this
+    /// node was down, as no leader will ever contact it.
     fn counts_for_quorum(&self, range: RangeId) -> bool {
-        let is_wanted =
-            (self.cluster.map()).is_none_or(|map| map.wanted(range).0.contains(&self.env.id));
-        self.shards.is(range, |replica| {
+        let is_wanted = (self.cluster.map())
+            .is_none_or(|map| map.target_placement(range).0.contains(&self.env.id));
+        self.shards.replica_matches(range, |replica| {
             let mut learners = replica.configuration().learners.iter();
             let is_learner = learners.any(|learner| learner.node == self.env.id);
             !is_learner && (is_wanted || replica.leader().is_some())

@@ -1,57 +1,57 @@
-//! Brings back a range that has lost its quorum, at an operator's request: from the replica on this node or, if none is
-//! left anywhere, without keys. The meta range then begins with the newest map that this node knows.
+//! Recovers a range that has lost its quorum, at an operator's request: from the local replica or, if no replica remains,
+//! as an empty range. The meta range then starts from this node's newest cluster map.
 
 use super::Admin;
-use crate::ring::effect::{Input, Outcome, Refusal};
+use crate::ring::effect::{Input, Outcome, Rejection};
 use crate::ring::ids::{META, RangeId};
 use crate::ring::membership::Member;
-use crate::ring::meta::{Map, Proposal, encode_map};
-use crate::ring::store::anew_at;
+use crate::ring::meta::{ClusterMap, Proposal, encode_map};
+use crate::ring::store::recreation_log_id;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
-/// Map versions that are skipped when the meta range is recovered, or recreated: the lost nodes may have made some that
-/// no other node has seen.
-const SKIPPED_BY_RECOVERY: u64 = 1 << 20;
-const SKIPPED_BY_RECREATION: u64 = 1000;
+/// Cluster map versions skipped when the meta range is recovered or recreated. The lost nodes may have created versions
+/// that no other node has seen.
+const RECOVERY_VERSION_GAP: u64 = 1 << 20;
+const RECREATION_VERSION_GAP: u64 = 1000;
 
-/// How long it may take until a recreated range is served.
-const TIMEOUT_MS: u64 = 10_000;
+/// How long to wait for a recreated range to have a leader.
+const RECREATE_TIMEOUT_MS: u64 = 10_000;
 
 const HAS_LEADER: &str = "the range has a leader and needs no recovery";
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
     pub async fn recover(&self, range: RangeId) -> Result<()> {
-        let failed = |kind, detail| Err(Error::new(kind, "recovering a range", detail));
-        if !self.shards.is_here(range) {
-            return failed(ErrorKind::Invalid, "this node has no replica of the range");
+        let fail = |kind, detail| Err(Error::new(kind, "recovering a range", detail));
+        if !self.shards.has_replica(range) {
+            return fail(ErrorKind::Invalid, "this node has no replica of the range");
         }
         let recover = |request| Input::Recover { request };
         match self.shards.request(range, Outcome::Unknown, recover).await {
             Outcome::Changed(_) if range == META => {
-                self.pass_over_versions().await;
+                self.skip_map_versions().await;
                 Ok(())
             }
             Outcome::Changed(_) => Ok(()),
-            Outcome::Refused(Refusal::Led) => failed(ErrorKind::Invalid, HAS_LEADER),
-            Outcome::Refused(_) | Outcome::NotLeader(_) => failed(
+            Outcome::Rejected(Rejection::HasLeader) => fail(ErrorKind::Invalid, HAS_LEADER),
+            Outcome::Rejected(_) | Outcome::NotLeader(_) => fail(
                 ErrorKind::Invalid,
                 "the replica on this node has no usable data",
             ),
-            _ => failed(
+            _ => fail(
                 ErrorKind::Unknown,
                 "recovery was not confirmed; check the range and try again",
             ),
         }
     }
 
-    /// Proposes the newest known map under a version that no other node can have heard of.
-    async fn pass_over_versions(&self) {
+    /// Proposes the current cluster map with a version higher than any that another node can have.
+    async fn skip_map_versions(&self) {
         let Some(map) = self.cluster.map() else {
             return;
         };
-        let mut map = Map::clone(&map);
-        map.version = map.version.saturating_add(SKIPPED_BY_RECOVERY);
-        if let Err(error) = self.propose(&Proposal::Found(Box::new(map))).await {
+        let mut map = ClusterMap::clone(&map);
+        map.version = map.version.saturating_add(RECOVERY_VERSION_GAP);
+        if let Err(error) = self.propose(&Proposal::Bootstrap(Box::new(map))).await {
             tracing::warn!(
                 %error,
                 "cannot advance the version of the recovered cluster map; returning nodes may have a newer one"
@@ -59,49 +59,52 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         }
     }
 
-    pub async fn begin_anew(&self, range: RangeId) -> Result<()> {
-        let failed = |kind, detail| Err(Error::new(kind, "recreating a range", detail));
+    pub async fn recreate_range(&self, range: RangeId) -> Result<()> {
+        let fail = |kind, detail| Err(Error::new(kind, "recreating a range", detail));
         let Some(map) = self.cluster.map() else {
-            return failed(ErrorKind::Invalid, "this node has no cluster map");
+            return fail(ErrorKind::Invalid, "this node has no cluster map");
         };
         if range != META && !self.env.mode.ranges().contains(&range) {
-            return failed(ErrorKind::Invalid, "the cluster has no such range");
+            return fail(ErrorKind::Invalid, "the cluster has no such range");
         }
-        if (self.shards).is(range, |it| !it.configuration().members().is_empty()) {
+        if (self.shards).replica_matches(range, |replica| {
+            !replica.configuration().members().is_empty()
+        }) {
             let detail = "this node still has a replica of the range; recover from it instead";
-            return failed(ErrorKind::Invalid, detail);
+            return fail(ErrorKind::Invalid, detail);
         }
-        if (self.shards.lock(range).lanes.get(&range)).is_some_and(|lane| !lane.is_clear()) {
+        if (self.shards.lock(range).queues.get(&range)).is_some_and(|lane| !lane.is_idle()) {
             let detail = "an old replica is still being removed from this node; try again";
-            return failed(ErrorKind::Failed, detail);
+            return fail(ErrorKind::Failed, detail);
         }
         if self.cluster.is_led_elsewhere(range) {
-            return failed(ErrorKind::Invalid, HAS_LEADER);
+            return fail(ErrorKind::Invalid, HAS_LEADER);
         }
         let now = self.env.now();
         let me = Member {
             node: self.env.id,
-            incarnation: anew_at(now.wall_ms),
+            incarnation: recreation_log_id(now.wall_ms),
         };
-        let first = (range == META).then(|| Map {
-            version: map.version.saturating_add(SKIPPED_BY_RECREATION),
-            ..Map::clone(&map)
+        let initial_map = (range == META).then(|| ClusterMap {
+            version: map.version.saturating_add(RECREATION_VERSION_GAP),
+            ..ClusterMap::clone(&map)
         });
-        let state = first.as_ref().map(encode_map);
-        let begun = (self.env.store.begin_anew(range, me, now.wall_ms, state)).await?;
+        let state = initial_map.as_ref().map(encode_map);
+        let restored = (self.env.store.recreate(range, me, now.wall_ms, state)).await?;
         tracing::warn!(range, "recreated a range that had no replica left");
         self.shards.step(self.shards.shard_of(range), |shard, _| {
-            shard.add_lane(range, me.incarnation);
-            shard.node.restore(begun);
+            shard.add_queue(range, me.incarnation);
+            shard.mux.restore(restored);
         });
-        if let Some(map) = first {
+        if let Some(map) = initial_map {
             self.learn_map(&map);
         }
-        let (deadline_ms, is_leaderless) =
-            (now.monotonic_ms + TIMEOUT_MS, || !self.shards.leads(range));
+        let (deadline_ms, is_leaderless) = (now.monotonic_ms + RECREATE_TIMEOUT_MS, || {
+            !self.shards.leads(range)
+        });
         if !self.env.wait_while(deadline_ms, is_leaderless).await {
             let detail = "the range was recreated but has no leader yet; check its status";
-            return failed(ErrorKind::Unknown, detail);
+            return fail(ErrorKind::Unknown, detail);
         }
         Ok(())
     }

@@ -9,49 +9,49 @@ use crate::ring::replica::Replica;
 use trilith_store::sorted::sort_cold_by_key;
 use trilith_store::{Runtime, Storage};
 
-/// A replica on this node.
+/// The status of a local replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeStatus {
-    /// The range.
+    /// The range's ID.
     pub range: RangeId,
     /// `master`, `voter`, `learner`, `candidate` or `void`.
     pub role: String,
-    /// Its leader, as far as this replica knows.
+    /// The leader known to this replica.
     pub leader: Option<NodeId>,
-    /// The term.
+    /// The replica's current term.
     pub term: u64,
     /// The index of the last entry in the log.
     pub last: u64,
-    /// The index up to which entries are known to be committed.
+    /// The commit index.
     pub commit: u64,
-    /// The index up to which entries are applied.
+    /// The index of the last applied entry.
     pub applied: u64,
-    /// The nodes that vote, the preferred leader first.
+    /// The voting members, with the preferred leader first.
     pub voters: Vec<NodeId>,
-    /// The nodes that learn.
+    /// The non-voting members.
     pub learners: Vec<NodeId>,
-    /// How many replicas the range should have.
+    /// The replication factor.
     pub n: u8,
-    /// Replicas that store a write before it is acknowledged.
+    /// The write quorum: replicas that store a write before it is acknowledged.
     pub w: u8,
-    /// Replicas that a read asks.
+    /// The read quorum.
     pub r: u8,
-    /// Writes that this node has taken for it since it started.
+    /// Writes to the range that this node has received since it started.
     pub writes: u64,
-    /// Reads that this node has taken for it since it started.
+    /// Reads of the range that this node has received since it started.
     pub reads: u64,
 }
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
     pub fn range_statuses(&self) -> Vec<RangeStatus> {
         let mut statuses = Vec::new();
-        for shard in self.shards.each() {
-            for range in shard.node.ranges() {
-                let lane = shard.lanes.get(&range.id());
+        for shard in self.shards.lock_each() {
+            for replica in shard.mux.replicas() {
+                let lane = shard.queues.get(&replica.id());
                 let (writes, reads) = lane.map_or((0, 0), |lane| (lane.writes, lane.reads));
-                let local = self.logs.solo.traffic(range.id());
-                let mut status = status(range, (writes + local.0, reads + local.1));
-                if let Some(last) = self.logs.solo.last(range.id()) {
+                let local = self.logs.solo.traffic(replica.id());
+                let mut status = status(replica, (writes + local.0, reads + local.1));
+                if let Some(last) = self.logs.solo.last_log_id(replica.id()) {
                     (status.last, status.commit, status.applied) =
                         (last.index, last.index, last.index);
                 }
@@ -63,18 +63,18 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     }
 }
 
-fn status(range: &Replica, (writes, reads): (u64, u64)) -> RangeStatus {
-    let configuration = range.configuration();
+fn status(replica: &Replica, (writes, reads): (u64, u64)) -> RangeStatus {
+    let configuration = replica.configuration();
     let nodes = |members: &[Member]| members.iter().map(|member| member.node).collect();
     let quorum = configuration.voters.quorum;
     RangeStatus {
-        range: range.id(),
-        role: role(range).to_owned(),
-        leader: range.leader(),
-        term: range.term(),
-        last: range.last().index,
-        commit: range.commit(),
-        applied: range.applied().index,
+        range: replica.id(),
+        role: role(replica).to_owned(),
+        leader: replica.leader(),
+        term: replica.term(),
+        last: replica.last().index,
+        commit: replica.commit(),
+        applied: replica.applied().index,
         voters: nodes(&configuration.voters.members),
         learners: nodes(&configuration.learners),
         n: quorum.replicas(),
@@ -85,14 +85,14 @@ fn status(range: &Replica, (writes, reads): (u64, u64)) -> RangeStatus {
     }
 }
 
-fn role(range: &Replica) -> &'static str {
-    if range.is_leader() {
+fn role(replica: &Replica) -> &'static str {
+    if replica.is_leader() {
         "master"
-    } else if range.state().void {
+    } else if replica.state().void {
         "void"
-    } else if range.is_candidate() {
+    } else if replica.is_candidate() {
         "candidate"
-    } else if range.configuration().is_voter(range.me().node) {
+    } else if replica.configuration().is_voter(replica.me().node) {
         "voter"
     } else {
         "learner"

@@ -1,26 +1,27 @@
-//! The part of a node's interface to its host that concerns health, and the admission of other nodes' processes.
+//! The host's interface to a node's health checks and peer admission.
 
 use super::Driver;
 use crate::ring::driver::{Diagnosis, HostHealth};
 use crate::ring::ids::NodeId;
-use crate::ring::lineage::{Claim, Sighting, Verdict};
+use crate::ring::lineage::{Claim, LastSeenRun, Verdict};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Driver<S, R> {
-    /// Assesses the node's health now. Ticks do so too, but the thread that runs them may hang in a write.
+    /// Checks the node's health now. Ticks also do, but their thread may be blocked in a write.
     pub fn check_health(&self) -> Diagnosis {
         self.parts.health.check()
     }
 
-    /// Adds what only the host knows to the next assessments.
+    /// Sets the host's own health information, which later checks include.
     pub fn set_host_health(&self, health: HostHealth) {
         *self.parts.health.host.lock() = health;
     }
 
-    /// Records that the host has left its clients waiting until now. The writes of those that have hung up are dropped.
-    pub fn note_outage(&self) {
-        self.parts.env.outages.prolong(self.parts.env.now_ms());
+    /// Records that the host has been unresponsive to clients until now. Writes from clients that have disconnected are
+    /// dropped.
+    pub fn record_outage(&self) {
+        self.parts.env.outages.extend(self.parts.env.now_ms());
     }
 
     /// The storage failure that has stopped the node, if any. The node must then be reopened.
@@ -28,10 +29,9 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.env.failure()
     }
 
-    /// Why the node takes no writes at present, if the reason may pass by itself: its disk is full, or its log is being
-    /// repaired.
-    pub fn trouble(&self) -> Option<Error> {
-        self.parts.env.store.trouble()
+    /// Returns the transient error that currently blocks writes, if any: a full disk, or a WAL repair in progress.
+    pub fn transient_error(&self) -> Option<Error> {
+        self.parts.env.store.transient_error()
     }
 
     /// Whether the node has neither failed nor been closed.
@@ -44,26 +44,27 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.env.stall.error()
     }
 
-    /// What this node presents to another one when they connect.
+    /// Returns the identity claim that this node sends in a handshake.
     pub fn claim(&self) -> Claim {
         self.parts.health.witness.claim()
     }
 
-    /// Judges the process at the other end of a new connection, which gives `address` as its own. The connection must be
-    /// closed unless each side admits the other.
-    pub fn judge(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
-        self.parts.health.witness.judge(node, address, claim)
+    /// Verifies the peer of a new connection, which advertises `address`. The connection must be closed unless each side
+    /// admits the other.
+    pub fn verify_peer(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
+        self.parts.health.witness.verify(node, address, claim)
     }
 
-    /// Acts on the verdict of a node that this one has admitted. That of any other must be ignored: it may be a copy.
-    pub fn obey(&self, witness: NodeId, verdict: Verdict) {
-        if self.parts.health.witness.obey(witness, verdict) {
-            self.parts.health.fall_behind();
+    /// Applies the verdict of a peer that this node has admitted. Verdicts of other peers must be ignored, as they may be
+    /// running from copied data directories.
+    pub fn apply_verdict(&self, witness: NodeId, verdict: Verdict) {
+        if self.parts.health.witness.on_verdict(witness, verdict) {
+            self.parts.health.mark_lagging();
         }
     }
 
-    /// The last process that this node has seen of each member. The host stores them for the next start.
-    pub fn sightings(&self) -> SortedMap<NodeId, Sighting> {
+    /// Returns the last process seen for each member. The host persists these for the next start.
+    pub fn sightings(&self) -> SortedMap<NodeId, LastSeenRun> {
         self.parts.health.witness.sightings()
     }
 

@@ -1,4 +1,4 @@
-//! The interface of a running node to its host.
+//! The host's interface to a running node.
 
 mod health;
 
@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::open::{self, Opened};
+use super::open::{self, OpenedStore};
 use super::response::{into_replies, into_reply};
 use super::{
-    Batch, BlockedStats, Client, Consistency, DataLimit, DriverOptions, DriverStats, Failure, Op,
-    Parts, Permit, RangeStatus, Service, Transport, View,
+    BlockedStats, Client, CommandBatch, Consistency, DataLimit, DriverOptions, DriverStats,
+    Failure, Op, Parts, Permit, RangeStatus, Service, Transport, View,
 };
 use crate::ring::effect::Input;
 use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::meta::{Map, Proposal};
-use crate::ring::node::Packet;
+use crate::ring::meta::{ClusterMap, Proposal};
+use crate::ring::mux::Packet;
 use crate::ring::replica::Replica;
 use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Encoder, KeyspaceListener, Reply, WatchResult};
 use trilith_store::{Result, Runtime, Storage};
 
-/// A running node. Clones share it.
+/// A handle to a running node. Clones refer to the same node.
 pub struct Driver<S: Storage, R: Runtime> {
     pub(super) parts: Arc<Parts<S, R>>,
 }
@@ -36,8 +36,8 @@ impl<S: Storage, R: Runtime> Clone for Driver<S, R> {
 }
 
 impl<S: Storage, R: Runtime> Driver<S, R> {
-    /// Opens the store in `storage`, or makes one there, and starts its node. Where the transport needs the node's id
-    /// first, see [`Opened`].
+    /// Opens or creates the store in `storage`, and starts its node. If the transport needs the node ID first, see
+    /// [`OpenedStore`].
     ///
     /// # Errors
     /// As [`RangeStore::open`].
@@ -47,16 +47,16 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         transport: Arc<dyn Transport>,
         options: DriverOptions,
     ) -> Result<Self> {
-        let opened = Opened::open(storage, runtime, options.store.clone()).await?;
+        let opened = OpenedStore::open(storage, runtime, options.store.clone()).await?;
         Self::start(opened, transport, options).await
     }
 
     /// Starts the node of an open store.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     pub async fn start(
-        opened: Opened<S, R>,
+        opened: OpenedStore<S, R>,
         transport: Arc<dyn Transport>,
         options: DriverOptions,
     ) -> Result<Self> {
@@ -64,12 +64,12 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         Ok(Self { parts })
     }
 
-    /// The node: its store's own identity.
+    /// Returns the node ID, which is the identity of its store.
     pub fn id(&self) -> NodeId {
         self.parts.env.id
     }
 
-    /// The mode of its cluster.
+    /// Returns the cluster's mode.
     #[inline]
     pub fn mode(&self) -> Mode {
         self.parts.env.mode
@@ -80,29 +80,30 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         &self.parts.env.store
     }
 
-    /// Gives the node a map that it knew before it was started: it counts if it is newer than the one in its store.
-    pub fn remind(&self, map: &Map) {
+    /// Supplies a cluster map saved before the node started. It is adopted if it is newer than the one in the store.
+    pub fn restore_map(&self, map: &ClusterMap) {
         self.parts.admin.learn_map(map);
     }
 
-    /// Asks the meta range's leader which map is the newest. Returns whether this node knows that map now.
+    /// Queries the meta range's leader for the newest cluster map. Returns whether this node now has that map.
     pub async fn confirm_map(&self) -> bool {
         self.parts.admin.confirm_map().await
     }
 
-    /// Registers a watcher, which is told of changes of keys in the replicas on this node.
-    pub fn watch(&self, watcher: Arc<dyn KeyspaceListener>) {
-        self.parts.env.store.commands().add_listener(watcher);
+    /// Registers a listener for key changes in this node's replicas.
+    pub fn add_listener(&self, listener: Arc<dyn KeyspaceListener>) {
+        self.parts.env.store.commands().add_listener(listener);
     }
 
-    /// Registers what serves the hosts of other nodes. Until then, their scripts wait. A second call is ignored.
+    /// Registers the handler for requests from other nodes' hosts, whose scripts wait until it is set. A second call is
+    /// ignored.
     pub fn set_service(&self, service: Arc<dyn Service>) {
         self.parts.env.service.get_or_init(|| service);
     }
 
     /// Sends a request to the [`Service`] of every other member that is reachable. Returns the replies that arrive in time.
-    pub async fn ask_hosts(&self, request: Bytes) -> Vec<Reply> {
-        self.parts.cluster.ask_hosts(request).await
+    pub async fn query_hosts(&self, request: Bytes) -> Vec<Reply> {
+        self.parts.cluster.query_hosts(request).await
     }
 
     /// Whether scripts and watches are forwarded to leaders. They are not while a member runs an older version.
@@ -111,10 +112,10 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// Runs WATCH: registers keys with the leaders of their ranges, and reads their fingerprints. While a client has
-    /// watches, its reads have to be [strong](Consistency::strong).
+    /// watches, its reads must be [strong](Consistency::strong).
     ///
     /// # Errors
-    /// The client's reply. No key is watched then.
+    /// The error reply for the client. None of the keys is then watched.
     pub async fn watch_keys(
         &self,
         database: u8,
@@ -123,7 +124,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.watches.watch_keys(database, keys).await
     }
 
-    /// The number of keys that are watched on this node, for its own clients and for those of others.
+    /// Returns the number of keys watched on this node, by local and remote clients.
     pub fn watched_keys(&self) -> usize {
         self.parts.watches.key_count()
     }
@@ -133,47 +134,47 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.watches.client_key_count()
     }
 
-    /// Processes packets from other nodes. Yields, so that other ready tasks can add to the effects, and is ready when
-    /// these are under way.
+    /// Processes packets from other nodes. Yields so that other ready tasks can batch their effects with these, and returns
+    /// once the effects have been started.
     pub async fn receive(&self, packets: Vec<Packet>) {
         packets.into_iter().for_each(|it| self.parts.receive(it));
-        self.parts.shards.carry_out_gathered().await;
+        self.parts.shards.execute_buffered().await;
     }
 
-    /// What is known of the cluster now.
+    /// Returns this node's current view of the cluster.
     pub fn view(&self) -> Arc<View> {
         Arc::clone(&self.parts.cluster.view())
     }
 
-    /// Whether a range is led here at this moment.
+    /// Whether this node currently leads `range`.
     pub fn leads(&self, range: RangeId) -> bool {
         self.parts.shards.leads(range)
     }
 
     /// Whether this node has a replica of `range`, and therefore sees every change to its keys.
-    pub fn holds(&self, range: RangeId) -> bool {
-        self.store().holds(range)
+    pub fn has_replica(&self, range: RangeId) -> bool {
+        self.store().has_replica(range)
     }
 
-    /// Whether this node acts as one server together with others. A node that is still joining does.
+    /// Whether this node belongs to a multi-node cluster in standalone mode, or is still joining one.
     #[inline]
     pub fn is_standalone_cluster(&self) -> bool {
         self.mode() == Mode::Standalone && !self.parts.cluster.is_single_node()
     }
 
-    /// The replicas on this node.
+    /// Returns the status of each local replica.
     pub fn ranges(&self) -> Vec<RangeStatus> {
         self.parts.admin.range_statuses()
     }
 
-    /// Lets the host look at the replica of a range on this node: its term, log, configuration and flags.
-    /// The replica is locked meanwhile, so `look` must not call the driver. `None` if there is none.
-    pub fn inspect<O>(&self, range: RangeId, look: impl FnOnce(&Replica) -> O) -> Option<O> {
-        self.parts.shards.inspect(range, look)
+    /// Calls `f` with the local replica of `range`, or returns `None` if there is none. The replica is locked during the
+    /// call, so `f` must not call the driver.
+    pub fn inspect<O>(&self, range: RangeId, f: impl FnOnce(&Replica) -> O) -> Option<O> {
+        self.parts.shards.inspect(range, f)
     }
 
-    /// Waits until the whole log is applied of ranges that this node holds alone. After a restart, counts and scans of
-    /// keys are incomplete before that. Ends early if the node fails.
+    /// Waits until the ranges with this node as their only voter have applied their whole logs. After a restart, key counts
+    /// and scans are incomplete until then. Returns early if the node fails.
     pub async fn catch_up(&self) {
         self.parts.admin.catch_up().await;
     }
@@ -184,70 +185,77 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.admin.await_applied(range).await
     }
 
-    /// Runs commands and answers each, wherever its range is led. Commands about one range take effect in their order.
-    /// A command that fails is answered with an error; one whose range has no leader waits for one for five seconds.
-    pub async fn execute(&self, batch: Vec<Command>, how: Consistency) -> Vec<Reply> {
-        into_replies(self.parts.dispatcher.execute(batch, how).await)
+    /// Runs commands, on whichever node leads each range, and returns a reply for each. Commands on the same range take
+    /// effect in order. A failed command gets an error reply. If a range has no leader, its commands wait up to five
+    /// seconds.
+    pub async fn execute(&self, batch: Vec<Command>, consistency: Consistency) -> Vec<Reply> {
+        into_replies(self.parts.dispatcher.execute(batch, consistency).await)
     }
 
-    /// An empty batch for a client that has just connected, to be used for all of its commands.
-    pub fn new_batch(&self) -> Batch {
+    /// Creates the batch for a new client, which reuses it for all of its commands.
+    pub fn new_batch(&self) -> CommandBatch {
         self.parts.dispatcher.new_batch()
     }
 
-    /// As [`execute`](Self::execute), but may end early once the replies take much memory. At least the first command
-    /// is answered. The others stay in `batch`, to be passed again before any other command of the client.
+    /// Like [`execute`](Self::execute), but may stop early to limit the memory that replies use. At least the first command
+    /// runs. The rest stay in `batch`, and must be resubmitted before any other command from the client.
     pub async fn execute_some(
         &self,
-        batch: &mut Batch,
-        how: Consistency,
+        batch: &mut CommandBatch,
+        consistency: Consistency,
         client: &dyn Client,
     ) -> Vec<Reply> {
         into_replies(
             self.parts
                 .dispatcher
-                .execute_some(batch, how, Some(client))
+                .execute_some(batch, consistency, Some(client))
                 .await,
         )
     }
 
-    /// Whether the client of this batch will be asked if it has hung up, before its next write (rule 17).
-    pub fn will_check_client(&self, batch: &Batch) -> bool {
+    /// Whether the batch's client will be checked for disconnection before its next write (rule 17).
+    pub fn will_check_client(&self, batch: &CommandBatch) -> bool {
         self.parts.dispatcher.will_check_client(batch)
     }
 
-    /// The reply to a blocking write whose client has hung up during an outage (rule 17). Such a command must not be run:
-    /// the element that it takes would be lost. `batch` is the client's.
-    pub fn reject_abandoned(&self, batch: &mut Batch, client: &dyn Client) -> Option<Reply> {
+    /// Returns the error reply for a blocking write whose client disconnected during an outage (rule 17). Such a command
+    /// must not run, as the element that it pops would be lost. `batch` is the client's batch.
+    pub fn reject_abandoned(&self, batch: &mut CommandBatch, client: &dyn Client) -> Option<Reply> {
         let is_abandoned = self.parts.dispatcher.is_abandoned(batch, client);
         is_abandoned.then(|| Failure::Abandoned.into())
     }
 
-    /// Runs a command that [may block](Command::may_block): if it finds nothing, waits until it does or its timeout has
-    /// passed. [`execute`](Self::execute) tries such a command only once.
+    /// Runs a command that [may block](Command::may_block), waiting until it finds data or times out.
+    /// [`execute`](Self::execute) tries such a command only once.
     ///
     /// `cancel` is first polled when the wait begins, or after a wait for a leader. Once it is ready, the wait ends with
-    /// its reply, unless a pop that is under way gets an element. Dropping the returned future instead may lose the
-    /// elements of such pops.
+    /// its reply, unless an in-flight pop gets an element. Dropping the returned future instead may lose the elements of
+    /// in-flight pops.
     pub async fn execute_blocking(
         &self,
         command: Command,
-        how: Consistency,
+        consistency: Consistency,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
-        (self.parts.blocking.execute(command, how, None, cancel)).await
+        (self
+            .parts
+            .blocking
+            .execute(command, consistency, None, cancel))
+        .await
     }
 
-    /// As [`execute_blocking`](Self::execute_blocking), but no element is taken once `permit` denies the command.
+    /// Like [`execute_blocking`](Self::execute_blocking), but pops no element once `permit` denies the command.
     pub async fn execute_blocking_with(
         &self,
         command: Command,
-        how: Consistency,
+        consistency: Consistency,
         permit: Arc<dyn Permit>,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
         let blocking = &self.parts.blocking;
-        blocking.execute(command, how, Some(permit), cancel).await
+        blocking
+            .execute(command, consistency, Some(permit), cancel)
+            .await
     }
 
     /// Statistics of this node's blocked clients.
@@ -255,68 +263,73 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.blocking.stats()
     }
 
-    /// Answers a read at once, if this node has the answer in memory and need not ask another one. False, and nothing
-    /// written, if not.
-    pub fn execute_now(&self, command: &Command, how: Consistency, out: &mut Encoder<'_>) -> bool {
-        self.parts.dispatcher.execute_now(command, how, out)
+    /// Serves a read synchronously if the data is in memory and no other node is needed. Otherwise returns false and writes
+    /// nothing.
+    pub fn execute_now(
+        &self,
+        command: &Command,
+        consistency: Consistency,
+        out: &mut Encoder<'_>,
+    ) -> bool {
+        self.parts.dispatcher.execute_now(command, consistency, out)
     }
 
     /// Sets whether expired keys are removed automatically, which is the default. Clients do not see them either way.
-    pub fn remove_expired(&self, removes: bool) {
-        self.parts.expiry.set_enabled(removes);
+    pub fn set_active_expiry(&self, is_enabled: bool) {
+        self.parts.expiry.set_enabled(is_enabled);
     }
 
-    /// Has the meta range's leader change the map.
+    /// Proposes a cluster map change to the meta range's leader.
     ///
     /// # Errors
-    /// `Invalid` if the proposal was refused, `Unknown` if it may or may not have been taken, `Failed` if no leader
-    /// took it in time.
+    /// `Invalid` if the proposal was rejected; `Unknown` if it may or may not have been committed; `Failed` if no leader
+    /// accepted it in time.
     pub async fn propose(&self, proposal: Proposal) -> Result<()> {
         self.parts.admin.propose(&proposal).await
     }
 
-    /// Asks another voter to become the leader of a range that is led here.
+    /// Starts transferring the leadership of a locally led range to another voter.
     pub fn hand_over(&self, range: RangeId, to: Option<NodeId>) {
         self.parts.shards.input(range, Input::Handover { to });
     }
 
-    /// Hands over all ranges led here that have another voter, and declines handovers from then on. Returns when that
-    /// is done, other nodes know of it and the writes that it delayed are answered, or after three seconds.
+    /// Transfers the leadership of all ranges that have another voter, and rejects incoming transfers from then on. Returns
+    /// once the transfers have completed and propagated and the delayed writes have replies, or after three seconds.
     pub async fn step_down(&self) {
         self.parts.admin.step_down().await;
     }
 
-    /// Recreates a range here that has no replica left anywhere: without keys or, for the meta range, with the newest
-    /// map that this node knows.
+    /// Recreates a range that has no replica left on any node. It starts empty, except that the meta range starts with this
+    /// node's newest cluster map.
     ///
     /// # Errors
-    /// `Invalid` if a replica is here or another node claims to lead the range; `Unknown` if it is not served in time;
-    /// those of storage.
-    pub async fn begin_anew(&self, range: RangeId) -> Result<()> {
-        self.parts.admin.begin_anew(range).await
+    /// `Invalid` if this node has a replica or another node claims to lead the range; `Unknown` if it has no leader in
+    /// time; storage errors.
+    pub async fn recreate_range(&self, range: RangeId) -> Result<()> {
+        self.parts.admin.recreate_range(range).await
     }
 
-    /// Makes the replica on this node the whole range, whatever other replicas hold: for when too many of these are
-    /// gone for good. Writes that only they had are lost.
+    /// Makes the local replica the range's only member, after too many others are permanently lost. Writes that only the
+    /// other replicas had are lost.
     ///
     /// # Errors
-    /// `Invalid` if the range has a leader or this replica holds nothing; `Unknown` if it was not done in time.
+    /// `Invalid` if the range has a leader or the local replica has no data; `Unknown` on timeout.
     pub async fn recover(&self, range: RangeId) -> Result<()> {
         self.parts.admin.recover(range).await
     }
 
-    /// Pins a range's keys as they are at one index, to be read from the first to the last. They include every write
-    /// that was acknowledged before this call. Any replica that follows the range's leader will do.
+    /// Pins a range at one index for a full scan. The pinned state includes every write acknowledged before this call. Any
+    /// replica that follows the range's leader can serve it.
     ///
     /// # Errors
-    /// `Invalid` if no replica is here; `Failed` if it was not confirmed in time that this replica is up to date; those
-    /// of storage.
+    /// `Invalid` if this node has no replica; `Failed` if the replica was not confirmed to be up to date in time; storage
+    /// errors.
     pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
         self.parts.admin.backup(range).await
     }
 
-    /// Pins the keys of all ranges at one moment, with every write that was acknowledged before this call. `None` unless
-    /// this node is the whole cluster: only then can a transaction span ranges.
+    /// Pins all ranges at one point in time, including every write acknowledged before this call. Returns `None` unless
+    /// this is a single node, the only case in which a transaction can span ranges.
     ///
     /// # Errors
     /// As [`Self::backup`].
@@ -324,7 +337,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.admin.backup_all().await
     }
 
-    /// Logs an entry that is no client's command.
+    /// Appends an internal entry, rather than a client's command, to a range's log.
     pub(crate) async fn log_payload(&self, range: RangeId, payload: Bytes) -> Reply {
         let op = Op::write(range, payload);
         into_reply(self.parts.rounds.run_one(op, Consistency::default()).await)
@@ -333,18 +346,18 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Frees the disk space of everything that was deleted or overwritten on this node.
     ///
     /// # Errors
-    /// Those of storage.
+    /// Storage errors.
     pub async fn compact(&self) -> Result<()> {
-        self.parts.expiry.await_garbage().await?;
+        self.parts.expiry.await_garbage_collection().await?;
         self.store().ranges().compact().await
     }
 
-    /// Limits the data on this node.
+    /// Sets the size limit and eviction policy for this node's data.
     pub fn set_data_limit(&self, limit: DataLimit) {
         self.parts.eviction.set_limit(limit);
     }
 
-    /// The logical size of the keys on this node, as far as it has been measured; 0 without a limit.
+    /// Returns the logical size of this node's keys as measured so far, or 0 if there is no limit.
     pub fn data_bytes(&self) -> u64 {
         self.parts.eviction.data_bytes()
     }
@@ -360,12 +373,12 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.parts.eviction.is_full()
     }
 
-    /// Numbers about the node.
+    /// Returns the node's statistics.
     pub fn stats(&self) -> DriverStats {
         self.parts.env.counters.stats(self.store())
     }
 
-    /// Shuts the node down cleanly: it hands over what it leads, and closes its store.
+    /// Shuts the node down gracefully: transfers leadership and closes the store.
     ///
     /// # Errors
     /// As [`RangeStore::close`].

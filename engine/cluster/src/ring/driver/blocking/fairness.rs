@@ -1,43 +1,43 @@
-//! Keeps the blocked clients of one node from starving those of another, in standalone mode.
+//! Prevents the blocked clients of one node from starving those of another, in standalone mode.
 //!
-//! The leader's clients hear of a push first, and would win every element. So each node announces its oldest client of
-//! a key, once that has seen the key change and still waits. Nodes whose own clients are younger leave it one element.
-//! This only orders attempts: the log still decides who gets an element, and a lost message costs a short delay.
+//! The leader's clients see a push first, and would win every element. Each node therefore announces its oldest client for
+//! a key, if that client is still waiting after the key has changed. Nodes with newer clients reserve one element for it.
+//! This only orders the attempts: the log still decides who gets an element, and a lost message costs a short delay.
 
 use super::queues::{ClientId, QueueId};
 use crate::ring::ids::NodeId;
-use crate::ring::node::OldestWaiter;
+use crate::ring::mux::OldestWaiter;
 use trilith_store::sorted::SortedMap;
 
-/// The most clients in one announcement, and the longest key.
+/// Limits on the number of clients in one announcement, and on the length of their keys.
 pub(super) const MAX_ANNOUNCED: usize = 64;
 pub(super) const MAX_ANNOUNCED_KEY_BYTES: usize = 1_024;
-/// A client is announced once it has waited this long. On a busy queue none does.
+/// The wait after which a client is announced. Clients of a busy queue never wait this long.
 pub(super) const MIN_WAIT_MS: u64 = 50;
-/// An announcement that is not repeated lapses after this time.
-const LAPSE_MS: u64 = 300;
-/// An element is left to a client for this long, in case its node cannot take it.
-const RESERVE_MS: u64 = 250;
-/// After this long, the same client gets another chance.
-const RESERVE_AGAIN_MS: u64 = 1_000;
+/// An announcement expires unless it is repeated within this time.
+const ANNOUNCEMENT_TTL_MS: u64 = 300;
+/// An element is reserved for a remote client for at most this long, in case its node cannot pop it.
+const RESERVATION_TIMEOUT_MS: u64 = 250;
+/// The interval after which the same client gets a new reservation.
+const RESERVATION_INTERVAL_MS: u64 = 1_000;
 
-/// The oldest clients of the other nodes.
+/// The oldest blocked client for each key on each other node.
 #[derive(Debug, Default)]
-pub(super) struct Rivals {
-    by_node: SortedMap<NodeId, SortedMap<QueueId, Rival>>,
+pub(super) struct RemoteWaiters {
+    by_node: SortedMap<NodeId, SortedMap<QueueId, RemoteWaiter>>,
 }
 
 #[derive(Debug)]
-struct Rival {
+struct RemoteWaiter {
     client: ClientId,
     since_ms: u64,
-    heard_ms: u64,
-    /// When an element was first left to it.
+    last_seen_ms: u64,
+    /// The time at which an element was first reserved for this client.
     reserved_ms: Option<u64>,
 }
 
-impl Rivals {
-    /// Replaces a node's clients. Returns the queues in which an element was left to a client that waits no longer.
+impl RemoteWaiters {
+    /// Replaces a node's announced clients. Returns the queues with a reservation for a client that is no longer waiting.
     pub(super) fn replace(
         &mut self,
         node: NodeId,
@@ -45,7 +45,7 @@ impl Rivals {
         now_ms: u64,
     ) -> Vec<QueueId> {
         let mut before = self.by_node.remove(&node).unwrap_or_default();
-        let mut rivals = SortedMap::new();
+        let mut remotes = SortedMap::new();
         for waiter in waiters.into_iter().take(MAX_ANNOUNCED) {
             let id = QueueId {
                 range: 0,
@@ -55,54 +55,55 @@ impl Rivals {
             };
             let same = before
                 .get_mut(&id)
-                .filter(|rival| rival.client == waiter.client);
-            let rival = Rival {
+                .filter(|remote| remote.client == waiter.client);
+            let remote = RemoteWaiter {
                 client: waiter.client,
                 since_ms: now_ms.saturating_sub(waiter.waited_ms),
-                heard_ms: now_ms,
-                reserved_ms: same.and_then(|rival| rival.reserved_ms.take()),
+                last_seen_ms: now_ms,
+                reserved_ms: same.and_then(|remote| remote.reserved_ms.take()),
             };
-            rivals.insert(id, rival);
+            remotes.insert(id, remote);
         }
-        if !rivals.is_empty() {
-            self.by_node.insert(node, rivals);
+        if !remotes.is_empty() {
+            self.by_node.insert(node, remotes);
         }
         let released = before
             .into_iter()
-            .filter(|(_, rival)| rival.reserved_ms.is_some());
+            .filter(|(_, remote)| remote.reserved_ms.is_some());
         released.map(|(id, _)| id).collect()
     }
 
-    /// Forgets the nodes that have stopped announcing.
+    /// Removes the nodes that have stopped announcing.
     pub(super) fn expire(&mut self, now_ms: u64) {
-        let is_current = |rival: &Rival| now_ms < rival.heard_ms + LAPSE_MS;
+        let is_current = |remote: &RemoteWaiter| now_ms < remote.last_seen_ms + ANNOUNCEMENT_TTL_MS;
         self.by_node
-            .retain(|_, rivals| rivals.values().any(is_current));
+            .retain(|_, remotes| remotes.values().any(is_current));
     }
 
-    /// What was left in a queue has been taken, so its clients get their full time with the next element.
-    pub(super) fn note_empty(&mut self, id: &QueueId) {
-        let rivals = self
+    /// Clears the reservations of an emptied queue, so that its clients get the full timeout for the next element.
+    pub(super) fn on_empty(&mut self, id: &QueueId) {
+        let remotes = self
             .by_node
             .values_mut()
-            .filter_map(|rivals| rivals.get_mut(id));
-        rivals.for_each(|rival| rival.reserved_ms = None);
+            .filter_map(|remotes| remotes.get_mut(id));
+        remotes.for_each(|remote| remote.reserved_ms = None);
     }
 
-    /// How many elements of a queue to leave to other nodes, whose clients came before `since_ms`.
+    /// Returns how many of a queue's elements to reserve for remote clients that arrived before `since_ms`.
     pub(super) fn reserve(&mut self, id: &QueueId, since_ms: u64, now_ms: u64) -> usize {
         let mut reserved = 0;
-        for rival in self
+        for remote in self
             .by_node
             .values_mut()
-            .filter_map(|rivals| rivals.get_mut(id))
+            .filter_map(|remotes| remotes.get_mut(id))
         {
-            if rival.since_ms < since_ms {
-                rival
+            if remote.since_ms < since_ms {
+                remote
                     .reserved_ms
-                    .take_if(|first_ms| now_ms >= *first_ms + RESERVE_AGAIN_MS);
-                reserved +=
-                    usize::from(now_ms < *rival.reserved_ms.get_or_insert(now_ms) + RESERVE_MS);
+                    .take_if(|first_ms| now_ms >= *first_ms + RESERVATION_INTERVAL_MS);
+                reserved += usize::from(
+                    now_ms < *remote.reserved_ms.get_or_insert(now_ms) + RESERVATION_TIMEOUT_MS,
+                );
             }
         }
         reserved
@@ -114,8 +115,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_older_client_that_takes_nothing_delays_others_only_briefly() {
-        let (mut rivals, id) = (Rivals::default(), QueueId::default());
+    fn an_unused_reservation_delays_other_clients_only_briefly() {
+        let (mut remotes, id) = (RemoteWaiters::default(), QueueId::default());
         let announced = |now_ms: u64| OldestWaiter {
             database: id.database,
             key: id.key.clone(),
@@ -125,13 +126,13 @@ mod tests {
         };
         for (now_ms, reserved) in [(1_000, 1), (1_200, 1), (1_300, 0), (2_000, 1)] {
             assert!(
-                rivals
+                remotes
                     .replace(NodeId(2), vec![announced(now_ms)], now_ms)
                     .is_empty()
             );
-            assert_eq!(rivals.reserve(&id, 499, now_ms), 0);
-            assert_eq!(rivals.reserve(&id, 501, now_ms), reserved);
+            assert_eq!(remotes.reserve(&id, 499, now_ms), 0);
+            assert_eq!(remotes.reserve(&id, 501, now_ms), reserved);
         }
-        assert_eq!(rivals.replace(NodeId(2), Vec::new(), 2_001), [id]);
+        assert_eq!(remotes.replace(NodeId(2), Vec::new(), 2_001), [id]);
     }
 }

@@ -1,7 +1,6 @@
-//! The queues of waiting clients, as plain data.
+//! The queues of blocked clients, without locking or I/O.
 //!
-//! Every change keeps one invariant: if a queue is ready and has no round under way, its first idle client has been
-//! woken.
+//! Invariant: if a queue is ready and has no round in progress, its first idle client has been woken.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -11,19 +10,19 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 use trilith_store::sorted::sort_cold_by_key;
 
-use super::fairness::{MAX_ANNOUNCED, MAX_ANNOUNCED_KEY_BYTES, MIN_WAIT_MS, Rivals};
+use super::fairness::{MAX_ANNOUNCED, MAX_ANNOUNCED_KEY_BYTES, MIN_WAIT_MS, RemoteWaiters};
 use crate::ring::driver::Consistency;
 use crate::ring::ids::RangeId;
-use crate::ring::node::OldestWaiter;
+use crate::ring::mux::OldestWaiter;
 use trilith_redis::command::{BlockingCommand, Reply, Source};
 use trilith_store::{MaybeSend, MaybeSync};
 
 /// Statistics of a node's blocked clients.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BlockedStats {
-    /// The keys that they wait on.
+    /// The number of keys that clients are blocked on.
     pub keys: usize,
-    /// Those of the keys that XREADGROUP waits on.
+    /// The number of keys that XREADGROUP is blocked on.
     pub group_keys: usize,
     /// The clients whose wait has a timeout.
     pub clients_with_timeout: usize,
@@ -31,14 +30,15 @@ pub struct BlockedStats {
 
 /// Decides whether a blocked client may still be served: its permissions can change while it waits.
 pub trait Permit: Debug + MaybeSend + MaybeSync {
-    /// The reply that ends the wait, if the command may no longer run. Called before each attempt, from any task.
+    /// Returns the reply that ends the wait if the command is no longer permitted. Called before each attempt, from any
+    /// task.
     fn denial(&self) -> Option<Reply>;
 }
 
 /// Clients are numbered in the order of their arrival.
 pub(super) type ClientId = u64;
 
-/// Names a queue. Those of one range, and those of one key, are neighbours in the order.
+/// Identifies a queue. The ordering keeps the queues of one range, and of one key, adjacent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct QueueId {
     pub(super) range: RangeId,
@@ -47,12 +47,12 @@ pub(super) struct QueueId {
     pub(super) source: Source,
 }
 
-/// Why a queue needs a round.
+/// The reason that a queue needs a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cause {
+enum ReadyCause {
     /// The store reported a change of the key.
     Change,
-    /// A change may have been missed. This says nothing about the order in which keys changed.
+    /// A change may have been missed. Implies nothing about the order in which keys changed.
     Retry,
 }
 
@@ -60,19 +60,19 @@ enum Cause {
 struct Queue {
     clients: BTreeSet<ClientId>,
     /// Set if the key may have changed since the last round began. A client's keys are served in this order.
-    ready_since: Option<(u64, Cause)>,
+    ready_since: Option<(u64, ReadyCause)>,
     /// The cause of the round in progress.
-    round: Option<Cause>,
+    round: Option<ReadyCause>,
     /// The serial number of the last change of the key.
-    changed: u64,
+    last_change: u64,
 }
 
-/// What a client has asked for.
+/// A blocked client's command and options.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) wait: Arc<BlockingCommand>,
-    pub(super) how: Consistency,
-    /// When it arrived, by the monotonic clock.
+    pub(super) consistency: Consistency,
+    /// The arrival time, by the monotonic clock.
     pub(super) since_ms: u64,
     pub(super) permit: Option<Arc<dyn Permit>>,
 }
@@ -89,34 +89,34 @@ struct Client {
     request: Request,
     queues: Arc<[QueueId]>,
     state: State,
-    /// A round has passed it over as it was not idle, so it may have missed a change.
+    /// A round skipped this client because it was not idle, so it may have missed a change.
     was_skipped: bool,
-    /// It takes no further try.
+    /// The client is leaving, and makes no further attempts.
     is_leaving: bool,
     waker: Option<Waker>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum State {
-    /// Its first try is under way.
+    /// The client's first attempt is in progress.
     Arriving,
     Idle,
-    /// A round runs its command.
+    /// A round is running the client's command.
     Claimed,
-    /// Its wait is over, with or without an answer.
+    /// The wait has ended, with or without a reply.
     Done(Option<Reply>),
 }
 
-/// See the module.
+/// A node's blocked clients, and a FIFO queue of them for each key.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     queues: BTreeMap<QueueId, Queue>,
     clients: BTreeMap<ClientId, Client>,
-    /// Numbers clients and changes.
+    /// The last serial number assigned to a client or a change.
     serial: u64,
     /// Queues that become ready at the next poll.
     pub(super) retries: BTreeSet<QueueId>,
-    pub(super) rivals: Rivals,
+    pub(super) remote_waiters: RemoteWaiters,
     /// The clients that were last announced to other nodes.
     pub(super) announced: Vec<ClientId>,
     /// Tasks to wake once the lock is released.
@@ -145,15 +145,15 @@ impl Queues {
         self.serial
     }
 
-    pub(super) fn remove(&mut self, number: ClientId) {
-        let Some(client) = self.clients.remove(&number) else {
+    pub(super) fn remove(&mut self, client_id: ClientId) {
+        let Some(client) = self.clients.remove(&client_id) else {
             return;
         };
         for id in client.queues.iter() {
             let Some(queue) = self.queues.get_mut(id) else {
                 continue;
             };
-            queue.clients.remove(&number);
+            queue.clients.remove(&client_id);
             if queue.clients.is_empty() {
                 self.queues.remove(id);
                 self.retries.remove(id);
@@ -163,8 +163,8 @@ impl Queues {
     }
 
     pub(super) fn stats(&self) -> BlockedStats {
-        let count_keys = |counts: fn(&Source) -> bool| {
-            let ids = self.queues.keys().filter(|id| counts(&id.source));
+        let count_keys = |filter: fn(&Source) -> bool| {
+            let ids = self.queues.keys().filter(|id| filter(&id.source));
             let mut keys: Vec<_> = ids.map(|id| (id.database, &id.key)).collect();
             keys.dedup();
             keys.len()
@@ -186,16 +186,17 @@ impl Queues {
     }
 
     fn members(&self, id: &QueueId) -> impl Iterator<Item = (ClientId, &Client)> {
-        let numbers = self
+        let client_ids = self
             .queues
             .get(id)
             .into_iter()
             .flat_map(|queue| &queue.clients);
-        numbers.filter_map(|number| Some((*number, self.clients.get(number)?)))
+        client_ids.filter_map(|client_id| Some((*client_id, self.clients.get(client_id)?)))
     }
 
-    /// The client that has to begin a queue's next round now, and since when that is due.
-    fn due(&self, id: &QueueId) -> Option<(ClientId, u64)> {
+    /// Returns the client that must start the queue's next round now, and the serial number at which the queue became
+    /// ready.
+    fn next_runner(&self, id: &QueueId) -> Option<(ClientId, u64)> {
         let (since, _) = self
             .queues
             .get(id)
@@ -209,7 +210,7 @@ impl Queues {
 
     fn wake_first(&mut self, id: &QueueId) {
         if let Some(client) = self
-            .due(id)
+            .next_runner(id)
             .and_then(|(first, _)| self.clients.get_mut(&first))
         {
             self.woken.extend(client.waker.take());
@@ -217,64 +218,68 @@ impl Queues {
     }
 
     pub(super) fn set_ready(&mut self, id: &QueueId) {
-        self.set_ready_for(id, Cause::Retry);
+        self.set_ready_for(id, ReadyCause::Retry);
     }
 
-    fn set_ready_for(&mut self, id: &QueueId, cause: Cause) {
+    fn set_ready_for(&mut self, id: &QueueId, cause: ReadyCause) {
         if let Some(queue) = self.queues.get_mut(id) {
             self.serial += 1;
             // A change replaces a retry, so that keys are served in the order of their changes.
-            queue
-                .ready_since
-                .take_if(|(_, earlier)| (*earlier, cause) == (Cause::Retry, Cause::Change));
+            queue.ready_since.take_if(|(_, earlier)| {
+                (*earlier, cause) == (ReadyCause::Retry, ReadyCause::Change)
+            });
             queue.ready_since.get_or_insert((self.serial, cause));
             self.wake_first(id);
         }
     }
 
-    /// Makes the queues from `first` on ready, as long as they match.
+    /// Marks queues as changed and ready, starting at `first` and for as long as they match.
     pub(super) fn set_ready_from(&mut self, first: &QueueId, matches: impl Fn(&QueueId) -> bool) {
         let ids = self.queues.range(first..).map(|(id, _)| id);
         let ids: Vec<QueueId> = ids.take_while(|id| matches(id)).cloned().collect();
         for id in &ids {
-            self.set_ready_for(id, Cause::Change);
+            self.set_ready_for(id, ReadyCause::Change);
             if let Some(queue) = self.queues.get_mut(id) {
-                queue.changed = self.serial;
+                queue.last_change = self.serial;
             }
         }
     }
 
-    /// How many of a key's elements the clients here may take. The others are left to older clients of other nodes.
-    pub(super) fn share_of(&mut self, id: &QueueId, supply: usize, now_ms: u64) -> usize {
+    /// Returns how many of a key's elements local clients may pop. The rest are reserved for older clients on other nodes.
+    pub(super) fn local_share(&mut self, id: &QueueId, supply: usize, now_ms: u64) -> usize {
         if supply == 0 {
-            self.rivals.note_empty(id);
+            self.remote_waiters.on_empty(id);
             return 0;
         }
         let Some((_, oldest)) = self.members(id).next() else {
             return supply;
         };
-        let reserved = self.rivals.reserve(id, oldest.request.since_ms, now_ms);
+        let reserved = self
+            .remote_waiters
+            .reserve(id, oldest.request.since_ms, now_ms);
         if reserved > 0 {
             self.retries.insert(id.clone());
         }
         supply.saturating_sub(reserved)
     }
 
-    /// The oldest client of each queue, if it has seen its key change and still waits.
+    /// Returns the oldest client of each queue, if it is still waiting after a change of its key.
     pub(super) fn overtaken(&self, now_ms: u64) -> Vec<OldestWaiter> {
         let oldest = self.queues.iter().filter_map(|(id, queue)| {
             let mut members = self.members(id);
-            let (number, client) =
+            let (client_id, client) =
                 members.find(|(_, client)| !matches!(client.state, State::Done(_)))?;
             let waited_ms = now_ms.saturating_sub(client.request.since_ms);
             // Every reader of a stream gets every entry.
             let competes = id.source != Source::Stream && id.key.len() <= MAX_ANNOUNCED_KEY_BYTES;
-            (competes && number < queue.changed && waited_ms >= MIN_WAIT_MS).then(|| OldestWaiter {
-                database: id.database,
-                key: id.key.clone(),
-                source: id.source.clone(),
-                client: number,
-                waited_ms,
+            (competes && client_id < queue.last_change && waited_ms >= MIN_WAIT_MS).then(|| {
+                OldestWaiter {
+                    database: id.database,
+                    key: id.key.clone(),
+                    source: id.source.clone(),
+                    client: client_id,
+                    waited_ms,
+                }
             })
         });
         let mut oldest: Vec<OldestWaiter> = oldest.collect();
@@ -283,17 +288,21 @@ impl Queues {
         oldest
     }
 
-    /// Begins a round, if one falls to this client. `None` once the client has its answer.
-    pub(super) fn poll_round(&mut self, number: ClientId, waker: &Waker) -> Poll<Option<QueueId>> {
-        let client = self.clients.get_mut(&number);
+    /// Starts a round if this client is next to run one. Returns `None` once the client has its reply.
+    pub(super) fn poll_round(
+        &mut self,
+        client_id: ClientId,
+        waker: &Waker,
+    ) -> Poll<Option<QueueId>> {
+        let client = self.clients.get_mut(&client_id);
         let Some(client) = client.filter(|client| !matches!(client.state, State::Done(_))) else {
             return Poll::Ready(None);
         };
         client.waker = Some(waker.clone());
         let queues = Arc::clone(&client.queues);
         let due = queues.iter().filter_map(|id| {
-            let (first, since) = self.due(id)?;
-            (first == number).then_some((since, id))
+            let (first, since) = self.next_runner(id)?;
+            (first == client_id).then_some((since, id))
         });
         let Some((_, id)) = due.min() else {
             return Poll::Pending;
@@ -311,11 +320,12 @@ impl Queues {
         self.wake_first(id);
     }
 
-    /// Whether a round is a retry whose first client has another key with an unserved change. The probe may have seen a
-    /// transaction that changed the other key first.
+    /// Whether the round is a retry whose first client has another key with an unprocessed change. The probe may have seen
+    /// a transaction that changed the other key first.
     fn may_overtake(&self, id: &QueueId) -> bool {
-        let is_retry = |queue: &Queue| queue.round == Some(Cause::Retry);
-        let has_changed = |queue: &Queue| matches!(queue.ready_since, Some((_, Cause::Change)));
+        let is_retry = |queue: &Queue| queue.round == Some(ReadyCause::Retry);
+        let has_changed =
+            |queue: &Queue| matches!(queue.ready_since, Some((_, ReadyCause::Change)));
         let is_other_changed =
             |other: &QueueId| other != id && self.queues.get(other).is_some_and(has_changed);
         self.queues.get(id).is_some_and(is_retry)
@@ -325,25 +335,25 @@ impl Queues {
                 .is_some_and(|(_, client)| client.queues.iter().any(is_other_changed))
     }
 
-    /// Reserves the first `count` idle clients of a queue for a try.
+    /// Claims the first `count` idle clients of a queue for an attempt.
     pub(super) fn claim(&mut self, id: &QueueId, count: usize) -> Vec<(ClientId, Request)> {
         if count > 0 && self.may_overtake(id) {
-            // The next round is no retry, so a key is put back only once.
-            self.set_ready_for(id, Cause::Change);
+            // The next round is not a retry, so a key is requeued only once.
+            self.set_ready_for(id, ReadyCause::Change);
             return Vec::new();
         }
         let (mut claimed, mut affected) = (Vec::new(), Vec::new());
-        for number in self
+        for client_id in self
             .queues
             .get(id)
             .into_iter()
             .flat_map(|queue| &queue.clients)
         {
-            match self.clients.get_mut(number) {
+            match self.clients.get_mut(client_id) {
                 _ if claimed.len() == count => break,
                 Some(client) if client.state == State::Idle => {
                     client.state = State::Claimed;
-                    claimed.push((*number, client.request.clone()));
+                    claimed.push((*client_id, client.request.clone()));
                     affected.push(Arc::clone(&client.queues));
                 }
                 Some(client) => client.was_skipped = true,
@@ -356,13 +366,13 @@ impl Queues {
         claimed
     }
 
-    /// Ends a client's try.
-    pub(super) fn release(&mut self, number: ClientId, answer: Option<Reply>) {
-        let Some(client) = self.clients.get_mut(&number) else {
+    /// Ends a client's attempt.
+    pub(super) fn release(&mut self, client_id: ClientId, reply: Option<Reply>) {
+        let Some(client) = self.clients.get_mut(&client_id) else {
             return;
         };
-        if answer.is_some() || client.is_leaving {
-            client.state = State::Done(answer);
+        if reply.is_some() || client.is_leaving {
+            client.state = State::Done(reply);
             return self.woken.extend(client.waker.take());
         }
         client.state = State::Idle;
@@ -375,20 +385,20 @@ impl Queues {
         }
     }
 
-    /// Removes a client as soon as no try of it is under way. Ready with its answer, if it has got one.
-    pub(super) fn poll_leave(&mut self, number: ClientId, waker: &Waker) -> Poll<Option<Reply>> {
-        let Some(client) = self.clients.get_mut(&number) else {
+    /// Removes a client once it has no attempt in progress, and returns its reply, if any.
+    pub(super) fn poll_leave(&mut self, client_id: ClientId, waker: &Waker) -> Poll<Option<Reply>> {
+        let Some(client) = self.clients.get_mut(&client_id) else {
             return Poll::Ready(None);
         };
-        let answer = match &mut client.state {
+        let reply = match &mut client.state {
             State::Claimed => {
                 (client.is_leaving, client.waker) = (true, Some(waker.clone()));
                 return Poll::Pending;
             }
-            State::Done(answer) => answer.take(),
+            State::Done(reply) => reply.take(),
             State::Arriving | State::Idle => None,
         };
-        self.remove(number);
-        Poll::Ready(answer)
+        self.remove(client_id);
+        Poll::Ready(reply)
     }
 }

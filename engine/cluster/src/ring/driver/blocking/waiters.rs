@@ -1,4 +1,4 @@
-//! A node's waiting clients: their queues behind a lock, and the guards through which tasks use them.
+//! A node's blocked clients: their queues behind a lock, and the guards through which tasks use them.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -12,18 +12,18 @@ use parking_lot::Mutex;
 use super::queues::{BlockedStats, ClientId, QueueId, Queues, Request};
 use crate::ring::driver::Failure;
 use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::node::OldestWaiter;
+use crate::ring::mux::OldestWaiter;
 use trilith_redis::Mode;
 use trilith_redis::command::{Event, KeyspaceListener, Reply};
 
-/// See the module.
+/// The shared queues of blocked clients, which key changes mark as ready.
 #[derive(Debug)]
 pub(super) struct Waiters {
     mode: Mode,
     queues: Mutex<Queues>,
     /// The number of clients. While it is 0, the store reports no changes.
     clients: AtomicUsize,
-    /// The same for each range, so that writes to other ranges do not take the lock.
+    /// The client count for each range, so that writes to other ranges do not take the lock.
     by_range: Vec<AtomicUsize>,
 }
 
@@ -41,9 +41,9 @@ impl Waiters {
         self.queues.lock().stats()
     }
 
-    fn change<O>(&self, act: impl FnOnce(&mut Queues) -> O) -> O {
+    fn update<O>(&self, f: impl FnOnce(&mut Queues) -> O) -> O {
         let mut queues = self.queues.lock();
-        let output = act(&mut queues);
+        let output = f(&mut queues);
         let woken = std::mem::take(&mut queues.woken);
         drop(queues);
         woken.into_iter().for_each(Waker::wake);
@@ -71,7 +71,7 @@ impl Waiters {
         for id in ids.iter() {
             self.by_range[id.range as usize].fetch_add(1, SeqCst);
         }
-        let client = self.change(|queues| queues.join(request, Arc::clone(&ids)));
+        let client = self.update(|queues| queues.join(request, Arc::clone(&ids)));
         Ticket {
             waiters: self,
             client,
@@ -79,10 +79,10 @@ impl Waiters {
         }
     }
 
-    /// What to announce to the other nodes; `None` if there is nothing, and was nothing before.
+    /// Returns the clients to announce to other nodes, or `None` if both this and the previous announcement are empty.
     pub(super) fn announcement(&self, now_ms: u64) -> Option<Vec<OldestWaiter>> {
         let mut queues = self.queues.lock();
-        queues.rivals.expire(now_ms);
+        queues.remote_waiters.expire(now_ms);
         let waiters = queues.overtaken(now_ms);
         let clients = waiters.iter().map(|waiter| waiter.client).collect();
         let before = std::mem::replace(&mut queues.announced, clients);
@@ -90,15 +90,15 @@ impl Waiters {
     }
 
     /// Records the announcement of another node.
-    pub(super) fn note_rivals(&self, node: NodeId, waiters: Vec<OldestWaiter>, now_ms: u64) {
-        self.change(|queues| {
-            for id in queues.rivals.replace(node, waiters, now_ms) {
+    pub(super) fn on_announcement(&self, node: NodeId, waiters: Vec<OldestWaiter>, now_ms: u64) {
+        self.update(|queues| {
+            for id in queues.remote_waiters.replace(node, waiters, now_ms) {
                 queues.set_ready(&id);
             }
         });
     }
 
-    /// Makes the queues of some ranges ready, and those that are due for a retry.
+    /// Marks as ready the queues of the ranges selected by `is_polled`, and those due for a retry.
     pub(super) fn poll(&self, is_polled: impl Fn(RangeId) -> bool) {
         if !self.is_enabled() {
             return;
@@ -108,7 +108,7 @@ impl Waiters {
             .ranges()
             .filter(|&range| self.has_clients(range) && is_polled(range));
         ranges.for_each(|range| self.on_range_reset(range));
-        self.change(|queues| {
+        self.update(|queues| {
             for id in std::mem::take(&mut queues.retries) {
                 queues.set_ready(&id);
             }
@@ -132,7 +132,7 @@ impl KeyspaceListener for Waiters {
             ..QueueId::default()
         };
         let is_of_key = |id: &QueueId| id.database == first.database && id.key == first.key;
-        self.change(|queues| queues.set_ready_from(&first, is_of_key));
+        self.update(|queues| queues.set_ready_from(&first, is_of_key));
     }
 
     fn on_range_reset(&self, range: u32) {
@@ -140,48 +140,48 @@ impl KeyspaceListener for Waiters {
             range,
             ..QueueId::default()
         };
-        self.change(|queues| queues.set_ready_from(&first, |id| id.range == range));
+        self.update(|queues| queues.set_ready_from(&first, |id| id.range == range));
     }
 }
 
-/// A client's position in its queues, until it is dropped.
+/// A client's membership of its queues. Dropping the ticket removes the client.
 pub(super) struct Ticket<'a> {
     waiters: &'a Waiters,
     client: ClientId,
-    /// A queue for each of its keys, in their order.
+    /// The queue for each of the client's keys, in argument order.
     queues: Arc<[QueueId]>,
 }
 
 impl Ticket<'_> {
-    /// Whether this many elements, in the key at a position, are enough for those that wait and for this new client.
-    pub(super) fn is_within(&self, position: usize, elements: usize, now_ms: u64) -> bool {
+    /// Whether `elements` in the key at `position` suffice for the waiting clients and this new one.
+    pub(super) fn has_spare_element(&self, position: usize, elements: usize, now_ms: u64) -> bool {
         let (mut queues, id) = (self.waiters.queues.lock(), &self.queues[position]);
-        let elements = queues.share_of(id, elements, now_ms);
+        let elements = queues.local_share(id, elements, now_ms);
         queues.has_fewer(id, elements)
     }
 
-    /// Whether other nodes may leave an element to this client.
+    /// Whether other nodes may be reserving an element for this client.
     pub(super) fn is_announced(&self) -> bool {
         self.waiters.queues.lock().announced.contains(&self.client)
     }
 
-    /// Ends the client's first try, which has found nothing.
+    /// Starts waiting after an unsuccessful first attempt.
     pub(super) fn begin_waiting(&self) {
-        self.waiters.change(|queues| {
-            // The applier has no fence between a write and its check for waiting clients, as all writes would pay for
-            // it. So a write and a client that arrive together could miss each other, but for one more probe.
+        self.waiters.update(|queues| {
+            // The applier has no memory fence between a write and its check for blocked clients, as that would slow all
+            // writes. A concurrent write and a new client could thus miss each other, so schedule one more probe.
             queues.retries.extend(self.queues.iter().cloned());
             queues.release(self.client, None);
         });
     }
 
-    /// Waits until a round falls to this client; `None` once it has its answer.
-    pub(super) async fn next_round(&self) -> Option<Round<'_>> {
+    /// Waits until this client must run a round. Returns `None` once it has its reply.
+    pub(super) async fn next_round(&self) -> Option<QueueRound<'_>> {
         let waiters = self.waiters;
         let due = poll_fn(|context| {
-            waiters.change(|queues| queues.poll_round(self.client, context.waker()))
+            waiters.update(|queues| queues.poll_round(self.client, context.waker()))
         });
-        Some(Round {
+        Some(QueueRound {
             queue: due.await?,
             waiters,
             claimed: VecDeque::new(),
@@ -189,11 +189,11 @@ impl Ticket<'_> {
         })
     }
 
-    /// Leaves the queues, after the try that is under way. Returns the client's answer, if it has got one.
+    /// Leaves the queues after any attempt in progress. Returns the client's reply, if any.
     pub(super) async fn leave(self) -> Option<Reply> {
         poll_fn(|context| {
             self.waiters
-                .change(|queues| queues.poll_leave(self.client, context.waker()))
+                .update(|queues| queues.poll_leave(self.client, context.waker()))
         })
         .await
     }
@@ -201,7 +201,7 @@ impl Ticket<'_> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        self.waiters.change(|queues| queues.remove(self.client));
+        self.waiters.update(|queues| queues.remove(self.client));
         self.waiters.clients.fetch_sub(1, SeqCst);
         for id in self.queues.iter() {
             self.waiters.by_range[id.range as usize].fetch_sub(1, SeqCst);
@@ -209,21 +209,21 @@ impl Drop for Ticket<'_> {
     }
 }
 
-/// The right to serve a queue. If it is dropped unfinished, the next client begins another round.
-pub(super) struct Round<'a> {
+/// Exclusive access for serving a queue once. If it is dropped unfinished, the next client starts another round.
+pub(super) struct QueueRound<'a> {
     pub(super) queue: QueueId,
     waiters: &'a Waiters,
-    /// Clients whose tries are under way.
+    /// Clients with an attempt in progress.
     claimed: VecDeque<ClientId>,
     is_finished: bool,
 }
 
-impl Round<'_> {
-    /// Reserves an idle client for each of this node's share of `supply` elements: none of them can leave, or be tried
-    /// for another key, until released.
+impl QueueRound<'_> {
+    /// Claims an idle client for each element in this node's share of `supply`. Until it is released, a claimed client can
+    /// neither leave nor be served from another key.
     pub(super) fn claim(&mut self, supply: usize, now_ms: u64) -> Vec<Request> {
-        let claimed = self.waiters.change(|queues| {
-            let count = queues.share_of(&self.queue, supply, now_ms);
+        let claimed = self.waiters.update(|queues| {
+            let count = queues.local_share(&self.queue, supply, now_ms);
             queues.claim(&self.queue, count)
         });
         let (clients, requests) = claimed.into_iter().unzip();
@@ -231,21 +231,21 @@ impl Round<'_> {
         requests
     }
 
-    /// Ends the try of the first reserved client. Without an answer, it goes on waiting.
-    pub(super) fn release_next(&mut self, answer: Option<Reply>) {
+    /// Ends the first claimed client's attempt. Without a reply, the client keeps waiting.
+    pub(super) fn release_next(&mut self, reply: Option<Reply>) {
         let Some(client) = self.claimed.pop_front() else {
             return;
         };
-        self.waiters.change(|queues| {
-            // Rounds go on until one finds nothing: an error has left its element, and a supply may be an estimate.
-            if answer.is_some() {
+        self.waiters.update(|queues| {
+            // Rounds repeat until one finds nothing: a failed pop leaves its element, and `supply` may be an estimate.
+            if reply.is_some() {
                 queues.set_ready(&self.queue);
             }
-            queues.release(client, answer);
+            queues.release(client, reply);
         });
     }
 
-    /// Asks for another round at the next poll.
+    /// Schedules another round for the next poll.
     pub(super) fn retry_later(&self) {
         self.waiters
             .queues
@@ -259,9 +259,9 @@ impl Round<'_> {
     }
 }
 
-impl Drop for Round<'_> {
+impl Drop for QueueRound<'_> {
     fn drop(&mut self) {
-        self.waiters.change(|queues| {
+        self.waiters.update(|queues| {
             for &client in &self.claimed {
                 queues.release(client, Some(Failure::Unknown.into()));
             }

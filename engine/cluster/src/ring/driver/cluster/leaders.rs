@@ -1,4 +1,4 @@
-//! Who leads each range: gathered from the replicas here and from the other members, and published as the [`View`].
+//! Tracks the leader of each range from local replicas and other members, and publishes the [`View`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -9,42 +9,42 @@ use super::Cluster;
 use super::view::View;
 use crate::ring::health::{Condition, HealthReport};
 use crate::ring::ids::{NodeId, RangeId, Term};
-use crate::ring::meta::Map;
-use crate::ring::node::{Node, Others, Packet, PeerClock, Progress, Said};
-use crate::ring::replica::Standing;
+use crate::ring::meta::ClusterMap;
+use crate::ring::mux::{MoveProgress, Packet, PeerClock, PeerMessage, PeerView, ReplicaMux};
+use crate::ring::replica::Eligibility;
 use trilith_redis::command::SEMANTICS_0_3;
 use trilith_store::sorted::{SortedMap, SortedSet, sort_cold};
 use trilith_store::{Runtime, Storage};
 
-/// Changes of leadership are published at once, but not more often than this; otherwise with the next tick.
+/// Leadership changes are published immediately at most this often, and otherwise on the next tick.
 const MIN_REFRESH_INTERVAL_MS: u64 = 10;
 
 /// The leader of each range, with its term.
-type Claims = SortedMap<RangeId, (Term, NodeId)>;
+type LeaderClaims = SortedMap<RangeId, (Term, NodeId)>;
 
-/// Calls a function with each shard's node, under that shard's lock.
-pub type VisitShards<'a> = &'a dyn Fn(&mut dyn FnMut(&mut Node));
+/// Calls a function with each shard's multiplexer, under that shard's lock.
+pub type VisitShards<'a> = &'a dyn Fn(&mut dyn FnMut(&mut ReplicaMux));
 
 /// The state between refreshes of the view.
 #[derive(Default)]
 pub(super) struct Leaders {
     /// Locked during a refresh.
-    published: Mutex<Published>,
+    published: Mutex<PublishedState>,
     /// The time of the last refresh, by the monotonic clock.
     refreshed_ms: AtomicU64,
-    /// Whether leadership or slack has changed since then.
+    /// Whether leadership or timeout slack has changed since the last refresh.
     is_stale: AtomicBool,
-    /// Nodes that are no members, and have reported here since the last announcement. They get the next one.
-    listeners: Mutex<SortedSet<NodeId>>,
+    /// Non-members that have sent a report since the last announcement. They receive the next one.
+    non_members: Mutex<SortedSet<NodeId>>,
 }
 
 impl Leaders {
-    pub fn add_listener(&self, node: NodeId) {
-        self.listeners.lock().insert(node);
+    pub fn add_non_member(&self, node: NodeId) {
+        self.non_members.lock().insert(node);
     }
 
-    /// The ranges that this node last announced as led here, and their absent voters.
-    pub fn own(&self) -> (Vec<RangeId>, Vec<NodeId>) {
+    /// Returns the ranges that this node last announced as leading, and their absent voters.
+    pub fn last_announced(&self) -> (Vec<RangeId>, Vec<NodeId>) {
         let published = self.published.lock();
         let led = published.led.iter().map(|&(range, _)| range);
         (led.collect(), published.report.absent_voters.clone())
@@ -52,19 +52,19 @@ impl Leaders {
 }
 
 #[derive(Default)]
-struct Published {
-    /// What this node led.
+struct PublishedState {
+    /// The ranges that this node led at the last refresh.
     led: Vec<(RangeId, Term)>,
     report: HealthReport,
-    /// When to announce both again.
-    announce_ms: u64,
-    /// The newest known term of each range: leaders of earlier terms do not count.
+    /// The time of the next periodic announcement.
+    next_announcement_ms: u64,
+    /// The newest known term of each range. Leaders of earlier terms are ignored.
     terms: SortedMap<RangeId, Term>,
 }
 
-impl Published {
-    /// Drops claims of past terms, so that a former leader redirects no client to an even earlier one.
-    fn drop_outdated(&mut self, local_terms: &[(RangeId, Term)], claims: &mut Claims) {
+impl PublishedState {
+    /// Drops claims from past terms, so that a former leader never redirects a client to an even earlier one.
+    fn drop_outdated(&mut self, local_terms: &[(RangeId, Term)], claims: &mut LeaderClaims) {
         let claimed = claims.iter().map(|(&range, &(term, _))| (range, term));
         for (range, term) in claimed.chain(local_terms.iter().copied()) {
             let newest = self.terms.entry(range).or_default();
@@ -75,38 +75,38 @@ impl Published {
     }
 }
 
-/// What the health of the other members means for this node.
+/// The health of the other members, derived from their reports.
 #[derive(Default)]
-pub(super) struct Peers {
+pub(super) struct PeerHealth {
     pub conditions: SortedMap<NodeId, Condition>,
-    pub standings: SortedMap<NodeId, Standing>,
+    pub statuses: SortedMap<NodeId, Eligibility>,
     pub clocks: SortedMap<NodeId, PeerClock>,
-    pub reaches: Vec<(NodeId, u64)>,
+    pub reachable: Vec<(NodeId, u64)>,
 }
 
-/// What the replicas on this node know.
+/// Leadership state collected from the local replicas.
 #[derive(Default)]
 struct LocalReport {
-    claims: Claims,
+    claims: LeaderClaims,
     terms: Vec<(RangeId, Term)>,
     led: Vec<(RangeId, Term)>,
-    /// The voters of those ranges.
+    /// The voters of the ranges in `led`.
     voters: SortedSet<NodeId>,
-    progress: Progress,
+    progress: MoveProgress,
     /// The number of moving ranges in each shard.
     moving: Vec<usize>,
 }
 
 impl LocalReport {
-    fn add(&mut self, node: &Node) {
-        for range in node.ranges() {
-            self.terms.push((range.id(), range.term()));
-            if let Some(leader) = range.leader() {
-                self.claims.insert(range.id(), (range.term(), leader));
+    fn add(&mut self, mux: &ReplicaMux) {
+        for replica in mux.replicas() {
+            self.terms.push((replica.id(), replica.term()));
+            if let Some(leader) = replica.leader() {
+                self.claims.insert(replica.id(), (replica.term(), leader));
             }
-            if range.is_leader() {
-                self.led.push((range.id(), range.term()));
-                let configuration = range.configuration();
+            if replica.is_leader() {
+                self.led.push((replica.id(), replica.term()));
+                let configuration = replica.configuration();
                 for side in configuration.outgoing.iter().chain([&configuration.voters]) {
                     for voter in &side.members {
                         self.voters.insert(voter.node);
@@ -114,7 +114,7 @@ impl LocalReport {
                 }
             }
         }
-        let progress = node.progress();
+        let progress = mux.progress();
         self.progress.led += progress.led;
         self.progress.in_place += progress.in_place;
         self.progress.moving += progress.moving;
@@ -124,7 +124,7 @@ impl LocalReport {
 }
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
-    /// Has the next tick refresh the view. Returns whether the caller may do it at once.
+    /// Schedules a view refresh for the next tick. Returns whether the caller may refresh immediately.
     pub fn invalidate_view(&self) -> bool {
         self.leaders.is_stale.store(true, SeqCst);
         self.env.now_ms() >= self.leaders.refreshed_ms.load(SeqCst) + MIN_REFRESH_INTERVAL_MS
@@ -141,9 +141,9 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         self.leaders.refreshed_ms.store(now_ms, SeqCst);
         self.leaders.is_stale.store(false, SeqCst);
         let mut local = LocalReport::default();
-        visit_shards(&mut |node| local.add(node));
+        visit_shards(&mut |mux| local.add(mux));
         sort_cold(&mut local.led, Ord::cmp);
-        self.note_elections(&published.led, &local.led);
+        self.record_elections(&published.led, &local.led);
 
         let mut claims = local.claims;
         for (&node, member) in self.members.lock().iter() {
@@ -153,117 +153,132 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             }
         }
         published.drop_outdated(&local.terms, &mut claims);
-        let silent = self.silent_members(map.as_deref(), now_ms);
-        let peers =
-            (map.as_ref()).map_or_else(Peers::default, |map| self.review_members(map, &silent));
-        let (others, mut moving) = (
-            self.others(&claims, &silent, &peers),
+        let unreachable = self.unreachable_members(map.as_deref(), now_ms);
+        let peers = (map.as_ref()).map_or_else(PeerHealth::default, |map| {
+            self.assess_members(map, &unreachable)
+        });
+        let (peer_state, mut moving) = (
+            self.peer_state(&claims, &unreachable, &peers),
             local.moving.into_iter(),
         );
-        visit_shards(&mut |node| {
-            node.note_others(Others {
-                moving: local.progress.moving - moving.next().unwrap_or(0),
-                ..others.clone()
+        visit_shards(&mut |mux| {
+            mux.set_peers(PeerView {
+                other_shard_moves: local.progress.moving - moving.next().unwrap_or(0),
+                ..peer_state.clone()
             })
         });
 
         if let Some(map) = &map {
             let is_absent =
-                |node: &NodeId| silent.contains(node) || !map.members.contains_key(node);
+                |node: &NodeId| unreachable.contains(node) || !map.members.contains_key(node);
             let absent_voters = local.voters.iter().copied().filter(is_absent).collect();
-            let report = self.report(peers.reaches.clone(), absent_voters);
-            self.publish(map, &claims, silent, peers, local.progress);
+            let report = self.report(peers.reachable.clone(), absent_voters);
+            self.publish(map, &claims, unreachable, peers, local.progress);
             let is_due = local.led != published.led
                 || report.differs_from(&published.report)
-                || now_ms >= published.announce_ms;
+                || now_ms >= published.next_announcement_ms;
             if is_due && self.env.failure().is_none() {
                 self.announce(map, &local.led, &report);
-                published.announce_ms = now_ms + self.env.options.ring.election_ms / 2;
+                published.next_announcement_ms = now_ms + self.env.options.ring.election_ms / 2;
             }
             published.report = report;
         }
         published.led = local.led;
     }
 
-    fn note_elections(&self, before: &[(RangeId, Term)], led: &[(RangeId, Term)]) {
+    fn record_elections(&self, before: &[(RangeId, Term)], led: &[(RangeId, Term)]) {
         let is_new = |led: &&(RangeId, Term)| before.binary_search(led).is_err();
         let elections = led.iter().filter(is_new).count() as u64;
         if elections > 0 {
             self.env.counters.elections.add(elections);
             if led.first().is_some_and(|&(range, _)| range == 0) {
-                self.env.store.note_commit(0);
+                self.env.store.record_initial_commit(0);
             }
             // Keys of these ranges may have expired long ago.
             self.env.store.commands().record_deadline(0);
         }
     }
 
-    /// The members that cannot be reached. This node is one of them once it has failed.
-    fn silent_members(&self, map: Option<&Map>, now_ms: u64) -> SortedSet<NodeId> {
-        let (me, mut silent) = (self.env.id, SortedSet::new());
-        // Members only send to members: a node that is none hears from them only if it asks.
+    /// Returns the unreachable members, including this node if it has failed.
+    fn unreachable_members(&self, map: Option<&ClusterMap>, now_ms: u64) -> SortedSet<NodeId> {
+        let (me, mut unreachable) = (self.env.id, SortedSet::new());
+        // Members send heartbeats only to members, so a non-member cannot infer anything from silence.
         if map.is_some_and(|map| map.members.contains_key(&me)) {
-            let timeout_ms = self.silence_ms();
+            let timeout_ms = self.unreachable_timeout_ms();
             for (&node, member) in self.members.lock().iter() {
-                if member.last_seen_ms + timeout_ms <= now_ms || self.env.transport.is_cut(node) {
-                    silent.insert(node);
+                if member.last_seen_ms + timeout_ms <= now_ms
+                    || self.env.transport.is_disconnected(node)
+                {
+                    unreachable.insert(node);
                 }
             }
         }
         if self.env.failure().is_some() {
-            silent.insert(me);
+            unreachable.insert(me);
         }
-        silent
+        unreachable
     }
 
-    /// What the shards have to know of other nodes.
-    fn others(&self, claims: &Claims, silent: &SortedSet<NodeId>, peers: &Peers) -> Others {
-        let elsewhere = claims.iter().filter(|(_, (_, node))| *node != self.env.id);
+    /// Builds the state of the other nodes that the shards need.
+    fn peer_state(
+        &self,
+        claims: &LeaderClaims,
+        unreachable: &SortedSet<NodeId>,
+        peers: &PeerHealth,
+    ) -> PeerView {
+        let remote_claims = claims.iter().filter(|(_, (_, node))| *node != self.env.id);
         let leader_slack_ms = (self.members.lock().iter())
-            .filter(|(node, _)| !silent.contains(node))
-            .map(|(&node, it)| (node, self.slack.lock().for_silence_since(it.last_seen_ms)))
+            .filter(|(node, _)| !unreachable.contains(node))
+            .map(|(&node, member)| {
+                (
+                    node,
+                    self.slack.lock().for_silence_since(member.last_seen_ms),
+                )
+            })
             .collect();
-        Others {
-            leaders: elsewhere.map(|(&range, &claim)| (range, claim)).collect(),
-            silent: silent.clone(),
-            moving: 0,
+        PeerView {
+            leaders: remote_claims
+                .map(|(&range, &claim)| (range, claim))
+                .collect(),
+            unreachable: unreachable.clone(),
+            other_shard_moves: 0,
             slack_ms: self.slack_ms(),
             leader_slack_ms,
-            standings: peers.standings.clone(),
+            eligibility: peers.statuses.clone(),
             clocks: peers.clocks.clone(),
         }
     }
 
     fn publish(
         &self,
-        map: &Map,
-        claims: &Claims,
-        silent: SortedSet<NodeId>,
-        peers: Peers,
-        progress: Progress,
+        map: &ClusterMap,
+        claims: &LeaderClaims,
+        unreachable: SortedSet<NodeId>,
+        peers: PeerHealth,
+        progress: MoveProgress,
     ) {
         let rows = map.table.rows().enumerate();
-        let routes = rows.map(|(range, holders)| {
-            let is_heard = |node: &NodeId| !silent.contains(node);
+        let routes = rows.map(|(range, replicas)| {
+            let is_reachable = |node: &NodeId| !unreachable.contains(node);
             let claim = claims.get(&(range as RangeId)).map(|&(_, node)| node);
-            let leader = claim.filter(|node| map.members.contains_key(node) && is_heard(node));
-            let heard = || holders.iter().copied().find(is_heard);
-            let route = leader.or_else(heard).unwrap_or(holders[0]);
+            let leader = claim.filter(|node| map.members.contains_key(node) && is_reachable(node));
+            let first_reachable = || replicas.iter().copied().find(is_reachable);
+            let route = leader.or_else(first_reachable).unwrap_or(replicas[0]);
             (route, leader.is_some())
         });
-        let (routes, led): (Vec<NodeId>, Vec<bool>) = routes.unzip();
+        let (routes, has_leader): (Vec<NodeId>, Vec<bool>) = routes.unzip();
         let mut conditions = peers.conditions;
         conditions.insert(self.env.id, self.condition());
         let waiting = peers
-            .standings
+            .statuses
             .iter()
-            .filter(|(_, it)| **it == Standing::OnProbation);
+            .filter(|(_, status)| **status == Eligibility::OnProbation);
         let on_probation: Vec<NodeId> = waiting.map(|(&node, _)| node).collect();
         let before = self.view();
         let is_same = before.map.as_ref().map(|map| map.version) == Some(map.version)
             && before.routes == routes
-            && before.led == led
-            && before.silent == silent
+            && before.has_leader == has_leader
+            && before.unreachable == unreachable
             && before.conditions == conditions
             && before.on_probation == on_probation
             && before.progress == progress;
@@ -272,8 +287,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
                 me: self.env.id,
                 map: Some(map.clone()),
                 routes,
-                led,
-                silent,
+                has_leader,
+                unreachable,
                 conditions,
                 on_probation,
                 progress,
@@ -281,23 +296,23 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         }
     }
 
-    /// Tells every member what is led here, and how this node is.
-    fn announce(&self, map: &Map, led: &[(RangeId, Term)], report: &HealthReport) {
-        let mut recipients = std::mem::take(&mut *self.leaders.listeners.lock());
+    /// Sends this node's led ranges and health report to every member.
+    fn announce(&self, map: &ClusterMap, led: &[(RangeId, Term)], report: &HealthReport) {
+        let mut recipients = std::mem::take(&mut *self.leaders.non_members.lock());
         recipients.extend(map.members.keys().copied());
         for &to in recipients.iter().filter(|&&node| node != self.env.id) {
-            let mut said = Vec::new();
+            let mut messages = Vec::new();
             if map.semantics.max(self.env.transport.semantics_of(to)) >= SEMANTICS_0_3 {
-                // First, so that a new leader is not known before its clock is.
-                said.push(Said::Health(Box::new(report.clone())));
+                // Send this first, so that the recipient has a new leader's clock before it learns of the leader.
+                messages.push(PeerMessage::Health(Box::new(report.clone())));
             }
-            said.push(Said::Led(led.to_vec()));
-            said.extend(self.own_quota(map.semantics));
+            messages.push(PeerMessage::LedRanges(led.to_vec()));
+            messages.extend(self.quota_message(map.semantics));
             self.send(Packet {
                 from: self.env.id,
                 to,
                 map_version: map.version,
-                said,
+                messages,
             });
         }
     }
@@ -308,20 +323,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_sent_to_the_former_leader() {
-        let mut known = Published::default();
+    fn clients_are_not_redirected_to_a_former_leader() {
+        let mut published = PublishedState::default();
         let mut claims = SortedMap::from([(7, (3, NodeId(1))), (8, (5, NodeId(2)))]);
-        known.drop_outdated(&[(7, 3)], &mut claims);
+        published.drop_outdated(&[(7, 3)], &mut claims);
         assert_eq!(claims.len(), 2);
-        // The replica here is in a newer term, whose leader is not known.
-        known.drop_outdated(&[(7, 4)], &mut claims);
+        // The local replica is in a newer term, whose leader is unknown.
+        published.drop_outdated(&[(7, 4)], &mut claims);
         assert_eq!(claims, SortedMap::from([(8, (5, NodeId(2)))]));
         // The replica is gone, and a node still claims to lead in a past term.
         let mut claims = SortedMap::from([(7, (3, NodeId(1)))]);
-        known.drop_outdated(&[], &mut claims);
+        published.drop_outdated(&[], &mut claims);
         assert!(claims.is_empty());
         let mut claims = SortedMap::from([(7, (4, NodeId(3)))]);
-        known.drop_outdated(&[], &mut claims);
+        published.drop_outdated(&[], &mut claims);
         assert_eq!(claims[&7], (4, NodeId(3)));
     }
 }

@@ -7,70 +7,73 @@ use super::Cluster;
 use super::probation::Probation;
 use crate::ring::health::HealthReport;
 use crate::ring::ids::{NodeId, RangeId, Term};
-use crate::ring::meta::Map;
+use crate::ring::meta::ClusterMap;
 use trilith_store::db::MIN_COMMAND_BYTES;
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
 
-/// A member of the newest map. Other nodes are not remembered.
+/// The state of a member of the newest cluster map. Non-members are not tracked.
 #[derive(Default)]
-pub(super) struct Member {
+pub(super) struct MemberState {
     pub last_seen_ms: u64,
-    /// The version of the map that it uses.
-    version: u64,
-    /// The ranges that it claims to lead.
+    /// The version of the member's cluster map.
+    map_version: u64,
+    /// The ranges that the member claims to lead.
     pub led: Vec<(RangeId, Term)>,
-    /// The memory that one command may take there.
+    /// The member's memory quota for one command, in bytes.
     quota: Option<u64>,
-    pub received: Option<Received>,
+    pub last_report: Option<ReceivedReport>,
     pub probation: Probation,
-    /// Since when no member has reached it.
-    pub unreached_since_ms: Option<u64>,
+    /// The time since which no member has been able to reach this one.
+    pub unreachable_since_ms: Option<u64>,
 }
 
-/// The last report of a member.
+/// A member's health report and its arrival time.
 #[derive(Clone)]
-pub(super) struct Received {
+pub(super) struct ReceivedReport {
     pub report: Arc<HealthReport>,
     pub at_ms: u64,
 }
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
-    /// Remembers the members of a new map. New ones count as seen.
-    pub(super) fn set_members(&self, map: &Map) {
+    /// Updates the tracked members from a new cluster map. New members count as just seen.
+    pub(super) fn set_members(&self, map: &ClusterMap) {
         let mut members = self.members.lock();
         members.retain(|node, _| map.members.contains_key(node));
         for &node in map.members.keys().filter(|&&node| node != self.env.id) {
-            let new = || Member {
+            let new = || MemberState {
                 last_seen_ms: self.env.now_ms(),
-                ..Member::default()
+                ..MemberState::default()
             };
             members.entry(node).or_insert_with(new);
         }
         self.update_smallest_quota(&members);
     }
 
-    /// Records a packet from a node that uses this version of the map. Returns whether the node is a member.
-    pub fn note_packet(&self, from: NodeId, map_version: u64) -> bool {
+    /// Records a packet and the sender's cluster map version. Returns whether the sender is a member.
+    pub fn record_packet(&self, from: NodeId, map_version: u64) -> bool {
         let mut members = self.members.lock();
         let member = members.get_mut(&from);
         member
-            .map(|it| (it.last_seen_ms, it.version) = (self.env.now_ms(), map_version))
+            .map(|member| {
+                (member.last_seen_ms, member.map_version) = (self.env.now_ms(), map_version)
+            })
             .is_some()
     }
 
-    /// How long a member may be silent before it counts as unreachable.
-    pub(super) fn silence_ms(&self) -> u64 {
+    /// Returns how long a member may be silent before it counts as unreachable.
+    pub(super) fn unreachable_timeout_ms(&self) -> u64 {
         2 * self.env.options.ring.election_ms + self.slack_ms()
     }
 
-    /// Records what a member leads. Returns whether that has changed.
-    pub fn note_led(&self, node: NodeId, led: Vec<(RangeId, Term)>) -> bool {
+    /// Records the ranges that a member leads. Returns whether they have changed.
+    pub fn record_led(&self, node: NodeId, led: Vec<(RangeId, Term)>) -> bool {
         let mut members = self.members.lock();
-        (members.get_mut(&node)).is_some_and(|it| std::mem::replace(&mut it.led, led) != it.led)
+        (members.get_mut(&node))
+            .is_some_and(|member| std::mem::replace(&mut member.led, led) != member.led)
     }
 
-    pub fn note_quota(&self, node: NodeId, bytes: u64) {
+    pub fn record_quota(&self, node: NodeId, bytes: u64) {
         let mut members = self.members.lock();
         if let Some(member) = members.get_mut(&node) {
             member.quota = Some(bytes.max(MIN_COMMAND_BYTES as u64));
@@ -78,7 +81,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         self.update_smallest_quota(&members);
     }
 
-    fn update_smallest_quota(&self, members: &SortedMap<NodeId, Member>) {
+    fn update_smallest_quota(&self, members: &SortedMap<NodeId, MemberState>) {
         let smallest = members.values().filter_map(|member| member.quota).min();
         (self.smallest_quota).store(smallest.unwrap_or(u64::MAX), Relaxed);
     }
@@ -88,13 +91,13 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         self.any_reachable(|member| member.led.iter().any(|&(led, _)| led == range))
     }
 
-    /// Whether every other reachable member uses this version of the map, or a later one.
-    pub fn is_known_to_all(&self, version: u64) -> bool {
-        !self.any_reachable(|member| member.version < version)
+    /// Whether every other reachable member has at least this version of the cluster map.
+    pub fn has_propagated(&self, version: u64) -> bool {
+        !self.any_reachable(|member| member.map_version < version)
     }
 
-    fn any_reachable(&self, condition: impl Fn(&Member) -> bool) -> bool {
+    fn any_reachable(&self, condition: impl Fn(&MemberState) -> bool) -> bool {
         let (view, members) = (self.view(), self.members.lock());
-        (members.iter()).any(|(node, member)| !view.silent.contains(node) && condition(member))
+        (members.iter()).any(|(node, member)| !view.unreachable.contains(node) && condition(member))
     }
 }

@@ -1,4 +1,4 @@
-//! Messages and requests to the drivers of other nodes. Those of replicas pass through here too.
+//! Messages and requests to the drivers of other nodes. The replicas' messages also pass through here.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -6,62 +6,68 @@ use std::task::Waker;
 use bytes::Bytes;
 
 use super::Cluster;
-use super::slack::{LARGE_BYTES, LargeWrite};
+use super::slack::{LARGE_TRANSFER_BYTES, LargeWrite};
 use crate::ring::driver::requests::{RequestGroup, done};
-use crate::ring::effect::{Outcome, Refusal};
+use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::ids::{NodeId, RequestId};
-use crate::ring::node::{Packet, Said};
+use crate::ring::mux::{Packet, PeerMessage};
 use trilith_redis::command::Reply;
 use trilith_store::{Runtime, Storage};
 
-/// How long another node has to answer an ordinary request.
+/// The timeout for an ordinary request to another node.
 pub const REQUEST_TIMEOUT_MS: u64 = 1_500;
-/// How long the transport gets to send a request for slack, before this thread becomes busy with the value.
-const HEAD_START_MS: u64 = 2;
+/// Time for the transport to send a slack request before this thread becomes busy with the large value.
+const SLACK_SEND_DELAY_MS: u64 = 2;
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
     pub fn send(&self, packet: Packet) {
-        let asked = packet.said.iter().map(Said::forwarded_count).sum();
-        if asked > 0 {
-            self.env.counters.forwards.add(asked);
+        let forwarded = packet
+            .messages
+            .iter()
+            .map(PeerMessage::forwarded_count)
+            .sum();
+        if forwarded > 0 {
+            self.env.counters.forwards.add(forwarded);
         }
-        if let Some(bytes @ LARGE_BYTES..) = packet.said.iter().map(Said::data_bytes).max() {
+        if let Some(bytes @ LARGE_TRANSFER_BYTES..) =
+            packet.messages.iter().map(PeerMessage::data_bytes).max()
+        {
             self.request_slack(bytes);
         }
         self.env.transport.send(packet);
     }
 
     /// Sends messages in one packet, so that they arrive in order.
-    pub fn send_all(&self, to: NodeId, said: Vec<Said>) {
+    pub fn send_all(&self, to: NodeId, messages: Vec<PeerMessage>) {
         self.send(Packet {
             from: self.env.id,
             to,
             map_version: self.map_version(),
-            said,
+            messages,
         });
     }
 
-    pub fn notify(&self, to: NodeId, said: Said) {
-        self.send_all(to, vec![said]);
+    pub fn notify(&self, to: NodeId, message: PeerMessage) {
+        self.send_all(to, vec![message]);
     }
 
     /// Sends a message to all other members.
-    pub fn broadcast(&self, said: &Said) {
+    pub fn broadcast(&self, message: &PeerMessage) {
         let map = self.map();
         let members = map.iter().flat_map(|map| map.members.keys());
         for &node in members.filter(|&&node| node != self.env.id) {
-            self.notify(node, said.clone());
+            self.notify(node, message.clone());
         }
     }
 
-    /// Broadcasts a message that needs semantics 4, if all members know it.
-    pub fn notify_members(&self, said: &Said) {
+    /// Broadcasts a message that needs semantics 4, if all members support it.
+    pub fn notify_members(&self, message: &PeerMessage) {
         if self.is_upgraded() {
-            self.broadcast(said);
+            self.broadcast(message);
         }
     }
 
-    /// Numbers a request to another node. Without an answer its outcome is `NotLeader`.
+    /// Registers a request to another node and returns its ID. On timeout, its outcome is `NotLeader`.
     pub fn add_request(&self, group: &RequestGroup, timeout_ms: u64) -> RequestId {
         let deadline_ms = self.env.now_ms() + timeout_ms;
         (self.requests.lock()).add(group, deadline_ms, Outcome::NotLeader(None))
@@ -72,36 +78,36 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         &self,
         to: NodeId,
         timeout_ms: u64,
-        said: impl FnOnce(RequestId) -> Said,
+        make_message: impl FnOnce(RequestId) -> PeerMessage,
     ) -> Outcome {
         let group = RequestGroup::default();
-        self.notify(to, said(self.add_request(&group, timeout_ms)));
-        group.only().await
+        self.notify(to, make_message(self.add_request(&group, timeout_ms)));
+        group.wait_one().await
     }
 
-    /// Answers another node's request with a reply.
+    /// Sends `reply` as the response to another node's request.
     pub fn respond(&self, to: NodeId, request: RequestId, reply: Reply) {
         let outcome = done(reply, 0);
-        self.notify(to, Said::AnsweredRead { request, outcome });
+        self.notify(to, PeerMessage::ReadResponse { request, outcome });
     }
 
     pub fn is_pending(&self, request: RequestId) -> bool {
-        self.requests.lock().has(request)
+        self.requests.lock().contains(request)
     }
 
-    /// Completes a request with the answer of another node.
+    /// Completes a request with another node's response.
     pub fn complete(&self, request: RequestId, outcome: Outcome) {
-        let waker = self.requests.lock().answer(request, outcome);
+        let waker = self.requests.lock().complete(request, outcome);
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Ends the requests whose deadline is at most `now_ms`.
+    /// Fails the requests whose deadline is at or before `now_ms`.
     pub fn expire_requests(&self, now_ms: u64) {
         let wakers = self.requests.lock().expire(now_ms, self.env.is_closed());
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// How much longer leaders and clients' requests wait at present.
+    /// Returns the current extension of leaders' and client requests' timeouts.
     pub fn slack_ms(&self) -> u64 {
         self.slack.lock().current_ms(self.env.now_ms())
     }
@@ -116,10 +122,10 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
     /// Extends every member's timeouts.
     fn request_slack(&self, bytes: usize) {
         self.grant_slack(bytes as u64);
-        self.notify_members(&Said::LargeTransfer(bytes as u64));
+        self.notify_members(&PeerMessage::LargeTransfer(bytes as u64));
     }
 
-    /// Repeats the request for the largest write in progress.
+    /// Repeats the slack request for the largest write in progress.
     pub fn renew_slack(&self) {
         let largest = self.slack.lock().writes.iter().copied().max();
         if let Some(bytes) = largest {
@@ -127,43 +133,50 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         }
     }
 
-    /// Requests slack for a write of this size that is about to be submitted, if it is large.
+    /// Extends all members' timeouts before a large write is submitted. Returns `None` for small writes and on a single
+    /// node.
     pub async fn announce_write(&self, bytes: usize) -> Option<LargeWrite<'_>> {
-        if bytes < LARGE_BYTES || self.is_single_node() {
+        if bytes < LARGE_TRANSFER_BYTES || self.is_single_node() {
             return None;
         }
         self.request_slack(bytes);
-        Box::pin(self.env.sleep_ms(HEAD_START_MS)).await;
+        Box::pin(self.env.sleep_ms(SLACK_SEND_DELAY_MS)).await;
         let slack = &self.slack;
         slack.lock().writes.push(bytes);
         Some(LargeWrite { slack, bytes })
     }
 
-    pub async fn ask_hosts(&self, payload: Bytes) -> Vec<Reply> {
+    pub async fn query_hosts(&self, payload: Bytes) -> Vec<Reply> {
         if !self.is_upgraded() || self.env.stop_reason().is_some() {
             return Vec::new();
         }
         let group = RequestGroup::default();
         let view = Arc::clone(&self.view());
         let members = view.map.iter().flat_map(|map| map.members.keys());
-        for &to in members.filter(|&&it| it != self.env.id && !view.silent.contains(&it)) {
+        for &to in members.filter(|&&node| node != self.env.id && !view.unreachable.contains(&node))
+        {
             let request = self.add_request(&group, REQUEST_TIMEOUT_MS);
             let payload = payload.clone();
-            self.notify(to, Said::AskedHost { request, payload });
+            self.notify(to, PeerMessage::HostRequest { request, payload });
         }
         let reply = |outcome| match outcome {
             Outcome::Done { reply, .. } => Some(reply),
             _ => None,
         };
-        group.all().await.into_iter().filter_map(reply).collect()
+        group
+            .wait_all()
+            .await
+            .into_iter()
+            .filter_map(reply)
+            .collect()
     }
 
     pub fn serve_host(self: &Arc<Self>, to: NodeId, request: RequestId, payload: Bytes) {
         let Some(service) = self.env.service.get() else {
-            let outcome = Outcome::Refused(Refusal::Busy);
-            return self.notify(to, Said::AnsweredRead { request, outcome });
+            let outcome = Outcome::Rejected(Rejection::Busy);
+            return self.notify(to, PeerMessage::ReadResponse { request, outcome });
         };
-        let (this, answer) = (Arc::clone(self), service.answer(payload));
-        (self.env).spawn(async move { this.respond(to, request, answer.await) });
+        let (this, reply) = (Arc::clone(self), service.handle_query(payload));
+        (self.env).spawn(async move { this.respond(to, request, reply.await) });
     }
 }

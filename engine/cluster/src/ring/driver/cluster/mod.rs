@@ -1,4 +1,4 @@
-//! The cluster as this node knows it: the map, the other members, the leaders of ranges, and messages to other nodes.
+//! This node's cluster state: the cluster map, the other members, range leaders, and messaging to other nodes.
 
 pub mod leaders;
 mod members;
@@ -19,23 +19,23 @@ use super::Env;
 use super::requests::Requests;
 use crate::ring::health::Condition;
 use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::meta::Map;
+use crate::ring::meta::ClusterMap;
 use leaders::Leaders;
-use members::Member;
+use members::MemberState;
 use slack::Slack;
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
 use view::View;
 
-/// What this node knows of the cluster, and its way to the other nodes.
+/// Tracks the cluster's state, and sends messages to the other nodes.
 pub struct Cluster<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
-    /// The newest map. The view has it a moment later, once the shards know it.
-    map: Mutex<Option<Arc<Map>>>,
+    /// The newest cluster map. The view gets it slightly later, after the shards.
+    map: Mutex<Option<Arc<ClusterMap>>>,
     view: ArcSwap<View>,
     condition: Mutex<Condition>,
     leaders: Leaders,
-    members: Mutex<SortedMap<NodeId, Member>>,
+    members: Mutex<SortedMap<NodeId, MemberState>>,
     /// The smallest quota that another member has announced, whether or not it is up now.
     smallest_quota: AtomicU64,
     slack: Mutex<Slack>,
@@ -48,13 +48,13 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         Self {
             env: Arc::clone(env),
             map: Mutex::default(),
-            view: ArcSwap::from_pointee(View::unknown(env.id)),
+            view: ArcSwap::from_pointee(View::empty(env.id)),
             condition: Mutex::default(),
             leaders: Leaders::default(),
             members: Mutex::default(),
             smallest_quota: AtomicU64::new(u64::MAX),
             slack: Mutex::default(),
-            // A random start keeps the request numbers of this process apart from those of earlier ones.
+            // A random start keeps this process's request IDs distinct from those of earlier processes.
             requests: Mutex::new(Requests::new(env.runtime.seed() >> 2)),
         }
     }
@@ -64,11 +64,11 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         self.view.load()
     }
 
-    pub fn map(&self) -> Option<Arc<Map>> {
+    pub fn map(&self) -> Option<Arc<ClusterMap>> {
         self.map.lock().clone()
     }
 
-    /// The version of the map; 0 for none.
+    /// Returns the cluster map's version, or 0 if there is no map.
     pub fn map_version(&self) -> u64 {
         self.map.lock().as_ref().map_or(0, |map| map.version)
     }
@@ -78,7 +78,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         self.view().is_single_node()
     }
 
-    /// The semantics that every member knows: commands of later ones must not reach a log or another node.
+    /// Returns the semantics version that all members support. Commands of later versions must not reach a log or another
+    /// node.
     pub fn semantics(&self) -> u8 {
         match &self.view().map {
             Some(map) => map.semantics,
@@ -86,13 +87,14 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         }
     }
 
-    /// Whether every member knows semantics 4, which introduced calls, memory quotas and eviction.
+    /// Whether every member supports semantics 4, which introduced calls, memory quotas and eviction.
     pub fn is_upgraded(&self) -> bool {
         self.semantics() >= 4
     }
 
-    /// Whether a map has the other mode. It is then that of another cluster, whose replicas this store would misread.
-    pub fn is_foreign(&self, map: &Map) -> bool {
+    /// Whether a cluster map has a different mode. It then belongs to another cluster, whose replicas this store would
+    /// misread.
+    pub fn is_foreign(&self, map: &ClusterMap) -> bool {
         let is_foreign = map.mode != self.env.mode;
         if is_foreign {
             tracing::warn!(
@@ -104,33 +106,33 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         is_foreign
     }
 
-    /// Adopts a map if it is newer than the one known, and returns whether it is. `time_of_keys` dates the archive's
-    /// record of changed libraries.
-    pub fn adopt(&self, map: &Map, time_of_keys: impl FnOnce() -> u64) -> bool {
-        let mut known = self.map.lock();
-        if self.is_foreign(map) || map.version <= known.as_ref().map_or(0, |map| map.version) {
+    /// Adopts a cluster map if it is newer than the current one, and returns whether it was adopted. `time_of_keys`
+    /// timestamps library changes in the archive.
+    pub fn adopt(&self, map: &ClusterMap, time_of_keys: impl FnOnce() -> u64) -> bool {
+        let mut current = self.map.lock();
+        if self.is_foreign(map) || map.version <= current.as_ref().map_or(0, |map| map.version) {
             return false;
         }
-        *known = Some(Arc::new(map.clone()));
+        *current = Some(Arc::new(map.clone()));
         self.set_members(map);
-        // The lock is held, so that the transport learns maps in their order.
-        self.env.transport.learn(map);
+        // Keep the lock, so that the transport receives maps in order.
+        self.env.transport.on_map_change(map);
         let libraries = map.libraries.values().cloned().collect();
         (self.env.store.archiver()).set_libraries(libraries, time_of_keys);
         true
     }
 
-    /// The other node to ask about a range after `tries` failed attempts. The likeliest comes first.
-    pub fn next_holder(&self, range: RangeId, tries: usize) -> Option<NodeId> {
+    /// Returns the next peer to try for a range after `attempts` failures, starting with the likeliest leader.
+    pub fn next_candidate(&self, range: RangeId, attempts: usize) -> Option<NodeId> {
         let view = self.view();
         let route = view.routes.get(range as usize).copied();
-        let holders = (view.map.iter()).flat_map(|map| map.wanted(range).0.into_owned());
+        let replicas = (view.map.iter()).flat_map(|map| map.target_placement(range).0.into_owned());
         let mut nodes: Vec<NodeId> = Vec::new();
-        for node in route.into_iter().chain(holders) {
-            if node != self.env.id && !view.silent.contains(&node) && !nodes.contains(&node) {
+        for node in route.into_iter().chain(replicas) {
+            if node != self.env.id && !view.unreachable.contains(&node) && !nodes.contains(&node) {
                 nodes.push(node);
             }
         }
-        nodes.get(tries % nodes.len().max(1)).copied()
+        nodes.get(attempts % nodes.len().max(1)).copied()
     }
 }

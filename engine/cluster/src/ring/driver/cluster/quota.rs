@@ -1,28 +1,28 @@
-//! The memory quota that new entries state. Every replica applies them, so it is that of the smallest member.
+//! The memory quota recorded in new entries. Every replica applies them, so it is the smallest quota of any member.
 //!
-//! Members announce their quotas with their heartbeats. One that has not been heard from yet, or that has restarted
-//! with less memory, may have to apply an entry with a larger quota. It then exceeds its budget for that entry, which
-//! does not justify a change of the map at every start.
+//! Members announce their quotas in heartbeats. A member that has not announced one yet, or has restarted with less memory,
+//! may have to apply an entry with a larger quota. It then exceeds its budget for that entry, which is too minor to justify
+//! a cluster map change at every start.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::Cluster;
-use crate::ring::node::Said;
+use crate::ring::mux::PeerMessage;
 use trilith_redis::command::{Bounds, METERED_SINCE, Quota};
 use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
     fn cluster_quota(&self) -> Quota {
         let others = self.smallest_quota.load(Relaxed);
-        Quota::Memory(self.env.store.command_bytes().min(others))
+        Quota::Memory(self.env.store.max_command_bytes().min(others))
     }
 
-    /// What new entries state; `None` while some member knows neither collections nor databases.
+    /// Returns the bounds to record in new entries, or `None` while a member supports neither collections nor databases.
     pub fn bounds(&self) -> Option<Bounds> {
         let semantics = self.semantics();
         let quota = match semantics {
             METERED_SINCE.. => self.cluster_quota(),
-            3 => Quota::SavedBytes(self.env.store.entry_bytes()),
+            3 => Quota::SavedBytes(self.env.store.max_entry_bytes()),
             _ => return None,
         };
         Some(Bounds {
@@ -31,13 +31,13 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         })
     }
 
-    /// The bounds of what runs on an overlay, and is logged as its effects.
+    /// Returns the bounds for commands that run on an overlay and are logged as effects.
     pub fn overlay_bounds(&self) -> Bounds {
         let semantics = self.semantics();
         let quota = match semantics {
             METERED_SINCE.. => self.cluster_quota(),
-            // An older member stops at an entry that its memtable cannot hold.
-            _ => Quota::Memory(self.env.store.entry_bytes() as u64),
+            // An older member stops on an entry that does not fit in its memtable.
+            _ => Quota::Memory(self.env.store.max_entry_bytes() as u64),
         };
         Bounds {
             semantics,
@@ -45,8 +45,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         }
     }
 
-    /// The announcement of this node's quota, if every member can read it.
-    pub(super) fn own_quota(&self, semantics: u8) -> Option<Said> {
-        (semantics >= METERED_SINCE).then(|| Said::Quota(self.env.store.command_bytes()))
+    /// Returns the message that announces this node's quota, if every member can decode it.
+    pub(super) fn quota_message(&self, semantics: u8) -> Option<PeerMessage> {
+        (semantics >= METERED_SINCE).then(|| PeerMessage::Quota(self.env.store.max_command_bytes()))
     }
 }

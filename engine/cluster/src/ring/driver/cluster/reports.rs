@@ -1,93 +1,100 @@
-//! The health reports that members exchange, and what follows from them: who reaches whom, and who may lead.
+//! The health reports that members exchange, from which reachability and eligibility for leadership are derived.
 
 use std::sync::Arc;
 
 use super::Cluster;
-use super::leaders::Peers;
-use super::members::{Member, Received};
+use super::leaders::PeerHealth;
+use super::members::{MemberState, ReceivedReport};
 use crate::ring::health::{Condition, HealthReport};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::lineage::WalPosition;
-use crate::ring::meta::Map;
-use crate::ring::node::PeerClock;
-use crate::ring::replica::{Mutation, Standing};
+use crate::ring::meta::ClusterMap;
+use crate::ring::mux::PeerClock;
+use crate::ring::replica::{Eligibility, Mutation};
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{Runtime, Storage};
 
-impl Member {
+impl MemberState {
     fn condition(&self) -> Option<Condition> {
-        Some(self.received.as_ref()?.report.condition)
+        Some(self.last_report.as_ref()?.report.condition)
     }
 
-    /// Forgets the member's process, because another one has started.
-    fn end_process(&mut self) {
+    /// Discards the last report after the member has restarted.
+    fn on_restart(&mut self) {
         let is_planned = self.condition() == Some(Condition::Stopping);
-        self.probation.note_absent(!is_planned);
-        self.received = None;
+        self.probation.record_absent(!is_planned);
+        self.last_report = None;
     }
 }
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
-    /// This node's condition, as it was last decided.
+    /// Returns this node's most recently assessed condition.
     pub fn condition(&self) -> Condition {
         *self.condition.lock()
     }
 
-    /// Sets the condition that this node reports. A stop is final. Returns whether it has changed.
+    /// Sets the condition that this node reports, and returns whether it changed. `Stopping` is final.
     pub fn set_condition(&self, condition: Condition) -> bool {
-        let mut own = self.condition.lock();
-        *own != Condition::Stopping && std::mem::replace(&mut *own, condition) != condition
+        let mut current = self.condition.lock();
+        *current != Condition::Stopping && std::mem::replace(&mut *current, condition) != condition
     }
 
-    /// Records a node's report. Returns whether its process or its condition is news.
-    pub fn note_report(&self, from: NodeId, report: HealthReport) -> bool {
+    /// Records a node's report. Returns whether the node has restarted or its condition has changed.
+    pub fn record_report(&self, from: NodeId, report: HealthReport) -> bool {
         let mut members = self.members.lock();
         let Some(member) = members.get_mut(&from) else {
-            self.leaders.add_listener(from);
+            self.leaders.add_non_member(from);
             return false;
         };
-        match member.received.as_ref().map(|it| &it.report) {
-            Some(last) if last.run != report.run => member.end_process(),
+        match member.last_report.as_ref().map(|received| &received.report) {
+            Some(last) if last.run != report.run => member.on_restart(),
             Some(last) if last.monotonic_ms > report.monotonic_ms => return false,
             _ => {}
         }
-        let is_news = member.condition() != Some(report.condition);
-        member.received = Some(Received {
+        let has_changed = member.condition() != Some(report.condition);
+        member.last_report = Some(ReceivedReport {
             report: Arc::new(report),
             at_ms: self.env.now_ms(),
         });
-        is_news
+        has_changed
     }
 
     /// Records that a new process of a member has connected.
-    pub fn note_restart(&self, node: NodeId) {
+    pub fn record_restart(&self, node: NodeId) {
         if let Some(member) = self.members.lock().get_mut(&node) {
-            member.end_process();
+            member.on_restart();
         }
     }
 
     /// The reports of the members that are reachable now. Members of older versions send none.
     pub fn reports(&self) -> SortedMap<NodeId, Arc<HealthReport>> {
-        let since_ms = self.env.now_ms().saturating_sub(self.silence_ms());
+        let since_ms = self
+            .env
+            .now_ms()
+            .saturating_sub(self.unreachable_timeout_ms());
         let members = self.members.lock();
         let current = members.iter().filter_map(|(&node, member)| {
-            let received = member.received.as_ref().filter(|it| it.at_ms > since_ms)?;
-            (!self.env.transport.is_cut(node)).then(|| (node, Arc::clone(&received.report)))
+            let received = member
+                .last_report
+                .as_ref()
+                .filter(|last| last.at_ms > since_ms)?;
+            (!self.env.transport.is_disconnected(node))
+                .then(|| (node, Arc::clone(&received.report)))
         });
         current.collect()
     }
 
-    /// For how long no member has reached this one, while a majority has reported here.
-    pub fn unreached_for_ms(&self, node: NodeId) -> Option<u64> {
-        let since_ms = self.members.lock().get(&node)?.unreached_since_ms?;
+    /// Returns how long no member has been able to reach `node`, while this node had reports from a majority.
+    pub fn unreachable_for_ms(&self, node: NodeId) -> Option<u64> {
+        let since_ms = self.members.lock().get(&node)?.unreachable_since_ms?;
         Some(self.env.now_ms().saturating_sub(since_ms))
     }
 
-    /// The voters that are unreachable or no longer members, according to the leaders. `None` while some range has no
-    /// leader that reports here.
+    /// Returns the voters that the leaders report as unreachable or no longer members. Returns `None` unless every range
+    /// has a leader that reports to this node.
     pub fn absent_voters(&self) -> Option<SortedSet<NodeId>> {
         let (map, reports) = (self.map()?, self.reports());
-        let (led, mut absent) = self.leaders.own();
+        let (led, mut absent) = self.leaders.last_announced();
         let mut led: SortedSet<RangeId> = led.into_iter().collect();
         for (node, member) in self.members.lock().iter() {
             if let Some(report) = reports.get(node) {
@@ -99,24 +106,29 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         (led.len() > map.table.rows().len()).then(|| absent.into_iter().collect())
     }
 
-    /// Updates what is remembered of each member's failures.
-    pub(super) fn review_members(&self, map: &Map, silent: &SortedSet<NodeId>) -> Peers {
+    /// Updates each member's reachability and probation, and returns their health.
+    pub(super) fn assess_members(
+        &self,
+        map: &ClusterMap,
+        unreachable: &SortedSet<NodeId>,
+    ) -> PeerHealth {
         let (now_ms, reports) = (self.env.now_ms(), self.reports());
-        // A node that is cut off itself would blame all others.
-        let is_heard = |node: &NodeId| *node == self.env.id || reports.contains_key(node);
-        let has_majority = 2 * map.active().filter(is_heard).count() > map.active().count();
+        // Require a majority, as a partitioned node would otherwise count all others as failed.
+        let has_reported = |node: &NodeId| *node == self.env.id || reports.contains_key(node);
+        let has_majority = 2 * map.active().filter(has_reported).count() > map.active().count();
         let is_stalled = self.condition() == Condition::Stalled;
-        let mut peers = Peers::default();
+        let mut peers = PeerHealth::default();
         for (&node, member) in self.members.lock().iter_mut() {
-            let is_reached = is_heard(&node) || reports.values().any(|it| it.reaches(node));
-            let since_ms = member.unreached_since_ms.or(Some(now_ms));
-            member.unreached_since_ms = since_ms.filter(|_| has_majority && !is_reached);
+            let is_reachable =
+                has_reported(&node) || reports.values().any(|report| report.reaches(node));
+            let since_ms = member.unreachable_since_ms.or(Some(now_ms));
+            member.unreachable_since_ms = since_ms.filter(|_| has_majority && !is_reachable);
 
             let condition = member.condition();
-            if silent.contains(&node) || condition.is_some_and(|it| !it.is_fit()) {
+            if unreachable.contains(&node) || condition.is_some_and(|reported| !reported.is_fit()) {
                 let is_failure = has_majority && condition != Some(Condition::Stopping);
-                member.probation.note_absent(is_failure);
-            } else if condition.is_some() && member.probation.note_fit(now_ms) {
+                member.probation.record_absent(is_failure);
+            } else if condition.is_some() && member.probation.record_fit(now_ms) {
                 tracing::warn!(
                     node = %format_args!("{node:016x}"),
                     failures = member.probation.failures,
@@ -124,22 +136,29 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
                     "member has failed repeatedly, and has to stay up for a while before it gets its ranges back"
                 );
             }
-            let skips = self.env.options.ring.breaks(Mutation::SkipProbation);
-            let is_waiting = member.probation.is_waiting(now_ms) && !skips;
-            peers.add(node, member, is_waiting, !silent.contains(&node));
-            let is_linked = || reports.get(&node).is_some_and(|it| it.reaches(self.env.id));
-            if is_stalled && is_reached && condition.is_some_and(Condition::is_fit) && !is_linked()
+            let skips_probation = self.env.options.ring.has_mutation(Mutation::SkipProbation);
+            let is_waiting = member.probation.is_waiting(now_ms) && !skips_probation;
+            peers.add(node, member, is_waiting, !unreachable.contains(&node));
+            let reaches_this_node = || {
+                reports
+                    .get(&node)
+                    .is_some_and(|report| report.reaches(self.env.id))
+            };
+            if is_stalled
+                && is_reachable
+                && condition.is_some_and(Condition::is_fit)
+                && !reaches_this_node()
             {
-                peers.standings.insert(node, Standing::Detached);
+                peers.statuses.insert(node, Eligibility::Detached);
             }
         }
         peers
     }
 
-    /// This node's report.
+    /// Builds this node's health report.
     pub(super) fn report(
         &self,
-        reaches: Vec<(NodeId, u64)>,
+        reachable: Vec<(NodeId, u64)>,
         absent_voters: Vec<NodeId>,
     ) -> HealthReport {
         let (written, synced) = self.env.store.ranges().log_positions();
@@ -148,28 +167,37 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             monotonic_ms: self.env.now_ms(),
             condition: self.condition(),
             position: WalPosition { written, synced },
-            reaches,
+            reaches: reachable,
             absent_voters,
         }
     }
 }
 
-impl Peers {
-    fn add(&mut self, node: NodeId, member: &Member, is_on_probation: bool, is_reachable: bool) {
-        let standing = match member.condition() {
-            Some(Condition::Stalled | Condition::ReadOnly) => Standing::Unwritable,
-            Some(condition) if !condition.is_fit() => Standing::Unfit,
-            _ if is_on_probation => Standing::OnProbation,
-            _ => Standing::Fit,
+impl PeerHealth {
+    fn add(
+        &mut self,
+        node: NodeId,
+        member: &MemberState,
+        is_on_probation: bool,
+        is_reachable: bool,
+    ) {
+        let status = match member.condition() {
+            Some(Condition::Stalled | Condition::ReadOnly) => Eligibility::Unwritable,
+            Some(condition) if !condition.is_fit() => Eligibility::Unfit,
+            _ if is_on_probation => Eligibility::OnProbation,
+            _ => Eligibility::Fit,
         };
-        if standing != Standing::Fit {
-            self.standings.insert(node, standing);
+        if status != Eligibility::Fit {
+            self.statuses.insert(node, status);
         }
-        let token = member.received.as_ref().map_or(0, |it| it.report.run.token);
+        let token = member
+            .last_report
+            .as_ref()
+            .map_or(0, |received| received.report.run.token);
         if is_reachable {
-            self.reaches.push((node, token));
+            self.reachable.push((node, token));
         }
-        if let Some(Received { report, at_ms }) = &member.received {
+        if let Some(ReceivedReport { report, at_ms }) = &member.last_report {
             let clock = PeerClock {
                 token,
                 sent_ms: report.monotonic_ms,

@@ -1,32 +1,34 @@
 //! Extends timeouts while large values are in transit (rule 7).
 //!
-//! Heartbeats wait while such a value is copied, sent and stored. An election would discard the write, and its retry
-//! would cause the next one. So the sender first asks every member for *slack*, in proportion to the size.
+//! Heartbeats are delayed while such a value is copied, sent and stored. An election would discard the write, and its retry
+//! would cause another election. The sender therefore first requests *slack* from every member: a timeout extension in
+//! proportion to the size.
 
 use parking_lot::Mutex;
 
 use trilith_store::sorted::SortedMap;
 
-/// Less than this is transferred well within an election timeout.
-pub const LARGE_BYTES: usize = 4 << 20;
+/// Smaller transfers complete well within an election timeout.
+pub const LARGE_TRANSFER_BYTES: usize = 4 << 20;
 const MAX_SLACK_MS: u64 = 30_000;
-/// A leader's silence is put down to a transfer if it begins at most this long before the request for slack,
-const SILENCE_BEFORE_MS: u64 = 200;
-/// or this long after it.
-const SILENCE_AFTER_MS: u64 = 500;
-/// Clients' requests wait this much longer than the followers, so that they outlast the election.
-const ELECTION_MS: u64 = 2_000;
+/// A leader's silence is attributed to a transfer if it starts at most this long before the slack request.
+const WINDOW_BEFORE_MS: u64 = 200;
+/// A leader's silence is attributed to a transfer if it starts at most this long after the slack request.
+const WINDOW_AFTER_MS: u64 = 500;
+/// Client requests wait this much longer than followers, so that they outlast an election.
+const ELECTION_MARGIN_MS: u64 = 2_000;
 
-/// The slack that this node grants and needs. Amounts do not add up, so steady large writes cannot hide a failure.
+/// The timeout extensions that this node grants and needs. They do not accumulate, so continuous large writes cannot mask a
+/// failure.
 #[derive(Default)]
 pub struct Slack {
-    /// For each amount, the period in which a silence may begin.
+    /// For each extension, the time window in which a leader's silence must start to qualify.
     granted: SortedMap<u64, (u64, u64)>,
     /// The sizes of the large writes that this node's clients wait for.
     pub writes: Vec<usize>,
 }
 
-/// A large write in progress. Its slack is renewed until this is dropped.
+/// A large write in progress. Its timeout extension is renewed until the guard is dropped.
 pub struct LargeWrite<'a> {
     pub(super) slack: &'a Mutex<Slack>,
     pub(super) bytes: usize,
@@ -44,21 +46,22 @@ impl Drop for LargeWrite<'_> {
 impl Slack {
     pub fn grant(&mut self, slack_ms: u64, now_ms: u64) {
         let slack_ms = slack_ms.min(MAX_SLACK_MS);
-        let from_ms = now_ms.saturating_sub(SILENCE_BEFORE_MS);
+        let from_ms = now_ms.saturating_sub(WINDOW_BEFORE_MS);
         let period = self.granted.entry(slack_ms).or_insert((from_ms, 0));
-        period.1 = now_ms + SILENCE_AFTER_MS;
+        period.1 = now_ms + WINDOW_AFTER_MS;
     }
 
-    /// How much longer leaders and clients' requests wait.
+    /// Returns the current extension of leaders' and client requests' timeouts.
     pub fn current_ms(&mut self, now_ms: u64) -> u64 {
-        (self.granted).retain(|slack_ms, (_, to_ms)| now_ms < *to_ms + slack_ms + ELECTION_MS);
+        (self.granted)
+            .retain(|slack_ms, (_, to_ms)| now_ms < *to_ms + slack_ms + ELECTION_MARGIN_MS);
         self.granted.keys().copied().max().unwrap_or(0)
     }
 
-    /// How much longer followers wait for a leader that was last heard at this time.
-    pub fn for_silence_since(&self, heard_ms: u64) -> u64 {
+    /// Returns the extension of followers' timeouts for a leader last seen at `last_seen_ms`.
+    pub fn for_silence_since(&self, last_seen_ms: u64) -> u64 {
         let granted = self.granted.iter();
-        let covering = granted.filter(|(_, period)| (period.0..=period.1).contains(&heard_ms));
+        let covering = granted.filter(|(_, period)| (period.0..=period.1).contains(&last_seen_ms));
         covering.map(|(&slack_ms, _)| slack_ms).max().unwrap_or(0)
     }
 }

@@ -1,46 +1,46 @@
-//! What a node reports of the cluster, to clients that look for a key and to operators.
+//! The view of the cluster that a node uses to route clients and reports to operators.
 
 use crate::ring::health::Condition;
 use crate::ring::ids::NodeId;
-use crate::ring::meta::Map;
-use crate::ring::node::Progress;
+use crate::ring::meta::ClusterMap;
+use crate::ring::mux::MoveProgress;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-/// What a node knows of the cluster at one moment.
+/// An immutable snapshot of a node's cluster state.
 #[derive(Clone, Debug)]
 pub struct View {
-    /// The node.
+    /// This node's ID.
     pub me: NodeId,
-    /// The newest map; `None` before the first is known.
-    pub map: Option<Map>,
-    /// For each range the node that clients should ask: its leader, if known, otherwise the first holder in the map
-    /// that is not silent. Empty without a map.
+    /// The newest cluster map; `None` until the first one arrives.
+    pub map: Option<ClusterMap>,
+    /// The node that clients should contact for each range: its leader if known, otherwise its first reachable replica in
+    /// the cluster map. Empty without a map.
     pub routes: Vec<NodeId>,
-    /// For each range whether that node is known to be its leader. Clients are redirected to no other: two nodes that
-    /// only guess might name each other.
-    pub led: Vec<bool>,
-    /// Members that were not heard from for longer than an election takes.
-    pub silent: SortedSet<NodeId>,
+    /// For each range, whether its route is a known leader. Clients are redirected only to known leaders, as two nodes that
+    /// guess could redirect to each other.
+    pub has_leader: Vec<bool>,
+    /// Members that have been silent for longer than an election takes.
+    pub unreachable: SortedSet<NodeId>,
     /// The conditions that this node and the reachable members have reported. Members of older versions report none.
     pub conditions: SortedMap<NodeId, Condition>,
-    /// Members that have failed repeatedly, and do not get their ranges back yet.
+    /// Members that have failed repeatedly and may not regain leadership yet.
     pub on_probation: Vec<NodeId>,
-    /// How far this node's ranges are from where the map wants them.
-    pub progress: Progress,
+    /// The progress of this node's ranges towards the placement in the cluster map.
+    pub progress: MoveProgress,
 }
 
 impl View {
-    /// The view of a node that knows nothing yet.
-    pub(super) fn unknown(me: NodeId) -> Self {
+    /// Creates the view of a node that has no cluster map yet.
+    pub(super) fn empty(me: NodeId) -> Self {
         Self {
             me,
             map: None,
             routes: Vec::new(),
-            led: Vec::new(),
-            silent: SortedSet::new(),
+            has_leader: Vec::new(),
+            unreachable: SortedSet::new(),
             conditions: SortedMap::new(),
             on_probation: Vec::new(),
-            progress: Progress::default(),
+            progress: MoveProgress::default(),
         }
     }
 

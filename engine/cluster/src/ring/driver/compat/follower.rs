@@ -1,7 +1,8 @@
-//! Scripts and watches during an upgrade, while a leader may run 0.1.0 (semantics 3), which serves no calls.
+//! Scripts and watches during an upgrade, while a leader may run 0.1.0 (semantics 3), which does not serve calls.
 //!
-//! A follower then runs its own clients' scripts, and its entry carries their read set. If any of that has changed at
-//! apply, the entry has no effect and they run again, while this node holds back its clients' writes to the range.
+//! A follower then runs its own clients' scripts, and logs their read set in the entry. If the read set has changed at
+//! apply time, the entry has no effect, and the scripts are retried while this node pauses its clients' writes to the
+//! range.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -9,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 
 use crate::ring::driver::executor::job::{JobBatch, Progress};
-use crate::ring::driver::response::{ATOMIC_LIMIT, Abort, MAX_ATOMIC_BYTES, RETRY, into_reply};
+use crate::ring::driver::response::{ATOMIC_LIMIT, JobError, MAX_ATOMIC_BYTES, RETRY, into_reply};
 use crate::ring::driver::rounds::retry::QUORUM_TIMEOUT_MS;
 use crate::ring::driver::{
     Cluster, Consistency, Env, Executor, Failure, Handles, Kind, Logs, Op, Response, Rounds,
@@ -20,10 +21,10 @@ use crate::ring::ids::RangeId;
 use trilith_redis::command::{Command, Reply, conditional_payload};
 use trilith_store::{Runtime, Storage};
 
-/// Holds back writes to a range until it is dropped.
-struct Pause<'a>(&'a AtomicUsize);
+/// Pauses this node's writes to a range until it is dropped.
+struct PauseGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Pause<'_> {
+impl Drop for PauseGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
     }
@@ -37,7 +38,7 @@ pub struct FollowerScripts<S: Storage, R: Runtime> {
     logs: Arc<Logs<S, R>>,
     rounds: Arc<Rounds<S, R>>,
     watches: Arc<Watches<S, R>>,
-    /// For each range, the number of batches for which this node's writes wait.
+    /// For each range, the number of job batches that are pausing this node's writes.
     pauses: Vec<AtomicUsize>,
 }
 
@@ -58,34 +59,36 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
         }
     }
 
-    /// Waits a while for the scripts that writes to the ranges of these operations have made void.
+    /// Waits, up to a timeout, while the ranges that `ops` write to are paused for a script's retry.
     pub async fn await_scripts(&self, ops: &[Op<'_>]) {
         let is_paused = |op: &Op<'_>| self.pauses[op.range as usize].load(Relaxed) > 0;
-        let waits = || ops.iter().any(|op| op.kind == Kind::Write && is_paused(op));
+        let must_wait = || ops.iter().any(|op| op.kind == Kind::Write && is_paused(op));
         let deadline_ms = self.env.now_ms() + QUORUM_TIMEOUT_MS;
-        self.env.wait_while(deadline_ms, waits).await;
+        self.env.wait_while(deadline_ms, must_wait).await;
     }
 
-    /// Whether a command for an overlay has to go through [`Self::log_watched`] instead.
+    /// Whether a command routed to an overlay must use [`Self::log_watched`] instead.
     pub fn must_log(&self, command: &Command) -> bool {
         !self.cluster.is_upgraded() && command.first_script().is_none()
     }
 
-    /// Logs a transaction with watches as a command, which every version can apply. Its fingerprints are checked then.
+    /// Logs a transaction with watches as a command, which every version can apply. Its fingerprints are checked at apply
+    /// time.
     pub async fn log_watched(
         &self,
         range: RangeId,
         command: &Command,
-        how: Consistency,
+        consistency: Consistency,
     ) -> Response {
         self.await_scripts(&[Op::write(range, Bytes::new())]).await;
         match self.watches.are_intact(command) {
-            true => self.rounds.run_on(range, command, how).await,
+            true => self.rounds.run_on(range, command, consistency).await,
             false => Ok(Reply::NullArray),
         }
     }
 
-    /// A node that has forwarded a job has a newer map than this one, and relies on the leader's receipt.
+    /// Whether the batch must run on this follower. Forwarded jobs never do: their sender has a newer cluster map, and
+    /// relies on the leader's receipt.
     pub fn must_run(&self, batch: JobBatch<'_>, range: RangeId) -> bool {
         !self.cluster.is_upgraded()
             && !self.shards.leads(range)
@@ -97,51 +100,55 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
         executor: &Executor<S, R>,
         batch: JobBatch<'_>,
         range: RangeId,
-    ) -> Result<Vec<Progress>, Abort> {
+    ) -> Result<Vec<Progress>, JobError> {
         if let Some(progress) = self.try_run(executor, batch, range).await? {
             return Ok(progress);
         }
         let _turn = executor.take_turn(batch.first()).await;
-        let pause = Pause(self.pauses.get(range as usize).ok_or(RETRY)?);
+        let pause = PauseGuard(self.pauses.get(range as usize).ok_or(RETRY)?);
         pause.0.fetch_add(1, Relaxed);
-        // An entry without an effect: once it is applied, so are the writes that were under way.
+        // A no-op entry as a barrier: once it is applied, so are all in-flight writes.
         let barrier = self.log_conditional(range, conditional_payload(&[], None), 0);
         barrier.await.map_err(|_| Failure::NoLeader)?;
         self.try_run(executor, batch, range).await?.ok_or(RETRY)
     }
 
-    /// `None` if something that the scripts have read has changed.
+    /// Runs the batch once. Returns `None` if the scripts' read set has changed.
     async fn try_run(
         &self,
         executor: &Executor<S, R>,
         batch: JobBatch<'_>,
         range: RangeId,
-    ) -> Result<Option<Vec<Progress>>, Abort> {
-        let level = ReadLevel::Strong { at_least: 0 };
+    ) -> Result<Option<Vec<Progress>>, JobError> {
+        let level = ReadLevel::Strong { min_replicas: 0 };
         (self.logs.read_barrier(range, level).await).or(Err(RETRY))?;
         let now_ms = self.logs.time_of(range);
-        let mut ran = executor.run(batch, now_ms, Some(range)).await?;
-        let read_set = ran.read_set.unwrap_or_default();
-        let effects = ran.effects.payloads.remove(&range);
-        if !ran.effects.has_read || (read_set.is_empty() && effects.is_none()) {
-            return Ok(Some(ran.progress));
+        let mut output = executor.run(batch, now_ms, Some(range)).await?;
+        let read_set = output.read_set.unwrap_or_default();
+        let effects = output.effects.payloads.remove(&range);
+        if !output.effects.has_read || (read_set.is_empty() && effects.is_none()) {
+            return Ok(Some(output.progress));
         }
-        // Also where nothing is written: only the log confirms that what was read is the newest.
+        // Log read-only scripts too: only the log confirms that their reads were current.
         let payload = conditional_payload(&read_set, effects.as_deref());
-        let holds = self.log_conditional(range, payload, batch.consistency().w);
-        Ok(holds.await?.then_some(ran.progress))
+        let is_valid = self.log_conditional(range, payload, batch.consistency().w);
+        Ok(is_valid.await?.then_some(output.progress))
     }
 
-    /// Returns whether the entry's read set held.
+    /// Logs a conditional entry, and returns whether its read set was unchanged.
     async fn log_conditional(&self, range: RangeId, payload: Bytes, w: u8) -> Result<bool, Reply> {
         if payload.len() > MAX_ATOMIC_BYTES {
             return Err(ATOMIC_LIMIT);
         }
-        let how = Consistency {
+        let consistency = Consistency {
             w,
             ..Consistency::default()
         };
-        match into_reply(self.rounds.run_one(Op::write(range, payload), how).await) {
+        match into_reply(
+            self.rounds
+                .run_one(Op::write(range, payload), consistency)
+                .await,
+        ) {
             reply if reply.is_error() => Err(reply),
             reply => Ok(reply == Reply::OK),
         }

@@ -1,5 +1,5 @@
-//! What exists only for rolling upgrades. Each module names the last release that needs it.
+//! Code needed only for rolling upgrades. Each module names the last release that needs it.
 //!
-//! Elsewhere the driver only withholds what an older member cannot decode, and asks `Cluster::semantics` for that.
+//! Elsewhere, the driver only checks `Cluster::semantics` to avoid sending what an older member cannot decode.
 
 pub mod follower;

@@ -1,4 +1,4 @@
-//! A client's commands that are yet to be answered.
+//! A client's pending commands.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -6,33 +6,32 @@ use std::pin::Pin;
 use crate::ring::driver::Response;
 use trilith_redis::command::{Command, Task};
 
-/// Commands for [`Driver::execute_some`](crate::ring::driver::Driver::execute_some), which removes those that it answers.
+/// Commands for [`Driver::execute_some`](crate::ring::driver::Driver::execute_some), which removes them as they complete.
 #[derive(Default)]
-pub struct Batch {
+pub struct CommandBatch {
     pub(super) commands: Vec<Command>,
-    /// The first commands, if they have their position in the log already.
-    pub(super) executed: VecDeque<Executed>,
-    /// The last time at which the client was known to be connected, if it is watched.
+    /// The results of the leading commands that are already ordered in the log.
+    pub(super) pending_results: VecDeque<PendingResult>,
+    /// The last time that the client was known to be connected; `None` if its connection is not monitored.
     pub(super) connected_ms: Option<u64>,
-    /// The client hung up during an outage.
+    /// Whether the client disconnected during an outage.
     pub(super) is_abandoned: bool,
 }
 
-/// A command that has its position in the log.
-pub(super) enum Executed {
+/// The result of a command that is already ordered in the log.
+pub(super) enum PendingResult {
     Done(Response),
-    /// A read that has pinned its state. It runs once there is room for its reply.
+    /// A read that has pinned its state. It runs once the backlog has capacity for its reply.
     Read(Pin<Box<dyn Task<Response>>>),
 }
 
-impl Batch {
-    /// Adds a command at the end.
+impl CommandBatch {
     #[inline]
     pub fn push(&mut self, command: Command) {
         self.commands.push(command);
     }
 
-    /// Whether all commands have been answered.
+    /// Whether no commands are pending.
     pub fn is_empty(&self) -> bool {
         self.commands.is_empty()
     }
@@ -49,23 +48,23 @@ impl Batch {
         self.commands.iter().any(Command::is_write)
     }
 
-    /// The memory of the replies that are known, and wait for those of earlier commands.
-    pub fn held_bytes(&self) -> usize {
-        let bytes = |executed: &Executed| match executed {
-            Executed::Done(Ok(reply)) => reply.held_bytes(),
+    /// Returns the memory used by completed replies that wait for those of earlier commands.
+    pub fn buffered_bytes(&self) -> usize {
+        let bytes = |result: &PendingResult| match result {
+            PendingResult::Done(Ok(reply)) => reply.held_bytes(),
             _ => 0,
         };
-        self.executed.iter().map(bytes).sum()
+        self.pending_results.iter().map(bytes).sum()
     }
 
-    /// Frees the memory for more than `len` commands.
+    /// Releases the capacity beyond `len` commands.
     pub fn shrink_to(&mut self, len: usize) {
         self.commands.shrink_to(len);
-        self.executed.shrink_to(len);
+        self.pending_results.shrink_to(len);
     }
 }
 
-impl FromIterator<Command> for Batch {
+impl FromIterator<Command> for CommandBatch {
     fn from_iter<I: IntoIterator<Item = Command>>(commands: I) -> Self {
         Self {
             commands: commands.into_iter().collect(),

@@ -1,4 +1,5 @@
-//! Executes a client's batch in order, each run of commands by its [`Route`]. Every command enters the driver here.
+//! Executes a client's batch in order, running consecutive commands according to their [`Route`]. Every command enters the
+//! driver here.
 
 pub mod batch;
 #[cfg(any(test, feature = "mutations"))]
@@ -14,12 +15,12 @@ use super::{
     Keyspace, Logs, Response, Rounds, Shards,
 };
 use crate::ring::replica::Mutation;
-use batch::{Batch, Executed};
+use batch::{CommandBatch, PendingResult};
 use trilith_redis::command::{Command, Encoder, Reply};
 use trilith_store::{Error, Runtime, Storage};
 
-/// The reply of a node that has stopped; clients of a cluster then look for another one.
-fn has_stopped(error: &Error) -> Reply {
+/// Builds the error reply of a stopped node, which makes cluster clients try another node.
+fn stopped_reply(error: &Error) -> Reply {
     let text = format!(
         "CLUSTERDOWN this node has stopped, and nothing was written: use another node, and check this node's log \
          ({error})"
@@ -29,8 +30,8 @@ fn has_stopped(error: &Error) -> Reply {
 
 /// A batch that is being executed.
 struct Execution<'a> {
-    batch: &'a mut Batch,
-    how: Consistency,
+    batch: &'a mut CommandBatch,
+    consistency: Consistency,
     caller: Caller<'a>,
     backlog: Backlog,
 }
@@ -42,7 +43,7 @@ impl Execution<'_> {
     }
 }
 
-/// Passes clients' commands to the parts that run them.
+/// Routes clients' commands to the components that run them.
 pub struct Dispatcher<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -76,48 +77,53 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         }
     }
 
-    /// Answers a read at once, if memory alone has the answer. False, and nothing written, if not.
+    /// Serves a read synchronously if the data is in memory. Otherwise returns false and writes nothing.
     #[inline]
-    pub fn execute_now(&self, command: &Command, how: Consistency, out: &mut Encoder<'_>) -> bool {
+    pub fn execute_now(
+        &self,
+        command: &Command,
+        consistency: Consistency,
+        out: &mut Encoder<'_>,
+    ) -> bool {
         let range = Route::of(command, self.env.mode, false).range();
         range.is_some_and(|range| {
-            how.r <= 1 && self.logs.solo.read_now(range, command, out).is_some()
+            consistency.r <= 1 && self.logs.solo.read_now(range, command, out).is_some()
         })
     }
 
-    /// Answers all of these commands.
-    pub async fn execute(&self, commands: Vec<Command>, how: Consistency) -> Vec<Response> {
-        (self.execute_some(&mut commands.into_iter().collect(), how, None)).await
+    /// Executes all `commands` and returns their responses.
+    pub async fn execute(&self, commands: Vec<Command>, consistency: Consistency) -> Vec<Response> {
+        (self.execute_some(&mut commands.into_iter().collect(), consistency, None)).await
     }
 
-    /// The empty batch of a client that has just connected.
-    pub fn new_batch(&self) -> Batch {
-        Batch {
+    /// Creates the batch for a newly connected client.
+    pub fn new_batch(&self) -> CommandBatch {
+        CommandBatch {
             connected_ms: Some(self.env.now_ms()),
-            ..Batch::default()
+            ..CommandBatch::default()
         }
     }
 
-    /// Answers the commands of a batch, and removes them from it. That of a client may end once the replies are large.
+    /// Executes a batch's commands and removes them from it. With a `client`, it may stop early once the replies are large.
     pub async fn execute_some(
         &self,
-        batch: &mut Batch,
-        mut how: Consistency,
+        batch: &mut CommandBatch,
+        mut consistency: Consistency,
         client: Option<&dyn Client>,
     ) -> Vec<Response> {
         #[cfg(any(test, feature = "mutations"))]
-        if let Some(responses) = self.mutate(&mut batch.commands, how).await {
+        if let Some(responses) = self.mutate(&mut batch.commands, consistency).await {
             return responses;
         }
         // Older members cannot read an entry with an author.
-        how.author = how.author.filter(|_| self.cluster.is_upgraded());
-        if self.env.store.holds_on_keys().is_any() {
+        consistency.author = consistency.author.filter(|_| self.cluster.is_upgraded());
+        if self.env.store.key_holds().has_any() {
             Box::pin(self.executor.holds.await_release(&batch.commands)).await;
         }
-        if self.eviction.is_on() {
+        if self.eviction.is_enabled() {
             Box::pin(self.eviction.throttle(&batch.commands)).await;
         }
-        let mut routes = self.router.route(&batch.commands, how);
+        let mut routes = self.router.route(&batch.commands, consistency);
         let mut backlog = Backlog::new(client.is_some());
         backlog.responses.reserve_exact(routes.len());
         let caller = Caller::new(client.unwrap_or(&()), batch.is_abandoned);
@@ -126,46 +132,46 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         }
         let mut execution = Execution {
             batch,
-            how,
+            consistency,
             caller,
             backlog,
         };
         // A run of commands that can be submitted together finishes before the next one starts.
         while execution.next() < routes.len() && !execution.backlog.is_full() {
-            let left = &routes[execution.next()..];
-            self.execute_run(&mut execution, left).await;
-            // A write that was too large for an entry gets an overlay, unless a later command has overtaken it.
+            let remaining = &routes[execution.next()..];
+            self.execute_run(&mut execution, remaining).await;
+            // Retry a write that exceeded an entry's quota on an overlay, unless a later command has overtaken it.
             if let Some(Err(Failure::TooLarge(_))) = execution.backlog.responses.last()
                 && let last = execution.next() - 1
-                && execution.batch.executed.is_empty()
+                && execution.batch.pending_results.is_empty()
                 && (self.router).may_fit_overlay(&execution.batch.commands[last], routes[last])
             {
                 routes[last] = Route::SHARED_OVERLAY;
                 execution.backlog.responses.pop();
             }
         }
-        let answered = execution.next();
-        execution.batch.commands.drain(..answered);
-        execution.batch.is_abandoned = execution.caller.is_gone();
+        let completed = execution.next();
+        execution.batch.commands.drain(..completed);
+        execution.batch.is_abandoned = execution.caller.is_disconnected();
         execution.backlog.responses
     }
 
-    /// Whether a write that does not go through its client's batch has to be dropped, as those in the batch would be.
-    pub fn is_abandoned(&self, batch: &mut Batch, client: &dyn Client) -> bool {
+    /// Whether the client disconnected during an outage, so that a write outside its batch must also be dropped.
+    pub fn is_abandoned(&self, batch: &mut CommandBatch, client: &dyn Client) -> bool {
         let caller = Caller::new(client, batch.is_abandoned);
         self.check_client(batch, &caller);
-        batch.is_abandoned = caller.is_gone();
+        batch.is_abandoned = caller.is_disconnected();
         batch.is_abandoned
     }
 
-    /// Whether the client will be asked if it has hung up, before its next write.
-    pub fn will_check_client(&self, batch: &Batch) -> bool {
+    /// Whether the client will be checked for disconnection before its next write.
+    pub fn will_check_client(&self, batch: &CommandBatch) -> bool {
         self.may_be_delayed(batch) && !batch.is_abandoned
     }
 
-    /// Checks whether the client has hung up, if its writes may have been delayed.
+    /// Checks whether the client has disconnected, if its writes may have been delayed.
     #[inline]
-    fn check_client(&self, batch: &mut Batch, caller: &Caller<'_>) {
+    fn check_client(&self, batch: &mut CommandBatch, caller: &Caller<'_>) {
         if self.may_be_delayed(batch) {
             caller.check();
             batch.connected_ms = Some(self.env.now_ms());
@@ -174,28 +180,29 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
 
     /// Whether this node has had an outage since the client was last known to be connected.
     #[inline]
-    fn may_be_delayed(&self, batch: &Batch) -> bool {
-        let has_had_outage = |since_ms| self.env.outages.has_had_since(since_ms, self.env.now_ms());
+    fn may_be_delayed(&self, batch: &CommandBatch) -> bool {
+        let has_had_outage =
+            |since_ms| self.env.outages.occurred_since(since_ms, self.env.now_ms());
         !self.cluster.is_single_node()
             && batch.connected_ms.is_some_and(has_had_outage)
-            && !self.env.options.ring.breaks(Mutation::IgnoreHangUp)
+            && !self.env.options.ring.has_mutation(Mutation::IgnoreHangUp)
     }
 
-    /// Answers the next command, and some of those that can be submitted with it.
+    /// Executes the next command, together with following commands that can be submitted with it.
     async fn execute_run(&self, execution: &mut Execution<'_>, routes: &[Route]) {
-        let (route, how, first) = (routes[0], execution.how, execution.next());
-        let is_gone = execution.caller.is_gone();
-        let joins = |next: &&Route| !is_gone && route.batches_with(**next);
-        let len = || 1 + routes[1..].iter().take_while(joins).count();
-        let (executed, commands) = (
-            execution.batch.executed.pop_front(),
+        let (route, consistency, first) = (routes[0], execution.consistency, execution.next());
+        let is_disconnected = execution.caller.is_disconnected();
+        let can_batch = |next: &&Route| !is_disconnected && route.batches_with(**next);
+        let len = || 1 + routes[1..].iter().take_while(can_batch).count();
+        let (pending, commands) = (
+            execution.batch.pending_results.pop_front(),
             &execution.batch.commands[first..],
         );
-        let response = match (executed, self.env.stop_reason(), route) {
-            (Some(Executed::Done(response)), ..) => response,
-            (Some(Executed::Read(read)), ..) => read.await,
-            (_, Some(error), _) => Ok(has_stopped(&error)),
-            _ if is_gone && commands[0].is_write() => Err(Failure::Abandoned),
+        let response = match (pending, self.env.stop_reason(), route) {
+            (Some(PendingResult::Done(response)), ..) => response,
+            (Some(PendingResult::Read(read)), ..) => read.await,
+            (_, Some(error), _) => Ok(stopped_reply(&error)),
+            _ if is_disconnected && commands[0].is_write() => Err(Failure::Abandoned),
             (.., Route::Range(_) | Route::Scatter) => {
                 return self.execute_on_ranges(execution, &routes[..len()]).await;
             }
@@ -205,9 +212,15 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
                     &execution.caller,
                     &mut execution.backlog,
                 );
-                return Box::pin(self.executor.execute(run, how, is_slow, caller, backlog)).await;
+                return Box::pin(
+                    self.executor
+                        .execute(run, consistency, is_slow, caller, backlog),
+                )
+                .await;
             }
-            (.., Route::Keyspace) => Ok(Box::pin(self.keyspace.execute(&commands[0], how)).await),
+            (.., Route::Keyspace) => {
+                Ok(Box::pin(self.keyspace.execute(&commands[0], consistency)).await)
+            }
             (.., Route::CrossSlot) => Ok(cross_slot_error(&commands[0])),
             (.., Route::NoKey) => Ok(NO_KEY),
         };

@@ -1,4 +1,4 @@
-//! Breaks transactions on purpose, to show that the simulator's checkers notice. Only a [`Mutation`] leads here.
+//! Breaks transactions deliberately, to verify that the simulator's checkers detect it. Enabled only by a [`Mutation`].
 
 use std::pin::Pin;
 
@@ -9,36 +9,40 @@ use crate::ring::replica::Mutation;
 use trilith_redis::command::{Command, Reply, Task, Transaction};
 use trilith_store::{Runtime, Storage};
 
-type Boxed<'a> = Pin<Box<dyn Task<Vec<Response>> + 'a>>;
+type BoxedResponses<'a> = Pin<Box<dyn Task<Vec<Response>> + 'a>>;
 
 impl<S: Storage, R: Runtime> Dispatcher<S, R> {
-    /// Drops the watches of transactions. If there are transactions to split, runs all commands instead.
+    /// Applies the enabled mutations: drops the watches of transactions, or splits transactions. In the latter case, runs
+    /// all commands and returns their responses.
     pub(super) async fn mutate(
         &self,
         commands: &mut Vec<Command>,
-        how: Consistency,
+        consistency: Consistency,
     ) -> Option<Vec<Response>> {
         let options = &self.env.options.ring;
         for command in commands
             .iter_mut()
-            .filter(|_| options.breaks(Mutation::IgnoreWatches))
+            .filter(|_| options.has_mutation(Mutation::IgnoreWatches))
         {
             if let Command::Exec(exec) = command {
                 *exec = Transaction::new(Vec::new(), exec.commands().to_vec()).into();
             }
         }
-        if !options.breaks(Mutation::SplitTransactions) || !commands.iter().any(is_plain_exec) {
+        if !options.has_mutation(Mutation::SplitTransactions) || !commands.iter().any(is_plain_exec)
+        {
             return None;
         }
         let mut responses = Vec::new();
         for command in std::mem::take(commands) {
             if !is_plain_exec(&command) {
-                responses.extend(self.execute_one(command, how).await);
+                responses.extend(self.execute_one(command, consistency).await);
                 continue;
             }
             let mut parts = Vec::new();
             for part in command.parts() {
-                parts.extend(into_replies(self.execute_one(part.clone(), how).await));
+                parts.extend(into_replies(
+                    self.execute_one(part.clone(), consistency).await,
+                ));
             }
             responses.push(match parts.iter().any(Reply::is_error) {
                 true => Err(Failure::Unknown),
@@ -48,8 +52,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         Some(responses)
     }
 
-    fn execute_one(&self, command: Command, how: Consistency) -> Boxed<'_> {
-        Box::pin(self.execute(vec![command], how))
+    fn execute_one(&self, command: Command, consistency: Consistency) -> BoxedResponses<'_> {
+        Box::pin(self.execute(vec![command], consistency))
     }
 }
 

@@ -1,8 +1,7 @@
-//! Scatter and gather: a command about keys of several slots is split into one part for each slot, and the replies to
-//! the parts are joined into one.
+//! Scatter-gather: splits a multi-slot command into one part per slot, and merges the parts' replies.
 //!
-//! Each part is atomic; all of them at once are so only where this node is the whole cluster. Clients that know the
-//! slots ask for one slot at a time; other clients need not know that there are any.
+//! Each part is atomic, but the whole command is atomic only on a single node. Cluster-aware clients send one slot at a
+//! time; other clients need not be aware of slots.
 
 use bytes::Bytes;
 
@@ -13,33 +12,33 @@ use trilith_redis::command::{Command, Reply};
 use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::sorted::SortedMap;
 
-/// The parts of a command.
-pub(super) struct Scattered {
+/// A multi-slot command, split by slot.
+pub(super) struct ScatteredCommand {
     /// The command's index in its batch.
     pub(super) index: usize,
     pub(super) parts: Vec<Part>,
 }
 
-/// The part of a command that is about one slot.
+/// The part of a command for one slot.
 pub(super) struct Part {
     pub(super) range: RangeId,
     pub(super) command: Command,
-    /// Indexes of those of the command's keys that it has.
+    /// The indexes of this part's keys among the command's keys.
     keys: Vec<usize>,
 }
 
-impl Scattered {
-    /// The parts of a command whose route is [`Scatter`](crate::ring::driver::route::Route::Scatter).
-    pub(super) fn of(index: usize, command: &Command) -> Self {
+impl ScatteredCommand {
+    /// Splits a command whose route is [`Scatter`](crate::ring::driver::route::Route::Scatter).
+    pub(super) fn split(index: usize, command: &Command) -> Self {
         let (database, command) = command.split_database();
         let mut slots: SortedMap<u16, Vec<usize>> = SortedMap::new();
-        for (number, key) in command.keys().enumerate() {
-            slots.entry(slot_of(key)).or_default().push(number);
+        for (key_index, key) in command.keys().enumerate() {
+            slots.entry(slot_of(key)).or_default().push(key_index);
         }
         let part = |(slot, keys): (u16, Vec<usize>)| {
             Some(Part {
                 range: range_of_slot(slot).into(),
-                command: part_of(command, &keys)?.in_database(database),
+                command: with_keys(command, &keys)?.in_database(database),
                 keys,
             })
         };
@@ -52,7 +51,7 @@ impl Scattered {
         std::iter::repeat_n(self.index, self.parts.len())
     }
 
-    /// The reply to the command, joined from those to its parts.
+    /// Merges the parts' replies into the command's reply.
     pub(super) fn gather(&self, command: &Command, parts: Vec<Response>) -> Response {
         if let Some(error) = error_of_parts(command, &parts) {
             return error;
@@ -83,17 +82,17 @@ impl Scattered {
     }
 }
 
-/// The same command for some of its keys.
-fn part_of(command: &Command, numbers: &[usize]) -> Option<Command> {
-    let of = |keys: &[Bytes]| numbers.iter().map(|&number| keys[number].clone()).collect();
+/// Returns the command restricted to the keys at `indexes`.
+fn with_keys(command: &Command, indexes: &[usize]) -> Option<Command> {
+    let select = |keys: &[Bytes]| indexes.iter().map(|&index| keys[index].clone()).collect();
     Some(match command {
-        Command::MGet(keys) => Command::MGet(of(keys)),
-        Command::Del(keys) => Command::Del(of(keys)),
-        Command::Exists(keys) => Command::Exists(of(keys)),
+        Command::MGet(keys) => Command::MGet(select(keys)),
+        Command::Del(keys) => Command::Del(select(keys)),
+        Command::Exists(keys) => Command::Exists(select(keys)),
         Command::MSet(pairs) => {
-            let pairs = numbers
+            let pairs = indexes
                 .iter()
-                .flat_map(|&number| &pairs[2 * number..2 * number + 2]);
+                .flat_map(|&index| &pairs[2 * index..2 * index + 2]);
             Command::MSet(pairs.cloned().collect())
         }
         _ => return None,
@@ -103,47 +102,47 @@ fn part_of(command: &Command, numbers: &[usize]) -> Option<Command> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ring::driver::response::{Failure, HALF_DONE};
+    use crate::ring::driver::response::{Failure, PARTIALLY_APPLIED};
     use trilith_redis::command::testing::split_args;
 
     #[test]
     fn keys_of_one_slot_stay_together_and_in_order() {
         // foo is in slot 12182, bar in 5061.
         let command = Command::MSet(split_args("foo 1 bar 2 {foo}x 3"));
-        let spread = Scattered::of(0, &command);
-        let parts: Vec<_> = spread
+        let scattered = ScatteredCommand::split(0, &command);
+        let parts: Vec<_> = scattered
             .parts
             .iter()
             .map(|part| part.command.clone())
             .collect();
-        let wanted = [split_args("bar 2"), split_args("foo 1 {foo}x 3")].map(Command::MSet);
-        assert_eq!(parts, wanted);
+        let expected = [split_args("bar 2"), split_args("foo 1 {foo}x 3")].map(Command::MSet);
+        assert_eq!(parts, expected);
     }
 
     #[test]
     fn values_come_back_in_the_order_of_the_keys() {
         let command = Command::MGet(split_args("foo bar {foo}x"));
-        let spread = Scattered::of(0, &command);
+        let scattered = ScatteredCommand::split(0, &command);
         let array = |values: &[i64]| {
             Ok(Reply::Array(
-                values.iter().map(|&of| Reply::Int(of)).collect(),
+                values.iter().map(|&value| Reply::Int(value)).collect(),
             ))
         };
-        let joined = spread.gather(&command, vec![array(&[2]), array(&[1, 3])]);
+        let joined = scattered.gather(&command, vec![array(&[2]), array(&[1, 3])]);
         assert_eq!(joined, array(&[1, 2, 3]));
     }
 
     #[test]
-    fn a_write_that_is_half_done_is_not_called_undone() {
-        let refused = Ok(Reply::error("NOREPLICAS not enough replicas to write"));
+    fn a_partial_write_is_not_reported_as_rejected() {
+        let rejected = Ok(Reply::error("NOREPLICAS not enough replicas to write"));
         let (one, unknown) = (Ok(Reply::Int(1)), Err(Failure::Unknown));
         let command = Command::Del(split_args("foo bar"));
         let gather = |parts: [&Response; 2]| {
-            Scattered::of(0, &command).gather(&command, parts.map(Clone::clone).into())
+            ScatteredCommand::split(0, &command).gather(&command, parts.map(Clone::clone).into())
         };
         assert_eq!(gather([&one, &one]), Ok(Reply::Int(2)));
-        assert_eq!(gather([&one, &refused]), Ok(HALF_DONE));
-        assert_eq!(gather([&refused, &refused]), refused);
-        assert_eq!(gather([&refused, &unknown]), unknown);
+        assert_eq!(gather([&one, &rejected]), Ok(PARTIALLY_APPLIED));
+        assert_eq!(gather([&rejected, &rejected]), rejected);
+        assert_eq!(gather([&rejected, &unknown]), unknown);
     }
 }

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use crate::ring::store::RangeStore;
 use trilith_store::{Runtime, Stats, Storage};
 
-/// A counter.
+/// An atomic counter with relaxed ordering.
 #[derive(Debug, Default)]
-pub struct Count(AtomicU64);
+pub struct Counter(AtomicU64);
 
-impl Count {
+impl Counter {
     pub fn add(&self, count: u64) {
         self.0.fetch_add(count, Relaxed);
     }
@@ -22,26 +22,26 @@ impl Count {
 /// The counters behind [`DriverStats`].
 #[derive(Debug, Default)]
 pub struct Counters {
-    pub elections: Count,
-    pub appends: Count,
-    pub waits: Count,
-    pub forwards: Count,
-    pub refused: Count,
-    pub unknown: Count,
-    pub snapshots: Count,
-    pub replaced_copies: Count,
-    pub undecided: Count,
-    pub lost_writes: Count,
-    pub hits: Count,
-    pub misses: Count,
+    pub elections: Counter,
+    pub appends: Counter,
+    pub quorum_waits: Counter,
+    pub forwards: Counter,
+    pub rejected: Counter,
+    pub unknown: Counter,
+    pub snapshots: Counter,
+    pub replaced_replicas: Counter,
+    pub undecided_ranges: Counter,
+    pub lost_writes: Counter,
+    pub hits: Counter,
+    pub misses: Counter,
 }
 
-/// Numbers about a node's store. Counts are since it was opened.
+/// Statistics of a node's store. Counters start when it is opened.
 #[derive(Clone, Debug, Default)]
 pub struct StoreStats {
-    /// How many keys there are, those that have expired and are yet to be removed included.
+    /// The number of keys, including expired keys that have not been removed yet.
     pub keys: u64,
-    /// How many of them have a deadline.
+    /// The number of keys that have a deadline.
     pub keys_with_deadline: u64,
     /// Reads that found their key.
     pub hits: u64,
@@ -49,36 +49,36 @@ pub struct StoreStats {
     pub misses: u64,
     /// Keys removed because they had expired.
     pub expired: u64,
-    /// The underlying store.
+    /// Statistics of the underlying storage engine.
     pub db: Stats,
 }
 
-/// Numbers about a node. Counts are since it was started.
+/// Statistics of a node. Counters start when it starts.
 #[derive(Clone, Debug, Default)]
 pub struct DriverStats {
-    /// The store, with the keys of all replicas on this node.
+    /// Statistics of the store, covering all replicas on this node.
     pub store: StoreStats,
-    /// Ranges of which it became the leader.
+    /// Elections that this node has won.
     pub elections: u64,
     /// Appends to the log, each of one range and any number of records.
     pub appends: u64,
-    /// Requests that were tried again, as the range had no leader or too few reachable replicas.
+    /// Requests that were retried because the range had no leader or too few reachable replicas.
     pub quorum_waits: u64,
     /// Requests forwarded to other nodes.
     pub forwards: u64,
-    /// Writes that were answered NOREPLICAS, TRYAGAIN or with another refusal.
-    pub refused: u64,
-    /// Writes that were answered UNKNOWN.
+    /// Writes rejected with NOREPLICAS, TRYAGAIN or a similar error.
+    pub rejected: u64,
+    /// Writes that got an UNKNOWN reply.
     pub unknown: u64,
-    /// Snapshots of ranges that were begun for other nodes.
+    /// Range snapshots started for other nodes.
     pub snapshots: u64,
     /// Bytes of the WAL that are retained only for replicas that lag.
     pub retained_wal_bytes: u64,
-    /// Replicas of ranges led here whose state was not that of the majority: each is replaced.
-    pub replaced_copies: u64,
-    /// How often the replicas of a range led here differed, and no state was that of the majority: none was replaced.
+    /// Replicas of locally led ranges that were replaced because their state differed from the majority's.
+    pub replaced_replicas: u64,
+    /// Times that the replicas of a locally led range differed with no majority, so that none was replaced.
     pub undecided_ranges: u64,
-    /// Writes that this node had taken, and that are no longer in their range's log.
+    /// Writes that this node had accepted and that were later discarded from their range's log.
     pub lost_writes: u64,
 }
 
@@ -96,21 +96,20 @@ impl Counters {
             },
             elections: self.elections.get(),
             appends: self.appends.get(),
-            quorum_waits: self.waits.get(),
+            quorum_waits: self.quorum_waits.get(),
             forwards: self.forwards.get(),
-            refused: self.refused.get(),
+            rejected: self.rejected.get(),
             unknown: self.unknown.get(),
             snapshots: self.snapshots.get(),
             retained_wal_bytes: store.ranges().retained_log_bytes(),
-            replaced_copies: self.replaced_copies.get(),
-            undecided_ranges: self.undecided.get(),
+            replaced_replicas: self.replaced_replicas.get(),
+            undecided_ranges: self.undecided_ranges.get(),
             lost_writes: self.lost_writes.get(),
         }
     }
 
-    /// Counts keys that were found, and keys that were not.
     #[inline]
-    pub fn note_reads(&self, hits: u64, misses: u64) {
+    pub fn record_reads(&self, hits: u64, misses: u64) {
         if hits > 0 {
             self.hits.add(hits);
         }

@@ -1,40 +1,40 @@
-//! The settings of a node that limits its data.
+//! A node's data size limit and eviction policy.
 
 use trilith_store::db::AccessOrder;
 
-/// How much data a node holds, and what happens beyond that.
+/// The maximum size of a node's data, and the policy when it is exceeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataLimit {
-    /// The logical size of the keys in all replicas on the node; 0 for no limit.
+    /// The maximum logical size of the keys in all of the node's replicas; 0 for no limit.
     pub bytes: u64,
-    /// What to evict.
+    /// Selects the keys to evict.
     pub policy: EvictionPolicy,
 }
 
-/// Redis's `maxmemory-policy`. LRU and LFU share one approximation.
+/// Redis's `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EvictionPolicy {
-    /// Nothing: writes that add data are rejected.
+    /// Evicts nothing, and rejects writes that add data.
     #[default]
     NoEviction,
-    /// Keys that are not in use.
+    /// Evicts the least recently used keys.
     AllKeysLru,
-    /// The same.
+    /// Evicts the least frequently used keys.
     AllKeysLfu,
-    /// Any keys.
+    /// Evicts random keys.
     AllKeysRandom,
-    /// Keys with a TTL that are not in use.
+    /// Evicts the least recently used keys with a TTL.
     VolatileLru,
-    /// The same.
+    /// Evicts the least frequently used keys with a TTL.
     VolatileLfu,
-    /// Any keys with a TTL.
+    /// Evicts random keys with a TTL.
     VolatileRandom,
-    /// The keys that expire first.
+    /// Evicts the keys that expire first.
     VolatileTtl,
 }
 
 impl EvictionPolicy {
-    /// All policies, in the order of their numbers.
+    /// All policies, in discriminant order.
     pub const ALL: [Self; 8] = [
         Self::NoEviction,
         Self::AllKeysLru,
@@ -46,7 +46,7 @@ impl EvictionPolicy {
         Self::VolatileTtl,
     ];
 
-    /// Their names in Redis, in the same order.
+    /// The policies' names in Redis, in the order of [`Self::ALL`].
     pub const NAMES: [&str; 8] = [
         "noeviction",
         "allkeys-lru",
@@ -58,7 +58,7 @@ impl EvictionPolicy {
         "volatile-ttl",
     ];
 
-    /// Its name in Redis.
+    /// Returns the policy's name in Redis.
     pub fn name(self) -> &'static str {
         Self::NAMES[self as usize]
     }
@@ -70,7 +70,7 @@ impl EvictionPolicy {
         )
     }
 
-    /// How keys are ranked by their use, if they are.
+    /// Returns the access ranking that the policy uses, if any.
     pub(crate) fn access_order(self) -> Option<AccessOrder> {
         match self {
             Self::AllKeysLru | Self::VolatileLru => Some(AccessOrder::Recency),

@@ -2,16 +2,16 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-/// About how much memory a command takes besides its payload.
-pub const COMMAND_BYTES: usize = 512;
+/// The approximate memory overhead of a command, excluding its payload.
+pub const COMMAND_OVERHEAD_BYTES: usize = 512;
 
-/// Commands in progress may take a quarter of the store's memory.
+/// The memory budget for commands in progress: a quarter of the store's memory.
 pub struct CommandMemory {
     pub max_bytes: usize,
     used_bytes: AtomicUsize,
 }
 
-/// The memory of a batch, until it is dropped.
+/// Memory reserved for a batch, released on drop.
 pub struct Reservation<'a>(&'a AtomicUsize, usize);
 
 impl CommandMemory {
@@ -22,7 +22,8 @@ impl CommandMemory {
         }
     }
 
-    /// Reserves memory for a batch, if there is enough. A batch that is too large by itself runs alone.
+    /// Reserves memory for a batch, if there is enough. A batch that exceeds the whole budget is admitted when nothing else
+    /// is reserved.
     #[inline]
     pub fn try_reserve(&self, bytes: usize) -> Option<Reservation<'_>> {
         let before = self.used_bytes.fetch_add(bytes, SeqCst);

@@ -1,9 +1,9 @@
-//! What the host supplies to a node, and whether the node is running, read-only or stopped.
+//! The host's resources for a node, and the node's run state: running, read-only or stopped.
 
+mod alerts;
 pub mod counters;
 pub mod data_limit;
 pub mod memory;
-mod notices;
 pub mod options;
 mod outages;
 pub mod service;
@@ -19,19 +19,19 @@ use parking_lot::Mutex;
 
 use crate::ring::effect::Now;
 use crate::ring::ids::NodeId;
-use crate::ring::node::Pauses;
+use crate::ring::mux::PauseDetector;
 use crate::ring::store::RangeStore;
 use counters::Counters;
 use memory::CommandMemory;
 use options::{DriverOptions, Transport};
 use outages::Outages;
 use service::Service;
-use stall::Stall;
+use stall::StallDetector;
 use trilith_redis::Mode;
 use trilith_redis::command::Task;
 use trilith_store::{Error, ErrorKind, MaybeSend, Runtime, Storage, Work};
 
-/// The environment of all parts of a driver. It calls none of them.
+/// The environment shared by all of a driver's components. It never calls them.
 pub struct Env<S: Storage, R: Runtime> {
     pub id: NodeId,
     pub mode: Mode,
@@ -42,9 +42,9 @@ pub struct Env<S: Storage, R: Runtime> {
     pub options: DriverOptions,
     pub counters: Counters,
     pub command_memory: CommandMemory,
-    pub stall: Stall,
+    pub stall: StallDetector,
     pub outages: Outages,
-    pauses: Mutex<Pauses>,
+    pauses: Mutex<PauseDetector>,
     is_read_only: AtomicBool,
     failure: Mutex<Option<Error>>,
     is_closed: AtomicBool,
@@ -68,7 +68,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
             command_memory: CommandMemory::new(options.store.memory_bytes),
             options,
             counters: Counters::default(),
-            stall: Stall::default(),
+            stall: StallDetector::default(),
             outages,
             pauses: Mutex::default(),
             is_read_only: AtomicBool::new(false),
@@ -85,29 +85,29 @@ impl<S: Storage, R: Runtime> Env<S, R> {
     }
 
     pub fn now_ms(&self) -> u64 {
-        // Never zero, which a replica takes for "not begun".
+        // Never zero, which a replica interprets as "not started".
         self.runtime.monotonic().as_millis() as u64 + 1
     }
 
-    /// What the deadlines of clients' requests are compared with: the time, less a recent pause of this process.
-    pub fn due_ms(&self) -> u64 {
+    /// Returns the clock for client request deadlines: the monotonic time minus any recent pause of this process.
+    pub fn deadline_clock_ms(&self) -> u64 {
         // A closed driver does not tick, which would look like an endless pause.
         if self.is_closed() {
             return self.now_ms();
         }
-        self.pauses.lock().due_ms(self.now_ms())
+        self.pauses.lock().expiry_cutoff_ms(self.now_ms())
     }
 
     /// Whether a request should stop waiting, because its deadline has passed or the node has stopped.
     pub fn is_overdue(&self, deadline_ms: u64) -> bool {
-        self.due_ms() >= deadline_ms || self.stop_reason().is_some()
+        self.deadline_clock_ms() >= deadline_ms || self.stop_reason().is_some()
     }
 
     /// Records a tick. A gap between ticks reveals a pause of the process.
-    pub fn note_tick(&self) {
+    pub fn record_tick(&self) {
         let now_ms = self.now_ms();
         self.pauses.lock().tick(now_ms);
-        self.outages.note_tick(now_ms);
+        self.outages.record_tick(now_ms);
     }
 
     pub async fn sleep_ms(&self, time_ms: u64) {
@@ -125,7 +125,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         true
     }
 
-    /// Runs work in the background, at once as far as it does not have to wait.
+    /// Polls `work` once inline, and spawns it as a background task if it is still pending.
     pub fn spawn(&self, work: impl Future<Output = ()> + MaybeSend + 'static) {
         self.spawn_boxed(Box::pin(work));
     }
@@ -141,7 +141,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         self.failure.lock().clone()
     }
 
-    /// Records why the node has to stop, and has that logged. False if it had stopped already.
+    /// Records the error that stops the node, and passes it to `log`. Returns false if the node had already stopped.
     pub fn set_failure(&self, error: Error, log: fn(&Error)) -> bool {
         let mut failure = self.failure.lock();
         if self.is_closed() || failure.is_some() {
@@ -153,7 +153,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         true
     }
 
-    /// Why the node takes no requests any more: it was closed, or has failed.
+    /// Returns the reason that the node no longer accepts requests: it was closed or has failed.
     pub fn stop_reason(&self) -> Option<Error> {
         if self.is_closed.load(SeqCst) {
             let detail = "the node is shut down";
@@ -166,12 +166,12 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         self.is_closed.load(SeqCst)
     }
 
-    /// Takes no requests from now on. False if the node was closed already.
+    /// Stops accepting requests. Returns false if the node was already closed.
     pub fn set_closed(&self) -> bool {
         !self.is_closed.swap(true, SeqCst)
     }
 
-    /// Whether the store took no writes when that was last checked, at most a tick ago.
+    /// Whether the store was rejecting writes at the last check, at most a tick ago.
     pub fn is_read_only(&self) -> bool {
         self.is_read_only.load(SeqCst)
     }
@@ -191,16 +191,16 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         self.store.ranges().is_delete_only()
     }
 
-    /// Whether a write that the store has rejected lacked space that deletes can free. That may be over already.
+    /// Whether a rejected write failed for lack of space that deletes can free. The shortage may already have ended.
     pub fn lacked_space(&self) -> bool {
         let is_full = |error: Error| error.kind() == ErrorKind::Full;
-        self.keeps_reserve() && self.store.trouble().is_none_or(is_full)
+        self.keeps_reserve() && self.store.transient_error().is_none_or(is_full)
     }
 }
 
 pub fn poll_once<F: Future + ?Sized>(work: &mut Pin<Box<F>>) -> Option<F::Output> {
     match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(done) => Some(done),
+        Poll::Ready(output) => Some(output),
         Poll::Pending => None,
     }
 }

@@ -8,46 +8,45 @@ use std::time::Duration;
 use super::data_limit::DataLimit;
 use crate::ring::effect::{Effect, Input};
 use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::lineage::{Lineage, Sighting};
+use crate::ring::lineage::{LastSeenRun, Lineage};
 use crate::ring::membership::Member;
-use crate::ring::meta::Map;
-use crate::ring::node::Packet;
+use crate::ring::meta::ClusterMap;
+use crate::ring::mux::Packet;
 use crate::ring::quorum::Quorum;
-use crate::ring::replica::{self, Recovered};
+use crate::ring::replica::{self, RecoveredReplica};
 use crate::ring::trace::Event;
 use trilith_redis::Mode;
 use trilith_redis::command::{SEMANTICS, Task};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{MaybeSend, MaybeSync, db};
 
-/// Carries packets to other nodes. May lose, delay and duplicate them; must neither block nor call the driver.
+/// Delivers packets to other nodes. It may lose, delay or duplicate them, but must not block or call the driver.
 pub trait Transport: MaybeSend + MaybeSync + 'static {
-    /// Sends a packet to the node that it names.
+    /// Sends a packet to its destination node.
     fn send(&self, packet: Packet);
 
-    /// The members and their addresses: called whenever the map has changed.
-    fn learn(&self, map: &Map);
+    /// Updates the members and their addresses. Called whenever the cluster map changes.
+    fn on_map_change(&self, map: &ClusterMap);
 
-    /// Has the host remember a map, so that the node knows it when it is started again
-    /// ([`Driver::remind`](crate::ring::driver::Driver::remind)). Ready when it is durable: only then does the node go by it, and
-    /// tell other nodes of it.
-    fn keep(&self, _map: &Map) -> Pin<Box<dyn Task>> {
+    /// Persists a cluster map for the next start ([`Driver::restore_map`](crate::ring::driver::Driver::restore_map)).
+    /// Completes once the map is durable; only then does the node use and propagate it.
+    fn persist_map(&self, _map: &ClusterMap) -> Pin<Box<dyn Task>> {
         Box::pin(async {})
     }
 
-    /// Whether the connection to a node has broken and there is no new one yet: what is sent to it now does not arrive.
-    fn is_cut(&self, _node: NodeId) -> bool {
+    /// Whether the connection to a node is broken and not yet re-established, so that packets to it are lost.
+    fn is_disconnected(&self, _node: NodeId) -> bool {
         false
     }
 
-    /// Where this node's clients reach it, if the transport has found that out. Asked for where
-    /// [`DriverOptions::address`] leaves the host open.
+    /// Returns this node's client address, if the transport has discovered it. Used when [`DriverOptions::address`] has no
+    /// host.
     fn own_address(&self) -> Option<String> {
         None
     }
 
-    /// The newest [`SEMANTICS`] that another node has shown to know. The default suits a transport whose nodes all run
-    /// the same program.
+    /// Returns the newest [`SEMANTICS`] that another node is known to support. The default suits a transport whose nodes
+    /// all run the same version.
     fn semantics_of(&self, _node: NodeId) -> u8 {
         SEMANTICS
     }
@@ -58,81 +57,81 @@ pub trait Transport: MaybeSend + MaybeSync + 'static {
     }
 }
 
-/// The transport of a node that is only restored or read from.
+/// A transport that drops all packets, for a node that is only restored or read from.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoPeers;
 
 impl Transport for NoPeers {
     fn send(&self, _packet: Packet) {}
 
-    fn learn(&self, _map: &Map) {}
+    fn on_map_change(&self, _map: &ClusterMap) {}
 
-    fn is_cut(&self, _node: NodeId) -> bool {
+    fn is_disconnected(&self, _node: NodeId) -> bool {
         true
     }
 }
 
-/// Observes a running node, for example to draw it.
+/// Observes a running node, for example to visualise it.
 pub trait Observer: fmt::Debug + MaybeSend + MaybeSync {
-    /// Called for each event of a replica on this node, in their order; must return soon, and never call the driver
-    /// back.
-    fn saw(&self, range: RangeId, event: Event);
+    /// Called for each event of a local replica, in order. Must return quickly and must not call the driver.
+    fn on_event(&self, range: RangeId, event: Event);
 
-    /// Called for each exchange between a replica and its driver: for checks that follow logs and states entry by
-    /// entry. Runs under the replica's lock, and under the same conditions.
-    fn exchanged(&self, _range: RangeId, _exchange: Exchange<'_>) {}
+    /// Called for each exchange between a replica and its driver, for checkers that track logs and states entry by entry.
+    /// Runs under the replica's lock, with the same restrictions as [`Self::on_event`].
+    fn on_exchange(&self, _range: RangeId, _exchange: Exchange<'_>) {}
 }
 
-/// What passes between a replica and its driver.
+/// An interaction between a replica and its driver.
 #[derive(Clone, Copy, Debug)]
 pub enum Exchange<'a> {
-    /// The store had the replica when it was opened.
-    Restored(&'a Recovered),
-    /// The replica begins here, and holds nothing yet.
-    Begun(Member),
-    /// An effect that the replica asks for.
+    /// The replica was loaded from the store at startup.
+    Restored(&'a RecoveredReplica),
+    /// A new, empty replica was created.
+    Created(Member),
+    /// An effect that the replica requests.
     Effect(&'a Effect),
-    /// An input that the replica takes.
+    /// An input to the replica.
     Input(&'a Input),
 }
 
 /// The options of a driver.
 #[derive(Clone, Debug)]
 pub struct DriverOptions {
-    /// How its store is opened.
+    /// Options for opening the store.
     pub store: db::Options,
-    /// How its ranges behave. All nodes should have the same options.
+    /// Replication options. They should be the same on all nodes.
     pub ring: replica::Options,
-    /// Where its clients reach it: host and port. Without a host (`:6379`) the transport has to find that out.
+    /// The node's client address, as host and port. Without a host (`:6379`), the transport must discover it.
     pub address: String,
-    /// Its failure domain: a machine, a rack, a data centre.
+    /// The node's failure domain, such as a machine, rack or data centre.
     pub zone: String,
-    /// Its share of the data, relative to that of other nodes.
+    /// The node's share of the data, relative to other nodes.
     pub weight: u32,
-    /// What it does if its store belongs to no cluster.
-    pub start: Start,
-    /// The mode of the cluster that it founds alone or joins. A store that has had replicas keeps its own mode.
+    /// How the node starts if its store belongs to no cluster.
+    pub start: StartMode,
+    /// The mode of the cluster that the node bootstraps by itself or joins. A store that has had replicas keeps its own
+    /// mode.
     pub mode: Mode,
-    /// How it detects and repairs failures.
+    /// Options for detecting and repairing failures.
     pub health: HealthOptions,
-    /// Shards that its ranges are divided among: as many as there are processors.
+    /// The number of shards that the node's ranges are divided among, normally one per processor.
     pub shards: usize,
-    /// Time between the scrub of one range that it leads and that of the next.
-    pub scrub_every: Duration,
-    /// Bytes of the log that are retained on disk, so that a replica that was away needs no snapshot.
+    /// The interval between scrubs of successive locally led ranges.
+    pub scrub_interval: Duration,
+    /// Bytes of WAL retained on disk, so that a returning replica can catch up without a snapshot.
     pub wal_retention: u64,
-    /// The limit of its data, until [another is set](crate::ring::driver::Driver::set_data_limit).
+    /// The initial data limit, until [another is set](crate::ring::driver::Driver::set_data_limit).
     pub data_limit: DataLimit,
-    /// About how many bytes a part of a snapshot has.
-    pub part_bytes: usize,
-    /// Observes its ranges: all events if [`replica::Options::trace`] is set, otherwise those that operators have to know
-    /// of.
+    /// The approximate size of each part of a snapshot.
+    pub snapshot_part_bytes: usize,
+    /// Receives the replicas' events: all of them if [`replica::Options::trace`] is set, otherwise only those that need an
+    /// operator's attention.
     pub observer: Option<Arc<dyn Observer>>,
 }
 
 impl DriverOptions {
     /// The defaults for a node with this address.
-    pub fn new(address: impl Into<String>, start: Start) -> Self {
+    pub fn new(address: impl Into<String>, start: StartMode) -> Self {
         Self {
             store: db::Options::default(),
             ring: replica::Options::default(),
@@ -144,10 +143,10 @@ impl DriverOptions {
             health: HealthOptions::default(),
             shards: 1,
             // All 256 ranges in about ten minutes.
-            scrub_every: Duration::from_millis(2_500),
+            scrub_interval: Duration::from_millis(2_500),
             wal_retention: 1 << 30,
             data_limit: DataLimit::default(),
-            part_bytes: 256 << 10,
+            snapshot_part_bytes: 256 << 10,
             observer: None,
         }
     }
@@ -156,13 +155,13 @@ impl DriverOptions {
 /// The options for a node's health and that of its peers (rules 16, 18 and 19).
 #[derive(Clone, Debug)]
 pub struct HealthOptions {
-    /// Whether, as a new node, it replaces a dead member that has its address, which must then name a host.
-    pub replaces: bool,
-    /// The starts on its data directory, with this one: see [`Opened::record_start`](crate::ring::driver::Opened::record_start).
-    /// Empty if the host does not keep them.
+    /// Whether a new node replaces a dead member with the same address. The address must then include a host.
+    pub replaces_predecessor: bool,
+    /// The history of starts on the data directory, including this one; see
+    /// [`Opened::record_start`](crate::ring::driver::OpenedStore::record_start). Empty if the host does not persist it.
     pub lineage: Lineage,
-    /// What [`Driver::sightings`](crate::ring::driver::Driver::sightings) last returned before this start.
-    pub sightings: SortedMap<NodeId, Sighting>,
+    /// The last result of [`Driver::sightings`](crate::ring::driver::Driver::sightings) before this start.
+    pub sightings: SortedMap<NodeId, LastSeenRun>,
     /// How long one disk operation may take before the disk counts as stalled.
     pub stall_timeout: Duration,
 }
@@ -170,7 +169,7 @@ pub struct HealthOptions {
 impl Default for HealthOptions {
     fn default() -> Self {
         Self {
-            replaces: false,
+            replaces_predecessor: false,
             lineage: Lineage::default(),
             sightings: SortedMap::new(),
             stall_timeout: Duration::from_secs(5),
@@ -178,23 +177,26 @@ impl Default for HealthOptions {
     }
 }
 
-/// What a node does if its store belongs to no cluster.
+/// The startup action of a node whose store belongs to no cluster.
 #[derive(Clone, Debug)]
-#[allow(clippy::large_enum_variant, reason = "a node has one")]
-pub enum Start {
-    /// It founds one, of which it is the only node.
-    Found {
+#[allow(
+    clippy::large_enum_variant,
+    reason = "there is only one value per node"
+)]
+pub enum StartMode {
+    /// Bootstraps a single-node cluster.
+    Bootstrap {
         /// The cluster's quorums, which apply as soon as there are enough nodes.
         quorum: Quorum,
     },
-    /// It founds one together with the others that the map names, each of which is started with the same map.
-    FoundTogether {
-        /// The members, and what each of them holds.
-        map: Map,
+    /// Bootstraps a cluster with the other members of `map`, each of which must start with the same map.
+    BootstrapWithPeers {
+        /// The initial members and their ranges.
+        map: ClusterMap,
     },
-    /// It joins one.
+    /// Joins an existing cluster.
     Join {
-        /// Nodes of the cluster; the transport knows their addresses.
+        /// Nodes of the cluster, whose addresses the transport must have.
         contacts: Vec<NodeId>,
     },
 }

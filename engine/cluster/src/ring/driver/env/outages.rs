@@ -1,17 +1,17 @@
-//! Periods in which this node could not serve its clients: it was suspended, its disk had stalled, or it was cut off.
+//! Periods in which this node could not serve its clients because of a process suspension, a disk stall or a partition.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use crate::ring::node::MAX_TICK_GAP_MS;
+use crate::ring::mux::MAX_TICK_GAP_MS;
 
-/// An outage is taken to last this much longer, in which the host accepts the connections that have queued up.
-const BACKLOG_MS: u64 = 500;
-/// TCP retransmits at least this often, so input that arrives later was not held up by the outage.
+/// Extends an outage to cover the time that the host needs to accept queued connections.
+const ACCEPT_BACKLOG_MS: u64 = 500;
+/// TCP retransmits at least this often, so input that arrives later was not delayed by the outage.
 const MAX_RETRANSMISSION_MS: u64 = 120_000;
 
-/// When the last outage ended. Every batch of writes reads this, so it has no lock.
+/// Tracks the end of the last outage. It is lock-free because every batch of writes reads it.
 pub struct Outages {
-    ticked_ms: AtomicU64,
+    last_tick_ms: AtomicU64,
     until_ms: AtomicU64,
     /// The first tick after the last suspension.
     resumed_ms: AtomicU64,
@@ -21,28 +21,28 @@ impl Outages {
     /// The start counts as a tick, because the process may be suspended before its first one.
     pub fn new(now_ms: u64) -> Self {
         Self {
-            ticked_ms: now_ms.into(),
+            last_tick_ms: now_ms.into(),
             until_ms: 0.into(),
             resumed_ms: 0.into(),
         }
     }
 
-    pub fn note_tick(&self, now_ms: u64) {
+    pub fn record_tick(&self, now_ms: u64) {
         if self.is_suspended(now_ms) {
-            self.prolong(now_ms);
+            self.extend(now_ms);
             self.resumed_ms.store(now_ms, Relaxed);
         }
-        self.ticked_ms.store(now_ms, Relaxed);
+        self.last_tick_ms.store(now_ms, Relaxed);
     }
 
-    /// Records that there is an outage now.
-    pub fn prolong(&self, now_ms: u64) {
-        self.until_ms.fetch_max(now_ms + BACKLOG_MS, Relaxed);
+    /// Records that an outage is in progress.
+    pub fn extend(&self, now_ms: u64) {
+        self.until_ms.fetch_max(now_ms + ACCEPT_BACKLOG_MS, Relaxed);
     }
 
-    /// Whether there was an outage after this time, recently enough to have delayed a client's input.
+    /// Whether there was an outage after `since_ms`, recently enough to have delayed a client's input.
     #[inline]
-    pub fn has_had_since(&self, since_ms: u64, now_ms: u64) -> bool {
+    pub fn occurred_since(&self, since_ms: u64, now_ms: u64) -> bool {
         // After a suspension, clients' tasks may run before the first tick does.
         let is_suspended = self.is_suspended(now_ms);
         let until_ms = self.until_ms.load(Relaxed);
@@ -53,7 +53,7 @@ impl Outages {
         self.is_suspended(now_ms) || since_ms < self.resumed_ms.load(Relaxed)
     }
 
-    /// The part of the last suspension, which took `pause_ms`, that can have fallen after this time.
+    /// Returns how much of the last suspension, which lasted `pause_ms`, can have been after `since_ms`.
     pub fn suspended_since_ms(&self, since_ms: u64, pause_ms: u64, now_ms: u64) -> u64 {
         let resumed_ms = match self.is_suspended(now_ms) {
             true => now_ms,
@@ -64,7 +64,7 @@ impl Outages {
 
     #[inline]
     fn is_suspended(&self, now_ms: u64) -> bool {
-        now_ms > self.ticked_ms.load(Relaxed) + MAX_TICK_GAP_MS
+        now_ms > self.last_tick_ms.load(Relaxed) + MAX_TICK_GAP_MS
     }
 }
 
@@ -75,20 +75,20 @@ mod tests {
     #[test]
     fn a_suspension_counts_before_and_after_the_first_tick_but_not_for_later_connections() {
         let outages = Outages::new(1_000);
-        assert!(!outages.has_had_since(500, 1_020));
-        assert!(outages.has_had_since(500, 9_000));
+        assert!(!outages.occurred_since(500, 1_020));
+        assert!(outages.occurred_since(500, 9_000));
         (9_000..200_000).step_by(25).for_each(|now_ms| {
-            outages.note_tick(now_ms);
-            assert_eq!(outages.has_had_since(9_010, now_ms), now_ms < 129_500);
-            assert!(!outages.has_had_since(9_500, now_ms));
+            outages.record_tick(now_ms);
+            assert_eq!(outages.occurred_since(9_010, now_ms), now_ms < 129_500);
+            assert!(!outages.occurred_since(9_500, now_ms));
         });
     }
 
     #[test]
-    fn a_write_that_arrives_after_a_suspension_gets_no_time_back() {
+    fn an_earlier_suspension_does_not_extend_a_new_write() {
         let outages = Outages::new(1_000);
         assert_eq!(outages.suspended_since_ms(500, 8_000, 9_000), 8_000);
-        outages.note_tick(9_000);
+        outages.record_tick(9_000);
         assert_eq!(outages.suspended_since_ms(500, 8_000, 9_500), 8_000);
         assert_eq!(outages.suspended_since_ms(9_100, 8_000, 9_500), 0);
     }

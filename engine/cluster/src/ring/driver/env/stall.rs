@@ -12,39 +12,43 @@ use trilith_redis::command::Task;
 use trilith_store::storage::Operation;
 use trilith_store::{Error, ErrorKind, MaybeSync, Runtime, Storage};
 
-/// The most that one check adds to an operation's age. A process that was suspended has not waited for its disk.
-const MAX_STEP_MS: u64 = 250;
+/// The most that one check adds to an operation's age, so that a process suspension does not count as disk latency.
+const MAX_AGE_INCREMENT_MS: u64 = 250;
 /// How long a request waits for a stalled disk before it tries another node. Reads may work although syncs hang.
-const PATIENCE_MS: u64 = 250;
+const STALL_GRACE_MS: u64 = 250;
 
 /// A condition that a waiting task evaluates.
 pub trait Predicate: Fn() -> bool + MaybeSync {}
 
 impl<F: Fn() -> bool + MaybeSync> Predicate for F {}
 
-/// Whether the disk has stalled.
+/// Tracks the oldest disk operation, and whether it has exceeded the stall timeout.
 #[derive(Default)]
-pub struct Stall {
+pub struct StallDetector {
     is_stalled: AtomicBool,
-    oldest: Mutex<Option<Timed>>,
+    oldest: Mutex<Option<TimedOperation>>,
 }
 
-/// The oldest operation in progress.
-struct Timed {
+/// A disk operation in progress and its age.
+struct TimedOperation {
     operation: Operation,
     age_ms: u64,
     checked_ms: u64,
 }
 
-impl Stall {
+impl StallDetector {
     /// Returns whether the disk has stalled or recovered since the last call.
     fn update(&self, operation: Option<Operation>, now_ms: u64, timeout_ms: u64) -> bool {
         let mut oldest = self.oldest.lock();
-        let before = (oldest.take()).filter(|it| Some(&it.operation) == operation.as_ref());
-        let waited_ms =
-            |it: Timed| it.age_ms + now_ms.saturating_sub(it.checked_ms).min(MAX_STEP_MS);
+        let before = (oldest.take()).filter(|timed| Some(&timed.operation) == operation.as_ref());
+        let waited_ms = |timed: TimedOperation| {
+            timed.age_ms
+                + now_ms
+                    .saturating_sub(timed.checked_ms)
+                    .min(MAX_AGE_INCREMENT_MS)
+        };
         let age_ms = before.map_or(0, waited_ms);
-        *oldest = operation.map(|operation| Timed {
+        *oldest = operation.map(|operation| TimedOperation {
             operation,
             age_ms,
             checked_ms: now_ms,
@@ -58,10 +62,10 @@ impl Stall {
         self.is_stalled.load(SeqCst)
     }
 
-    /// Names the operation that hangs, if the disk has stalled.
+    /// Returns an error that names the hung operation, if the disk has stalled.
     pub fn error(&self) -> Option<Error> {
         let oldest = self.oldest.lock();
-        let Timed {
+        let TimedOperation {
             operation, age_ms, ..
         } = oldest.as_ref().filter(|_| self.is_stalled())?;
         let detail = format!("the disk has not responded for {} s", age_ms / 1000);
@@ -93,7 +97,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         true
     }
 
-    /// Awaits `work`, but gives up if it waits for a stalled disk while another node `can_take_over`.
+    /// Awaits `work`, but returns `None` if the disk has stalled and another node `can_take_over`.
     ///
     /// The caller pins the work in place. Moving it here would copy a large future for every request.
     pub fn unless_stalled<'a, F: Future>(
@@ -103,7 +107,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
     ) -> impl Future<Output = Option<F::Output>> {
         let mut stalled = None;
         poll_fn(move |context| match work.as_mut().poll(context) {
-            Poll::Ready(done) => Poll::Ready(Some(done)),
+            Poll::Ready(output) => Poll::Ready(Some(output)),
             Poll::Pending => {
                 let stalled = stalled.get_or_insert_with(|| self.await_stall(can_take_over));
                 stalled.as_mut().poll(context).map(|()| None)
@@ -116,7 +120,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
             loop {
                 let is_stalled = || self.stall.is_stalled().then_some(());
                 self.store.ranges().context().wait_until(is_stalled).await;
-                self.sleep_ms(PATIENCE_MS).await;
+                self.sleep_ms(STALL_GRACE_MS).await;
                 if self.stall.is_stalled() && can_take_over() {
                     return;
                 }

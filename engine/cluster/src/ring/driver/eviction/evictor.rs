@@ -1,4 +1,4 @@
-//! Evicts keys from the ranges that are led here, in rounds of one entry for each range and database.
+//! Evicts keys from locally led ranges, in rounds of one entry per range and database.
 
 use bytes::Bytes;
 use trilith_redis::collection::Namespace;
@@ -9,23 +9,24 @@ use trilith_store::{Result, Runtime, Storage};
 use super::{DELAY_DATA_PERCENT, Eviction, percent};
 use crate::ring::driver::{EvictionPolicy, Op};
 use crate::ring::ids::META;
-use crate::ring::store::{Hand, Victim};
+use crate::ring::store::{ClockHand, Victim};
 
-/// The most keys that one round evicts, and about the most bytes of their names.
+/// Limits on the keys that one round evicts: their number, and the approximate total size of their names.
 const MAX_VICTIMS: u64 = 512;
 const MAX_NAME_BYTES: usize = 128 << 10;
-/// A round frees up to this much more than it has to, so that not every write causes one.
+/// A round frees up to this much extra, so that not every write triggers one.
 const MAX_HEADROOM_BYTES: u64 = 256 << 10;
-/// The task ends after so many laps in a row without a victim. With a few keys, a lap often samples none.
-const MAX_EMPTY_LAPS: u32 = 64;
-/// Scans from the start of the index of deadlines pass the tombstones of earlier evictions, and get this part of the time.
-const RESCAN_ONE_IN: u64 = 10;
+/// The task stops after this many consecutive sampling passes without a victim. With few keys, a pass often samples none.
+const MAX_EMPTY_PASSES: u32 = 64;
+/// Scans from the start of the deadline index must skip the tombstones of earlier evictions, so they are limited to one
+/// part in this many of the time.
+const RESCAN_INTERVAL_FACTOR: u64 = 10;
 
-/// Where the search for victims continues.
+/// The cursor of the search for eviction victims.
 pub struct Evictor {
     pub policy: EvictionPolicy,
-    hand: Hand,
-    /// For `volatile-ttl`: the deadline to continue at, and when to look for earlier ones again.
+    hand: ClockHand,
+    /// For `volatile-ttl`: the deadline to resume at, and the time of the next scan for earlier deadlines.
     from_ms: u64,
     rescan_at_ms: u64,
 }
@@ -34,7 +35,7 @@ impl Evictor {
     pub fn new(policy: EvictionPolicy, seed: u64) -> Self {
         Self {
             policy,
-            hand: Hand::new(policy.is_volatile(), policy.access_order().is_some(), seed),
+            hand: ClockHand::new(policy.is_volatile(), policy.access_order().is_some(), seed),
             from_ms: 0,
             rescan_at_ms: 0,
         }
@@ -42,23 +43,28 @@ impl Evictor {
 }
 
 impl<S: Storage, R: Runtime> Eviction<S, R> {
-    /// How much this node has to evict, if anything, and the ranges that it leads.
+    /// Returns the bytes that this node must evict, if any, and the ranges that it leads.
     ///
-    /// Those keep their share of the limit. Otherwise the leader that notices first would evict for all the others, until
-    /// its own ranges were empty.
+    /// Those ranges keep their share of the limit. Otherwise the first leader to detect the excess would evict for all the
+    /// others, until its own ranges were empty.
     pub(super) fn excess(&self) -> Option<(u64, Vec<u16>)> {
         let (limit, total) = (self.limit().bytes, self.data_bytes());
         if limit == 0 || total <= limit || !self.can_evict() {
             return None;
         }
         let sizes = self.env.store.commands().data_size();
-        let held = self.shards.select(&|replica| replica.id() != META).len();
-        let led = Vec::from_iter(self.shards.led().into_iter().map(|range| range as u16));
+        let replica_count = self.shards.select(&|replica| replica.id() != META).len();
+        let led = Vec::from_iter(
+            self.shards
+                .led_ranges()
+                .into_iter()
+                .map(|range| range as u16),
+        );
         let led_bytes: u64 = led
             .iter()
             .filter_map(|&range| sizes.range_size(range))
             .sum();
-        let share = limit.saturating_mul(led.len() as u64) / held.max(1) as u64;
+        let share = limit.saturating_mul(led.len() as u64) / replica_count.max(1) as u64;
         let bytes =
             match self.limit().policy.is_volatile() && total > percent(limit, DELAY_DATA_PERCENT) {
                 // The other leaders may have no keys with a TTL.
@@ -68,22 +74,25 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         (bytes > 0 && led_bytes > 0).then(|| (bytes + (share / 128).min(MAX_HEADROOM_BYTES), led))
     }
 
-    /// Evicts until there is no excess, or nothing more can be done for now.
+    /// Evicts until there is no excess or no further progress is possible.
     pub(super) async fn evict(&self, evictor: &mut Evictor) -> Result<()> {
-        let mut empty_laps = 0;
+        let mut empty_passes = 0;
         while let Some((bytes, led)) = self.excess()
             && self.limit().policy == evictor.policy
-            && empty_laps < MAX_EMPTY_LAPS
+            && empty_passes < MAX_EMPTY_PASSES
         {
-            let homes = self.homes_with_candidates(&led, evictor.policy).await?;
+            let namespaces = self
+                .namespaces_with_candidates(&led, evictor.policy)
+                .await?;
             let mean_bytes = self.data_bytes() / self.env.store.commands().keys().max(1);
             let count = bytes.div_ceil(mean_bytes.max(1)).min(MAX_VICTIMS) as usize;
-            let mut victims = self.choose(evictor, &homes, count).await?;
+            let mut victims = self.select_victims(evictor, &namespaces, count).await?;
             victims.truncate(self.count_needed(&victims, bytes).await?);
-            if victims.is_empty() && !homes.is_empty() {
-                empty_laps += u32::from(evictor.hand.is_at_start());
-            } else if !victims.is_empty() && self.logs.log_own(entries(victims)).await {
-                empty_laps = 0;
+            if victims.is_empty() && !namespaces.is_empty() {
+                empty_passes += u32::from(evictor.hand.is_at_start());
+            } else if !victims.is_empty() && self.logs.log_cleanup_ops(eviction_ops(victims)).await
+            {
+                empty_passes = 0;
             } else {
                 break;
             }
@@ -92,12 +101,12 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         Ok(())
     }
 
-    async fn homes_with_candidates(
+    async fn namespaces_with_candidates(
         &self,
         led: &[u16],
         policy: EvictionPolicy,
     ) -> Result<Vec<Namespace>> {
-        let mut homes = Vec::new();
+        let mut namespaces = Vec::new();
         for &range in led {
             let all = self.env.store.ranges().counts(range.into());
             for (database, counts) in
@@ -107,13 +116,14 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
                     true => counts.with_deadline,
                     false => counts.keys,
                 };
-                homes.extend((candidates > 0).then_some(Namespace { range, database }));
+                namespaces.extend((candidates > 0).then_some(Namespace { range, database }));
             }
         }
-        Ok(homes)
+        Ok(namespaces)
     }
 
-    /// How many of the victims have `bytes`. They were counted by the mean size of keys, and may be much larger.
+    /// Returns how many of the victims are needed to free `bytes`. They were selected by the mean key size, and may be much
+    /// larger.
     async fn count_needed(&self, victims: &[Victim], mut bytes: u64) -> Result<usize> {
         let (ranges, mut name_bytes) = (self.env.store.ranges(), 0);
         let pin = ranges.pin();
@@ -129,39 +139,47 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         Ok(victims.len())
     }
 
-    async fn choose(
+    async fn select_victims(
         &self,
         evictor: &mut Evictor,
-        homes: &[Namespace],
+        namespaces: &[Namespace],
         count: usize,
     ) -> Result<Vec<Victim>> {
-        let (store, began_ms) = (&self.env.store, self.env.now_ms());
+        let (store, start_ms) = (&self.env.store, self.env.now_ms());
         if evictor.policy != EvictionPolicy::VolatileTtl {
-            return store.sample_victims(homes, &mut evictor.hand, count).await;
+            return store
+                .sample_victims(namespaces, &mut evictor.hand, count)
+                .await;
         }
-        if began_ms >= evictor.rescan_at_ms {
+        if start_ms >= evictor.rescan_at_ms {
             evictor.from_ms = 0;
         }
-        let victims = store.soonest_victims(homes, evictor.from_ms, count).await?;
+        let victims = store
+            .soonest_victims(namespaces, evictor.from_ms, count)
+            .await?;
         if evictor.from_ms == 0 {
-            evictor.rescan_at_ms = began_ms + (self.env.now_ms() - began_ms) * RESCAN_ONE_IN;
+            evictor.rescan_at_ms =
+                start_ms + (self.env.now_ms() - start_ms) * RESCAN_INTERVAL_FACTOR;
         }
-        // Only the first is certain to be evicted.
+        // Only the first victim is certain to be evicted.
         evictor.from_ms = victims.first().map_or(0, |victim| victim.listed_ms);
         Ok(victims)
     }
 }
 
-fn entries<'a>(victims: Vec<Victim>) -> Vec<Op<'a>> {
-    let mut by_home: SortedMap<Namespace, Vec<(u64, Bytes)>> = SortedMap::new();
+fn eviction_ops<'a>(victims: Vec<Victim>) -> Vec<Op<'a>> {
+    let mut by_namespace: SortedMap<Namespace, Vec<(u64, Bytes)>> = SortedMap::new();
     for victim in victims {
-        by_home
+        by_namespace
             .entry(victim.home)
             .or_default()
             .push((victim.listed_ms, victim.key));
     }
-    let entry = |(home, keys): (Namespace, Vec<_>)| {
-        Op::write(home.range.into(), evict_payload(home.database, &keys))
+    let entry = |(namespace, keys): (Namespace, Vec<_>)| {
+        Op::write(
+            namespace.range.into(),
+            evict_payload(namespace.database, &keys),
+        )
     };
-    by_home.into_iter().map(entry).collect()
+    by_namespace.into_iter().map(entry).collect()
 }

@@ -1,8 +1,8 @@
 //! Keeps the data of a node within its [`DataLimit`].
 //!
-//! Three background tasks measure the ranges, evict from those that are led here, and compact when dead records take too much
-//! of the disk. No write waits for an eviction of its own; writers are only delayed while a task has fallen behind. The limit
-//! never decides anything at apply, where replicas with different settings would diverge.
+//! Three background tasks measure the ranges, evict from locally led ranges, and compact when dead records use too much
+//! disk space. Writes never wait for an eviction of their own, and are only throttled while a task is behind. The limit is
+//! never checked at apply time, where replicas with different settings would diverge.
 
 mod evictor;
 
@@ -16,22 +16,23 @@ use trilith_store::{Runtime, Storage};
 use self::evictor::Evictor;
 use super::{Cluster, DataLimit, Env, EvictionPolicy, Handles, Logs, Shards};
 
-/// Writers are delayed while the data exceeds this share of the limit, and evictions are catching up.
+/// Writes are throttled while eviction is running and the data exceeds this percentage of the limit.
 const DELAY_DATA_PERCENT: u64 = 106;
-/// A full compaction begins when the tables exceed this share of the limit.
+/// A full compaction starts when the SSTables exceed this percentage of the limit.
 const COMPACT_TABLES_PERCENT: u64 = 125;
-/// Writers are delayed while it runs and the tables exceed this share. A merge can need the excess once more for its outputs.
+/// Writes are throttled while a full compaction runs and the SSTables exceed this percentage. A merge may need the excess
+/// again for its outputs.
 const DELAY_TABLES_PERCENT: u64 = 133;
-/// Flushes and compactions are sized as if the limit were at least this.
+/// Flushes and compactions are sized as if the limit were at least this large.
 const MIN_SPACE_BYTES: u64 = 32 << 20;
-/// Less dead data is not worth a full compaction.
+/// The minimum amount of dead data that justifies a full compaction.
 const MIN_DEAD_BYTES: u64 = 1 << 20;
 /// The longest delay of one batch of writes.
 const MAX_DELAY_MS: u64 = 250;
-/// The pause after a task has failed.
-const RETRY_MS: u64 = 5_000;
+/// The delay after a background task has failed.
+const RETRY_DELAY_MS: u64 = 5_000;
 
-/// The limit, and the state of its tasks.
+/// Enforces the data limit through background tasks.
 pub struct Eviction<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -42,12 +43,12 @@ pub struct Eviction<S: Storage, R: Runtime> {
     is_measuring: AtomicBool,
     is_evicting: AtomicBool,
     is_compacting: AtomicBool,
-    /// Whether there was nothing to evict at some time since the data was last within the limit. A trickle of keys with a TTL
-    /// must not let any amount of others in.
+    /// Whether eviction has run out of candidates since the data was last within the limit. It stays set so that a trickle
+    /// of keys with a TTL cannot admit unlimited other keys.
     is_exhausted: AtomicBool,
-    /// The least size of the tables since the last full compaction.
+    /// The minimum size of the SSTables since the last full compaction.
     compacted_bytes: AtomicU64,
-    /// Taken by the task that evicts.
+    /// The eviction cursor, which the eviction task takes while it runs.
     evictor: Mutex<Option<Evictor>>,
 }
 
@@ -74,7 +75,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     }
 
     #[inline]
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.max_bytes.load(SeqCst) != 0
     }
 
@@ -98,7 +99,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
 
     #[inline]
     pub fn is_full(&self) -> bool {
-        self.is_on()
+        self.is_enabled()
             && self.data_bytes() > self.limit().bytes
             && (self.is_exhausted.load(SeqCst) || !self.can_evict())
     }
@@ -123,15 +124,15 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
 
     fn track_access(&self) {
         let order = self.limit().policy.access_order();
-        let (order, store) = (order.filter(|_| self.is_on()), &self.env.store);
+        let (order, store) = (order.filter(|_| self.is_enabled()), &self.env.store);
         (store.ranges()).track_access(order, store.commands().keys(), self.env.now_ms());
     }
 
-    /// Starts the tasks that have something to do.
+    /// Starts whichever background tasks have work.
     pub fn enforce(self: &Arc<Self>) {
         let store = &self.env.store;
         self.track_access();
-        if !self.is_on() {
+        if !self.is_enabled() {
             store.ranges().conserve_space(None);
             return store.commands().data_size().stop();
         }
@@ -139,7 +140,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let live_bytes = self.limit().bytes.max(store.ranges().stored_bytes() / 2);
         (store.ranges()).conserve_space(Some(live_bytes.max(MIN_SPACE_BYTES)));
         self.update_exhaustion();
-        if store.trouble().is_none() {
+        if store.transient_error().is_none() {
             self.start_measuring();
             self.start_evicting();
             self.start_compacting();
@@ -178,7 +179,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             }
             if let Some(error) = failure.filter(|_| !this.env.is_closed()) {
                 tracing::warn!(%error, "cannot measure the data for max-data");
-                this.env.sleep_ms(RETRY_MS).await;
+                this.env.sleep_ms(RETRY_DELAY_MS).await;
             }
             this.is_measuring.store(false, SeqCst);
         });
@@ -191,14 +192,15 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let this = Arc::clone(self);
         self.env.spawn(async move {
             let policy = this.limit().policy;
-            let kept = this.evictor.lock().take();
-            let kept = kept.filter(|evictor| evictor.policy == policy);
-            let mut evictor = kept.unwrap_or_else(|| Evictor::new(policy, this.env.runtime.seed()));
+            let previous = this.evictor.lock().take();
+            let previous = previous.filter(|evictor| evictor.policy == policy);
+            let mut evictor =
+                previous.unwrap_or_else(|| Evictor::new(policy, this.env.runtime.seed()));
             if let Err(error) = this.evict(&mut evictor).await
                 && !this.env.is_closed()
             {
                 tracing::warn!(%error, "cannot choose keys to evict");
-                this.env.sleep_ms(RETRY_MS).await;
+                this.env.sleep_ms(RETRY_DELAY_MS).await;
             }
             *this.evictor.lock() = Some(evictor);
             this.update_exhaustion();
@@ -209,7 +211,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     fn start_compacting(self: &Arc<Self>) {
         let stored = self.env.store.ranges().stored_bytes();
         let target = self.limit().bytes.max(self.data_bytes());
-        // A backup keeps dead records from being dropped, and another compaction would then gain nothing.
+        // A backup's pin prevents dead records from being dropped, so another compaction would gain nothing.
         let growth = stored.saturating_sub(self.compacted_bytes.fetch_min(stored, SeqCst));
         if stored <= percent(target, COMPACT_TABLES_PERCENT)
             || growth < (target / 16).max(MIN_DEAD_BYTES)

@@ -1,5 +1,5 @@
-//! Takes and awaits holds on keys. A client's writes wait on the node that it is connected to, so every member gets a
-//! lease of each hold.
+//! Acquires holds on keys, and waits for their release. Writes wait on the node that their client is connected to, so each
+//! hold is sent to every member as a lease.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,35 +10,37 @@ use trilith_store::record::hash_key;
 use trilith_store::{Runtime, Storage};
 
 use crate::ring::driver::{Cluster, Env, Handles};
-use crate::ring::node::Said;
+use crate::ring::mux::PeerMessage;
 
-/// A hold is renewed four times a second.
+/// The lifetime of a remote hold, which its owner renews four times a second.
 const LEASE_MS: u64 = 1_500;
 
-/// A hold of this node, until it is dropped.
-pub struct Hold<'a, S: Storage, R: Runtime> {
+/// A guard for a local hold on keys. Dropping the guard releases the hold.
+pub struct HoldGuard<'a, S: Storage, R: Runtime> {
     holds: &'a KeyHolds<S, R>,
     owner: u64,
 }
 
-impl<S: Storage, R: Runtime> Hold<'_, S, R> {
-    /// Adds keys whether or not they are held, because waiting with a hold could deadlock.
+impl<S: Storage, R: Runtime> HoldGuard<'_, S, R> {
+    /// Adds keys even if another owner holds them, because waiting while owning a hold could deadlock.
     pub fn extend(&self, keys: &[Bytes]) {
         let hashes = keys.iter().map(|key| hash_key(key));
-        (self.holds.env.store.holds_on_keys()).add(self.owner, hashes, None);
+        (self.holds.env.store.key_holds()).add(self.owner, hashes, None);
         self.holds.renew();
     }
 }
 
-impl<S: Storage, R: Runtime> Drop for Hold<'_, S, R> {
+impl<S: Storage, R: Runtime> Drop for HoldGuard<'_, S, R> {
     fn drop(&mut self) {
         let (holds, owner, keys) = (self.holds, self.owner, Vec::new());
-        holds.env.store.holds_on_keys().release(owner);
-        holds.cluster.notify_members(&Said::Hold { owner, keys });
+        holds.env.store.key_holds().release(owner);
+        holds
+            .cluster
+            .notify_members(&PeerMessage::Hold { owner, keys });
     }
 }
 
-/// The holds of this node and of others.
+/// Manages local and remote holds on keys.
 pub struct KeyHolds<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -52,18 +54,24 @@ impl<S: Storage, R: Runtime> KeyHolds<S, R> {
         }
     }
 
-    /// Fails with the owner of a hold on any of the keys. Two builds that replace their source would void each other.
-    pub(super) fn take(&self, owner: u64, keys: &[Bytes]) -> Result<Hold<'_, S, R>, u64> {
+    /// Acquires a hold, or fails with the owner of a conflicting one. Two builds that overwrite their common source would
+    /// otherwise invalidate each other.
+    pub(super) fn try_acquire(
+        &self,
+        owner: u64,
+        keys: &[Bytes],
+    ) -> Result<HoldGuard<'_, S, R>, u64> {
         let hashes = keys.iter().map(|key| hash_key(key));
-        self.env.store.holds_on_keys().try_add(owner, hashes)?;
+        self.env.store.key_holds().try_add(owner, hashes)?;
         self.renew();
-        Ok(Hold { holds: self, owner })
+        Ok(HoldGuard { holds: self, owner })
     }
 
-    /// Waits for the present holds on the keys of writes. It ignores later ones, which could otherwise starve them.
+    /// Waits for the current holds on the keys that `commands` write. Later holds are ignored, to avoid starvation.
     pub async fn await_release(&self, commands: &[Command]) {
-        let holds = self.env.store.holds_on_keys();
-        let writes = (commands.iter()).filter(|it| it.is_write() && it.first_script().is_none());
+        let holds = self.env.store.key_holds();
+        let writes = (commands.iter())
+            .filter(|command| command.is_write() && command.first_script().is_none());
         let keys = writes.flat_map(Command::keys);
         let mut owners = BTreeSet::new();
         owners.extend(keys.filter_map(|key| holds.owner_of(key)));
@@ -73,14 +81,15 @@ impl<S: Storage, R: Runtime> KeyHolds<S, R> {
     }
 
     pub fn renew(&self) {
-        for (owner, keys) in self.env.store.holds_on_keys().own() {
-            self.cluster.notify_members(&Said::Hold { owner, keys });
+        for (owner, keys) in self.env.store.key_holds().local() {
+            self.cluster
+                .notify_members(&PeerMessage::Hold { owner, keys });
         }
     }
 
-    /// Records another node's hold, or its end.
-    pub fn note_remote(&self, owner: u64, keys: Vec<u64>) {
-        let holds = self.env.store.holds_on_keys();
+    /// Records another node's hold, or releases the hold if `keys` is empty.
+    pub fn on_remote_hold(&self, owner: u64, keys: Vec<u64>) {
+        let holds = self.env.store.key_holds();
         match keys.is_empty() {
             true => holds.release(owner),
             false => holds.add(owner, keys, Some(self.env.now_ms() + LEASE_MS)),

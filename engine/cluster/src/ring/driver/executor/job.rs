@@ -1,4 +1,4 @@
-//! Jobs: the commands of one client that need an overlay, and what they keep from one run to the next.
+//! Jobs: the commands of one client that need an overlay, and their state across runs.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -6,34 +6,34 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::build::Aborted;
+use super::build::BuildError;
 use crate::ring::driver::Consistency;
 use crate::ring::driver::keyspace::scan_cache::ScanCache;
-use crate::ring::driver::remote::calls::{Returned, encode};
-use crate::ring::driver::response::Abort;
+use crate::ring::driver::remote::calls::{JobResult, encode};
+use crate::ring::driver::response::JobError;
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId, RequestId};
-use crate::ring::node::Origin;
+use crate::ring::mux::CallOrigin;
 use trilith_redis::command::{BuiltValue, Command, Reply, SearchResult, SearchResults, Task};
 
-/// The keys that scripts may touch.
+/// The keys that a job may access.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Reach {
-    /// Any: this node is the whole cluster.
+pub enum KeyScope {
+    /// Any key: this node is the whole cluster.
     All,
-    /// Those of a slot in this range.
+    /// The keys of one slot in this range.
     Range(RangeId),
-    /// None: they declare no key in a cluster.
+    /// No key: the script declares none, in cluster mode.
     #[default]
-    Nothing,
+    NoKeys,
 }
 
-/// Until when a job's effects may be appended.
+/// The deadline for appending a job's effects.
 #[derive(Clone, Copy, Debug)]
 pub enum Deadline {
-    /// A time by the monotonic clock.
+    /// A time on the monotonic clock, in milliseconds.
     At(u64),
-    /// That of this call. The job's client is connected to another node, which may postpone it.
+    /// The deadline of a forwarded call, which the client's node may extend.
     OfCall(RequestId),
 }
 
@@ -43,108 +43,108 @@ impl Default for Deadline {
     }
 }
 
-/// Commands of one client, in their order.
+/// Consecutive commands of one client that run on an overlay.
 #[derive(Default)]
 pub struct Job {
-    pub reach: Reach,
+    pub key_scope: KeyScope,
     pub commands: Vec<Command>,
-    pub how: Consistency,
-    /// Whether it is one command that runs by itself, may take long, and may use the whole quota.
+    pub consistency: Consistency,
+    /// Whether the job is a single command that runs separately, may take long, and may use the whole quota.
     pub is_slow: bool,
-    /// Present if another node looks for the job's receipt in the log.
-    pub origin: Option<Origin>,
+    /// The forwarding node, if that node looks for the job's receipt in the log.
+    pub origin: Option<CallOrigin>,
     pub deadline: Deadline,
     pub slow: Mutex<SlowJob>,
-    /// What it has found out while other writes continued, for the run that holds them back.
+    /// Scan results gathered concurrently with other writes, for reuse by the exclusive run.
     pub scans: Mutex<ScanCache>,
     pub searches: Mutex<SearchResults>,
-    pub ended: Mutex<Option<Result<Progress, Outcome>>>,
+    pub result: Mutex<Option<Result<Progress, Outcome>>>,
 }
 
-/// How far a job has come.
+/// The result of running a prefix of a job's commands.
 #[derive(Default)]
 pub struct Progress {
-    /// The replies to its first commands.
+    /// The replies to the commands that have run.
     pub replies: Vec<Reply>,
-    /// Whether the next one has to run by itself.
+    /// Whether the next command must run as a slow job.
     pub is_slow: bool,
-    /// Whether any of them has written.
+    /// Whether any of the commands wrote.
     pub has_written: bool,
 }
 
-/// What a slow job keeps from one run to the next.
+/// The state of a slow job across runs.
 #[derive(Default)]
 pub struct SlowJob {
-    /// That of its hold, from its first build on.
+    /// The owner ID of the job's hold, assigned at its first build.
     pub owner: Option<u64>,
-    /// All runs make the same random choices, so that they arrive at the same plans.
+    /// The random seed, shared by all runs so that they compute the same plans.
     pub seed: Option<u64>,
     pub built: Vec<BuiltValue>,
-    pub unused: usize,
-    pub aborted: u64,
-    pub has_waited: bool,
-    /// Why its last run has ended without an effect.
-    pub need: Option<Need>,
+    pub unused_builds: usize,
+    pub aborted_builds: u64,
+    pub has_waited_for_hold: bool,
+    /// The dependency on which the last run stopped, without any effect.
+    pub dependency: Option<Dependency>,
 }
 
-pub enum Need {
+pub enum Dependency {
     /// The release of this owner's hold.
-    Release(u64),
+    HoldRelease(u64),
     /// The result of this search.
     Search(Pin<Box<dyn Task<trilith_store::Result<SearchResult>>>>),
-    /// A value, which the task builds from these keys.
+    /// A large value, which `task` builds from the keys in `sources`.
     Build {
         owner: u64,
         sources: Vec<Bytes>,
-        task: Pin<Box<dyn Task<Result<BuiltValue, Aborted>>>>,
+        task: Pin<Box<dyn Task<Result<BuiltValue, BuildError>>>>,
     },
 }
 
-/// Jobs of one reach that run together on one overlay. A slow job is alone.
+/// Jobs with the same key scope that run together on one overlay. A slow job has a batch of its own.
 #[derive(Clone, Copy)]
 pub struct JobBatch<'a>(pub &'a [Arc<Job>]);
 
 impl Job {
     pub fn new(
-        reach: Reach,
+        key_scope: KeyScope,
         commands: Vec<Command>,
-        how: Consistency,
+        consistency: Consistency,
         is_slow: bool,
         deadline: Deadline,
     ) -> Self {
         Self {
-            reach,
+            key_scope,
             commands,
-            how,
+            consistency,
             is_slow,
             deadline,
             ..Self::default()
         }
     }
 
-    /// Whether its client is connected to another node.
+    /// Whether the job's client is connected to another node.
     pub fn is_forwarded(&self) -> bool {
         matches!(self.deadline, Deadline::OfCall(_))
     }
 
-    /// Without a result, the task that took the job was dropped on the way.
+    /// Takes the job's result. The outcome is unknown if the task that ran the job was dropped before it stored one.
     pub fn take_result(&self) -> Result<Progress, Outcome> {
-        self.ended.lock().take().unwrap_or(Err(Outcome::Unknown))
+        self.result.lock().take().unwrap_or(Err(Outcome::Unknown))
     }
 
-    /// Ends it, unless it has ended already.
-    pub fn fail(&self, abort: &Abort) {
-        self.ended.lock().get_or_insert_with(|| match abort {
-            Abort::Reply(reply) => Ok(Progress::repeat(reply.clone(), self.commands.len())),
-            Abort::Outcome(outcome) => Err(outcome.clone()),
+    /// Fails the job, unless it already has a result.
+    pub fn fail(&self, abort: &JobError) {
+        self.result.lock().get_or_insert_with(|| match abort {
+            JobError::Reply(reply) => Ok(Progress::repeat(reply.clone(), self.commands.len())),
+            JobError::Outcome(outcome) => Err(outcome.clone()),
         });
     }
 
-    /// Its result, for the node that has forwarded it.
+    /// Encodes the job's result for the node that forwarded it.
     pub fn encode_result(&self, node: NodeId, progress: &Progress) -> Bytes {
-        let answered = self.commands.iter().take(progress.replies.len());
-        let scripts = answered.flat_map(Command::scripts);
-        encode(&Returned::Ran {
+        let completed = self.commands.iter().take(progress.replies.len());
+        let scripts = completed.flat_map(Command::scripts);
+        encode(&JobResult::Executed {
             replies: &progress.replies,
             node,
             outputs: scripts.map(|script| script.output()).collect(),
@@ -152,13 +152,13 @@ impl Job {
         })
     }
 
-    pub fn has_ended(&self) -> bool {
-        self.ended.lock().is_some()
+    pub fn is_finished(&self) -> bool {
+        self.result.lock().is_some()
     }
 }
 
 impl Progress {
-    /// The same reply to so many commands.
+    /// Returns progress in which `count` commands all get the same reply.
     pub fn repeat(reply: Reply, count: usize) -> Self {
         Self {
             replies: vec![reply; count],
@@ -176,19 +176,19 @@ impl<'a> JobBatch<'a> {
         self.0.iter().flat_map(|job| &job.commands)
     }
 
-    /// Its command, if that is slow and has no script: a large transaction, or one that scans.
+    /// The batch's command, if it is slow and has no script: a large transaction, or a transaction that scans.
     pub fn large_command(self) -> Option<&'a Command> {
         let first = self.commands().next();
         first.filter(|command| self.first().is_slow && command.first_script().is_none())
     }
 
-    /// The highest of the jobs' consistencies.
+    /// The strictest consistency among the jobs.
     pub fn consistency(self) -> Consistency {
-        let all = || self.0.iter().map(|job| job.how);
+        let levels = || self.0.iter().map(|job| job.consistency);
         Consistency {
-            w: all().map(|how| how.w).max().unwrap_or(0),
-            r: all().map(|how| how.r).max().unwrap_or(0),
-            weak: all().all(|how| how.weak),
+            w: levels().map(|level| level.w).max().unwrap_or(0),
+            r: levels().map(|level| level.r).max().unwrap_or(0),
+            weak: levels().all(|level| level.weak),
             ..Consistency::default()
         }
     }

@@ -1,11 +1,11 @@
-//! The executor runs what needs an overlay: scripts, transactions with watches or scans, writes that may be large, and a
-//! single node's commands on several slots. Only their effects are logged.
+//! Runs the commands that need an overlay: scripts, transactions with watches or scans, potentially large writes, and
+//! multi-slot commands on a single node. Only their effects are logged.
 //!
-//! They run on the leader of their range, to which other nodes forward them (`remote`). All that wait there run one after
-//! the other on one overlay (`run`), while other writes are held back, and are committed together (`commit`).
+//! They run on the range's leader, to which other nodes forward them (`remote`). All queued jobs run sequentially on one
+//! overlay (`run`) while other writes are blocked, and are committed together (`commit`).
 //!
-//! A command that turns out to be slow runs again by itself, on a thread of the host's (`slow`), and holds nothing up
-//! meanwhile. Only if other writes have made its result void does it run once more while those are held back.
+//! A command that proves slow is rerun by itself on a host thread (`slow`), without blocking anything. Only if concurrent
+//! writes invalidate its result does it run once more with writes blocked.
 
 mod build;
 mod commit;
@@ -23,7 +23,7 @@ use async_lock::Semaphore;
 use parking_lot::Mutex;
 
 use super::compat::follower::FollowerScripts;
-use super::response::{Abort, NOT_UPGRADED};
+use super::response::{JobError, NOT_UPGRADED};
 use super::rounds::retry::Attempts;
 use super::route::{Route, cross_slot_error, range_of};
 use super::{
@@ -32,9 +32,9 @@ use super::{
 };
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
-use build::Builders;
+use build::BuildRunner;
 use holds::KeyHolds;
-use job::{Deadline, Job, JobBatch, Progress, Reach};
+use job::{Deadline, Job, JobBatch, KeyScope, Progress};
 use trilith_redis::command::{Command, Reply, Task};
 use trilith_store::fifo_lock::{FifoGuard, FifoLock};
 use trilith_store::{Runtime, Storage};
@@ -43,12 +43,12 @@ use trilith_store::{Runtime, Storage};
 #[derive(Default)]
 struct Queue {
     jobs: Mutex<Vec<Arc<Job>>>,
-    /// The task whose turn it is runs all jobs.
+    /// A FIFO lock whose holder runs all queued jobs.
     turns: FifoLock,
 }
 
-/// Boxes a task and hides its type. Otherwise the futures of callers would be nested too deeply for the compiler.
-fn erased<'a>(task: impl Task + 'a) -> Pin<Box<dyn Task + 'a>> {
+/// Boxes a task to erase its type. Otherwise the callers' futures would be nested too deeply for the compiler.
+fn boxed<'a>(task: impl Task + 'a) -> Pin<Box<dyn Task + 'a>> {
     Box::pin(task)
 }
 
@@ -64,9 +64,9 @@ pub struct Executor<S: Storage, R: Runtime> {
     pages: Arc<RemotePages<S, R>>,
     pub holds: KeyHolds<S, R>,
     pub compat: FollowerScripts<S, R>,
-    builders: Arc<Builders<S, R>>,
+    builders: Arc<BuildRunner<S, R>>,
     build_slots: Semaphore,
-    /// One for each range, and a last one for jobs that reach all ranges.
+    /// One queue per range, and a final one for jobs that span all ranges.
     queues: Vec<Queue>,
     all_ranges: Vec<RangeId>,
 }
@@ -90,18 +90,18 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             pages: Arc::clone(pages),
             holds: KeyHolds::new(handles),
             compat: FollowerScripts::new(handles, rounds, watches),
-            build_slots: Semaphore::new(build::MAX_CONCURRENT),
-            builders: Arc::new(Builders::new(handles, rounds)),
+            build_slots: Semaphore::new(build::MAX_CONCURRENT_BUILDS),
+            builders: Arc::new(BuildRunner::new(handles, rounds)),
             queues: Vec::from_iter((0..=handles.env.mode.range_count()).map(|_| Queue::default())),
             all_ranges: handles.env.mode.ranges().collect(),
         }
     }
 
-    /// Answers commands in their order, until the backlog is full. With `is_slow` the first one runs by itself from the start.
+    /// Executes commands in order until the backlog is full. With `is_slow`, the first command starts as a slow job.
     pub async fn execute(
         self: &Arc<Self>,
         mut commands: &[Command],
-        how: Consistency,
+        consistency: Consistency,
         mut is_slow: bool,
         caller: &Caller<'_>,
         backlog: &mut Backlog,
@@ -111,36 +111,44 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             && !backlog.is_full()
         {
             // A node may join, or a leader change, between two attempts.
-            let can_span = self.logs.can_span_ranges(how);
-            let reach = self.reach_of(first, can_span);
-            let is_alike =
-                |next: &&Command| !is_slow && (can_span || self.reach_of(next, false) == reach);
-            let job = &commands[..=others.iter().take_while(is_alike).count()];
+            let can_span = self.logs.can_span_ranges(consistency);
+            let key_scope = self.key_scope_of(first, can_span);
+            let has_same_scope = |next: &&Command| {
+                !is_slow && (can_span || self.key_scope_of(next, false) == key_scope)
+            };
+            let job = &commands[..=others.iter().take_while(has_same_scope).count()];
             let before = backlog.responses.len();
             // A slow job may run for as long as its own limit allows.
-            let deadline = self.rounds.deadline_after(&attempts, caller);
+            let deadline = self.rounds.next_deadline(&attempts, caller);
             let deadline = deadline.map(|at_ms| if is_slow { u64::MAX } else { at_ms });
-            let ended = match (reach, deadline) {
+            let result = match (key_scope, deadline) {
                 (Err(reply), _) => Ok(Progress::repeat(reply, 1)),
                 (_, Err(failure)) => {
                     job.iter().for_each(|_| backlog.push(Err(failure.clone())));
                     Ok(Progress::default())
                 }
-                (Ok(Reach::Range(range)), _) if self.compat.must_log(first) => {
-                    backlog.push(Box::pin(self.compat.log_watched(range, first, how)).await);
+                (Ok(KeyScope::Range(range)), _) if self.compat.must_log(first) => {
+                    backlog
+                        .push(Box::pin(self.compat.log_watched(range, first, consistency)).await);
                     Ok(Progress::default())
                 }
-                (Ok(Reach::Range(range)), Ok(deadline_ms))
+                (Ok(KeyScope::Range(range)), Ok(deadline_ms))
                     if self.cluster.is_upgraded() && !self.shards.leads(range) =>
                 {
-                    Box::pin(self.forward_job(range, job, how, is_slow, deadline_ms)).await
+                    Box::pin(self.forward_job(range, job, consistency, is_slow, deadline_ms)).await
                 }
-                (Ok(reach), Ok(deadline_ms)) => {
-                    let job = Job::new(reach, job.into(), how, is_slow, Deadline::At(deadline_ms));
-                    self.run_own_job(&job.into()).await
+                (Ok(key_scope), Ok(deadline_ms)) => {
+                    let job = Job::new(
+                        key_scope,
+                        job.into(),
+                        consistency,
+                        is_slow,
+                        Deadline::At(deadline_ms),
+                    );
+                    self.run_local_job(&job.into()).await
                 }
             };
-            match ended {
+            match result {
                 Ok(progress) => {
                     (progress.replies.into_iter()).for_each(|reply| backlog.push(Ok(reply)));
                     is_slow = progress.is_slow;
@@ -161,67 +169,69 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     fn first_attempt(&self, is_slow: bool) -> Attempts {
         match is_slow || self.cluster.is_single_node() {
             true => Attempts::default(),
-            false => Attempts::arriving(self.env.now_ms()),
+            false => Attempts::starting_at(self.env.now_ms()),
         }
     }
 
-    /// Runs a job of this node's client. It is given up if it hangs on the disk after the range has got another leader.
-    async fn run_own_job(self: &Arc<Self>, job: &Arc<Job>) -> Result<Progress, Outcome> {
-        let is_deposed = || matches!(job.reach, Reach::Range(range) if !self.shards.leads(range));
-        let ran = self
+    /// Runs a local client's job. It is abandoned if it is blocked on a stalled disk and this node no longer leads the
+    /// range.
+    async fn run_local_job(self: &Arc<Self>, job: &Arc<Job>) -> Result<Progress, Outcome> {
+        let is_deposed =
+            || matches!(job.key_scope, KeyScope::Range(range) if !self.shards.leads(range));
+        let result = self
             .env
             .unless_stalled(pin!(self.run_job(job)), &is_deposed)
             .await;
-        ran.unwrap_or_else(|| {
-            // Keeps another task from running it.
-            job.fail(&Abort::Outcome(Outcome::Unknown));
+        result.unwrap_or_else(|| {
+            // Prevents another task from running the job.
+            job.fail(&JobError::Outcome(Outcome::Unknown));
             Err(Outcome::Unknown)
         })
     }
 
-    fn reach_of(&self, command: &Command, can_span: bool) -> Result<Reach, Reply> {
+    fn key_scope_of(&self, command: &Command, can_span: bool) -> Result<KeyScope, Reply> {
         let mode = self.env.mode;
         if command.first_script().is_some() && self.cluster.semantics() < 3 {
             Err(NOT_UPGRADED)
         } else if can_span {
-            Ok(Reach::All)
+            Ok(KeyScope::All)
         } else if Route::of(command, mode, false) == Route::CrossSlot {
             Err(cross_slot_error(command))
         } else {
-            Ok(range_of(command, mode)?.map_or(Reach::Nothing, Reach::Range))
+            Ok(range_of(command, mode)?.map_or(KeyScope::NoKeys, KeyScope::Range))
         }
     }
 
     /// Runs a job on this node.
     async fn run_job(self: &Arc<Self>, job: &Arc<Job>) -> Result<Progress, Outcome> {
         if job.is_slow {
-            erased(self.run_slow(job)).await;
-        } else if let Some(queue) = self.queue(job.reach) {
+            boxed(self.run_slow(job)).await;
+        } else if let Some(queue) = self.queue(job.key_scope) {
             queue.jobs.lock().push(Arc::clone(job));
-            // The jobs that other tasks bring meanwhile share the entry.
+            // Yield, so that jobs queued by other tasks can share the entry.
             self.env.runtime.let_others_go().await;
             let _turn = queue.turns.acquire().await;
-            let jobs = (!job.has_ended()).then(|| std::mem::take(&mut *queue.jobs.lock()));
+            let jobs = (!job.is_finished()).then(|| std::mem::take(&mut *queue.jobs.lock()));
             if let Some(jobs) = jobs.filter(|jobs| !jobs.is_empty()) {
-                erased(self.run_jobs(JobBatch(&jobs))).await;
+                boxed(self.run_jobs(JobBatch(&jobs))).await;
             }
         } else {
-            erased(self.run_jobs(JobBatch(std::slice::from_ref(job)))).await;
+            boxed(self.run_jobs(JobBatch(std::slice::from_ref(job)))).await;
         }
         job.take_result()
     }
 
-    fn queue(&self, reach: Reach) -> Option<&Queue> {
-        match reach {
-            Reach::All => self.queues.last(),
-            Reach::Range(range) => self.queues.get(range as usize),
-            Reach::Nothing => None,
+    fn queue(&self, key_scope: KeyScope) -> Option<&Queue> {
+        match key_scope {
+            KeyScope::All => self.queues.last(),
+            KeyScope::Range(range) => self.queues.get(range as usize),
+            KeyScope::NoKeys => None,
         }
     }
 
-    /// Waits for the turn of a slow job's queue. Other jobs run with that turn already.
+    /// Acquires the queue's lock for a slow job. Other jobs already run under that lock.
     pub async fn take_turn(&self, job: &Job) -> Option<FifoGuard<'_>> {
-        let queue = self.queue(job.reach).filter(|_| job.is_slow)?;
+        let queue = self.queue(job.key_scope).filter(|_| job.is_slow)?;
         Some(queue.turns.acquire().await)
     }
 }

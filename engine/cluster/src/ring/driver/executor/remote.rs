@@ -1,17 +1,18 @@
-//! Forwards jobs to the leader of their range, and runs those of other nodes. A job is one call, and has at most one entry.
+//! Forwards jobs to the leader of their range, and runs jobs forwarded by other nodes. A job is one call, and logs at most
+//! one entry.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::Executor;
-use super::job::{Deadline, Job, Progress, Reach};
+use super::job::{Deadline, Job, KeyScope, Progress};
 use crate::ring::driver::Consistency;
-use crate::ring::driver::remote::calls::{ExportedJob, Procedure, Returned, encode};
+use crate::ring::driver::remote::calls::{ExportedJob, JobResult, Procedure, encode};
 use crate::ring::driver::response::MAX_ATOMIC_BYTES;
-use crate::ring::effect::{Outcome, Refusal};
+use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::node::Origin;
+use crate::ring::mux::CallOrigin;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::{Runtime, Storage};
 
@@ -20,31 +21,31 @@ const REPLY_TOO_LARGE: Reply = Reply::error(
 );
 
 impl<S: Storage, R: Runtime> Executor<S, R> {
-    /// Makes one attempt to run the first of these commands, and maybe others, on the leader of their range.
+    /// Makes one attempt to run a prefix of `commands` on the leader of their range.
     pub(super) async fn forward_job(
         &self,
         range: RangeId,
         commands: &[Command],
-        how: Consistency,
+        consistency: Consistency,
         is_slow: bool,
         deadline_ms: u64,
     ) -> Result<Progress, Outcome> {
         let slow_script = commands[0].first_script().filter(|_| is_slow);
         let _running = slow_script.map(|script| script.mark_running_remotely());
         for with_code in [false, true] {
-            let job = match ExportedJob::new(commands, how, is_slow, with_code) {
+            let job = match ExportedJob::new(commands, consistency, is_slow, with_code) {
                 Ok(job) => Procedure::Run(job),
                 Err(reply) => return Ok(Progress::repeat(reply, 1)),
             };
-            let returned = job
-                .call(&self.logs.replicated, range, how.w, deadline_ms)
+            let result = job
+                .call(&self.logs.replicated, range, consistency.w, deadline_ms)
                 .await?;
-            if let Returned::<Vec<Reply>>::Ran {
+            if let JobResult::<Vec<Reply>>::Executed {
                 mut replies,
                 node,
                 outputs,
                 is_slow,
-            } = returned
+            } = result
             {
                 replies.truncate(commands.len());
                 for reply in &mut replies {
@@ -59,38 +60,38 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 });
             }
         }
-        Err(Outcome::Refused(Refusal::Busy))
+        Err(Outcome::Rejected(Rejection::Busy))
     }
 
-    /// Runs another node's job, as far as its scripts can be imported.
+    /// Runs a job forwarded by another node, up to the first command that cannot be imported.
     pub async fn serve_job(
         self: &Arc<Self>,
         range: RangeId,
         exported: ExportedJob,
-        origin: Option<Origin>,
+        origin: Option<CallOrigin>,
         deadline: Deadline,
     ) -> Result<Bytes, Outcome> {
         // The host is still starting.
-        let service = (self.env.service.get()).ok_or(Outcome::Refused(Refusal::Busy))?;
+        let service = (self.env.service.get()).ok_or(Outcome::Rejected(Rejection::Busy))?;
         if exported.commands.is_empty() {
-            return Err(Outcome::Refused(Refusal::Busy));
+            return Err(Outcome::Rejected(Rejection::Busy));
         }
-        let how = exported.consistency();
+        let consistency = exported.consistency();
         let mut commands = Vec::with_capacity(exported.commands.len());
         for command in exported.commands {
             match command.import(&**service).await {
                 Ok(command) => commands.push(command),
                 Err(_) if !commands.is_empty() => break,
-                Err(None) => return Ok(encode(&Returned::<()>::NeedsCode)),
-                Err(Some(reply)) => return Ok(only_reply(self.env.id, reply)),
+                Err(None) => return Ok(encode(&JobResult::<()>::NeedsCode)),
+                Err(Some(reply)) => return Ok(encode_single_reply(self.env.id, reply)),
             }
         }
         let job = Arc::new(Job {
             origin,
             ..Job::new(
-                Reach::Range(range),
+                KeyScope::Range(range),
                 commands,
-                how,
+                consistency,
                 exported.is_slow,
                 deadline,
             )
@@ -98,15 +99,15 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let progress = self.run_job(&job).await?;
         let result = job.encode_result(self.env.id, &progress);
         match result.len() > MAX_ATOMIC_BYTES && !progress.has_written {
-            true => Ok(only_reply(self.env.id, REPLY_TOO_LARGE)),
+            true => Ok(encode_single_reply(self.env.id, REPLY_TOO_LARGE)),
             false => Ok(result),
         }
     }
 }
 
-/// The result of a job whose first command has no effect but this reply.
-fn only_reply(node: NodeId, reply: Reply) -> Bytes {
-    encode(&Returned::Ran {
+/// Encodes the result of a job whose first command returns `reply` and has no effect.
+fn encode_single_reply(node: NodeId, reply: Reply) -> Bytes {
+    encode(&JobResult::Executed {
         replies: vec![reply],
         node,
         outputs: Vec::new(),

@@ -1,19 +1,20 @@
-//! Scans of keys for a script whose host cannot block.
+//! Key scans for a script whose host cannot block.
 //!
-//! A scan that has to wait for storage ends the run. The driver completes it, and the next run is given the reply. From
-//! then on all replies are recorded, because a repeated SCAN returns another cursor, and the script would never get further.
+//! A scan that must wait for storage aborts the run. The driver completes the scan, and the next run replays the reply.
+//! From then on all replies are recorded, because a repeated SCAN returns a different cursor, and the script would never
+//! make progress.
 
 use trilith_redis::command::{Command, Reply, ReplyQuota};
 
 /// The scans of one script, over all its runs.
 pub(super) struct Scans {
-    /// The first scans of the last run, in order.
+    /// The initial scans of the last run with their replies, in order.
     recorded: Vec<(Command, Reply)>,
     quota: ReplyQuota,
-    /// How many of them this run has used.
+    /// The number of recorded scans that the current run has consumed.
     position: usize,
     is_recording: bool,
-    /// The scan that has ended the last run.
+    /// The scan that aborted the last run.
     pub(super) pending: Option<Command>,
 }
 
@@ -33,8 +34,8 @@ impl Scans {
         self.position = 0;
     }
 
-    /// The recorded reply to the run's next scan, or else that of `scan`.
-    pub(super) fn answer(
+    /// Returns the recorded reply to the run's next scan, or calls `scan` if there is none.
+    pub(super) fn replay_or_scan(
         &mut self,
         command: &Command,
         scan: impl FnOnce() -> Option<Reply>,
@@ -58,7 +59,7 @@ impl Scans {
         reply
     }
 
-    /// Keeps the reply to the next scan. Fails if the replies take too much memory.
+    /// Records the reply to the next scan. Fails if the replies exceed the memory quota.
     pub(super) fn record(&mut self, command: Command, reply: Reply) -> Result<(), Reply> {
         self.quota.charge(&reply)?;
         self.recorded.push((command, reply));

@@ -1,4 +1,4 @@
-//! Runs a slow job by itself: again and again, until it has the large values and the searches that it asks for.
+//! Runs a slow job separately, and reruns it until the large values and search results that it needs are available.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -6,118 +6,122 @@ use std::sync::Arc;
 use async_lock::Semaphore;
 
 use super::Executor;
-use super::build::Aborted;
-use super::holds::Hold;
-use super::job::{Job, JobBatch, Need, Reach, SlowJob};
-use super::run::Ran;
+use super::build::BuildError;
+use super::holds::HoldGuard;
+use super::job::{Dependency, Job, JobBatch, KeyScope, SlowJob};
+use super::run::RunOutput;
 use crate::ring::store::Overlay;
 use trilith_redis::command::{BuildState, BuiltValue, Script, State, Task};
 use trilith_store::{Runtime, Storage, Work};
 
-/// After so many builds were aborted, or were complete and not used, a job has to fit in memory.
-const MAX_ABORTED: u64 = 20;
-const MAX_UNUSED: usize = 3;
+/// After this many aborted builds, or `MAX_UNUSED_BUILDS` completed but unused ones, a job must fit in memory.
+const MAX_ABORTED_BUILDS: u64 = 20;
+const MAX_UNUSED_BUILDS: usize = 3;
 
-/// The pause after an aborted build grows by this much each time.
+/// The increment of the linear backoff after an aborted build.
 const BACKOFF_MS: u64 = 5;
 
 impl SlowJob {
-    /// A job waits only once, so that it cannot starve, and not while it has a hold, so that it cannot deadlock.
-    pub fn respects_holds(&self) -> bool {
-        !self.has_waited && self.owner.is_none()
+    /// Whether the job waits for holds. It waits only once, to avoid starvation, and never while it owns a hold, to avoid
+    /// deadlock.
+    pub fn waits_for_holds(&self) -> bool {
+        !self.has_waited_for_hold && self.owner.is_none()
     }
 }
 
 impl<S: Storage, R: Runtime> Executor<S, R> {
     pub(super) async fn run_slow(self: &Arc<Self>, job: &Arc<Job>) {
         job.slow.lock().seed = Some(self.env.runtime.seed());
-        // A script's scans are not known in advance. It makes them in its speculative run.
+        // A script's scans are not known in advance, so they happen in its speculative run.
         if job.commands[0].first_script().is_none() {
-            // The run reports any error again.
+            // Errors can be ignored here, because the run reports them too.
             let _scans = (self.keyspace.prepare_scans(&job.commands[0], &job.scans)).await;
         }
-        let mut hold: Option<Hold<'_, S, R>> = None;
+        let mut hold: Option<HoldGuard<'_, S, R>> = None;
         loop {
-            self.run_alone(job).await;
-            let Some(need) = job.slow.lock().need.take() else {
+            self.run_slow_once(job).await;
+            let Some(dependency) = job.slow.lock().dependency.take() else {
                 return;
             };
-            if job.ended.lock().take_if(|ended| ended.is_ok()).is_none() {
+            if job.result.lock().take_if(|result| result.is_ok()).is_none() {
                 return;
             }
-            match need {
-                Need::Release(owner) => {
-                    self.env.store.holds_on_keys().await_release(owner).await;
-                    job.slow.lock().has_waited = true;
+            match dependency {
+                Dependency::HoldRelease(owner) => {
+                    self.env.store.key_holds().await_release(owner).await;
+                    job.slow.lock().has_waited_for_hold = true;
                 }
-                Need::Search(task) => match task.await {
+                Dependency::Search(task) => match task.await {
                     Ok(result) => job.searches.lock().add(result),
                     Err(error) => job.fail(&error.into()),
                 },
-                Need::Build {
+                Dependency::Build {
                     owner,
                     mut sources,
                     task,
                 } => {
                     // The plan also depends on other keys if, for example, the transaction has renamed its source.
-                    if job.slow.lock().unused > 0 {
+                    if job.slow.lock().unused_builds > 0 {
                         sources.extend(job.commands[0].keys().cloned());
                     }
-                    let held = match &hold {
+                    let acquired = match &hold {
                         Some(hold) => {
                             hold.extend(&sources);
                             Ok(())
                         }
-                        None => self.holds.take(owner, &sources).map(|it| hold = Some(it)),
+                        None => self
+                            .holds
+                            .try_acquire(owner, &sources)
+                            .map(|guard| hold = Some(guard)),
                     };
-                    match held {
+                    match acquired {
                         Ok(()) => self.run_build(job, task).await,
-                        Err(other) => {
+                        Err(other_owner) => {
                             drop(task);
-                            self.env.store.holds_on_keys().await_release(other).await;
+                            self.env.store.key_holds().await_release(other_owner).await;
                         }
                     }
                 }
             }
-            if job.has_ended() {
+            if job.is_finished() {
                 return;
             }
         }
     }
 
-    async fn run_alone(self: &Arc<Self>, job: &Arc<Job>) {
+    async fn run_slow_once(self: &Arc<Self>, job: &Arc<Job>) {
         let (this, jobs) = (Arc::clone(self), [Arc::clone(job)]);
         let task = Box::pin(async move { this.run_jobs(JobBatch(&jobs)).await });
-        match (job.commands[0].first_script(), job.reach) {
-            (None, Reach::All | Reach::Nothing) => task.await,
-            (script, _) => self.run_aside(script, task).await,
+        match (job.commands[0].first_script(), job.key_scope) {
+            (None, KeyScope::All | KeyScope::NoKeys) => task.await,
+            (script, _) => self.offload(script, task).await,
         }
     }
 
     async fn run_build(
         self: &Arc<Self>,
         job: &Arc<Job>,
-        task: Pin<Box<dyn Task<Result<BuiltValue, Aborted>>>>,
+        task: Pin<Box<dyn Task<Result<BuiltValue, BuildError>>>>,
     ) {
         let (this, job) = (Arc::clone(self), Arc::clone(job));
         let task = Box::pin(async move {
             match task.await {
                 Ok(built) => job.slow.lock().built.push(built),
-                Err(Aborted::Failed(reply)) => job.fail(&reply.into()),
+                Err(BuildError::Failed(reply)) => job.fail(&reply.into()),
                 Err(_) => {
-                    job.slow.lock().aborted += 1;
-                    let pause_ms = job.slow.lock().aborted * BACKOFF_MS;
+                    job.slow.lock().aborted_builds += 1;
+                    let pause_ms = job.slow.lock().aborted_builds * BACKOFF_MS;
                     this.env.sleep_ms(pause_ms).await;
                 }
             }
         });
         let _slot = self.build_slots.acquire().await;
-        self.run_aside(None, task).await;
+        self.offload(None, task).await;
     }
 
-    /// Runs a task on another thread. On this one it would delay the leader's heartbeats, and cause an election.
-    async fn run_aside(&self, script: Option<&Arc<dyn Script>>, task: Pin<Box<dyn Task>>) {
-        // The permit returns when the task ends, or is dropped.
+    /// Runs a task on another thread. On the current thread it would delay the leader's heartbeats and cause an election.
+    async fn offload(&self, script: Option<&Arc<dyn Script>>, task: Pin<Box<dyn Task>>) {
+        // The permit is released when the task finishes or is dropped.
         let running = Arc::new(Semaphore::new(1));
         let permit = running.try_acquire_arc();
         let task = Box::pin(async move {
@@ -136,34 +140,40 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         running.acquire().await;
     }
 
-    /// Gives a run what its job has built and searched so far. Without builds, a value has to fit in memory.
+    /// Passes the job's built values and search results to a run. If builds are disabled, a value must fit in memory.
     pub(super) fn resume(&self, job: &Job, state: &mut State<'_>) {
         let slow = job.slow.lock();
-        let may_build = slow.aborted < MAX_ABORTED && slow.unused < MAX_UNUSED;
+        let may_build =
+            slow.aborted_builds < MAX_ABORTED_BUILDS && slow.unused_builds < MAX_UNUSED_BUILDS;
         state.builds =
             (may_build && self.cluster.is_upgraded()).then(|| BuildState::new(slow.built.clone()));
         state.searches = Some(job.searches.lock().for_run());
     }
 
-    /// Records what a run on this overlay has asked for, if anything: a value, a search, or the release of a hold.
-    pub(super) fn record_need(&self, job: &Job, ran: &mut Ran, overlay: &Overlay<'_, S, R>) {
+    /// Records the dependency on which a run stopped, if any: a build, a search, or the release of a hold.
+    pub(super) fn record_dependency(
+        &self,
+        job: &Job,
+        output: &mut RunOutput,
+        overlay: &Overlay<'_, S, R>,
+    ) {
         let mut slow = job.slow.lock();
-        slow.need = ran.builds.take().and_then(|builds| {
+        slow.dependency = output.builds.take().and_then(|builds| {
             let plan = builds.requested?;
-            slow.unused = builds.built.len();
+            slow.unused_builds = builds.built.len();
             let owner = *slow.owner.get_or_insert_with(|| self.env.runtime.seed());
-            Some(Need::Build {
+            Some(Dependency::Build {
                 owner,
                 sources: plan.sources.iter().map(|(_, key)| key.clone()).collect(),
                 task: Box::pin(Arc::clone(&self.builders).build(plan, overlay.pin(), owner)),
             })
         });
-        if let Some(owner) = ran.held_by {
-            slow.need = Some(Need::Release(owner));
-        } else if let Some(search) = ran.search.take() {
+        if let Some(owner) = output.held_by {
+            slow.dependency = Some(Dependency::HoldRelease(owner));
+        } else if let Some(search) = output.search.take() {
             let (store, pin) = (self.env.store.clone(), overlay.pin());
             let task = async move { store.search(pin, search).await };
-            slow.need = Some(Need::Search(Box::pin(task)));
+            slow.dependency = Some(Dependency::Search(Box::pin(task)));
         }
     }
 }

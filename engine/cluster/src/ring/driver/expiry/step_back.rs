@@ -1,24 +1,29 @@
-//! Steps the clocks of ranges back, after removing the keys that would otherwise revive (rule 11).
+//! Steps range clocks backwards, after removing the expired keys that would otherwise reappear (rule 11).
 
 use std::sync::Arc;
 
 use super::Expiry;
-use crate::ring::effect::{Hold, Input};
+use crate::ring::effect::{ClockPause, Input};
 use crate::ring::ids::RangeId;
 use crate::ring::replica::{Mutation, Replica};
 use crate::ring::store::SweepCursor;
 use trilith_store::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Expiry<S, R> {
-    /// Begins a step back in every range that waits for one.
+    /// Starts a backward clock step in every range whose clock is paused for one.
     pub fn step_clocks_back(self: &Arc<Self>) {
         let ahead = self.logs.solo.advance_clocks();
-        if self.env.store.trouble().is_some() {
+        if self.env.store.transient_error().is_some() {
             return;
         }
-        ahead.into_iter().for_each(|it| self.logs.solo.release(it));
-        for range in self.shards.select(&|replica| replica.hold().is_some()) {
-            if !self.shards.lock(range).node.is_granted(range) {
+        ahead
+            .into_iter()
+            .for_each(|range| self.logs.solo.release(range));
+        for range in self
+            .shards
+            .select(&|replica| replica.clock_freeze().is_some())
+        {
+            if !self.shards.lock(range).mux.is_granted(range) {
                 self.begin_step_back(range);
             }
         }
@@ -37,37 +42,41 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         });
     }
 
-    /// Removes every key that has expired, and then has the leader step back. If anything interferes, a later tick
-    /// starts again.
+    /// Removes all expired keys, and then lets the leader step its clock back. If interrupted, a later tick starts over.
     async fn step_back(&self, range: RangeId) -> Result<()> {
-        let Some(first) = self.hold_of(range) else {
+        let Some(first) = self.clock_pause(range) else {
             return Ok(());
         };
-        let skips = self.env.options.ring.breaks(Mutation::StepBackUnswept);
-        let is_same = |hold: &Hold| hold.time_ms == first.time_ms;
+        let skips_sweep = self
+            .env
+            .options
+            .ring
+            .has_mutation(Mutation::StepBackUnswept);
+        let is_same = |pause: &ClockPause| pause.time_ms == first.time_ms;
         let mut cursor = SweepCursor::from_deadline(0);
-        let mut is_whole_scan = true;
-        while let Some(hold) = self.hold_of(range).filter(is_same) {
-            let expired = (self.env.store).expired(range, &mut cursor, hold.time_ms, false);
+        let mut is_full_scan = true;
+        while let Some(pause) = self.clock_pause(range).filter(is_same) {
+            let expired =
+                (self.env.store).next_expirations(range, &mut cursor, pause.time_ms, false);
             let (payloads, _) = expired.await?;
-            if (payloads.is_empty() && is_whole_scan) || skips {
-                self.shards.input(range, Input::StepBack(hold));
-                // What a sweep has noted by the old time may now lie far in the future.
+            if (payloads.is_empty() && is_full_scan) || skips_sweep {
+                self.shards.input(range, Input::StepBack(pause));
+                // The next deadline, recorded under the old clock, may now lie far in the future.
                 self.env.store.commands().record_deadline(0);
                 break;
             }
-            is_whole_scan = payloads.is_empty();
-            if is_whole_scan {
-                // Keys that were listed early have moved to their deadlines, which may be behind the cursor.
+            is_full_scan = payloads.is_empty();
+            if is_full_scan {
+                // Keys that were indexed before their deadlines have moved to them, possibly to behind the cursor.
                 cursor = SweepCursor::from_deadline(0);
-            } else if !self.logs.log_upkeep(range, payloads).await {
+            } else if !self.logs.log_cleanup(range, payloads).await {
                 break;
             }
         }
         Ok(())
     }
 
-    fn hold_of(&self, range: RangeId) -> Option<Hold> {
-        self.shards.inspect(range, Replica::hold)?
+    fn clock_pause(&self, range: RangeId) -> Option<ClockPause> {
+        self.shards.inspect(range, Replica::clock_freeze)?
     }
 }

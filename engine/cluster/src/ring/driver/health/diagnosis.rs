@@ -1,4 +1,4 @@
-//! The result of an assessment, from which hosts word their messages.
+//! The result of a health assessment, from which hosts format their messages.
 
 use crate::ring::health::Condition;
 use crate::ring::ids::NodeId;
@@ -7,47 +7,47 @@ use trilith_store::Error;
 /// The condition of a node, with the details of its cause.
 #[derive(Clone, Debug)]
 pub struct Diagnosis {
-    /// The condition.
+    /// The node's health condition.
     pub condition: Condition,
-    /// The details.
+    /// The details of the condition.
     pub cause: Cause,
 }
 
 /// The details of a [`Condition`].
 #[derive(Clone, Debug)]
 pub enum Cause {
-    /// The condition has none.
+    /// No further details.
     None,
     /// The error of a failed, read-only or stalled store.
     Storage(Error),
     /// The member that this node replaces.
     Predecessor(Predecessor),
-    /// How many nodes are reachable.
+    /// The node reaches no majority. Holds the node counts.
     Minority(Majority),
-    /// The leader that only others reach.
+    /// A leader that other members can reach, but this node cannot.
     Unreachable(NodeId),
-    /// It is the host that has yet to catch up.
+    /// The host is still starting.
     Starting,
 }
 
-/// How many of the nodes that make up majorities are reachable, this one included.
+/// The number of reachable nodes, including this one, among the nodes that count towards a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Majority {
-    /// Those that are reachable.
+    /// The number of reachable nodes.
     pub reachable: usize,
-    /// All of them.
+    /// The number of nodes that count towards a majority.
     pub total: usize,
-    /// Whether these are the voters of a standalone cluster. Otherwise they are the members that hold replicas.
+    /// Whether the counted nodes are the voters of a standalone cluster, rather than the members that hold replicas.
     pub are_voters: bool,
 }
 
-/// The member that had this node's address before, and how far its replacement has come.
+/// The member that previously had this node's address, and the state of its replacement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Predecessor {
-    /// It is still a member, and an operator has to remove it.
+    /// The predecessor is still a member, and an operator must remove it.
     NeedsRemoval(NodeId),
-    /// It is still a member, and this node will replace it if it stays silent.
-    Awaited(NodeId),
-    /// It has been removed, and its votes are being moved.
+    /// The predecessor is still a member, and this node will replace it if it stays unreachable.
+    PendingReplacement(NodeId),
+    /// The predecessor has been removed, and its votes are being transferred.
     Removed(NodeId),
 }

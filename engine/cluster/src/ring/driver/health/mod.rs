@@ -1,9 +1,9 @@
-//! Decides the [`Condition`] of this node (rule 16). Readiness probes, the status, Sentinel, the metrics and the other
-//! members all read this one decision.
+//! Determines the [`Condition`] of this node (rule 16). It is the single source for readiness probes, the status, Sentinel,
+//! the metrics and the other members.
 
 mod catch_up;
 mod diagnosis;
-mod reach;
+mod reachability;
 mod succession;
 mod witness;
 
@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 
 use super::{Admin, Cluster, Env, Handles, Shards, View};
 use crate::ring::health::Condition;
-use crate::ring::meta::Map;
-use crate::ring::node::NodeInput;
+use crate::ring::meta::ClusterMap;
+use crate::ring::mux::MuxInput;
 use crate::ring::replica::Mutation;
 use catch_up::CatchUp;
 pub use diagnosis::{Cause, Diagnosis, Majority, Predecessor};
@@ -22,13 +22,13 @@ use succession::Succession;
 use trilith_store::{Error, Runtime, Storage};
 pub use witness::Witness;
 
-/// How long a node may be cut off from a leader before it is not ready. Several elections fit into this time.
-const CUT_OFF_MS: u64 = 5_000;
+/// How long a node may be cut off from a leader before it becomes unready. Long enough for several elections.
+const CUT_OFF_TIMEOUT_MS: u64 = 5_000;
 
-/// What only the host can know of a node's health.
+/// The health signals that the host supplies to the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HostHealth {
-    /// The wall clock has been too far from those of the other members for a while.
+    /// The wall clock has been skewed relative to the other members for a sustained period.
     pub is_clock_skewed: bool,
     /// The disk has less free space than the store is about to need.
     pub is_low_on_space: bool,
@@ -36,7 +36,7 @@ pub struct HostHealth {
     pub is_starting: bool,
 }
 
-/// Assesses this node, and judges the processes of other members.
+/// Assesses this node's health, and decides whether to admit the processes of other members.
 pub struct Health<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -68,13 +68,13 @@ impl<S: Storage, R: Runtime> Health<S, R> {
     /// Assesses the node now, and acts on a change.
     pub fn check(&self) -> Diagnosis {
         if self.env.check_disk() {
-            let stalled = || NodeInput::Stalled(self.env.stall.is_stalled());
+            let stalled = || MuxInput::Stalled(self.env.stall.is_stalled());
             (self.shards).step_each(|shard, now| shard.step(now, stalled()));
         }
         let (view, mut cut_off_since_ms) = (self.cluster.view(), self.cut_off_since_ms.lock());
         let (condition, cause) = self.assess(&view, &mut cut_off_since_ms);
         if !view.is_single_node() {
-            self.note_outage(condition, &view);
+            self.record_outage(condition, &view);
         }
         let has_changed = self.cluster.set_condition(condition);
         drop(cut_off_since_ms);
@@ -84,8 +84,8 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         Diagnosis { condition, cause }
     }
 
-    /// Makes the node unready until its replicas have caught up again.
-    pub fn fall_behind(&self) {
+    /// Marks the node as unready until its replicas have caught up again.
+    pub fn mark_lagging(&self) {
         self.catch_up.invalidate();
     }
 
@@ -93,19 +93,24 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         let unreachable = self.unreachable_leader(view);
         let now_ms = self.env.now_ms();
         *cut_off_since_ms = unreachable.and(cut_off_since_ms.or(Some(now_ms)));
-        let is_cut_off = cut_off_since_ms.is_some_and(|since_ms| now_ms >= since_ms + CUT_OFF_MS)
-            && !self.env.options.ring.breaks(Mutation::ReadyWhenCutOff);
-        if let Some(unfit) = self.unfitness() {
+        let is_cut_off = cut_off_since_ms
+            .is_some_and(|since_ms| now_ms >= since_ms + CUT_OFF_TIMEOUT_MS)
+            && !self
+                .env
+                .options
+                .ring
+                .has_mutation(Mutation::ReadyWhenCutOff);
+        if let Some(unfit) = self.unfit_reason() {
             return unfit;
         }
         let Some(map) = &view.map else {
             return (Condition::Joining, Cause::None);
         };
-        if let Some(outside) = self.membership(map) {
-            outside
+        if let Some(diagnosis) = self.check_membership(map) {
+            diagnosis
         } else if self.host.lock().is_low_on_space {
             (Condition::LowOnSpace, Cause::None)
-        } else if let Some(majority) = self.lacking_majority(view, map) {
+        } else if let Some(majority) = self.check_majority(view, map) {
             (Condition::NoMajority, Cause::Minority(majority))
         } else if let Some(leader) = unreachable.filter(|_| is_cut_off) {
             (Condition::CutOff, Cause::Unreachable(leader))
@@ -118,22 +123,22 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         }
     }
 
-    /// Why the node must not lead, if it must not.
-    fn unfitness(&self) -> Option<(Condition, Cause)> {
-        let of_storage =
+    /// Returns the reason that the node is unfit to lead, if any.
+    fn unfit_reason(&self) -> Option<(Condition, Cause)> {
+        let storage_fault =
             |condition, error: Option<Error>| Some((condition, Cause::Storage(error?)));
         if self.cluster.condition() == Condition::Stopping {
             return Some((Condition::Stopping, Cause::None));
         }
         let is_skewed = self.host.lock().is_clock_skewed;
-        of_storage(Condition::Failed, self.env.failure())
-            .or_else(|| of_storage(Condition::Stalled, self.env.stall.error()))
-            .or_else(|| of_storage(Condition::ReadOnly, self.env.store.trouble()))
+        storage_fault(Condition::Failed, self.env.failure())
+            .or_else(|| storage_fault(Condition::Stalled, self.env.stall.error()))
+            .or_else(|| storage_fault(Condition::ReadOnly, self.env.store.transient_error()))
             .or(is_skewed.then_some((Condition::ClockSkewed, Cause::None)))
     }
 
-    /// Why the node is not a full member, if it is not.
-    fn membership(&self, map: &Map) -> Option<(Condition, Cause)> {
+    /// Returns the reason that the node is not a full member, if any.
+    fn check_membership(&self, map: &ClusterMap) -> Option<(Condition, Cause)> {
         let me = self.env.id;
         if map.removed.contains(&me) {
             Some((Condition::Removed, Cause::None))
@@ -146,18 +151,18 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         }
     }
 
-    /// Records a condition in which the replicas here fall behind, and clients may give up.
-    fn note_outage(&self, condition: Condition, view: &View) {
+    /// Records an outage: a condition in which the local replicas fall behind and clients may time out.
+    fn record_outage(&self, condition: Condition, view: &View) {
         let is_outage = match condition {
             Condition::Stalled | Condition::CutOff => true,
-            Condition::NoMajority => view.led.contains(&false),
+            Condition::NoMajority => view.has_leader.contains(&false),
             _ => false,
         };
         if is_outage {
-            self.env.outages.prolong(self.env.now_ms());
+            self.env.outages.extend(self.env.now_ms());
         }
         if is_outage || condition == Condition::ReadOnly {
-            self.fall_behind();
+            self.mark_lagging();
         }
     }
 }

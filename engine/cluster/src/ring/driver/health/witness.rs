@@ -1,4 +1,5 @@
-//! Judges the processes that connect to this node, and obeys the verdicts of others on this one (rule 18).
+//! Decides whether to admit the processes that connect to this node, and acts on other members' verdicts on this process
+//! (rule 18).
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
@@ -8,30 +9,31 @@ use parking_lot::Mutex;
 use crate::ring::driver::{Cluster, Env, Handles, Shards};
 use crate::ring::health::HealthReport;
 use crate::ring::ids::NodeId;
-use crate::ring::lineage::{Claim, RunId, Sighting, Verdict, WalPosition};
-use crate::ring::node::NodeInput;
+use crate::ring::lineage::{Claim, LastSeenRun, RunId, Verdict, WalPosition};
+use crate::ring::mux::MuxInput;
 use crate::ring::replica::{Mutation, Replica};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, ErrorKind, Runtime, Storage};
 
-/// After a start or an outage, a witness needs this long to hear from the members that are up.
-const SETTLE_MS: u64 = 2_000;
-/// A process that is still reached this long after another one has claimed its place has not merely been restarted.
-const OVERLAP_MS: u64 = 3_000;
-/// A copy is found out within this time. An older process that a member still reaches is the original.
-const ESTABLISHED_MS: u64 = 10_000;
+/// The time that a witness needs, after a start or an outage, to receive reports from all live members.
+const WARM_UP_MS: u64 = 2_000;
+/// If the old process is still reachable this long after a new one has claimed its node ID, the new one is not a restart.
+const MAX_OVERLAP_MS: u64 = 3_000;
+/// A process on a copied data directory is detected within this time, so an older process that a member still reaches is
+/// the original.
+const COPY_DETECTION_MS: u64 = 10_000;
 
-/// The processes of the other members as this node has seen them, and its own standing with them.
+/// Tracks the last seen process of every other member, and the members' verdicts on this process.
 pub struct Witness<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     started_ms: u64,
-    sightings: Mutex<SortedMap<NodeId, Sighting>>,
-    /// When each process that overlaps with the one of record first connected, by its token.
-    rivals: Mutex<SortedMap<u64, u64>>,
+    sightings: Mutex<SortedMap<NodeId, LastSeenRun>>,
+    /// The first connection time of each process that overlaps with its member's admitted process, by token.
+    duplicates: Mutex<SortedMap<u64, u64>>,
     is_rolled_back: AtomicBool,
-    /// Whether the flags that follow from that are durable.
+    /// Whether the replicas' rollback flags are durable.
     is_flagged: Arc<AtomicBool>,
     expulsion: OnceLock<Verdict>,
 }
@@ -44,14 +46,14 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             shards: Arc::clone(&handles.shards),
             started_ms: handles.env.now_ms(),
             sightings: Mutex::new(handles.env.options.health.sightings.clone()),
-            rivals: Mutex::default(),
+            duplicates: Mutex::default(),
             is_rolled_back: AtomicBool::new(false),
             is_flagged: Arc::default(),
             expulsion: OnceLock::new(),
         }
     }
 
-    pub fn sightings(&self) -> SortedMap<NodeId, Sighting> {
+    pub fn sightings(&self) -> SortedMap<NodeId, LastSeenRun> {
         let mut sightings = self.sightings.lock();
         if let Some(map) = self.cluster.map() {
             sightings.retain(|node, _| !map.removed.contains(node));
@@ -63,15 +65,17 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         self.sightings.lock().contains_key(&node)
     }
 
-    /// Records the position in a report. Returns false if it is a late one of a process that has been superseded.
+    /// Records the WAL position in a report. Returns false for a delayed report from a superseded process.
     pub fn observe(&self, from: NodeId, report: &HealthReport) -> bool {
         let HealthReport { run, position, .. } = *report;
-        // Its host keeps no lineage.
+        // The sender's host does not track lineage.
         if run.number == 0 {
             return true;
         }
         let mut sightings = self.sightings.lock();
-        let seen = sightings.entry(from).or_insert(Sighting { run, position });
+        let seen = sightings
+            .entry(from)
+            .or_insert(LastSeenRun { run, position });
         if seen.run == run {
             seen.position.written = seen.position.written.max(position.written);
             seen.position.synced = seen.position.synced.max(position.synced);
@@ -86,44 +90,54 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         }
     }
 
-    /// Judges a process that has connected from `address`. If it is admitted, it becomes the process of record.
-    pub fn judge(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
+    /// Decides whether to admit a process that connected from `address`, and if so records it as the member's current
+    /// process.
+    pub fn verify(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
         let map = self.cluster.map();
         if (map.as_ref()).is_some_and(|map| map.replacements.replaced.contains_key(&node)) {
             return Verdict::Replaced;
         }
         let (run, mut sightings) = (claim.lineage.current(), self.sightings.lock());
         let position = WalPosition::default();
-        // Otherwise a late report of an earlier process would make that one the process of record.
+        // Otherwise a delayed report would register an earlier process as the current one.
         if run.number != 0 {
-            sightings.entry(node).or_insert(Sighting { run, position });
+            sightings
+                .entry(node)
+                .or_insert(LastSeenRun { run, position });
         }
         let Some(seen) = sightings.get_mut(&node).filter(|seen| seen.run != run) else {
             return Verdict::Admitted;
         };
         let member = map.as_ref().and_then(|map| map.members.get(&node));
         let verdict = match member.map(|member| &member.address) {
-            _ if self.env.options.ring.breaks(Mutation::AdmitCopies) => Verdict::Admitted,
-            // A removed node has to learn of its removal.
+            _ if self.env.options.ring.has_mutation(Mutation::AdmitCopies) => Verdict::Admitted,
+            // A removed node must be admitted so that it can be notified of its removal.
             None if map.is_some() => Verdict::Admitted,
-            // Only the member's address tells a rollback from a copy.
+            // Without the member's address, a rollback cannot be distinguished from a copied data directory.
             None if !claim.lineage.continues(seen) => Verdict::Undecided,
-            home => self.judge_successor(node, seen, claim, home.map_or(address, |it| it), address),
+            map_address => self.verify_successor(
+                node,
+                seen,
+                claim,
+                map_address.map_or(address, |known| known),
+                address,
+            ),
         };
         if verdict == Verdict::Admitted {
-            *seen = Sighting { run, position };
-            self.cluster.note_restart(node);
+            *seen = LastSeenRun { run, position };
+            self.cluster.record_restart(node);
         }
         verdict
     }
 
-    /// Judges a process other than the one of record. `home` is the member's address in the map.
-    fn judge_successor(
+    /// Decides whether to admit a process that differs from the recorded one. `map_address` is the member's address in the
+    /// cluster map.
+    fn verify_successor(
         &self,
         node: NodeId,
-        seen: &Sighting,
+        seen: &LastSeenRun,
         claim: &Claim,
-        home: &str,
+        map_address: &str,
         address: &str,
     ) -> Verdict {
         let (now_ms, run, reports) = (
@@ -133,26 +147,27 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         );
         let is_reached = |run: RunId| {
             let reaches = |report: &Arc<HealthReport>| report.reaches.contains(&(node, run.token));
-            reports.get(&node).is_some_and(|it| it.run == run) || reports.values().any(reaches)
+            reports.get(&node).is_some_and(|report| report.run == run)
+                || reports.values().any(reaches)
         };
-        let since_ms = now_ms.saturating_sub(SETTLE_MS);
-        let is_settled =
+        let since_ms = now_ms.saturating_sub(WARM_UP_MS);
+        let is_warmed_up =
             self.started_ms <= since_ms && !self.env.outages.was_suspended_since(since_ms, now_ms);
         if is_reached(seen.run) {
-            let mut rivals = self.rivals.lock();
-            rivals.retain(|_, first_ms| now_ms < *first_ms + 10 * ESTABLISHED_MS);
-            let first_ms = *rivals.entry(run.token).or_insert(now_ms);
-            match now_ms >= first_ms + OVERLAP_MS + self.cluster.slack_ms() {
-                true => Verdict::Duplicate(home.to_owned()),
+            let mut duplicates = self.duplicates.lock();
+            duplicates.retain(|_, first_ms| now_ms < *first_ms + 10 * COPY_DETECTION_MS);
+            let first_ms = *duplicates.entry(run.token).or_insert(now_ms);
+            match now_ms >= first_ms + MAX_OVERLAP_MS + self.cluster.slack_ms() {
+                true => Verdict::Duplicate(map_address.to_owned()),
                 false => Verdict::Undecided,
             }
-        } else if address != home && !is_settled {
+        } else if address != map_address && !is_warmed_up {
             Verdict::Undecided
-        } else if claim.lineage.continues(seen) || is_reached(run) && address != home {
-            // Another witness may have seen a rollback repaired that this one has missed.
+        } else if claim.lineage.continues(seen) || is_reached(run) && address != map_address {
+            // Another witness may have observed the repair of a rollback that this witness missed.
             Verdict::Admitted
-        } else if address != home {
-            Verdict::Copy(home.to_owned())
+        } else if address != map_address {
+            Verdict::Copy(map_address.to_owned())
         } else if claim.is_flagged {
             Verdict::Admitted
         } else {
@@ -161,11 +176,11 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     }
 
     /// Acts on the verdict of a member that this node has admitted. Returns whether the replicas are flagged now.
-    pub fn obey(&self, witness: NodeId, verdict: Verdict) -> bool {
+    pub fn on_verdict(&self, witness: NodeId, verdict: Verdict) -> bool {
         match verdict {
             Verdict::Admitted | Verdict::Undecided => false,
-            Verdict::RolledBack if !self.has_sole_vote() => self.flag(witness),
-            // That witness has admitted a copy, which the others are about to expel.
+            Verdict::RolledBack if !self.is_sole_voter() => self.flag_replicas(witness),
+            // The sender has admitted a copy of this data directory, which the other members are about to expel.
             Verdict::Copy(_) | Verdict::Duplicate(_) if self.is_established() => false,
             verdict => {
                 self.expel(verdict);
@@ -174,27 +189,28 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         }
     }
 
-    /// Whether a replica here would elect itself although its range may have gained other voters in the lost history. A flag
-    /// does not prevent that, and it would write another log in terms that they have already used.
-    fn has_sole_vote(&self) -> bool {
-        let votes_alone = |replica: &Replica| {
+    /// Whether a local replica would elect itself although its range may have gained other voters in the lost history.
+    /// Flagging does not prevent that, and the replica would write a divergent log in terms that the other voters have
+    /// already used.
+    fn is_sole_voter(&self) -> bool {
+        let is_only_voter = |replica: &Replica| {
             let configuration = replica.configuration();
             configuration.is_voter(self.env.id)
                 && configuration.is_unanimous(|voter| voter.node == self.env.id)
         };
-        // A replica that has been flagged may come to vote alone afterwards.
+        // A replica may become the sole voter after it has been flagged.
         !self.is_rolled_back()
             && (self.cluster.map()).is_none_or(|map| map.quorum.replicas() > 1)
-            && !self.shards.select(&votes_alone).is_empty()
+            && !self.shards.select(&is_only_voter).is_empty()
     }
 
     fn is_established(&self) -> bool {
         let me = (self.env.id, self.env.options.health.lineage.current().token);
-        self.env.now_ms() >= self.started_ms + ESTABLISHED_MS
+        self.env.now_ms() >= self.started_ms + COPY_DETECTION_MS
             && (self.cluster.reports().values()).any(|report| report.reaches.contains(&me))
     }
 
-    fn flag(&self, witness: NodeId) -> bool {
+    fn flag_replicas(&self, witness: NodeId) -> bool {
         if self.is_rolled_back.swap(true, SeqCst) {
             return false;
         }
@@ -203,8 +219,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             "this data directory is an older copy, such as a restored snapshot, and lacks writes that the node has \
              acknowledged; its replicas do not count towards quorums until they have caught up"
         );
-        (self.shards).step_each(|shard, now| shard.step(now, NodeInput::RolledBack));
-        // A witness forgets the rollback when it admits this process, so the flags have to survive a crash by then.
+        (self.shards).step_each(|shard, now| shard.step(now, MuxInput::RolledBack));
+        // A witness discards its record of the rollback when it admits this process, so the flags must be durable by then.
         let (store, is_flagged) = (self.env.store.clone(), Arc::clone(&self.is_flagged));
         self.env.spawn(async move {
             is_flagged.store(store.ranges().sync_log().await.is_ok(), SeqCst);
@@ -216,7 +232,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         self.is_rolled_back.load(SeqCst)
     }
 
-    /// Stops the node if the map says that it was replaced, before any leader can have its replicas destroyed.
+    /// Stops the node if the cluster map lists it as replaced, before any leader can have its replicas destroyed.
     pub fn check_map(&self) {
         let view = self.cluster.view();
         if (view.map.as_ref()).is_some_and(|map| map.replacements.replaced.contains_key(&view.me)) {

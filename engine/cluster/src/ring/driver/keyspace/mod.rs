@@ -1,5 +1,5 @@
-//! Commands about all keys. In cluster mode that means those of the ranges led here, and a client that wants all keys of
-//! the cluster asks every node. In standalone mode every node answers for all keys, from its own replica.
+//! Keyspace-wide commands. In cluster mode they cover the ranges that this node leads, so a client must query every node to
+//! see all keys. In standalone mode every node serves all keys from its own replica.
 
 mod explain;
 mod scan;
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{META, NodeId, RangeId};
-use crate::ring::node::{ForwardedRead, Said};
+use crate::ring::mux::{ForwardedRead, PeerMessage};
 use crate::ring::replica::Replica;
 use crate::ring::store::KeyBudget;
 use trilith_redis::Mode;
@@ -31,14 +31,13 @@ use trilith_store::task::yield_now;
 use trilith_store::{Result, Runtime, Storage};
 use written_keys::KeyRecorder;
 
-/// Keys that are read at a time, so that other tasks get their turn.
-const KEYS_AT_ONCE: usize = 1_000;
-/// Up to this many keys in a range, RANDOMKEY counts its way to one, which makes all equally likely. Beyond, it seeks.
+/// The number of keys read before yielding to other tasks.
+const KEYS_PER_YIELD: usize = 1_000;
+/// In a range with up to this many keys, RANDOMKEY selects by rank, which is uniform. In a larger range it seeks.
 const MAX_COUNTED_KEYS: u64 = 1_024;
-/// The pause before the next attempt.
-const RETRY_MS: u64 = 10;
-/// How long another node has for a command that may read all keys.
-const UNBOUNDED_SCAN_MS: u64 = 30_000;
+const RETRY_DELAY_MS: u64 = 10;
+/// The timeout of a forwarded command that may read all keys.
+const FULL_SCAN_TIMEOUT_MS: u64 = 30_000;
 
 /// Counts, scans and flushes keys.
 pub struct Keyspace<S: Storage, R: Runtime> {
@@ -70,43 +69,44 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         }
     }
 
-    pub async fn execute(&self, command: &Command, how: Consistency) -> Reply {
+    pub async fn execute(&self, command: &Command, consistency: Consistency) -> Reply {
         match command.split_database() {
-            // Members that know one database only know one command for both.
+            // Members without support for multiple databases have a single command for FLUSHDB and FLUSHALL.
             (0, Command::FlushDb) if self.cluster.semantics() < 3 => {
-                self.clear(&Command::FlushAll, how).await
+                self.clear(&Command::FlushAll, consistency).await
             }
-            (_, Command::FlushAll | Command::FlushDb) => self.clear(command, how).await,
+            (_, Command::FlushAll | Command::FlushDb) => self.clear(command, consistency).await,
             (database, Command::Explain { command, as_fields }) => {
                 let command = command.clone().in_database(database);
                 let explained = self.explain(&command, *as_fields).await;
                 explained.unwrap_or_else(Reply::from)
             }
-            _ => self.read_keys(command, how.level()).await,
+            _ => self.read_keys(command, consistency.read_level()).await,
         }
     }
 
-    /// Counts or scans keys: at the node that issued the cursor, else here, else at a node whose replica is up to date.
+    /// Counts or scans keys on the node that issued the cursor, or else locally, or else on a node with an up-to-date
+    /// replica.
     async fn read_keys(&self, command: &Command, level: ReadLevel) -> Reply {
         let deadline_ms = self.env.now_ms() + RETRY_TIMEOUT_MS;
         let mut tries = 0;
         loop {
-            let mut elsewhere = match command.split_database().1 {
-                Command::Scan(scan) => self.issuer_elsewhere(scan.cursor),
+            let mut remote_node = match command.split_database().1 {
+                Command::Scan(scan) => self.remote_issuer(scan.cursor),
                 _ => None,
             };
-            if elsewhere.is_none() {
-                let read = pin!(self.read_keys_here(command, level));
-                let is_shared = || self.is_replicated();
-                if let Some(Some(reply)) = self.env.unless_stalled(read, &is_shared).await {
+            if remote_node.is_none() {
+                let read = pin!(self.read_keys_locally(command, level));
+                let is_replicated = || self.is_replicated();
+                if let Some(Some(reply)) = self.env.unless_stalled(read, &is_replicated).await {
                     return reply;
                 }
                 // In cluster mode, other nodes serve other keys.
                 if self.env.mode == Mode::Standalone {
-                    elsewhere = self.cluster.next_holder(0, tries);
+                    remote_node = self.cluster.next_candidate(0, tries);
                 }
             }
-            if let Some(node) = elsewhere
+            if let Some(node) = remote_node
                 && let Outcome::Done { reply, .. } = self.read_keys_at(node, command, level).await
             {
                 return reply;
@@ -115,7 +115,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 return Failure::NoLeader.into();
             }
             tries += 1;
-            self.env.sleep_ms(RETRY_MS).await;
+            self.env.sleep_ms(RETRY_DELAY_MS).await;
         }
     }
 
@@ -124,14 +124,14 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         self.env.mode == Mode::Standalone && !self.cluster.is_single_node()
     }
 
-    /// Has another node count or scan the keys that it serves.
+    /// Forwards a count or scan to another node, which runs it on the keys that it serves.
     async fn read_keys_at(&self, to: NodeId, command: &Command, level: ReadLevel) -> Outcome {
         let timeout_ms = match command.split_database().1 {
-            Command::Keys(_) | Command::ScanRange(_) => UNBOUNDED_SCAN_MS,
+            Command::Keys(_) | Command::ScanRange(_) => FULL_SCAN_TIMEOUT_MS,
             _ => REQUEST_TIMEOUT_MS,
         };
         let read = |request| {
-            Said::AskedToRead(ForwardedRead {
+            PeerMessage::ReadRequest(ForwardedRead {
                 request,
                 range: 0,
                 level,
@@ -141,13 +141,13 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         self.cluster.request(to, timeout_ms, read).await
     }
 
-    /// Counts or scans the keys that this node serves. `None` if its replicas are not known to be as recent as `level`
-    /// requires. Cluster mode does not confirm leadership, which would take a round of messages for every range.
-    pub async fn read_keys_here(&self, command: &Command, level: ReadLevel) -> Option<Reply> {
-        // Before the check, which would not cover a range that is won after it.
-        let ranges = &self.shards.served();
-        // Such a range may lack writes that its previous leader acknowledged.
-        let is_taking_over = |it: &Replica| it.id() != META && it.is_taking_over();
+    /// Counts or scans the keys that this node serves. Returns `None` if its replicas may be staler than `level` allows.
+    /// Cluster mode does not confirm leadership, which would take a round of messages for every range.
+    pub async fn read_keys_locally(&self, command: &Command, level: ReadLevel) -> Option<Reply> {
+        // List the ranges first: the check below would not cover a range whose leadership is won after it.
+        let ranges = &self.shards.served_ranges();
+        // A new leader may not yet have applied writes that its predecessor acknowledged.
+        let is_taking_over = |replica: &Replica| replica.id() != META && replica.is_taking_over();
         let is_current = match self.env.mode {
             Mode::Cluster => level == ReadLevel::Weak || !self.shards.any(is_taking_over),
             Mode::Standalone => self.logs.read_barrier(0, level).await.is_ok(),
@@ -156,14 +156,14 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             return None;
         }
         let generation = self.shards.generation_of(0);
-        let done = match command.split_database() {
+        let result = match command.split_database() {
             (database, Command::DbSize) => self.count_keys(ranges, database).await.map(Reply::Int),
             (database, Command::Scan(scan)) => self.scan(ranges, scan, database).await,
             (database, Command::Keys(glob)) => self.keys_matching(ranges, glob, database).await,
             (database, Command::RandomKey) => self.random_key(ranges, database).await,
             (database, Command::ScanRange(range)) => {
                 let ranges = self.logs.clocks.times_of(ranges);
-                self.env.store.in_order(range, &ranges, database).await
+                self.env.store.scan_range(range, &ranges, database).await
             }
             _ => Ok(Reply::error(
                 "ERR this command cannot be routed in a cluster",
@@ -172,26 +172,26 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         // A replica that was removed or replaced meanwhile may have lost its keys during the scan.
         let is_intact = self.env.mode == Mode::Cluster
             || (generation.is_some() && generation == self.shards.generation_of(0));
-        is_intact.then(|| done.unwrap_or_else(Reply::from))
+        is_intact.then(|| result.unwrap_or_else(Reply::from))
     }
 
-    /// Whether a range with a replica here has no known leader.
+    /// Whether any range with a local replica has no known leader.
     fn has_leaderless_range(&self) -> bool {
         let view = self.cluster.view();
-        let mut ranges = (0..).zip(&view.led);
+        let mut ranges = (0..).zip(&view.has_leader);
         ranges.any(|(range, &is_led)| {
-            !is_led && self.shards.is_here(range) && !self.shards.leads(range)
+            !is_led && self.shards.has_replica(range) && !self.shards.leads(range)
         })
     }
 
-    async fn clear(&self, command: &Command, how: Consistency) -> Reply {
-        // During an election no node leads the range, so it would survive a flush that every node has confirmed.
+    async fn clear(&self, command: &Command, consistency: Consistency) -> Reply {
+        // A range without a leader would survive a flush that every node has acknowledged, so wait for elections to finish.
         let deadline_ms = self.env.now_ms() + RETRY_TIMEOUT_MS;
         let is_electing = || self.has_leaderless_range();
         if !self.env.wait_while(deadline_ms, is_electing).await {
             return Failure::NoLeader.into();
         }
-        let (ranges, bounds) = (self.shards.led(), self.cluster.bounds());
+        let (ranges, bounds) = (self.shards.led_ranges(), self.cluster.bounds());
         let (mut backlog, mut ops) = (Backlog::new(false), Vec::new());
         backlog.begin_run(ranges.len(), Vec::new());
         for (index, range) in ranges.into_iter().enumerate() {
@@ -201,20 +201,22 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 Err(reply) => backlog.set(index, Ok(reply)),
             }
         }
-        // Atomic on a single node, so that no crash, backup or archive has only a part of it.
+        // Atomic on a single node, so that no crash, backup or archive exposes a partial flush.
         let is_atomic = self.cluster.is_single_node();
-        ops.iter_mut().for_each(|op| op.continues = is_atomic);
+        ops.iter_mut()
+            .for_each(|op| op.is_atomic_with_next = is_atomic);
         self.rounds
-            .run(ops, how, &Caller::internal(), &mut backlog)
+            .run(ops, consistency, &Caller::internal(), &mut backlog)
             .await;
         error_of_parts(command, &backlog.responses).map_or(Reply::OK, into_reply)
     }
 
     async fn count_keys(&self, ranges: &[RangeId], database: u8) -> Result<i64> {
-        Ok(self.env.store.databases(ranges).await?[usize::from(database)].keys)
+        Ok(self.env.store.database_counts(ranges).await?[usize::from(database)].keys)
     }
 
-    /// A key of random rank. The host's random numbers choose it: a read has no entry, and so no seed.
+    /// Returns a key of random rank. The rank comes from the host's generator, because a read has no log entry and so no
+    /// seed.
     async fn random_key(&self, ranges: &[RangeId], database: u8) -> Result<Reply> {
         let mut counts = Vec::with_capacity(ranges.len());
         for &range in ranges {
@@ -222,24 +224,27 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         }
         let total = counts.iter().sum();
         let mut rank = self.env.runtime.seed().checked_rem(total).unwrap_or(0);
-        // Ranges before that of the key are skipped by their counts.
+        // Find the range that contains the rank, by subtracting the key counts of earlier ranges.
         let first = counts.iter().position(|&keys| {
-            let is_there = rank < keys;
-            rank -= if is_there { 0 } else { keys };
-            is_there
+            let is_in_range = rank < keys;
+            rank -= if is_in_range { 0 } else { keys };
+            is_in_range
         });
         let (before, from) = ranges.split_at(first.unwrap_or(0));
         let ranges = self.logs.clocks.times_of(&[from, before].concat());
         let is_large = first.is_some_and(|first| counts[first] > MAX_COUNTED_KEYS);
         let key = match is_large {
-            true => self.env.store.key_by_seeking(&ranges, database).await?,
+            true => self.env.store.random_key_by_seek(&ranges, database).await?,
             false => self.env.store.key_of_rank(&ranges, database, rank).await?,
         };
         Ok(key.map_or(Reply::Null, Reply::Bulk))
     }
 
     async fn keys_matching(&self, ranges: &[RangeId], glob: &[u8], database: u8) -> Result<Reply> {
-        let (mut found, mut quota) = (Vec::new(), ReplyQuota::new(self.env.store.command_bytes()));
+        let (mut found, mut quota) = (
+            Vec::new(),
+            ReplyQuota::new(self.env.store.max_command_bytes()),
+        );
         for range in ranges.iter().map(|&range| range as u16) {
             let add = |key: Bytes, _| {
                 if pattern::matches(glob, &key) {
@@ -249,9 +254,9 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 }
                 Ok(())
             };
-            let visited = self.try_for_each_key(Namespace { range, database }, glob, add);
-            if let Err(refusal) = visited.await? {
-                return Ok(refusal);
+            let result = self.try_for_each_key(Namespace { range, database }, glob, add);
+            if let Err(rejection) = result.await? {
+                return Ok(rejection);
             }
         }
         Ok(Reply::Array(found))
@@ -265,19 +270,19 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         mut visit: impl FnMut(Bytes, Type) -> Result<(), E>,
     ) -> Result<Result<(), E>> {
         let (store, prefix) = (&self.env.store, pattern::literal_prefix(glob));
-        let (mut after, mut visited): (Option<Bytes>, _) = (None, Ok(()));
+        let (mut after, mut result): (Option<Bytes>, _) = (None, Ok(()));
         loop {
-            let visit = |key: &[u8], of| {
-                if visited.is_ok() {
-                    visited = visit(Bytes::copy_from_slice(key), of);
+            let visit = |key: &[u8], value_type| {
+                if result.is_ok() {
+                    result = visit(Bytes::copy_from_slice(key), value_type);
                 }
             };
-            let budget = &mut KeyBudget::of(KEYS_AT_ONCE);
+            let budget = &mut KeyBudget::new(KEYS_PER_YIELD);
             let from = (&prefix[..], after.as_deref());
             let now_ms = self.logs.time_of(home.range.into());
             after = store.keys(home, from, budget, now_ms, visit).await?;
-            if after.is_none() || visited.is_err() {
-                return Ok(visited);
+            if after.is_none() || result.is_err() {
+                return Ok(result);
             }
             yield_now(&self.env.runtime).await;
         }

@@ -1,4 +1,4 @@
-//! SCAN: one page of the keys of the ranges served here. `command/cursors.rs` describes the positions between pages.
+//! SCAN: returns one page of keys from the ranges that this node serves. `command/cursors.rs` describes cursor positions.
 
 use std::convert::Infallible;
 
@@ -14,17 +14,17 @@ use trilith_redis::command::{
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Result, Runtime, Storage};
 
-/// The most keys that one SCAN examines in key order, whatever COUNT says.
-const MAX_COUNT: usize = 100_000;
-/// The size of a page in hash order. Each such page reads its whole range, so it is large whatever COUNT says.
+/// The maximum number of keys that one SCAN examines in key order, regardless of COUNT.
+const MAX_SCAN_COUNT: usize = 100_000;
+/// The size of a page in hash order. Each such page reads its whole range, so it is large regardless of COUNT.
 const MAX_HASH_PAGE_BYTES: usize = 2 << 20;
 
-/// A SCAN, and its reply so far.
+/// A SCAN request, and the keys collected for its reply so far.
 struct Page<'a> {
     scan: &'a ScanArgs,
     database: u8,
     keys: Vec<Bytes>,
-    /// What may still be examined in key order.
+    /// The remaining budget of keys to examine in key order.
     budget: KeyBudget,
 }
 
@@ -52,18 +52,19 @@ impl HashPage {
     }
 }
 
-fn is_wanted(scan: &ScanArgs, key: &[u8], of: Type) -> bool {
-    let (glob, of_type) = (scan.pattern.as_ref(), scan.type_name.as_deref());
-    of_type.is_none_or(|name| name == of.name().as_bytes())
+fn matches_filters(scan: &ScanArgs, key: &[u8], value_type: Type) -> bool {
+    let (glob, type_filter) = (scan.pattern.as_ref(), scan.type_name.as_deref());
+    type_filter.is_none_or(|name| name == value_type.name().as_bytes())
         && glob.is_none_or(|glob| pattern::matches(glob, key))
 }
 
-/// The members by the numbers that name them in cursors. A number derives from its node's id, so that it outlasts changes
-/// of the membership. Where two collide, the later node takes the next free one.
+/// Maps the issuer numbers used in cursors to members. A number is derived from the node ID, so it is stable across
+/// membership changes. On a collision, the later node takes the next free number.
 fn issuers(members: impl Iterator<Item = NodeId>) -> SortedMap<u64, NodeId> {
     let mut issuers = SortedMap::new();
     for node in members {
-        let mut numbers = (0..SCAN_ISSUERS).map(|step| node.0.wrapping_add(step) % SCAN_ISSUERS);
+        let mut numbers =
+            (0..SCAN_ISSUERS).map(|offset| node.0.wrapping_add(offset) % SCAN_ISSUERS);
         if let Some(free) = numbers.find(|number| !issuers.contains_key(number)) {
             issuers.insert(free, node);
         }
@@ -72,16 +73,16 @@ fn issuers(members: impl Iterator<Item = NodeId>) -> SortedMap<u64, NodeId> {
 }
 
 impl<S: Storage, R: Runtime> Keyspace<S, R> {
-    /// The other node that issued a cursor, if it is reachable and resolves cursors for others.
-    pub(super) fn issuer_elsewhere(&self, cursor: u64) -> Option<NodeId> {
+    /// Returns the remote node that issued a cursor, if that node is reachable and supports resolving forwarded cursors.
+    pub(super) fn remote_issuer(&self, cursor: u64) -> Option<NodeId> {
         let view = self.cluster.view();
         let map = view.map.as_ref().filter(|map| map.semantics >= 4)?;
         let issuers = issuers(map.members.keys().copied());
         let &node = issuers.get(&issuer_of(cursor)?)?;
-        // A node without a number would take its own cursors for those of another.
+        // A node without an issuer number would mistake its own cursors for another node's.
         let is_numbered = issuers.values().any(|&other| other == self.env.id);
         let is_own = node == self.env.id || self.cursors.lock().contains(cursor);
-        (is_numbered && !is_own && !view.silent.contains(&node)).then_some(node)
+        (is_numbered && !is_own && !view.unreachable.contains(&node)).then_some(node)
     }
 
     fn own_issuer(&self) -> u64 {
@@ -91,7 +92,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         own.map_or(self.env.id.0 % SCAN_ISSUERS, |(&number, _)| number)
     }
 
-    /// Some keys, and a cursor after them.
+    /// Returns a page of keys, and the cursor for the next page.
     pub(super) async fn scan(
         &self,
         ranges: &[RangeId],
@@ -99,7 +100,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         database: u8,
     ) -> Result<Reply> {
         let (first, position) = self.cursors.lock().resolve(scan.cursor);
-        let budget = KeyBudget::of(scan.count.clamp(1, MAX_COUNT as u64) as usize);
+        let budget = KeyBudget::new(scan.count.clamp(1, MAX_SCAN_COUNT as u64) as usize);
         let mut page = Page {
             scan,
             database,
@@ -107,7 +108,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             budget,
         };
         let (served, mut cursor) = (ranges.iter().copied().flat_map(u8::try_from), 0);
-        // If the range where the scan stopped is led elsewhere by now, it continues with the next.
+        // If this node no longer leads the range where the scan stopped, the scan continues with the next range.
         for range in served.filter(|&range| range >= first) {
             let start = Position::START;
             let from = if range == first { &position } else { &start };
@@ -121,7 +122,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         Ok(Reply::Array(vec![Reply::text(cursor.to_string()), found]))
     }
 
-    /// Adds keys of a range to a page. Returns where the next page begins, if this one is complete.
+    /// Adds keys of a range to a page. Returns the start of the next page if this page is full.
     async fn fill(
         &self,
         page: &mut Page<'_>,
@@ -138,8 +139,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 ref key,
                 is_restarted,
             } => {
-                let add = |key: &[u8], of| {
-                    if is_wanted(scan, key, of) {
+                let add = |key: &[u8], value_type| {
+                    if matches_filters(scan, key, value_type) {
                         page.keys.push(Bytes::copy_from_slice(key));
                     }
                 };
@@ -156,21 +157,21 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                     .then_some(Position::After { key, is_restarted }))
             }
             Position::FromHash(start) => {
-                let mut hashed = HashPage {
+                let mut hash_page = HashPage {
                     start,
                     end: SCAN_HASHES,
                     keys: Vec::new(),
                     bytes: 0,
                 };
-                let add = |key: Bytes, of| {
-                    if is_wanted(scan, &key, of) {
-                        hashed.add(key);
+                let add = |key: Bytes, value_type| {
+                    if matches_filters(scan, &key, value_type) {
+                        hash_page.add(key);
                     }
                     Ok::<(), Infallible>(())
                 };
                 let Ok(()) = self.try_for_each_key(home, glob, add).await?;
-                page.keys.extend(hashed.keys);
-                Ok((hashed.end < SCAN_HASHES).then_some(Position::FromHash(hashed.end)))
+                page.keys.extend(hash_page.keys);
+                Ok((hash_page.end < SCAN_HASHES).then_some(Position::FromHash(hash_page.end)))
             }
         }
     }

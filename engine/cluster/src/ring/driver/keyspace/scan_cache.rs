@@ -1,8 +1,8 @@
-//! Scans of keys for transactions and scripts.
+//! Key scans for transactions and scripts.
 //!
-//! KEYS, SCANRANGE and RANDOMKEY may pass any number of dead keys, which must not happen while other writes are held back. So
-//! each scan first runs before that. When it is repeated, only the keys that it found and those that were
-//! [written since](WrittenKeys) can be in its reply.
+//! KEYS, SCANRANGE and RANDOMKEY may skip over any number of dead keys, which must not happen while other writes are
+//! blocked. Each scan therefore first runs concurrently with writes. When it is repeated, its reply can contain only the
+//! keys that it found and the keys [written since](WrittenKeys).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,24 +19,24 @@ use super::Keyspace;
 use super::written_keys::{KeyRecorder, WrittenKeys};
 use crate::ring::driver::Consistency;
 
-/// A request keeps the replies to this many scans.
+/// The maximum number of scan replies cached for one request.
 const MAX_CACHED_SCANS: usize = 1024;
-/// Looking up more keys of a SCANRANGE would usually take longer than scanning again.
+/// Above this many keys, looking up each result of a SCANRANGE is usually slower than scanning again.
 const MAX_CHECKED_KEYS: usize = 50_000;
 
-/// The replies to the scans of one request. Each serves once in a run, so that two calls of RANDOMKEY differ.
+/// The cached scan replies of one request. Each is used at most once per run, so that two calls of RANDOMKEY differ.
 #[derive(Default)]
 pub struct ScanCache {
     written: Option<Arc<Mutex<WrittenKeys>>>,
-    /// From earlier runs.
+    /// Replies from earlier runs that the current run has not used yet.
     unused: VecDeque<(Command, Vec<Bytes>)>,
-    /// From this run.
+    /// Replies of the current run.
     used: VecDeque<(Command, Vec<Bytes>)>,
-    /// The size of the replies of this run.
+    /// The total size of the current run's replies.
     used_bytes: u64,
 }
 
-/// What a scan has found earlier, and the keys of its database that were written since.
+/// The keys that an earlier scan found, and the keys written to its database since.
 struct Candidates {
     found: Vec<Bytes>,
     written: Vec<Bytes>,
@@ -50,7 +50,7 @@ impl ScanCache {
         }
     }
 
-    /// The candidates for a scan, if it has run before. Either way, later writes are recorded.
+    /// Takes the candidate keys of a scan that has run before. In any case, ensures that later writes are recorded.
     fn take(&mut self, command: &Command, recorder: &KeyRecorder) -> Option<Candidates> {
         let recording = self.written.as_ref();
         let Some(written) =
@@ -65,7 +65,7 @@ impl ScanCache {
         Some(Candidates { found, written })
     }
 
-    fn keep(&mut self, command: &Command, reply: &Reply, max_bytes: u64) {
+    fn insert(&mut self, command: &Command, reply: &Reply, max_bytes: u64) {
         let items = match reply {
             Reply::Array(items) => &items[..],
             Reply::Bulk(_) | Reply::Null => std::slice::from_ref(reply),
@@ -83,14 +83,16 @@ impl ScanCache {
 }
 
 impl<S: Storage, R: Runtime> Keyspace<S, R> {
-    /// The replies to a command that scans keys, or to those in a transaction, as the keys are before it.
-    pub async fn scans_of(
+    /// Returns the replies to the scans in a command or transaction, computed on the state before it runs.
+    pub async fn run_scans(
         &self,
         command: &Command,
         cache: &Mutex<ScanCache>,
     ) -> Result<Vec<Reply>, Reply> {
-        let (mut replies, mut quota) =
-            (Vec::new(), ReplyQuota::new(self.env.store.command_bytes()));
+        let (mut replies, mut quota) = (
+            Vec::new(),
+            ReplyQuota::new(self.env.store.max_command_bytes()),
+        );
         cache.lock().rewind();
         for command in command.parts().iter().filter(|command| command.scans()) {
             let reply = Box::pin(self.scan_for_overlay(command, cache)).await;
@@ -100,25 +102,25 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         Ok(replies)
     }
 
-    /// Runs the scans of a command before other writes are held back. Loads the keys that they find, because running the
-    /// command looks each one up.
+    /// Runs a command's scans before other writes are blocked. Also loads the keys found, because the command looks up each
+    /// one when it runs.
     pub async fn prepare_scans(
         &self,
         command: &Command,
         cache: &Mutex<ScanCache>,
     ) -> Result<(), Reply> {
-        self.scans_of(command, cache).await?;
+        self.run_scans(command, cache).await?;
         let scans = cache.lock().used.clone();
-        // A full block cache admits a block at its second read.
+        // Read twice, because a full block cache admits a block only on its second read.
         for (scan, keys) in scans.iter().chain(&scans) {
             let keys = keys[..keys.len().min(MAX_CHECKED_KEYS)].to_vec();
-            self.existing(scan.split_database().0, keys, usize::MAX)
+            self.filter_existing(scan.split_database().0, keys, usize::MAX)
                 .await?;
         }
         Ok(())
     }
 
-    /// Scans the keys as they are here. Whatever commits the overlay confirms that they were the newest.
+    /// Scans the local state without a read barrier. Committing the overlay later confirms that the state was current.
     pub async fn scan_for_overlay(&self, command: &Command, cache: &Mutex<ScanCache>) -> Reply {
         let Command::SwapDatabases(pair) = command else {
             return self.scan_with_cache(command, cache).await;
@@ -135,53 +137,60 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     }
 
     async fn scan_with_cache(&self, command: &Command, cache: &Mutex<ScanCache>) -> Reply {
-        let how = Consistency {
+        let consistency = Consistency {
             weak: true,
             ..Consistency::default()
         };
         let (Command::Keys(_) | Command::ScanRange(_) | Command::RandomKey) =
             command.split_database().1
         else {
-            return self.execute(command, how).await;
+            return self.execute(command, consistency).await;
         };
         let candidates = cache.lock().take(command, &self.key_recorder);
-        let repeated = match candidates {
-            Some(candidates) => self.scan_among(command, candidates).await,
+        let cached = match candidates {
+            Some(candidates) => self.scan_candidates(command, candidates).await,
             None => Ok(None),
         };
-        let reply = match repeated {
+        let reply = match cached {
             Ok(Some(reply)) => reply,
-            // A reply from another node would say nothing about the writes that this one has recorded.
-            Ok(None) => match self.read_keys_here(command, how.level()).await {
+            // Prefer a local scan: a remote reply cannot be combined with the writes that this node has recorded.
+            Ok(None) => match self
+                .read_keys_locally(command, consistency.read_level())
+                .await
+            {
                 Some(reply) => reply,
-                None => return self.execute(command, how).await,
+                None => return self.execute(command, consistency).await,
             },
             Err(error) => error.into(),
         };
         cache
             .lock()
-            .keep(command, &reply, self.env.store.command_bytes());
+            .insert(command, &reply, self.env.store.max_command_bytes());
         reply
     }
 
-    /// The reply to a scan, if its candidates decide it.
-    async fn scan_among(&self, command: &Command, candidates: Candidates) -> Result<Option<Reply>> {
+    /// Computes a scan's reply from its candidate keys, or returns `None` if they are not sufficient.
+    async fn scan_candidates(
+        &self,
+        command: &Command,
+        candidates: Candidates,
+    ) -> Result<Option<Reply>> {
         let Candidates { found, mut written } = candidates;
         let bulks = |keys: Vec<Bytes>| Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
         match command.split_database() {
-            // `State::finish_scan` drops those that no longer exist.
+            // `State::finish_scan` drops the keys that no longer exist.
             (_, Command::Keys(glob)) => {
                 written.retain(|key| pattern::matches(glob, key));
                 Ok(Some(bulks(sorted_union(found, written))))
             }
             (database, Command::ScanRange(range)) if found.len() <= MAX_CHECKED_KEYS => Ok(self
-                .range_among(database, range, found, written)
+                .scan_range_candidates(database, range, found, written)
                 .await?
                 .map(bulks)),
             (database, Command::RandomKey) => {
                 let was_empty = found.is_empty();
                 let key = self
-                    .existing(database, [found, written].concat(), 1)
+                    .filter_existing(database, [found, written].concat(), 1)
                     .await?
                     .pop();
                 Ok(key.map(Reply::Bulk).or(was_empty.then_some(Reply::Null)))
@@ -190,7 +199,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         }
     }
 
-    async fn range_among(
+    async fn scan_range_candidates(
         &self,
         database: u8,
         range: &KeyRange,
@@ -200,7 +209,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         let limit = range
             .limit
             .map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
-        // Nothing is known of the keys beyond the one at which the limit has ended the scan.
+        // If the scan stopped at its limit, the keys beyond the last one found are unknown.
         let last = found.last().filter(|_| found.len() == limit).cloned();
         let is_beyond = |key: &Bytes, last: &Bytes| {
             if range.is_reversed {
@@ -216,12 +225,17 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         if range.is_reversed {
             keys.reverse();
         }
-        let keys = self.existing(database, keys, limit).await?;
+        let keys = self.filter_existing(database, keys, limit).await?;
         Ok((last.is_none() || keys.len() == limit).then_some(keys))
     }
 
     /// The first `limit` of these keys that exist.
-    async fn existing(&self, database: u8, keys: Vec<Bytes>, limit: usize) -> Result<Vec<Bytes>> {
+    async fn filter_existing(
+        &self,
+        database: u8,
+        keys: Vec<Bytes>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>> {
         let (snapshot, mut existing) = (KeySnapshot::new(self.env.store.ranges()), Vec::new());
         for key in keys {
             if existing.len() == limit {

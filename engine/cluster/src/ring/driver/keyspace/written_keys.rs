@@ -8,22 +8,22 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use trilith_redis::command::{Event, KeyspaceListener};
 
-/// A recording gives up at this much memory.
+/// A recording is abandoned when it exceeds this size.
 const MAX_RECORDED_BYTES: usize = 8 << 20;
-/// The memory of a recorded key besides its bytes.
-const KEY_BYTES: usize = 64;
+/// The memory overhead of one recorded key.
+const KEY_OVERHEAD_BYTES: usize = 64;
 
-/// The keys that have received a value since a recording began. Removals are not recorded.
+/// The keys written since a recording began. Deletions are not recorded.
 #[derive(Debug, Default)]
 pub(super) struct WrittenKeys {
-    /// Each begins with the number of its database.
+    /// Each key is prefixed with its database number.
     keys: BTreeSet<Bytes>,
     bytes: usize,
     has_gaps: bool,
 }
 
 impl WrittenKeys {
-    /// Those of a database. `None` if some may be missing.
+    /// Returns the written keys of a database, or `None` if the recording is incomplete.
     pub(super) fn in_database(&self, database: u8) -> Option<Vec<Bytes>> {
         let keys = self.keys.iter().filter(|key| key[0] == database);
         (!self.has_gaps).then(|| keys.map(|key| key.slice(1..)).collect())
@@ -31,22 +31,22 @@ impl WrittenKeys {
 
     fn add(&mut self, database: u8, key: &[u8]) {
         if self.keys.insert([&[database], key].concat().into()) {
-            self.bytes += KEY_BYTES + key.len();
+            self.bytes += KEY_OVERHEAD_BYTES + key.len();
         }
         if self.bytes > MAX_RECORDED_BYTES {
-            self.give_up();
+            self.abandon();
         }
     }
 
-    fn give_up(&mut self) {
+    fn abandon(&mut self) {
         (self.keys, self.has_gaps) = (BTreeSet::new(), true);
     }
 }
 
-/// Feeds the recordings that are in use.
+/// A keyspace listener that adds written keys to all active recordings.
 #[derive(Debug, Default)]
 pub(super) struct KeyRecorder {
-    is_on: AtomicBool,
+    is_enabled: AtomicBool,
     recordings: Mutex<Vec<Weak<Mutex<WrittenKeys>>>>,
 }
 
@@ -56,7 +56,7 @@ impl KeyRecorder {
         let (written, mut recordings) = (Arc::default(), self.recordings.lock());
         recordings.retain(|recording| recording.strong_count() > 0);
         recordings.push(Arc::downgrade(&written));
-        self.is_on.store(true, SeqCst);
+        self.is_enabled.store(true, SeqCst);
         written
     }
 
@@ -69,13 +69,13 @@ impl KeyRecorder {
                 !written.has_gaps
             })
         });
-        self.is_on.store(!recordings.is_empty(), SeqCst);
+        self.is_enabled.store(!recordings.is_empty(), SeqCst);
     }
 }
 
 impl KeyspaceListener for KeyRecorder {
     fn is_enabled(&self) -> bool {
-        self.is_on.load(SeqCst)
+        self.is_enabled.load(SeqCst)
     }
 
     fn on_change(&self, _range: u32, event: Event<'_>) {
@@ -85,6 +85,6 @@ impl KeyspaceListener for KeyRecorder {
     }
 
     fn on_range_reset(&self, _range: u32) {
-        self.update(WrittenKeys::give_up);
+        self.update(WrittenKeys::abandon);
     }
 }

@@ -8,7 +8,7 @@ use crate::ring::driver::{Env, Shards};
 use crate::ring::ids::RangeId;
 use trilith_store::{Runtime, Storage};
 
-/// The clocks of the ranges that are held here, whether their replicas have them or they are owned.
+/// Access to the clocks of the local ranges, whether a range is owned or managed by its replica.
 pub struct Clocks<S: Storage, R: Runtime> {
     pub(super) env: Arc<Env<S, R>>,
     pub(super) shards: Arc<Shards<S, R>>,
@@ -16,38 +16,38 @@ pub struct Clocks<S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> Clocks<S, R> {
-    /// The time by a range's clock, as far as this node knows it.
+    /// Returns this node's estimate of the time on a range's clock.
     pub fn time_of(&self, range: RangeId) -> u64 {
         let mut shard = self.shards.lock(range);
         let now = self.env.now();
-        if !shard.node.is_granted(range) {
-            return shard.node.read_clock(range, now).unwrap_or(now.wall_ms);
+        if !shard.mux.is_granted(range) {
+            return shard.mux.read_clock(range, now).unwrap_or(now.wall_ms);
         }
         let mut owned = self.owned.lock(|| now);
-        // The range may be on its way back to its replica.
-        let last_ms = owned.slots[range as usize].time_ms.load(Relaxed);
+        // The range may be in the process of returning to its replica.
+        let last_ms = owned.atomics[range as usize].time_ms.load(Relaxed);
         (owned.advance_clock(range, now.wall_ms)).unwrap_or(last_ms.max(now.wall_ms))
     }
 
-    /// The time by the clock of some range of keys that is held here; 0 if there is none. The meta range's clock would
-    /// not do, as it never steps back.
-    pub fn time_of_keys(&self) -> u64 {
-        let held = (self.env.mode.ranges()).find(|&range| self.shards.is_here(range));
-        held.map_or(0, |range| self.time_of(range))
+    /// Returns the clock time of any local data range, or 0 if there is none. The meta range's clock is unsuitable, because
+    /// it never steps back.
+    pub fn data_time(&self) -> u64 {
+        let local = (self.env.mode.ranges()).find(|&range| self.shards.has_replica(range));
+        local.map_or(0, |range| self.time_of(range))
     }
 
-    /// Each of these ranges with its time.
+    /// Pairs each range with the time on its clock.
     pub fn times_of(&self, ranges: &[RangeId]) -> Vec<(RangeId, u64)> {
         let with_time = |&range: &RangeId| (range, self.time_of(range));
         ranges.iter().map(with_time).collect()
     }
 
-    /// The latest time of the ranges that are led here.
+    /// The latest clock time among the ranges that this node leads.
     pub fn latest_time(&self) -> u64 {
-        // A node that was opened without space serves reads before it leads.
+        // A node that was opened on a full disk serves reads before it becomes leader.
         let ranges = match self.env.is_read_only() {
-            true => self.shards.served(),
-            false => self.shards.led(),
+            true => self.shards.served_ranges(),
+            false => self.shards.led_ranges(),
         };
         let times = ranges.into_iter().map(|range| self.time_of(range));
         times.max().unwrap_or(0)

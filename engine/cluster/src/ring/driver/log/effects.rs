@@ -1,4 +1,4 @@
-//! What a run on an overlay starts from, and what it produces.
+//! The starting point and the effects of a run on an overlay.
 
 use bytes::Bytes;
 
@@ -8,12 +8,12 @@ use trilith_store::sorted::{SortedMap, SortedSet};
 /// The point in the logs of some ranges at which a run reads.
 #[derive(Default)]
 pub struct ReadPoint {
-    /// The time by their clocks.
+    /// The time on the ranges' clocks.
     pub time_ms: u64,
     /// The leader's term, for a replicated log.
     pub term: Option<Term>,
-    /// The last entries of solo logs, unless the store cannot apply them.
-    pub(super) last: Option<Vec<(RangeId, LogId)>>,
+    /// The last entry of each range, for a solo log. `None` if the store cannot apply the entries.
+    pub(super) last_entries: Option<Vec<(RangeId, LogId)>>,
     /// Whether commands that add data were being rejected.
     pub(super) is_delete_only: bool,
 }
@@ -26,20 +26,22 @@ impl ReadPoint {
         }
     }
 
-    /// Whether it is known that nothing has changed since an earlier point.
-    pub fn is_unchanged_since(&self, then: &Self) -> bool {
-        self.last.is_some() && self.last == then.last && self.is_delete_only == then.is_delete_only
+    /// Whether the state is provably unchanged since an earlier read point.
+    pub fn is_unchanged_since(&self, earlier: &Self) -> bool {
+        self.last_entries.is_some()
+            && self.last_entries == earlier.last_entries
+            && self.is_delete_only == earlier.is_delete_only
     }
 }
 
-/// What has to be logged for a run.
+/// The results of a run that must be logged.
 #[derive(Default)]
 pub struct Effects {
-    /// The records that it has written in each range.
+    /// The encoded writes of the run, by range.
     pub payloads: SortedMap<RangeId, Bytes>,
-    /// The results of forwarded jobs, which their nodes look for in the log if the leader fails.
+    /// The results of forwarded jobs, which their origin nodes look up in the log if the leader fails.
     pub receipts: Vec<u8>,
-    /// Whether any command has run to its end. Otherwise no reply depends on the state.
+    /// Whether any command ran to completion. If none did, no reply depends on the state.
     pub has_read: bool,
     /// The ranges in which a key or field was missing because it had expired.
     pub expired_in: SortedSet<RangeId>,

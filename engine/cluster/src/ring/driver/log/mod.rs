@@ -1,8 +1,8 @@
-//! The logs of the ranges: the one way in which a write is ordered, stored and applied.
+//! The range logs: the single path by which writes are ordered, stored and applied.
 //!
-//! A [`RangeLog`] has three operations. `propose` appends commands, which run when they are applied. `read_barrier`
-//! waits until the local state is recent enough to be read. `exclusive` holds back other writes, so that its caller can
-//! compute effects from the state and commit them.
+//! A [`RangeLog`] has three operations. `propose` appends commands, which run when they are applied. `read_barrier` waits
+//! until the local state is recent enough to be read. `exclusive` blocks other writes, so that the caller can compute
+//! effects from the state and commit them.
 
 mod clocks;
 mod effects;
@@ -16,24 +16,24 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::response::Abort;
+use super::response::JobError;
 use super::{Cluster, Consistency, Env, Shards};
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use clocks::Clocks;
 pub use effects::{Effects, ReadPoint};
 pub use op::{Kind, Op};
-pub use replicated::Replicated;
-use replicated::fence::Fence;
-use solo::{Solo, gate::Closed};
+pub use replicated::ReplicatedLog;
+use replicated::gate::WriteGateGuard;
+use solo::{SoloLog, gate::ClosedGate};
 use trilith_store::{Runtime, Storage};
 
 /// The log of one or more ranges.
 pub enum RangeLog<'a, S: Storage, R: Runtime> {
-    /// This node has the only replicas, and appends to the WAL without their state machines.
-    Solo(&'a Solo<S, R>),
+    /// This node has the only replicas, and appends directly to the WAL, bypassing their state machines.
+    Solo(&'a SoloLog<S, R>),
     /// The ranges' leaders replicate each entry to a quorum.
-    Replicated(&'a Replicated<S, R>),
+    Replicated(&'a ReplicatedLog<S, R>),
 }
 
 impl<'a, S: Storage, R: Runtime> RangeLog<'a, S, R> {
@@ -41,11 +41,11 @@ impl<'a, S: Storage, R: Runtime> RangeLog<'a, S, R> {
         matches!(self, Self::Solo(_))
     }
 
-    /// Makes one attempt at each operation, and sets its outcome. Those of one range take effect in their order.
-    pub async fn propose(&self, ops: &mut [Op<'_>], how: Consistency) {
+    /// Attempts each operation once, and sets its outcome. Operations on the same range take effect in order.
+    pub async fn propose(&self, ops: &mut [Op<'_>], consistency: Consistency) {
         match self {
-            Self::Solo(log) => log.propose(ops, how).await,
-            Self::Replicated(log) => log.finish(log.submit(ops, how).await, ops).await,
+            Self::Solo(log) => log.propose(ops, consistency).await,
+            Self::Replicated(log) => log.finish(log.submit(ops, consistency).await, ops).await,
         }
     }
 
@@ -57,58 +57,61 @@ impl<'a, S: Storage, R: Runtime> RangeLog<'a, S, R> {
         }
     }
 
-    /// Prepares a run on the state of `ranges`, while other writes continue. A replicated log takes only one range.
+    /// Prepares a run on the state of `ranges`, concurrently with other writes. A replicated log supports only one range.
     pub async fn read_point(
         &self,
         ranges: &[RangeId],
-        how: Consistency,
-    ) -> Result<ReadPoint, Abort> {
+        consistency: Consistency,
+    ) -> Result<ReadPoint, JobError> {
         match self {
             Self::Solo(log) => log.read_point(ranges).await,
-            Self::Replicated(log) => log.read_point(ranges[0], how).await,
+            Self::Replicated(log) => log.read_point(ranges[0], consistency).await,
         }
     }
 
-    /// Holds back other writes, and waits until the logs of `ranges` are applied.
-    pub async fn exclusive(&self, ranges: &[RangeId]) -> Result<Exclusive<'a, S, R>, Abort> {
+    /// Blocks other writes, and waits until the logs of `ranges` are applied.
+    pub async fn exclusive(
+        &self,
+        ranges: &[RangeId],
+    ) -> Result<ExclusiveGuard<'a, S, R>, JobError> {
         let (lock, point) = match self {
             Self::Solo(log) => (
-                Lock::Gate(log, log.close_gate().await),
+                GateLock::Solo(log, log.close_gate().await),
                 log.read_point(ranges).await?,
             ),
             Self::Replicated(log) => {
-                let (fence, point) = log.fence(ranges[0]).await?;
-                (Lock::Fence(fence), point)
+                let (guard, point) = log.close_gate(ranges[0]).await?;
+                (GateLock::Replicated(guard), point)
             }
         };
-        Ok(Exclusive { lock, point })
+        Ok(ExclusiveGuard { lock, point })
     }
 }
 
-/// Holds back other writes to some ranges until it is committed or dropped.
-pub struct Exclusive<'a, S: Storage, R: Runtime> {
-    lock: Lock<'a, S, R>,
-    /// The state that the effects have to be computed from.
+/// Blocks other writes to some ranges until it is committed or dropped.
+pub struct ExclusiveGuard<'a, S: Storage, R: Runtime> {
+    lock: GateLock<'a, S, R>,
+    /// The read point from which the effects must be computed.
     pub point: ReadPoint,
 }
 
-enum Lock<'a, S: Storage, R: Runtime> {
-    Gate(&'a Solo<S, R>, Closed<'a>),
-    Fence(Fence<'a, S, R>),
+enum GateLock<'a, S: Storage, R: Runtime> {
+    Solo(&'a SoloLog<S, R>, ClosedGate<'a>),
+    Replicated(WriteGateGuard<'a, S, R>),
 }
 
-impl<S: Storage, R: Runtime> Exclusive<'_, S, R> {
-    /// Logs the effects atomically, lets other writes continue, and waits until the effects are applied. A replicated
-    /// log rejects them from `deadline_ms` on.
+impl<S: Storage, R: Runtime> ExclusiveGuard<'_, S, R> {
+    /// Logs the effects atomically, unblocks other writes, and waits until the effects are applied. A replicated log
+    /// rejects the effects at or after `deadline_ms`.
     pub async fn commit(
         self,
         effects: &mut Effects,
-        how: Consistency,
+        consistency: Consistency,
         deadline_ms: u64,
-    ) -> Result<(), Abort> {
+    ) -> Result<(), JobError> {
         match self.lock {
-            Lock::Gate(log, closed) => log.commit(closed, &self.point, effects).await,
-            Lock::Fence(fence) => fence.commit(effects, how, deadline_ms).await,
+            GateLock::Solo(log, guard) => log.commit(guard, &self.point, effects).await,
+            GateLock::Replicated(guard) => guard.commit(effects, consistency, deadline_ms).await,
         }
     }
 }
@@ -116,8 +119,8 @@ impl<S: Storage, R: Runtime> Exclusive<'_, S, R> {
 /// Chooses the log for a request.
 pub struct Logs<S: Storage, R: Runtime> {
     pub clocks: Arc<Clocks<S, R>>,
-    pub solo: Solo<S, R>,
-    pub replicated: Replicated<S, R>,
+    pub solo: SoloLog<S, R>,
+    pub replicated: ReplicatedLog<S, R>,
 }
 
 impl<S: Storage, R: Runtime> Logs<S, R> {
@@ -131,14 +134,14 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
             shards: Arc::clone(shards),
             owned: Arc::default(),
         });
-        let replicated = || Replicated {
+        let replicated = || ReplicatedLog {
             env: Arc::clone(env),
             cluster: Arc::clone(cluster),
             shards: Arc::clone(shards),
             clocks: Arc::clone(&clocks),
         };
         Self {
-            solo: Solo::new(replicated()),
+            solo: SoloLog::new(replicated()),
             replicated: replicated(),
             clocks,
         }
@@ -146,8 +149,8 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
 
     /// Whether a write with this consistency can span ranges, through [`RangeLog::Solo`].
     #[inline]
-    pub fn can_span_ranges(&self, how: Consistency) -> bool {
-        how.w <= 1 && self.replicated.cluster.is_single_node()
+    pub fn can_span_ranges(&self, consistency: Consistency) -> bool {
+        consistency.w <= 1 && self.replicated.cluster.is_single_node()
     }
 
     pub fn select(&self, is_solo: bool) -> RangeLog<'_, S, R> {
@@ -158,18 +161,18 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
     }
 
     /// Proposes operations to the log of their ranges.
-    pub async fn propose(&self, ops: &mut [Op<'_>], how: Consistency) {
-        let Replicated { env, cluster, .. } = &self.replicated;
+    pub async fn propose(&self, ops: &mut [Op<'_>], consistency: Consistency) {
+        let ReplicatedLog { env, cluster, .. } = &self.replicated;
         let bytes = ops.iter().map(|op| op.payload.len()).sum();
-        let _large = cluster.announce_write(bytes).await;
-        // A single node's writes pass the gate and the reserve's checks even while it does not own their ranges.
+        let _announcement = cluster.announce_write(bytes).await;
+        // A single node's writes go through the gate and the space reserve checks even while their ranges are not owned.
         let is_solo = env.keeps_reserve()
             || cluster.is_single_node()
             || ops.iter().any(|op| self.solo.owns(op.range));
-        self.select(is_solo).propose(ops, how).await;
+        self.select(is_solo).propose(ops, consistency).await;
     }
 
-    /// The index up to which a range is applied here, once that is as recent as `level` requires.
+    /// Waits until a range's local state is as recent as `level` requires, and returns the index up to which it is applied.
     pub async fn read_barrier(&self, range: RangeId, level: ReadLevel) -> Result<u64, Outcome> {
         let log = self.select(self.solo.owns(range));
         match log.read_barrier(range, level).await {
@@ -178,36 +181,41 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
         }
     }
 
-    /// The time by a range's clock.
+    /// The current time on a range's clock.
     pub fn time_of(&self, range: RangeId) -> u64 {
         self.clocks.time_of(range)
     }
 
-    /// Logs removals of the node's own in one range. Returns whether all of them were applied.
-    pub async fn log_upkeep(&self, range: RangeId, payloads: Vec<Bytes>) -> bool {
+    /// Logs internal removals in one range. Returns whether all of them were applied.
+    pub async fn log_cleanup(&self, range: RangeId, payloads: Vec<Bytes>) -> bool {
         let ops = payloads
             .into_iter()
             .map(|payload| Op::write(range, payload));
-        self.log_own(ops.collect()).await
+        self.log_cleanup_ops(ops.collect()).await
     }
 
-    /// The same for entries of several ranges.
-    pub async fn log_own(&self, mut ops: Vec<Op<'_>>) -> bool {
-        ops.iter_mut().for_each(|op| op.is_upkeep = true);
+    /// Logs internal removals in any number of ranges. Returns whether all of them were applied.
+    pub async fn log_cleanup_ops(&self, mut ops: Vec<Op<'_>>) -> bool {
+        ops.iter_mut().for_each(|op| op.is_cleanup = true);
         self.propose(&mut ops, Consistency::default()).await;
         (ops.iter()).all(|op| matches!(op.outcome, Some(Outcome::Done { .. })))
     }
 
-    /// Advances the logs of ranges to a time at which a key was found expired, so that a restart with an earlier clock
-    /// cannot revive it. The caller must not hold back writes. Returns whether all logs have reached that time.
+    /// Advances the log time of `ranges` to a time at which a key was seen as expired, so that a restart with an earlier
+    /// clock cannot resurrect the key. The caller must not be blocking writes. Returns whether all logs reached that time.
     pub async fn log_expiry(&self, ranges: &[RangeId], time_ms: u64) -> bool {
         let status = |range| self.replicated.env.store.ranges().status(range);
-        let is_logged = |range| status(range).is_ok_and(|it| it.applied.time_ms >= time_ms);
-        let elapse = |&range| Op {
-            kind: Kind::Elapse,
+        let is_logged = |range| status(range).is_ok_and(|state| state.applied.time_ms >= time_ms);
+        let advance_clock = |&range| Op {
+            kind: Kind::AdvanceClock,
             ..Op::write(range, Bytes::new())
         };
-        let mut ops = Vec::from_iter(ranges.iter().filter(|&&it| !is_logged(it)).map(elapse));
+        let mut ops = Vec::from_iter(
+            ranges
+                .iter()
+                .filter(|&&range| !is_logged(range))
+                .map(advance_clock),
+        );
         if !ops.is_empty() {
             Box::pin(self.propose(&mut ops, Consistency::default())).await;
         }

@@ -1,4 +1,4 @@
-//! An operation: one command, or one write of the node's own, on one range.
+//! An operation: one client command or internal write on one range.
 
 use bytes::Bytes;
 
@@ -6,50 +6,50 @@ use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId};
 use trilith_redis::command::Command;
 
-/// How a command is carried out.
+/// The kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It is appended to its range's log.
+    /// Appends the command to its range's log.
     Write,
-    /// Its range's state is read.
+    /// Reads the range's state.
     Read,
-    /// Its range's clock is moved forward first, as a key may have expired.
-    Elapse,
+    /// Advances the range's clock before a read, because a key may have expired.
+    AdvanceClock,
 }
 
 /// A command in progress.
 #[derive(Clone, Debug)]
 pub struct Op<'a> {
-    /// Its index among the responses.
+    /// The index of the operation's response.
     pub index: usize,
     pub range: RangeId,
-    /// `None` if it is the node's own write.
+    /// The client's command, or `None` for an internal write.
     pub command: Option<&'a Command>,
-    /// That of its entry; empty for a read.
+    /// The payload of the log entry; empty for a read.
     pub payload: Bytes,
     pub kind: Kind,
-    /// That of its last attempt. Without one it has had no effect, and may be proposed again at once.
+    /// The outcome of the last attempt. If `None`, the operation has had no effect, and may be proposed again immediately.
     pub outcome: Option<Outcome>,
-    /// The range's clock has been moved forward for it.
-    pub has_elapsed: bool,
-    /// From this time on, by the monotonic clock, a write is not appended.
+    /// Whether the range's clock has already been advanced for this operation.
+    pub has_advanced_clock: bool,
+    /// The monotonic time at or after which the write must not be appended.
     pub deadline_ms: u64,
-    /// How many attempts have failed.
+    /// The number of failed attempts.
     pub tries: usize,
-    /// The node to ask next.
+    /// The node to which the next attempt is sent.
     pub hint: Option<NodeId>,
-    /// Since when its range has had too few reachable replicas.
-    pub short_since_ms: Option<u64>,
-    /// Whether it takes effect atomically with the next one, where both ranges are owned.
-    pub continues: bool,
-    /// Whether it is a read that rides with the write before it in this round.
-    pub rides: bool,
-    /// Whether it is the node's own removal of expired keys, evicted keys or garbage.
-    pub is_upkeep: bool,
+    /// The time since which the range has had too few reachable replicas.
+    pub no_quorum_since_ms: Option<u64>,
+    /// Whether this operation is atomic with the next one, provided that both ranges are owned.
+    pub is_atomic_with_next: bool,
+    /// Whether this is a read that is piggybacked on the preceding write of its round.
+    pub is_piggybacked: bool,
+    /// Whether this is an internal removal of expired keys, evicted keys or garbage.
+    pub is_cleanup: bool,
 }
 
 impl Op<'_> {
-    /// A write, which is the node's own unless it gets a command.
+    /// Creates a write, which is internal unless the caller sets `command`.
     #[inline]
     pub fn write(range: RangeId, payload: Bytes) -> Self {
         Self {
@@ -59,18 +59,18 @@ impl Op<'_> {
             payload,
             kind: Kind::Write,
             outcome: None,
-            has_elapsed: false,
+            has_advanced_clock: false,
             deadline_ms: u64::MAX,
             tries: 0,
             hint: None,
-            short_since_ms: None,
-            continues: false,
-            rides: false,
-            is_upkeep: false,
+            no_quorum_since_ms: None,
+            is_atomic_with_next: false,
+            is_piggybacked: false,
+            is_cleanup: false,
         }
     }
 
-    /// The same operation after a failed attempt.
+    /// Counts a failed attempt, and returns the operation for a retry.
     pub fn retried(mut self) -> Self {
         self.tries += 1;
         self

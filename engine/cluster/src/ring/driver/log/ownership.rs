@@ -12,36 +12,36 @@ use crate::ring::replica::Ownership;
 use crate::ring::store::Ticket;
 use trilith_redis::slot::RANGE_COUNT;
 
-/// The owned ranges, by number.
+/// The owned ranges, indexed by range ID.
 pub struct OwnedRanges {
-    table: Mutex<Vec<Option<Owned>>>,
-    slots: Vec<Slot>,
+    table: Mutex<Vec<Option<OwnedRange>>>,
+    atomics: Vec<RangeAtomics>,
 }
 
-pub struct Owned {
+pub struct OwnedRange {
     pub ownership: Ownership,
     /// The ticket of the last append.
     pub ticket: Option<Ticket>,
 }
 
-/// What can be read of a range without a lock.
+/// The state of a range that can be read without a lock.
 #[derive(Default)]
-pub struct Slot {
-    /// Counts up when ownership is granted and when it is reclaimed, so it is odd while the range is owned.
+pub struct RangeAtomics {
+    /// Incremented when ownership is granted and when it is reclaimed, so odd while the range is owned.
     epoch: AtomicU64,
-    /// The time of its clock when that was last read.
+    /// The last value read from the range's clock.
     pub time_ms: AtomicU64,
-    /// It was reclaimed for a step back of its clock.
-    pub steps_back: AtomicBool,
+    /// Whether the range was reclaimed so that its clock can step back.
+    pub is_stepping_back: AtomicBool,
     pub writes: AtomicU64,
     pub reads: AtomicU64,
 }
 
-/// The owned ranges under their lock, which orders appends.
-pub struct Locked<'a> {
-    pub table: MutexGuard<'a, Vec<Option<Owned>>>,
-    pub slots: &'a [Slot],
-    /// Read under the lock, so that the times of entries are in their order.
+/// The lock guard of the owned ranges. The lock orders appends.
+pub struct OwnedRangesGuard<'a> {
+    pub table: MutexGuard<'a, Vec<Option<OwnedRange>>>,
+    pub atomics: &'a [RangeAtomics],
+    /// The current time, read under the lock so that entry timestamps follow log order.
     pub now: Now,
 }
 
@@ -50,72 +50,74 @@ impl Default for OwnedRanges {
         let ranges = 0..RANGE_COUNT;
         Self {
             table: Mutex::new(ranges.clone().map(|_| None).collect()),
-            slots: ranges.map(|_| Slot::default()).collect(),
+            atomics: ranges.map(|_| RangeAtomics::default()).collect(),
         }
     }
 }
 
 impl OwnedRanges {
     #[inline]
-    pub fn lock(&self, now: impl FnOnce() -> Now) -> Locked<'_> {
-        Locked {
+    pub fn lock(&self, now: impl FnOnce() -> Now) -> OwnedRangesGuard<'_> {
+        OwnedRangesGuard {
             table: self.table.lock(),
-            slots: &self.slots,
+            atomics: &self.atomics,
             now: now(),
         }
     }
 
-    /// `None` for the meta range.
+    /// Returns a range's lock-free state, or `None` for the meta range.
     #[inline]
-    pub fn slot(&self, range: RangeId) -> Option<&Slot> {
-        self.slots.get(range as usize)
+    pub fn atomics_of(&self, range: RangeId) -> Option<&RangeAtomics> {
+        self.atomics.get(range as usize)
     }
 }
 
-impl Slot {
-    /// Changes whenever ownership is granted or reclaimed; `None` while it is not granted.
+impl RangeAtomics {
+    /// The ownership epoch, which changes on every grant or reclaim; `None` while the range is not owned.
     #[inline]
     pub fn epoch(&self) -> Option<u64> {
         Some(self.epoch.load(Acquire)).filter(|epoch| !epoch.is_multiple_of(2))
     }
 }
 
-impl Locked<'_> {
+impl OwnedRangesGuard<'_> {
     #[inline]
-    pub fn get(&mut self, range: RangeId) -> Option<&mut Owned> {
+    pub fn get(&mut self, range: RangeId) -> Option<&mut OwnedRange> {
         self.table.get_mut(range as usize)?.as_mut()
     }
 
     pub fn insert(&mut self, range: RangeId, ownership: Ownership) {
-        if let Some(slot) = self.slots.get(range as usize) {
-            slot.time_ms.store(ownership.time_ms(), Relaxed);
-            slot.steps_back.store(false, Relaxed);
+        if let Some(state) = self.atomics.get(range as usize) {
+            state.time_ms.store(ownership.time_ms(), Relaxed);
+            state.is_stepping_back.store(false, Relaxed);
             let ticket = None;
-            self.table[range as usize] = Some(Owned { ownership, ticket });
-            slot.epoch.fetch_add(1, AcqRel);
+            self.table[range as usize] = Some(OwnedRange { ownership, ticket });
+            state.epoch.fetch_add(1, AcqRel);
         }
     }
 
-    pub fn remove(&mut self, range: RangeId) -> Option<Owned> {
+    pub fn remove(&mut self, range: RangeId) -> Option<OwnedRange> {
         let owned = self.table.get_mut(range as usize)?.take()?;
-        let slot = &self.slots[range as usize];
-        (slot.steps_back).store(owned.ownership.is_ahead(self.now), Relaxed);
-        slot.epoch.fetch_add(1, AcqRel);
+        let state = &self.atomics[range as usize];
+        (state.is_stepping_back).store(owned.ownership.is_ahead(self.now), Relaxed);
+        state.epoch.fetch_add(1, AcqRel);
         Some(owned)
     }
 
-    /// Whether a range is owned, and its clock has to step back. Only its replica can do that.
+    /// Whether a range is owned and its clock must step back, which only its replica can do.
     #[inline]
-    pub fn is_ahead(&mut self, range: RangeId) -> bool {
+    pub fn is_clock_ahead(&mut self, range: RangeId) -> bool {
         let now = self.now;
-        self.get(range).is_some_and(|it| it.ownership.is_ahead(now))
+        self.get(range)
+            .is_some_and(|owned| owned.ownership.is_ahead(now))
     }
 
-    /// The range, if it is owned and can be written to at this time.
+    /// Returns the range if it is owned and its clock does not have to step back.
     #[inline]
-    pub fn writable(&mut self, range: RangeId) -> Option<&mut Owned> {
+    pub fn writable(&mut self, range: RangeId) -> Option<&mut OwnedRange> {
         let now = self.now;
-        self.get(range).filter(|it| !it.ownership.is_ahead(now))
+        self.get(range)
+            .filter(|owned| !owned.ownership.is_ahead(now))
     }
 
     /// Moves the clock of an owned range forward to `time_ms`, and returns its time.
@@ -123,7 +125,7 @@ impl Locked<'_> {
     pub fn advance_clock(&mut self, range: RangeId, time_ms: u64) -> Option<u64> {
         let now = self.now;
         let time_ms = self.get(range)?.ownership.advance_clock(time_ms, now);
-        self.slots[range as usize].time_ms.store(time_ms, Relaxed);
+        self.atomics[range as usize].time_ms.store(time_ms, Relaxed);
         Some(time_ms)
     }
 }

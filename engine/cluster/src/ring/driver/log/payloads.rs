@@ -5,11 +5,11 @@ use bytes::Bytes;
 use crate::ring::packer::Packer;
 use trilith_redis::command::{Bounds, Command, MAX_SHARED_BYTES, bounded_payload, put_payload};
 
-/// About what a payload has besides the arguments of its command.
+/// The approximate size of a payload, excluding the command's arguments.
 const OVERHEAD_BYTES: usize = 32;
 
 /// The approximate size of a command's payload, if it is small enough to share an allocation.
-pub fn small_bytes(command: &Command) -> Option<usize> {
+pub fn packable_bytes(command: &Command) -> Option<usize> {
     Some(command.argument_bytes() + OVERHEAD_BYTES).filter(|&bytes| bytes < MAX_SHARED_BYTES)
 }
 
@@ -21,16 +21,16 @@ pub struct PayloadEncoder {
 
 impl PayloadEncoder {
     pub fn new(commands: &[Command], are_for_one_range: bool) -> Self {
-        let packs = commands.len() > 1 && are_for_one_range;
+        let should_pack = commands.len() > 1 && are_for_one_range;
         let writes = commands.iter().filter(|command| command.is_write());
         Self {
-            packer: packs.then(|| Packer::new(writes.filter_map(small_bytes))),
+            packer: should_pack.then(|| Packer::new(writes.filter_map(packable_bytes))),
             scratch: Vec::new(),
         }
     }
 
     pub fn encode(&mut self, command: &Command, bounds: Option<Bounds>) -> Bytes {
-        let (Some(packer), Some(bytes)) = (&mut self.packer, small_bytes(command)) else {
+        let (Some(packer), Some(bytes)) = (&mut self.packer, packable_bytes(command)) else {
             return bounded_payload(command, bounds);
         };
         self.scratch.clear();

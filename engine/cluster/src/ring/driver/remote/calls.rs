@@ -1,6 +1,7 @@
 //! Calls: requests that the driver of a range's leader runs for other nodes. They are forwarded like writes.
 //!
-//! These types are a bus format. Postcard encodes variants and fields by position, so their order must not change.
+//! These types are part of the cluster bus protocol. Postcard encodes variants and fields by position, so their order must
+//! not change.
 
 use std::sync::Arc;
 
@@ -8,17 +9,17 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::ring::driver::log::Replicated;
+use crate::ring::driver::log::ReplicatedLog;
 use crate::ring::driver::response::{ATOMIC_LIMIT, MAX_ATOMIC_BYTES};
-use crate::ring::driver::{Consistency, Imported, Service};
+use crate::ring::driver::{Consistency, ImportResult, Service};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId};
 use trilith_redis::command::{Author, Command, Reply, Transaction, WatchRegistration};
 use trilith_store::{Runtime, Storage};
 
-/// A forwarded job takes no further command at this size, as the leader may run only its first ones.
-const MAX_COMMANDS: usize = 256;
-const MAX_BYTES: usize = 1 << 20;
+/// Limits the size of a forwarded job, because the leader may run only a prefix of its commands.
+const MAX_JOB_COMMANDS: usize = 256;
+const MAX_JOB_BYTES: usize = 1 << 20;
 
 const MALFORMED: Reply = Reply::error(
     "ERR the leader cannot decode this request, and nothing was written: check that all nodes run the same version",
@@ -31,7 +32,7 @@ pub enum Procedure {
     Watch(WatchCall),
 }
 
-/// Asks a leader to register keys of its range.
+/// A request to a leader to register a `WATCH` on keys of its range.
 #[derive(Serialize, Deserialize)]
 pub struct WatchCall {
     pub id: u128,
@@ -39,23 +40,23 @@ pub struct WatchCall {
     pub keys: Vec<Bytes>,
 }
 
-/// A job on its way to the leader.
+/// The wire format of a job that is forwarded to the leader.
 #[derive(Serialize, Deserialize)]
 pub struct ExportedJob {
-    pub commands: Vec<Exported>,
+    pub commands: Vec<ExportedCommand>,
     /// W, R, whether reads are weak, and whether long replies may be paged.
-    how: (u8, u8, bool, bool),
+    consistency: (u8, u8, bool, bool),
     author: u64,
     pub is_slow: bool,
 }
 
 #[derive(Serialize, Deserialize)]
-pub enum Exported {
+pub enum ExportedCommand {
     Script(Bytes),
-    /// Any other command, without the scripts and the registrations of a transaction.
+    /// Any other command. A transaction's scripts and `WATCH` registrations are encoded separately.
     Command {
         encoded: Bytes,
-        /// Each with its position in the transaction.
+        /// The transaction's scripts, each with its position.
         scripts: Vec<(usize, Bytes)>,
         registrations: Vec<u128>,
     },
@@ -63,12 +64,12 @@ pub enum Exported {
 
 /// The result of a forwarded job.
 #[derive(Serialize, Deserialize)]
-pub enum Returned<R> {
-    Ran {
+pub enum JobResult<R> {
+    Executed {
         replies: R,
-        /// The node that has the pages of long replies.
+        /// The node that serves the pages of long replies.
         node: NodeId,
-        /// Those of the scripts in the commands that have replies.
+        /// The outputs of the scripts in the commands that were executed.
         outputs: Vec<Bytes>,
         is_slow: bool,
     },
@@ -76,23 +77,23 @@ pub enum Returned<R> {
     NeedsCode,
 }
 
-/// Encodes a procedure or its result. An empty result stands for one that cannot be encoded.
+/// Encodes a procedure or its result. Returns empty bytes if encoding fails.
 pub fn encode(value: &impl Serialize) -> Bytes {
     postcard::to_allocvec(value).unwrap_or_default().into()
 }
 
 impl Procedure {
-    /// Makes one attempt to have the leader of a range, which is another node, run it.
+    /// Makes one attempt to run the procedure on the remote leader of a range.
     pub async fn call<S: Storage, R: Runtime, T: DeserializeOwned>(
         self,
-        log: &Replicated<S, R>,
+        log: &ReplicatedLog<S, R>,
         range: RangeId,
-        at_least: u8,
+        min_replicas: u8,
         deadline_ms: u64,
     ) -> Result<T, Outcome> {
         let payload = encode(&self);
         drop(self);
-        match log.call(range, payload, at_least, deadline_ms).await {
+        match log.call(range, payload, min_replicas, deadline_ms).await {
             Outcome::Returned(result) => postcard::from_bytes(&result).or(Err(Outcome::Unknown)),
             outcome => Err(outcome),
         }
@@ -102,32 +103,38 @@ impl Procedure {
 impl ExportedJob {
     pub fn new(
         commands: &[Command],
-        how: Consistency,
+        consistency: Consistency,
         is_slow: bool,
         with_code: bool,
     ) -> Result<Self, Reply> {
         Ok(Self {
             commands: export(commands, with_code)?,
-            how: (how.w, how.r, how.weak, how.streams),
-            author: Author::number(how.author),
+            consistency: (
+                consistency.w,
+                consistency.r,
+                consistency.weak,
+                consistency.accepts_streaming,
+            ),
+            author: Author::number(consistency.author),
             is_slow,
         })
     }
 
     pub fn consistency(&self) -> Consistency {
-        let ((w, r, weak, streams), author) = (self.how, Author::new(self.author));
+        let ((w, r, weak, accepts_streaming), author) =
+            (self.consistency, Author::new(self.author));
         Consistency {
             w,
             r,
             weak,
-            streams,
+            accepts_streaming,
             author,
         }
     }
 }
 
-impl Exported {
-    fn of(command: &Command, with_code: bool) -> Self {
+impl ExportedCommand {
+    fn new(command: &Command, with_code: bool) -> Self {
         let mut encoded = Vec::new();
         let (mut scripts, mut registrations) = (Vec::new(), Vec::new());
         match (command, command.first_script()) {
@@ -158,16 +165,23 @@ impl Exported {
             Self::Script(script) => script.len(),
             Self::Command {
                 encoded, scripts, ..
-            } => encoded.len() + scripts.iter().map(|(_, it)| it.len()).sum::<usize>(),
+            } => {
+                encoded.len()
+                    + scripts
+                        .iter()
+                        .map(|(_, script)| script.len())
+                        .sum::<usize>()
+            }
         }
     }
 
-    /// The command. The error is `None` if some script needs its code, and otherwise the command's reply.
+    /// Decodes the command. The error is `None` if the code of a script is missing, and otherwise the command's error
+    /// reply.
     pub async fn import(self, service: &dyn Service) -> Result<Command, Option<Reply>> {
         let import = async |exported| match service.import_script(exported).await {
-            Imported::Script(script) => Ok(Command::script(script)),
-            Imported::NeedsCode => Err(None),
-            Imported::Rejected(reply) => Err(Some(reply)),
+            ImportResult::Script(script) => Ok(Command::script(script)),
+            ImportResult::NeedsCode => Err(None),
+            ImportResult::Rejected(reply) => Err(Some(reply)),
         };
         let (encoded, scripts, registrations) = match self {
             Self::Script(exported) => return import(exported).await,
@@ -199,17 +213,17 @@ impl Exported {
     }
 }
 
-/// Exports the first of these commands, and as many others as fit a call.
-fn export(commands: &[Command], with_code: bool) -> Result<Vec<Exported>, Reply> {
-    let (mut all, mut bytes) = (Vec::new(), 0);
-    for command in commands.iter().take(MAX_COMMANDS) {
-        let exported = Exported::of(command, with_code && all.is_empty());
+/// Exports the first command, and as many of the following ones as fit in a call.
+fn export(commands: &[Command], with_code: bool) -> Result<Vec<ExportedCommand>, Reply> {
+    let (mut prefix, mut bytes) = (Vec::new(), 0);
+    for command in commands.iter().take(MAX_JOB_COMMANDS) {
+        let exported = ExportedCommand::new(command, with_code && prefix.is_empty());
         bytes += exported.bytes();
-        match all.is_empty() {
+        match prefix.is_empty() {
             true if bytes > MAX_ATOMIC_BYTES => return Err(ATOMIC_LIMIT),
-            false if bytes > MAX_BYTES => break,
-            _ => all.push(exported),
+            false if bytes > MAX_JOB_BYTES => break,
+            _ => prefix.push(exported),
         }
     }
-    Ok(all)
+    Ok(prefix)
 }

@@ -1,4 +1,4 @@
-//! What the drivers of two nodes do for each other.
+//! Services between the drivers of two nodes: calls, forwarded reads and paged replies.
 
 pub mod calls;
 pub mod pages;

@@ -1,4 +1,4 @@
-//! Long replies that pass through another node. The client's node fetches them page by page, as its client reads.
+//! Long replies that are relayed through another node. The client's node fetches them page by page, as its client reads.
 //!
 //! The node that ran the command keeps the pinned state under a lease. If it fails, the reply cannot be completed, and the
 //! client's connection is closed.
@@ -17,54 +17,54 @@ use crate::ring::driver::cluster::messages::REQUEST_TIMEOUT_MS;
 use crate::ring::driver::{Cluster, Env, Handles};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::NodeId;
-use crate::ring::node::{PageRequest, Said};
+use crate::ring::mux::{PageRequest, PeerMessage};
 
-/// A lease is renewed every five seconds.
+/// The lifetime of the lease on an exported reply. The client's node renews it every five seconds.
 const LEASE_MS: u64 = 30_000;
 
-/// Pages are joined up to this size, which saves round trips.
-const PAGE_BYTES: u64 = 512 << 10;
+/// Pages are coalesced up to this size, which saves round trips.
+const TARGET_PAGE_BYTES: u64 = 512 << 10;
 
-/// How long a node that shuts down continues to serve pages.
-const DRAIN_MS: u64 = 10_000;
+/// How long a node continues to serve pages during shutdown.
+const DRAIN_TIMEOUT_MS: u64 = 10_000;
 
-const MAX_TRIES: usize = 6;
+const MAX_FETCH_ATTEMPTS: usize = 6;
 
 /// Long replies by their ids.
 #[derive(Default)]
 struct Replies {
-    exported: SortedMap<u64, Exported>,
-    /// Each with the node that has it.
+    exported: SortedMap<u64, ExportedReply>,
+    /// The node that serves each imported reply.
     imported: SortedMap<u64, NodeId>,
 }
 
-struct Exported {
+struct ExportedReply {
     long: LongReply,
-    lease_ms: u64,
-    /// The number of pages that were asked for.
-    asked: u64,
-    /// The last of them once it has been read, in case the answer is lost.
-    last: Option<Reply>,
+    lease_deadline_ms: u64,
+    /// The number of pages requested so far.
+    requested: u64,
+    /// The last requested page, once it has been read. Kept in case the response is lost.
+    last_page: Option<Reply>,
 }
 
-struct Imported<S: Storage, R: Runtime> {
+struct ImportedReply<S: Storage, R: Runtime> {
     pages: Weak<RemotePages<S, R>>,
     node: NodeId,
     id: u64,
     fetched: AtomicU64,
 }
 
-impl<S: Storage, R: Runtime> Pages for Imported<S, R> {
+impl<S: Storage, R: Runtime> Pages for ImportedReply<S, R> {
     fn next(&self) -> Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>> {
         Box::pin(async {
             let (id, number) = (self.id, self.fetched.fetch_add(1, Relaxed));
-            for _ in 0..MAX_TRIES {
+            for _ in 0..MAX_FETCH_ATTEMPTS {
                 let pages = self.pages.upgrade();
-                let Some(pages) = pages.filter(|it| it.env.stop_reason().is_none()) else {
+                let Some(pages) = pages.filter(|remote| remote.env.stop_reason().is_none()) else {
                     break;
                 };
                 let fetch = |request| {
-                    Said::Pages(PageRequest::Fetch {
+                    PeerMessage::Pages(PageRequest::Fetch {
                         request,
                         id,
                         number,
@@ -89,33 +89,33 @@ impl<S: Storage, R: Runtime> Pages for Imported<S, R> {
     }
 }
 
-impl<S: Storage, R: Runtime> Drop for Imported<S, R> {
+impl<S: Storage, R: Runtime> Drop for ImportedReply<S, R> {
     fn drop(&mut self) {
         if let Some(pages) = self.pages.upgrade() {
             pages.replies.lock().imported.remove(&self.id);
-            (pages.cluster).notify(self.node, Said::Pages(PageRequest::Close(self.id)));
+            (pages.cluster).notify(self.node, PeerMessage::Pages(PageRequest::Close(self.id)));
         }
     }
 }
 
 async fn next_pages(long: &LongReply) -> Result<Vec<Reply>> {
-    let (mut all, mut bytes) = (Vec::new(), 0);
-    while bytes < PAGE_BYTES
+    let (mut replies, mut bytes) = (Vec::new(), 0);
+    while bytes < TARGET_PAGE_BYTES
         && let Some(page) = long.next().await?
     {
         bytes += page.iter().map(Reply::logical_bytes).sum::<u64>();
-        // Those of deferred reads, and the empty ones of DIGEST, take more memory or time than their replies show.
+        // Pages of deferred reads, and the empty pages of DIGEST, cost more memory or time than their size suggests.
         let is_costly = long.shape == Shape::Deferred
             || long.shape == Shape::Bulk && page == [Reply::fixed("")];
-        all.extend(page);
+        replies.extend(page);
         if is_costly {
             break;
         }
     }
-    Ok(all)
+    Ok(replies)
 }
 
-/// The long replies that this node exchanges with others.
+/// The long replies that this node exports to, and imports from, other nodes.
 pub struct RemotePages<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -131,37 +131,37 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
         }
     }
 
-    /// Keeps the long parts of a reply for another node, and replaces them by their ids.
+    /// Registers the long parts of a reply for another node to fetch, and replaces them with their IDs.
     pub fn export(&self, reply: &mut Reply) {
         let mut deferred = None;
         reply.for_each_part(&mut |part| {
             if let Reply::Long(long) = part {
                 let id = match long.shape {
-                    Shape::Deferred => *deferred.get_or_insert_with(|| self.keep(long)),
-                    _ => self.keep(long),
+                    Shape::Deferred => *deferred.get_or_insert_with(|| self.register(long)),
+                    _ => self.register(long),
                 };
                 *part = Reply::Paged((long.shape, long.len as u64, id));
             }
         });
     }
 
-    fn keep(&self, long: &LongReply) -> u64 {
-        let exported = Exported {
+    fn register(&self, long: &LongReply) -> u64 {
+        let exported = ExportedReply {
             long: long.clone(),
-            lease_ms: self.env.now_ms() + LEASE_MS,
-            asked: 0,
-            last: None,
+            lease_deadline_ms: self.env.now_ms() + LEASE_MS,
+            requested: 0,
+            last_page: None,
         };
         let id = self.env.runtime.seed();
         self.replies.lock().exported.insert(id, exported);
         id
     }
 
-    /// Makes the parts of a reply that `node` has kept readable here.
+    /// Attaches readers to the paged parts of a reply, which fetch their pages from `node`.
     pub fn import(self: &Arc<Self>, node: NodeId, reply: &mut Reply) {
         reply.attach_pages(&mut |id| {
             self.replies.lock().imported.insert(id, node);
-            Arc::new(Imported {
+            Arc::new(ImportedReply {
                 pages: Arc::downgrade(self),
                 node,
                 id,
@@ -170,33 +170,34 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
         });
     }
 
-    /// Renews this node's leases, and ends those of others that have lapsed.
+    /// Renews the leases on imported replies, and drops exported replies whose leases have expired.
     pub fn renew(&self) {
         let (now_ms, mut replies) = (self.env.now_ms(), self.replies.lock());
         replies
             .exported
-            .retain(|_, exported| exported.lease_ms > now_ms);
+            .retain(|_, exported| exported.lease_deadline_ms > now_ms);
         let imported = replies.imported.clone();
         drop(replies);
         for (id, node) in imported {
             self.cluster
-                .notify(node, Said::Pages(PageRequest::Renew(id)));
+                .notify(node, PeerMessage::Pages(PageRequest::Renew(id)));
         }
     }
 
-    /// Lets other nodes finish their replies, which may hold the only copy of what a write has removed.
+    /// Waits for other nodes to finish fetching their replies, which may hold the only copy of data that a write has
+    /// removed.
     pub async fn drain(&self) {
-        let deadline_ms = self.env.now_ms() + DRAIN_MS;
+        let deadline_ms = self.env.now_ms() + DRAIN_TIMEOUT_MS;
         let is_serving = || !self.replies.lock().exported.is_empty();
         self.env.wait_while(deadline_ms, is_serving).await;
     }
 
-    pub fn serve(self: &Arc<Self>, from: NodeId, asked: PageRequest) {
-        match asked {
+    pub fn serve(self: &Arc<Self>, from: NodeId, page_request: PageRequest) {
+        match page_request {
             PageRequest::Close(id) => drop(self.replies.lock().exported.remove(&id)),
             PageRequest::Renew(id) => {
                 if let Some(exported) = self.replies.lock().exported.get_mut(&id) {
-                    exported.lease_ms = self.env.now_ms() + LEASE_MS;
+                    exported.lease_deadline_ms = self.env.now_ms() + LEASE_MS;
                 }
             }
             PageRequest::Fetch {
@@ -214,15 +215,16 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
         }
     }
 
-    /// A page, or another reply if it cannot be read. `None` while it is being read for an earlier request.
+    /// Returns a page as an array, or a non-array reply on failure. Returns `None` while the page is being read for an
+    /// earlier request.
     async fn exported_page(&self, id: u64, number: u64) -> Option<Reply> {
         let long = match self.replies.lock().exported.get_mut(&id) {
-            Some(exported) if number == exported.asked => {
-                (exported.asked, exported.last) = (number + 1, None);
+            Some(exported) if number == exported.requested => {
+                (exported.requested, exported.last_page) = (number + 1, None);
                 exported.long.clone()
             }
-            Some(exported) if exported.asked.checked_sub(1) == Some(number) => {
-                return exported.last.clone();
+            Some(exported) if exported.requested.checked_sub(1) == Some(number) => {
+                return exported.last_page.clone();
             }
             _ => return Some(Reply::Null),
         };
@@ -231,7 +233,7 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
             .map_or_else(Reply::from, Reply::Array);
         // A deferred read may have a long reply itself.
         self.export(&mut page);
-        self.replies.lock().exported.get_mut(&id)?.last = Some(page.clone());
+        self.replies.lock().exported.get_mut(&id)?.last_page = Some(page.clone());
         Some(page)
     }
 }

@@ -1,25 +1,25 @@
-//! Serves the reads that other nodes forward, as for a client of this node.
+//! Serves reads that other nodes forward, as if they came from a local client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use super::pages::RemotePages;
 use crate::ring::driver::requests::done;
-use crate::ring::driver::rounds::read::Read;
+use crate::ring::driver::rounds::read::ReadResult;
 use crate::ring::driver::{Cluster, Env, Handles, Keyspace, Rounds, Shards};
-use crate::ring::effect::{Input, Outcome, ReadLevel, Refusal};
+use crate::ring::effect::{Input, Outcome, ReadLevel, Rejection};
 use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::node::{ForwardedRead, Said};
+use crate::ring::mux::{ForwardedRead, PeerMessage};
 use trilith_redis::command::{Paging, command_in};
 use trilith_store::{Runtime, Storage};
 
-/// The most reads for other nodes in progress at a time.
+/// The maximum number of concurrent reads for other nodes.
 const MAX_SERVED_READS: usize = 4096;
 
-/// Once the replies to a packet take this much memory, its other reads are rejected, and their sender asks again.
-const MAX_ANSWER_BYTES: u64 = 4 << 20;
+/// Once the replies to a packet exceed this size, its remaining reads are rejected, and the sender retries them.
+const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 
-/// The reads in progress for other nodes.
+/// Serves the reads that other nodes forward.
 pub struct RemoteReads<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -27,7 +27,7 @@ pub struct RemoteReads<S: Storage, R: Runtime> {
     rounds: Arc<Rounds<S, R>>,
     keyspace: Arc<Keyspace<S, R>>,
     pages: Arc<RemotePages<S, R>>,
-    serving: AtomicUsize,
+    in_flight: AtomicUsize,
 }
 
 impl<S: Storage, R: Runtime> RemoteReads<S, R> {
@@ -44,80 +44,92 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
             rounds: Arc::clone(rounds),
             keyspace: Arc::clone(keyspace),
             pages: Arc::clone(pages),
-            serving: AtomicUsize::new(0),
+            in_flight: AtomicUsize::new(0),
         }
     }
 
     /// Serves the reads of another node's packet, in order.
     pub fn serve(self: &Arc<Self>, to: NodeId, reads: Vec<(ForwardedRead, Paging)>) {
         let (this, count) = (Arc::clone(self), reads.len());
-        let is_busy = self.serving.fetch_add(count, SeqCst) >= MAX_SERVED_READS
+        let is_busy = self.in_flight.fetch_add(count, SeqCst) >= MAX_SERVED_READS
             || self.env.stop_reason().is_some();
         self.env.spawn(async move {
-            let (mut answers, mut granted) = (Vec::with_capacity(count), None);
+            let (mut responses, mut last_barrier) = (Vec::with_capacity(count), None);
             let mut bytes = 0;
-            for (asked, paging) in &reads {
-                let mut outcome = match is_busy || bytes > MAX_ANSWER_BYTES {
-                    true => Outcome::Refused(Refusal::Busy),
-                    false => this.read_here(asked, *paging, &mut granted).await,
+            for (forwarded, paging) in &reads {
+                let mut outcome = match is_busy || bytes > MAX_RESPONSE_BYTES {
+                    true => Outcome::Rejected(Rejection::Busy),
+                    false => {
+                        this.read_locally(forwarded, *paging, &mut last_barrier)
+                            .await
+                    }
                 };
                 if let Outcome::Done { reply, .. } = &mut outcome {
                     bytes += reply.logical_bytes();
                     this.pages.export(reply);
                 }
-                let request = asked.request;
-                answers.push(Said::AnsweredRead { request, outcome });
+                let request = forwarded.request;
+                responses.push(PeerMessage::ReadResponse { request, outcome });
             }
-            this.serving.fetch_sub(count, SeqCst);
-            this.cluster.send_all(to, answers);
+            this.in_flight.fetch_sub(count, SeqCst);
+            this.cluster.send_all(to, responses);
         });
     }
 
-    /// `granted` is the last request for a read index and its outcome. It holds for all reads that arrived together.
-    async fn read_here(
+    /// Serves one forwarded read. `last_barrier` caches the last read index request and its outcome, which is valid for all
+    /// reads that arrived together.
+    async fn read_locally(
         &self,
-        asked: &ForwardedRead,
+        forwarded: &ForwardedRead,
         paging: Paging,
-        granted: &mut Option<(RangeId, ReadLevel, Outcome)>,
+        last_barrier: &mut Option<(RangeId, ReadLevel, Outcome)>,
     ) -> Outcome {
-        let (range, level) = (asked.range, asked.level);
-        let Some(command) = command_in(&asked.payload) else {
-            // The command may be of a later version, which another node may know.
+        let (range, level) = (forwarded.range, forwarded.level);
+        let Some(command) = command_in(&forwarded.payload) else {
+            // The command may come from a newer version, which another node may support.
             return Outcome::NotLeader(None);
         };
         if command.bypasses_apply() {
-            return match self.keyspace.read_keys_here(&command, level).await {
+            return match self.keyspace.read_keys_locally(&command, level).await {
                 Some(reply) => done(reply, 0),
                 None => Outcome::NotLeader(None),
             };
         }
-        if let Some(lane) = self.shards.lock(range).lanes.get_mut(&range) {
-            lane.reads += 1;
+        if let Some(queue) = self.shards.lock(range).queues.get_mut(&range) {
+            queue.reads += 1;
         }
-        let mut has_elapsed = false;
+        let mut has_advanced_clock = false;
         loop {
-            let outcome = if has_elapsed {
-                let elapse = |request| Input::Elapse { request };
-                (self.shards.request(range, Outcome::NotLeader(None), elapse)).await
-            } else if let Some((.., outcome)) = granted
+            let outcome = if has_advanced_clock {
+                let advance_clock = |request| Input::AdvanceClock { request };
+                (self
+                    .shards
+                    .request(range, Outcome::NotLeader(None), advance_clock))
+                .await
+            } else if let Some((.., outcome)) = last_barrier
                 .as_ref()
                 .filter(|last| (last.0, last.1) == (range, level))
             {
                 outcome.clone()
             } else {
                 let outcome = self.shards.read_index(range, level).await;
-                granted.insert((range, level, outcome)).2.clone()
+                last_barrier.insert((range, level, outcome)).2.clone()
             };
             let Outcome::Read { index, behind_ms } = outcome else {
                 return outcome;
             };
-            let strong_at = behind_ms.is_none().then_some(index);
-            let read = (self.rounds).read_state(range, &command, strong_at, has_elapsed, paging);
+            let read_index = behind_ms.is_none().then_some(index);
+            let read =
+                (self.rounds).read_state(range, &command, read_index, has_advanced_clock, paging);
             match read.await {
-                Ok(Read::Answer(reply)) => return done(reply, index),
-                Ok(Read::Elapses) if self.shards.leads(range) => has_elapsed = true,
-                Ok(Read::Elapses) => return Outcome::NotLeader(self.shards.leader_of(range)),
-                Ok(Read::Again) | Err(_) => return Outcome::NotLeader(None),
+                Ok(ReadResult::Reply(reply)) => return done(reply, index),
+                Ok(ReadResult::NeedsClockAdvance) if self.shards.leads(range) => {
+                    has_advanced_clock = true
+                }
+                Ok(ReadResult::NeedsClockAdvance) => {
+                    return Outcome::NotLeader(self.shards.leader_of(range));
+                }
+                Ok(ReadResult::Retry) | Err(_) => return Outcome::NotLeader(None),
             }
         }
     }

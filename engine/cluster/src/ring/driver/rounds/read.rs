@@ -8,55 +8,62 @@ use crate::ring::ids::{Index, LogId, RangeId};
 use trilith_redis::command::{Command, Paging, Reply};
 use trilith_store::{Result, Runtime, Storage};
 
-/// The result of a read.
-pub enum Read {
-    Answer(Reply),
-    /// A key may have expired: the log's clock has to move forward first.
-    Elapses,
-    /// The replica that was read is being replaced, its disk has stalled, or a clock has just stepped back.
-    Again,
+/// The result of a read of the local state.
+pub enum ReadResult {
+    Reply(Reply),
+    /// A key may have expired, so the log's clock must be advanced first.
+    NeedsClockAdvance,
+    /// The read must be retried: the replica is being replaced, its disk has stalled, or a clock has just stepped back.
+    Retry,
 }
 
 impl<S: Storage, R: Runtime> Rounds<S, R> {
-    /// Reads at an index that was confirmed, or the state as it is.
+    /// Reads the local state: at `read_index` or later for a strong read, otherwise as it currently is.
     pub async fn read_state(
         &self,
         range: RangeId,
         command: &Command,
-        strong_at: Option<Index>,
-        has_elapsed: bool,
+        read_index: Option<Index>,
+        has_advanced_clock: bool,
         paging: Paging,
-    ) -> Result<Read> {
-        let (at_least, time_ms) = (strong_at.unwrap_or(0), || self.logs.time_of(range));
-        let read = || (self.env.store).read_in(range, command, at_least, time_ms, paging);
-        let is_replicated = || self.cluster.next_holder(range, 0).is_some();
-        let seen = self.env.unless_stalled(pin!(read()), &is_replicated).await;
-        let Some(seen) = seen.unwrap_or(Ok(None))? else {
-            return Ok(Read::Again);
+    ) -> Result<ReadResult> {
+        let (min_index, time_ms) = (read_index.unwrap_or(0), || self.logs.time_of(range));
+        let read = || (self.env.store).read_range(range, command, min_index, time_ms, paging);
+        let is_replicated = || self.cluster.next_candidate(range, 0).is_some();
+        let result = self.env.unless_stalled(pin!(read()), &is_replicated).await;
+        let Some(result) = result.unwrap_or(Ok(None))? else {
+            return Ok(ReadResult::Retry);
         };
-        self.env.counters.note_reads(seen.hits, seen.misses);
-        if let Some(first_ms) = seen.expired_field_ms {
-            self.expiry.remove_fields_read_by(command, range, first_ms);
+        self.env.counters.record_reads(result.hits, result.misses);
+        if let Some(first_ms) = result.expired_field_ms {
+            self.expiry.expire_fields_lazily(command, range, first_ms);
         }
-        Ok(match (seen.elapses, strong_at) {
-            (true, Some(_)) if !has_elapsed => Read::Elapses,
-            // By the log's clock the key is alive, and that clock decides.
-            (true, Some(_)) => Read::Answer(seen.reply),
-            _ => Read::Answer(seen.later.unwrap_or(seen.reply)),
+        Ok(match (result.has_unlogged_expiry, read_index) {
+            (true, Some(_)) if !has_advanced_clock => ReadResult::NeedsClockAdvance,
+            // The key is still live by the log's clock, which is authoritative.
+            (true, Some(_)) => ReadResult::Reply(result.reply),
+            _ => ReadResult::Reply(result.reply_at_clock.unwrap_or(result.reply)),
         })
     }
 
-    /// Whether a forwarded weak read saw an older state than the local replica has. It must then be repeated: a client
-    /// that was told of a change here, by a wake-up or an invalidation, would miss it and never be told again.
-    pub(super) fn is_outdated(&self, range: RangeId, read_at: LogId, how: Consistency) -> bool {
-        // A void replica has another history. So may one with a full disk, which cannot find out; it reports no changes.
-        let is_comparable = self.shards.is(range, |replica| {
+    /// Whether a forwarded weak read saw an older state than the local replica has. Such a read must be retried: a client
+    /// that this node has notified of a change, by a wake-up or an invalidation, would miss the change and never be
+    /// notified again.
+    pub(super) fn is_stale(
+        &self,
+        range: RangeId,
+        read_at: LogId,
+        consistency: Consistency,
+    ) -> bool {
+        // A void replica has a divergent history. One with a full disk may too, without detecting it, but it reports no
+        // changes.
+        let is_comparable = self.shards.replica_matches(range, |replica| {
             !replica.state().void
                 && !replica.is_read_only()
                 && !replica.is_stalled()
-                && replica.may_be_stale(how.level())
+                && replica.may_be_stale(consistency.read_level())
         });
-        // The store reports a change before the replica learns that it is applied.
+        // Use the store's applied index: the store reports a change before the replica is notified that it is applied.
         is_comparable
             && (self.env.store.ranges().status(range))
                 .is_ok_and(|status| read_at.index < status.applied.index)

@@ -1,60 +1,59 @@
-//! Steps shards and carries out their effects: packets, wake-ups and storage jobs. No effect runs under a shard's lock.
+//! Steps shards and executes their effects: packets, wake-ups and storage jobs. No effect runs under a shard's lock.
 
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
 use super::Shards;
-use super::job::{Done, StorageJob, perform};
+use super::job::{StorageJob, StorageJobResult, run_job};
 use super::shard::{Outbox, Shard};
 use crate::ring::driver::env::poll_once;
 use crate::ring::effect::{Effect, Now, Outcome};
 use crate::ring::ids::{META, NodeId, RequestId};
-use crate::ring::node::{NodeInput, Packet, Said};
+use crate::ring::mux::{MuxInput, Packet, PeerMessage};
 use trilith_redis::Mode;
 use trilith_store::{Runtime, Storage, Work};
 
-/// How long the keys of a replica that has left its range stay before they are destroyed.
+/// The delay before the data of a replica that has left its range is destroyed.
 const DESTROY_DELAY: Duration = Duration::from_millis(1_000);
 
 impl<S: Storage, R: Runtime> Shards<S, R> {
-    /// Steps a shard, and carries out its effects.
-    pub fn step(self: &Arc<Self>, index: usize, act: impl FnOnce(&mut Shard<S, R>, Now)) {
+    /// Steps a shard, and executes its effects.
+    pub fn step(self: &Arc<Self>, index: usize, action: impl FnOnce(&mut Shard<S, R>, Now)) {
         let mut out = Outbox::default();
-        self.gather(index, |shard, now| {
-            act(shard, now);
+        self.step_buffered(index, |shard, now| {
+            action(shard, now);
             shard.flush(now, &mut out);
         });
-        self.carry_out(index, out);
+        self.execute_effects(index, out);
     }
 
-    /// Steps a shard, and leaves its effects to [`carry_out_gathered`](Self::carry_out_gathered).
-    pub fn gather(&self, index: usize, act: impl FnOnce(&mut Shard<S, R>, Now)) {
-        act(&mut self.all[index].lock(), self.env.now());
+    /// Steps a shard, and buffers its effects for [`execute_buffered`](Self::execute_buffered).
+    pub fn step_buffered(&self, index: usize, action: impl FnOnce(&mut Shard<S, R>, Now)) {
+        action(&mut self.all[index].lock(), self.env.now());
     }
 
-    /// Yields, so that other ready tasks can add to the gathered effects, and carries them out: one write to the log
-    /// and one packet to each node serve all of them. If this is dropped meanwhile, the next packet or the next tick
-    /// does it.
-    pub async fn carry_out_gathered(self: &Arc<Self>) {
+    /// Yields so that other ready tasks can buffer more effects, and then executes them all, with one WAL write and one
+    /// packet per node. If the future is dropped, the next packet or tick executes them.
+    pub async fn execute_buffered(self: &Arc<Self>) {
         self.env.runtime.let_others_go().await;
         for index in 0..self.all.len() {
             let mut shard = self.all[index].lock();
-            if shard.has_gathered() {
+            if shard.has_buffered_effects() {
                 let mut out = Outbox::default();
                 shard.flush(self.env.now(), &mut out);
                 drop(shard);
-                self.carry_out(index, out);
+                self.execute_effects(index, out);
             }
         }
     }
 
-    /// Carries out a shard's effects, and those that follow from them, until all that is left has to wait.
-    fn carry_out(self: &Arc<Self>, index: usize, mut out: Outbox<S, R>) {
+    /// Executes a shard's effects, and those that result from them, until all remaining work has to wait.
+    fn execute_effects(self: &Arc<Self>, index: usize, mut out: Outbox<S, R>) {
         loop {
             if let Some(observer) = &self.env.options.observer {
                 for (range, event) in out.events {
-                    observer.saw(range, event);
+                    observer.on_event(range, event);
                 }
             }
             for packet in out.packets {
@@ -62,7 +61,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
             }
             out.wakers.into_iter().for_each(Waker::wake);
             out.upcalls.into_iter().for_each(|upcall| self.emit(upcall));
-            if out.comes_back {
+            if out.recreates_replica {
                 self.env.store.ranges().expedite_destroys();
             }
             if out.leader_changed {
@@ -71,20 +70,20 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
             if let Some(error) = out.failure {
                 return self.fail(error);
             }
-            let begin = |job| self.begin(index, job);
-            let ended = Vec::from_iter(out.jobs.into_iter().filter_map(begin));
-            if ended.is_empty() {
+            let start = |job| self.start_job(index, job);
+            let results = Vec::from_iter(out.jobs.into_iter().filter_map(start));
+            if results.is_empty() {
                 return;
             }
-            out = self.finish(index, ended);
+            out = self.finish_jobs(index, results);
         }
     }
 
-    fn finish(&self, index: usize, ended: Vec<Done<S, R>>) -> Outbox<S, R> {
+    fn finish_jobs(&self, index: usize, results: Vec<StorageJobResult<S, R>>) -> Outbox<S, R> {
         let mut out = Outbox::default();
-        self.gather(index, |shard, now| {
-            for done in ended {
-                if let Err(error) = shard.finish_job(now, done, &mut out) {
+        self.step_buffered(index, |shard, now| {
+            for result in results {
+                if let Err(error) = shard.finish_job(now, result, &mut out) {
                     out.failure = Some(error);
                 }
             }
@@ -93,25 +92,29 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         out
     }
 
-    /// Does a job at once, if it does not have to wait; otherwise a task does it.
-    fn begin(self: &Arc<Self>, index: usize, job: StorageJob<S, R>) -> Option<Done<S, R>> {
+    /// Runs a job inline if it does not have to wait, and returns its result. Otherwise spawns a task for it.
+    fn start_job(
+        self: &Arc<Self>,
+        index: usize,
+        job: StorageJob<S, R>,
+    ) -> Option<StorageJobResult<S, R>> {
         if job.is_long() {
-            self.begin_long(index, job);
+            self.spawn_long_job(index, job);
             return None;
         }
         let this = Arc::clone(self);
         let mut work = Box::pin(async move {
-            let done = perform(&this.env, job).await;
-            // A map is stored durably before anything follows from it.
-            if let Done::Map(Ok(Some(map))) = &done
+            let result = run_job(&this.env, job).await;
+            // A new cluster map is persisted before it takes effect.
+            if let StorageJobResult::Map(Ok(Some(map))) = &result
                 && map.version > this.cluster.map_version()
             {
-                this.env.transport.keep(map).await;
+                this.env.transport.persist_map(map).await;
             }
-            done
+            result
         });
-        if let Some(done) = poll_once(&mut work) {
-            return Some(done);
+        if let Some(result) = poll_once(&mut work) {
+            return Some(result);
         }
         let this = Arc::clone(self);
         let resume = async move { this.resume(index, work.await) };
@@ -119,61 +122,61 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         None
     }
 
-    /// Does a job in the background: neither heartbeats nor the task that has stepped the shard wait for it.
-    fn begin_long(self: &Arc<Self>, index: usize, job: StorageJob<S, R>) {
+    /// Runs a job in the background, so that it delays neither heartbeats nor the task that stepped the shard.
+    fn spawn_long_job(self: &Arc<Self>, index: usize, job: StorageJob<S, R>) {
         let this = Arc::clone(self);
         let work = match job {
-            // One range's reads are short, and on a busy machine they have to keep up with the writers.
+            // The log reads of a single range are short, and must keep up with the writers on a busy machine.
             StorageJob::ReadLog(..) if self.env.mode == Mode::Standalone => Work::Upkeep,
             _ => Work::Copies,
         };
-        // A quorum may need the follower that these entries are read for.
+        // Expedite log reads, because a quorum may depend on the follower that needs the entries.
         let urgent =
             matches!(job, StorageJob::ReadLog(..)).then(|| self.env.runtime.expedite(work));
         self.env.runtime.spawn(work, async move {
             let _urgent = urgent;
             if matches!(job, StorageJob::Effect(range, _, Effect::Destroy) if range != META) {
-                // Replicas that leave at about the same time are destroyed in one batch. That of the meta range may
-                // have to return at once, while a cluster forms.
+                // The delay batches the destruction of replicas that leave at about the same time. The meta range is
+                // exempt, because its replica may have to be recreated immediately while a cluster forms.
                 this.env.runtime.sleep(DESTROY_DELAY).await;
             }
-            let done = perform(&this.env, job).await;
+            let result = run_job(&this.env, job).await;
             let runtime = this.env.runtime.clone();
-            runtime.spawn(Work::Ring, async move { this.resume(index, done) });
+            runtime.spawn(Work::Ring, async move { this.resume(index, result) });
         });
     }
 
-    fn resume(self: &Arc<Self>, index: usize, done: Done<S, R>) {
-        let out = self.finish(index, vec![done]);
-        self.carry_out(index, out);
+    fn resume(self: &Arc<Self>, index: usize, result: StorageJobResult<S, R>) {
+        let out = self.finish_jobs(index, vec![result]);
+        self.execute_effects(index, out);
     }
 
-    /// Sends a packet, except clients' writes to a node whose connection is broken: they were certainly not taken, so
-    /// they may go to another node.
+    /// Sends a packet. If the connection is broken, forwarded client writes are rejected instead: they were certainly not
+    /// delivered, so they can be retried on another node.
     fn send_packet(self: &Arc<Self>, mut packet: Packet) {
-        if self.env.transport.is_cut(packet.to) {
-            let is_asked = |said: &mut Said| said.forwarded().is_some();
-            let asked: Vec<Said> = packet.said.extract_if(.., is_asked).collect();
-            for asked in asked.iter().filter_map(Said::forwarded) {
-                self.reject_forwarded(packet.to, asked.request);
+        if self.env.transport.is_disconnected(packet.to) {
+            let is_forwarded = |message: &mut PeerMessage| message.forwarded().is_some();
+            let messages: Vec<PeerMessage> = packet.messages.extract_if(.., is_forwarded).collect();
+            for forwarded in messages.iter().filter_map(PeerMessage::forwarded) {
+                self.reject_forwarded(packet.to, forwarded.request);
             }
         }
-        if !packet.said.is_empty() {
+        if !packet.messages.is_empty() {
             self.cluster.send(packet);
         }
     }
 
     fn reject_forwarded(self: &Arc<Self>, node: NodeId, request: RequestId) {
         let outcome = Outcome::NotLeader(None);
-        let answer = Packet {
+        let response = Packet {
             from: node,
             to: self.env.id,
-            // The version of its map is not known.
+            // The peer's cluster map version is unknown.
             map_version: 0,
-            said: vec![Said::Answered { request, outcome }],
+            messages: vec![PeerMessage::Response { request, outcome }],
         };
         self.step(self.sender_of(request), |shard, now| {
-            shard.step(now, NodeInput::Packet(answer))
+            shard.step(now, MuxInput::Packet(response))
         });
     }
 }

@@ -1,17 +1,17 @@
-//! The replicas on this node. The ranges are divided among shards, each of which is a [`Node`](crate::ring::node::Node) of
-//! its own behind a lock.
+//! The replicas on this node. The ranges are partitioned into shards, each with its own [`Node`](crate::ring::mux::Node)
+//! behind a lock.
 //!
-//! A task that has input for a shard steps it, never across an await. Effects are carried out without the lock, at once
-//! where that does not have to wait, otherwise by a task; their results are the input of another step. Nothing here
-//! decides anything about a range: shards that are slow, or work in another order, are no worse than a slow node.
+//! A task that has input for a shard locks and steps it, and never holds the lock across an await. Effects are executed
+//! without the lock: inline if they do not have to wait, otherwise by a spawned task. Their results are the input of
+//! another step. This module makes no protocol decisions, so slow or reordered shards are no worse than a slow node.
 
 mod durable;
+mod effect_queue;
 mod effects;
 pub mod job;
-mod lane;
+mod maintenance;
 mod replicas;
 mod shard;
-mod upkeep;
 
 use std::sync::{Arc, Weak};
 use std::task::Waker;
@@ -21,16 +21,16 @@ use parking_lot::{Mutex, MutexGuard};
 use super::{Cluster, Env, RequestGroup};
 use crate::ring::effect::{Input, Now, Outcome, ReadLevel};
 use crate::ring::ids::{META, RangeId, RequestId};
-use crate::ring::node::NodeInput;
+use crate::ring::mux::MuxInput;
 use shard::Outbox;
 pub use shard::{Shard, Upcall};
 use trilith_store::{Error, ErrorKind, MaybeSend, MaybeSync, Runtime, Storage};
 
-/// How long a request that a shard has taken waits at most. Forwarded ones time out earlier.
+/// The timeout of a request to a shard. Forwarded requests time out earlier.
 pub const SHARD_TIMEOUT_MS: u64 = 10_000;
 
-/// Handles [`Upcall`]s. It is called without a lock.
-pub trait Listener: MaybeSend + MaybeSync {
+/// Handles [`Upcall`]s. It is called with no lock held.
+pub trait UpcallHandler: MaybeSend + MaybeSync {
     fn handle(&self, upcall: Upcall);
 }
 
@@ -39,7 +39,7 @@ pub struct Shards<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
     all: Vec<Mutex<Shard<S, R>>>,
-    listener: Weak<dyn Listener>,
+    handler: Weak<dyn UpcallHandler>,
 }
 
 /// The shard of a range, among `count` shards.
@@ -56,13 +56,13 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         env: &Arc<Env<S, R>>,
         cluster: &Arc<Cluster<S, R>>,
         all: Vec<Shard<S, R>>,
-        listener: Weak<dyn Listener>,
+        handler: Weak<dyn UpcallHandler>,
     ) -> Self {
         Self {
             env: Arc::clone(env),
             cluster: Arc::clone(cluster),
             all: all.into_iter().map(Mutex::new).collect(),
-            listener,
+            handler,
         }
     }
 
@@ -74,7 +74,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         shard_of(range, self.all.len())
     }
 
-    /// The shard that has sent a request to another node. The request's number identifies it.
+    /// Returns the shard that sent a request to another node, which is encoded in the request ID.
     pub fn sender_of(&self, request: RequestId) -> usize {
         (request % self.all.len() as u64) as usize
     }
@@ -85,34 +85,34 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
     }
 
     /// Locks the shards one at a time.
-    pub fn each(&self) -> impl Iterator<Item = MutexGuard<'_, Shard<S, R>>> {
+    pub fn lock_each(&self) -> impl Iterator<Item = MutexGuard<'_, Shard<S, R>>> {
         self.all.iter().map(Mutex::lock)
     }
 
     fn emit(&self, upcall: Upcall) {
-        if let Some(listener) = self.listener.upgrade() {
-            listener.handle(upcall);
+        if let Some(handler) = self.handler.upgrade() {
+            handler.handle(upcall);
         }
     }
 
-    pub fn step_each(self: &Arc<Self>, act: impl Fn(&mut Shard<S, R>, Now)) {
-        (0..self.all.len()).for_each(|index| self.step(index, &act));
+    pub fn step_each(self: &Arc<Self>, action: impl Fn(&mut Shard<S, R>, Now)) {
+        (0..self.all.len()).for_each(|index| self.step(index, &action));
     }
 
-    /// Gives the replica of a range an input that has no outcome.
+    /// Steps the replica of a range with an input that has no outcome.
     pub fn input(self: &Arc<Self>, range: RangeId, input: Input) {
         self.step(self.shard_of(range), |shard, now| {
-            shard.step(now, NodeInput::Range(range, input));
+            shard.step(now, MuxInput::Range(range, input));
         });
     }
 
-    /// Adds a request about a range to a group. After the timeout its outcome is `fallback`.
+    /// Submits a request on a range as part of a group. If it times out, its outcome is `fallback`.
     pub fn add_request(
         self: &Arc<Self>,
         group: &RequestGroup,
         range: RangeId,
         (timeout_ms, fallback): (u64, Outcome),
-        input: impl FnOnce(RequestId) -> NodeInput,
+        input: impl FnOnce(RequestId) -> MuxInput,
     ) {
         self.step(self.shard_of(range), |shard, now| {
             let deadline_ms = now.monotonic_ms.saturating_add(timeout_ms);
@@ -129,14 +129,14 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         input: impl FnOnce(RequestId) -> Input,
     ) -> Outcome {
         let group = RequestGroup::default();
-        let input = |request| NodeInput::Range(range, input(request));
+        let input = |request| MuxInput::Range(range, input(request));
         self.add_request(&group, range, (SHARD_TIMEOUT_MS, fallback), input);
-        group.only().await
+        group.wait_one().await
     }
 
-    /// Adds a request for an index to read at. [`Outcome::Read`] means that the index is applied here.
+    /// Submits a read index request as part of a group. [`Outcome::Read`] means that the index is applied locally.
     pub fn add_read(self: &Arc<Self>, group: &RequestGroup, range: RangeId, level: ReadLevel) {
-        let read = |request| NodeInput::Read {
+        let read = |request| MuxInput::Read {
             request,
             range,
             level,
@@ -145,36 +145,38 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         self.add_request(group, range, timeout, read);
     }
 
-    /// Makes one such request, and waits for its outcome.
+    /// Requests a read index, and waits for the outcome.
     pub async fn read_index(self: &Arc<Self>, range: RangeId, level: ReadLevel) -> Outcome {
         let group = RequestGroup::default();
         self.add_read(&group, range, level);
-        group.only().await
+        group.wait_one().await
     }
 
-    /// Ends the requests, to shards and to other nodes, whose deadline is at most `now_ms`.
+    /// Times out the requests, to shards and to other nodes, whose deadline is at most `now_ms`.
     pub fn expire_requests(&self, now_ms: u64) {
         let is_closed = self.env.is_closed();
-        let expire = |mut it: MutexGuard<'_, Shard<S, R>>| it.requests.expire(now_ms, is_closed);
-        let wakers = Vec::from_iter(self.each().flat_map(expire));
+        let expire =
+            |mut shard: MutexGuard<'_, Shard<S, R>>| shard.requests.expire(now_ms, is_closed);
+        let wakers = Vec::from_iter(self.lock_each().flat_map(expire));
         wakers.into_iter().for_each(Waker::wake);
         self.cluster.expire_requests(now_ms);
     }
 
     pub fn refresh_view(&self) {
-        (self.cluster).refresh_view(&|visit| self.each().for_each(|mut it| visit(&mut it.node)));
+        (self.cluster)
+            .refresh_view(&|visit| self.lock_each().for_each(|mut shard| visit(&mut shard.mux)));
     }
 
-    /// Publishes a change of leadership at once, or with the next tick.
+    /// Publishes a change of leadership, either immediately or on the next tick.
     pub fn refresh_view_soon(&self) {
         if self.cluster.invalidate_view() {
             self.refresh_view();
         }
     }
 
-    /// Checks whether the store takes writes at present, and notifies the replicas of a change.
+    /// Checks whether the store currently accepts writes, and notifies the replicas of a change.
     pub fn check_store(self: &Arc<Self>) {
-        let error = self.env.store.trouble();
+        let error = self.env.store.transient_error();
         if let Some(error) = &error
             && error.kind() == ErrorKind::Lost
             && self.env.store.ranges().has_stopped()
@@ -189,10 +191,10 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
             Some(error) => tracing::warn!(%error, "node is temporarily rejecting writes"),
             None => tracing::info!("node is accepting writes again"),
         }
-        self.step_each(|shard, now| shard.step(now, NodeInput::ReadOnly(is_read_only)));
+        self.step_each(|shard, now| shard.step(now, MuxInput::ReadOnly(is_read_only)));
     }
 
-    /// Stops everything on this node, because its storage has failed.
+    /// Stops the node because its storage has failed.
     pub fn fail(&self, error: Error) {
         let log =
             |error: &Error| tracing::error!(%error, "node has stopped because its storage failed");
@@ -201,7 +203,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         }
     }
 
-    /// Stops everything on this node, for a reason that the host reports.
+    /// Stops the node for a reason that the host reports.
     pub fn stop(&self, error: Error) {
         if self.env.set_failure(error, |_| ()) {
             self.stop_replicas();
@@ -212,12 +214,14 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         for shard in &self.all {
             let mut out = Outbox::default();
             shard.lock().stop(self.env.now(), &mut out);
-            out.packets.into_iter().for_each(|it| self.cluster.send(it));
+            out.packets
+                .into_iter()
+                .for_each(|packet| self.cluster.send(packet));
             out.wakers.into_iter().for_each(Waker::wake);
         }
         self.cluster.expire_requests(u64::MAX);
         self.emit(Upcall::Failed);
-        // Clients must not be redirected here any more.
+        // Stop redirecting clients to this node.
         self.refresh_view();
     }
 }

@@ -1,45 +1,45 @@
-//! Some of the node's ranges, stepped under one lock. The effects are handed out, and carried out without the lock.
+//! A shard: a subset of the node's ranges, stepped under one lock. Its effects are executed after the lock is released.
 
 use std::sync::Arc;
 use std::task::Waker;
 
 use super::durable::PendingAppends;
-use super::job::{Done, Pinned, StorageJob};
-use super::lane::{Lane, Order};
+use super::effect_queue::{EffectQueue, QueueItem};
+use super::job::{PinPurpose, StorageJob, StorageJobResult};
 use crate::ring::driver::requests::Requests;
 use crate::ring::driver::{Env, Exchange};
 use crate::ring::effect::{Effect, Input, Now, Record};
 use crate::ring::ids::{LogId, META, RangeId, RequestId};
-use crate::ring::meta::Map;
-use crate::ring::node::{Call, Node, NodeEffect, NodeInput, Packet};
-use crate::ring::store::Rider;
+use crate::ring::meta::ClusterMap;
+use crate::ring::mux::{Call, MuxEffect, MuxInput, Packet, ReplicaMux};
+use crate::ring::store::PiggybackedRead;
 use crate::ring::trace::Event;
 use trilith_store::sorted::{Queue, SortedMap, sort_unstable};
 use trilith_store::{Error, Result, Runtime, Storage};
 
-/// What the shards need from the parts above them.
+/// A notification from the shards to the driver's upper layers.
 pub enum Upcall {
     /// The replica of a range under exclusive ownership has input to process.
     Reclaim(RangeId),
-    /// Another node has called a range that is led here.
+    /// Another node has sent a call to a range that this node leads.
     Call(Call),
-    /// A shard has a newer map.
-    Map(Box<Map>),
+    /// A shard has a newer cluster map.
+    Map(Box<ClusterMap>),
     /// The storage has failed.
     Failed,
 }
 
-/// The effects of a step, to be carried out without the lock.
+/// The effects of a step, to be executed without the lock.
 pub(super) struct Outbox<S: Storage, R: Runtime> {
     pub(super) packets: Vec<Packet>,
     pub(super) wakers: Vec<Waker>,
     pub(super) upcalls: Vec<Upcall>,
-    /// A replica begins where an earlier one is still being destroyed.
-    pub(super) comes_back: bool,
+    /// Whether a replica is being created while its range's previous replica is still being destroyed.
+    pub(super) recreates_replica: bool,
     pub(super) jobs: Vec<StorageJob<S, R>>,
-    /// The storage has failed.
+    /// The storage error, if the storage has failed.
     pub(super) failure: Option<Error>,
-    /// The leader of some range has changed, as far as known here.
+    /// Whether the known leader of any range has changed.
     pub(super) leader_changed: bool,
     /// Events for the observer.
     pub(super) events: Vec<(RangeId, Event)>,
@@ -51,7 +51,7 @@ impl<S: Storage, R: Runtime> Default for Outbox<S, R> {
             packets: Vec::new(),
             wakers: Vec::new(),
             upcalls: Vec::new(),
-            comes_back: false,
+            recreates_replica: false,
             jobs: Vec::new(),
             failure: None,
             leader_changed: false,
@@ -60,85 +60,85 @@ impl<S: Storage, R: Runtime> Default for Outbox<S, R> {
     }
 }
 
-/// The riders of a request, each with the number of the write before it.
-type Unplaced<S, R> = Vec<(u64, Arc<Rider<S, R>>)>;
+/// The piggybacked reads of a request, each with the position of the preceding write within the request.
+type UnboundReads<S, R> = Vec<(u64, Arc<PiggybackedRead<S, R>>)>;
 
 /// The replicas of some ranges, with their pending effects and requests.
 pub struct Shard<S: Storage, R: Runtime> {
     pub env: Arc<Env<S, R>>,
-    pub node: Node,
-    pub lanes: SortedMap<RangeId, Lane<S, R>>,
+    pub mux: ReplicaMux,
+    pub queues: SortedMap<RangeId, EffectQueue<S, R>>,
     pub requests: Requests,
-    /// The riders of requests whose entries are not known yet.
-    pub unplaced: Queue<Unplaced<S, R>>,
-    pub effects: Vec<NodeEffect>,
-    /// The ranges whose lanes may be able to advance.
+    /// The piggybacked reads of requests whose log positions are not known yet.
+    pub unbound_reads: Queue<UnboundReads<S, R>>,
+    pub effects: Vec<MuxEffect>,
+    /// The ranges whose effect queues may be able to advance.
     touched: Vec<RangeId>,
-    durable: PendingAppends,
-    /// It was stepped, and the effects have not been handed out yet.
-    has_gathered: bool,
+    pending_appends: PendingAppends,
+    /// Whether the shard has been stepped since the last flush.
+    has_buffered_effects: bool,
     map_version: u64,
-    /// The storage has failed: no job begins any more.
+    /// Whether the storage has failed, after which no job is started.
     has_stopped: bool,
 }
 
 impl<S: Storage, R: Runtime> Shard<S, R> {
-    pub fn new(env: &Arc<Env<S, R>>, node: Node) -> Self {
+    pub fn new(env: &Arc<Env<S, R>>, mux: ReplicaMux) -> Self {
         Self {
             env: Arc::clone(env),
-            node,
-            lanes: SortedMap::new(),
+            mux,
+            queues: SortedMap::new(),
             requests: Requests::new(1),
-            unplaced: Queue::new(),
+            unbound_reads: Queue::new(),
             effects: Vec::new(),
             touched: Vec::new(),
-            durable: PendingAppends::default(),
-            has_gathered: false,
+            pending_appends: PendingAppends::default(),
+            has_buffered_effects: false,
             map_version: 0,
             has_stopped: false,
         }
     }
 
-    /// Adds a lane for a replica that the store holds.
-    pub fn add_lane(&mut self, range: RangeId, incarnation: LogId) {
-        self.lanes.insert(range, Lane::new(incarnation));
+    /// Adds the effect queue of a replica that was recovered from the store.
+    pub fn add_queue(&mut self, range: RangeId, incarnation: LogId) {
+        self.queues.insert(range, EffectQueue::new(incarnation));
     }
 
-    pub fn step(&mut self, now: Now, input: NodeInput) {
-        self.has_gathered = true;
-        self.node.step(now, input, &mut self.effects);
+    pub fn step(&mut self, now: Now, input: MuxInput) {
+        self.has_buffered_effects = true;
+        self.mux.step(now, input, &mut self.effects);
     }
 
-    /// Gives a replica an input, if it still is the one with this incarnation.
-    fn tell(&mut self, now: Now, range: RangeId, incarnation: LogId, input: Input) {
-        let is_here = (self.node.range(range)).is_some_and(|it| it.me().incarnation == incarnation);
-        if is_here {
-            self.note(range, Exchange::Input(&input));
-            self.step(now, NodeInput::Range(range, input));
+    /// Steps a range's replica, unless its incarnation has changed.
+    fn step_replica(&mut self, now: Now, range: RangeId, incarnation: LogId, input: Input) {
+        let is_current = (self.mux.replica(range))
+            .is_some_and(|replica| replica.me().incarnation == incarnation);
+        if is_current {
+            self.notify_observer(range, Exchange::Input(&input));
+            self.step(now, MuxInput::Range(range, input));
         }
     }
 
-    pub fn note(&self, range: RangeId, exchange: Exchange<'_>) {
+    pub fn notify_observer(&self, range: RangeId, exchange: Exchange<'_>) {
         if let Some(observer) = &self.env.options.observer {
-            observer.exchanged(range, exchange);
+            observer.on_exchange(range, exchange);
         }
     }
 
     /// Whether no append waits to become durable.
     pub(super) fn is_idle(&self) -> bool {
-        self.durable.is_idle()
+        self.pending_appends.is_idle()
     }
 
-    /// Whether there are effects of steps that have not been handed out.
-    pub fn has_gathered(&self) -> bool {
-        self.has_gathered
+    pub fn has_buffered_effects(&self) -> bool {
+        self.has_buffered_effects
     }
 
-    /// Hands out the gathered effects of steps.
+    /// Moves the buffered effects to `out`.
     pub(super) fn flush(&mut self, now: Now, out: &mut Outbox<S, R>) {
-        self.has_gathered = false;
+        self.has_buffered_effects = false;
         let mut effects = std::mem::take(&mut self.effects);
-        self.node.flush(now, &mut effects);
+        self.mux.flush(now, &mut effects);
         for effect in effects.drain(..) {
             self.route_effect(effect, out);
         }
@@ -150,10 +150,13 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             self.advance(range, out);
         }
         self.touched = touched;
-        out.jobs
-            .extend(self.durable.begin().map(StorageJob::Settle));
-        out.leader_changed |= self.node.take_leader_change();
-        if let Some(map) = self.node.map()
+        out.jobs.extend(
+            self.pending_appends
+                .start_batches()
+                .map(StorageJob::Persist),
+        );
+        out.leader_changed |= self.mux.take_leader_change();
+        if let Some(map) = self.mux.map()
             && map.version > self.map_version
         {
             self.map_version = map.version;
@@ -164,63 +167,64 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         }
     }
 
-    fn route_effect(&mut self, effect: NodeEffect, out: &mut Outbox<S, R>) {
+    fn route_effect(&mut self, effect: MuxEffect, out: &mut Outbox<S, R>) {
         match effect {
-            NodeEffect::Packet(packet) => out.packets.push(packet),
-            NodeEffect::Reply { request, outcome } => {
-                self.unplaced.remove(request);
-                out.wakers.extend(self.requests.answer(request, outcome));
+            MuxEffect::Packet(packet) => out.packets.push(packet),
+            MuxEffect::Reply { request, outcome } => {
+                self.unbound_reads.remove(request);
+                out.wakers.extend(self.requests.complete(request, outcome));
             }
-            NodeEffect::Appended {
+            MuxEffect::Appended {
                 request,
                 range,
                 first,
-            } => self.place_riders(request, range, first),
-            NodeEffect::Call(call) => out.upcalls.push(Upcall::Call(call)),
-            NodeEffect::Reclaim(range) => out.upcalls.push(Upcall::Reclaim(range)),
-            NodeEffect::Begin { range, me } => {
-                self.note(range, Exchange::Begun(me));
-                let new = || Lane::new(me.incarnation);
-                let lane = self.lanes.entry(range).or_insert_with(new);
-                out.comes_back |= !lane.is_clear();
-                lane.push(Order::Begin(me));
+            } => self.bind_reads(request, range, first),
+            MuxEffect::Call(call) => out.upcalls.push(Upcall::Call(call)),
+            MuxEffect::Reclaim(range) => out.upcalls.push(Upcall::Reclaim(range)),
+            MuxEffect::CreateReplica { range, me } => {
+                self.notify_observer(range, Exchange::Created(me));
+                let new = || EffectQueue::new(me.incarnation);
+                let queue = self.queues.entry(range).or_insert_with(new);
+                out.recreates_replica |= !queue.is_idle();
+                queue.push(QueueItem::CreateReplica(me));
                 self.touched.push(range);
             }
-            NodeEffect::Range(range, effect) => self.take_effect(range, effect, out),
+            MuxEffect::Range(range, effect) => self.route_range_effect(range, effect, out),
         }
     }
 
-    /// Hands a request's riders to their range, now that its first entry is known.
-    fn place_riders(&mut self, request: RequestId, range: RangeId, first: LogId) {
-        if let Some(riders) = self.unplaced.remove(request)
-            && let Some(lane) = self.lanes.get_mut(&range)
+    /// Binds a request's piggybacked reads to log positions, now that its first entry is known, and adds them to the
+    /// range's queue.
+    fn bind_reads(&mut self, request: RequestId, range: RangeId, first: LogId) {
+        if let Some(reads) = self.unbound_reads.remove(request)
+            && let Some(queue) = self.queues.get_mut(&range)
         {
-            let place = |(number, rider)| (first.plus(number), rider);
-            lane.riders.extend(riders.into_iter().map(place));
+            let bind = |(number, read)| (first.plus(number), read);
+            queue.piggybacked.extend(reads.into_iter().map(bind));
         }
     }
 
-    fn take_effect(&mut self, range: RangeId, effect: Effect, out: &mut Outbox<S, R>) {
-        self.note(range, Exchange::Effect(&effect));
-        let Some(lane) = self.lanes.get_mut(&range) else {
+    fn route_range_effect(&mut self, range: RangeId, effect: Effect, out: &mut Outbox<S, R>) {
+        self.notify_observer(range, Exchange::Effect(&effect));
+        let Some(queue) = self.queues.get_mut(&range) else {
             return;
         };
-        self.env.counters.notice(range, &effect);
+        self.env.counters.record_alert(range, &effect);
         match effect {
             Effect::Append {
                 append,
                 records,
                 synced,
-            } if lane.may_append() => self.append(range, append, &records, synced, out),
+            } if queue.may_append() => self.append(range, append, &records, synced, out),
             Effect::SnapshotClose { id } => {
-                lane.snapshots.remove(&id);
+                queue.snapshots.remove(&id);
             }
-            // The state is pinned: it can be read whatever else happens.
+            // The state is pinned, so the read need not be queued.
             Effect::SnapshotRead { id, number } => {
-                if let Some(snapshot) = lane.snapshots.get(&id) {
+                if let Some(snapshot) = queue.snapshots.get(&id) {
                     let job = StorageJob::SnapshotRead(
                         range,
-                        lane.incarnation,
+                        queue.incarnation,
                         snapshot.clone(),
                         id,
                         number,
@@ -230,12 +234,12 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             }
             Effect::ReadLog(request) => {
                 out.jobs
-                    .push(StorageJob::ReadLog(range, lane.incarnation, request))
+                    .push(StorageJob::ReadLog(range, queue.incarnation, request))
             }
             Effect::Trace(event) => out.events.push((range, event)),
             Effect::Send(_) | Effect::Reply { .. } | Effect::Appended { .. } => {}
             effect => {
-                lane.push(Order::Effect(effect));
+                queue.push(QueueItem::Effect(effect));
                 self.touched.push(range);
             }
         }
@@ -252,31 +256,31 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         if self.has_stopped {
             return;
         }
-        let Some(incarnation) = self.lanes.get(&range).map(|lane| lane.incarnation) else {
+        let Some(incarnation) = self.queues.get(&range).map(|queue| queue.incarnation) else {
             return;
         };
         self.env.counters.appends.add(1);
         match self.env.store.append(range, incarnation, records) {
             Ok(ticket) => self
-                .durable
+                .pending_appends
                 .add((range, incarnation), append, ticket, synced),
             Err(error) => out.failure = Some(error),
         }
     }
 
-    /// Begins the orders of a range that can begin.
+    /// Starts the items of a range's queue that are ready.
     fn advance(&mut self, range: RangeId, out: &mut Outbox<S, R>) {
-        while let Some(lane) = self.lanes.get_mut(&range)
-            && let Some(order) = lane.next()
+        while let Some(queue) = self.queues.get_mut(&range)
+            && let Some(item) = queue.next()
         {
-            let incarnation = lane.incarnation;
-            let job = match order {
-                Order::Begin(me) => {
-                    lane.incarnation = me.incarnation;
-                    lane.snapshots.clear();
-                    StorageJob::Begin(range, me)
+            let incarnation = queue.incarnation;
+            let job = match item {
+                QueueItem::CreateReplica(me) => {
+                    queue.incarnation = me.incarnation;
+                    queue.snapshots.clear();
+                    StorageJob::CreateReplica(range, me)
                 }
-                Order::Effect(Effect::Append {
+                QueueItem::Effect(Effect::Append {
                     append,
                     records,
                     synced,
@@ -284,101 +288,101 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                     self.append(range, append, &records, synced, out);
                     continue;
                 }
-                Order::Effect(Effect::Apply(entries)) => {
-                    let riders = lane.take_riders(entries.last().map_or(0, |last| last.index));
-                    StorageJob::Apply(range, incarnation, entries, riders)
+                QueueItem::Effect(Effect::Apply(entries)) => {
+                    let reads = queue.take_piggybacked(entries.last().map_or(0, |last| last.index));
+                    StorageJob::Apply(range, incarnation, entries, reads)
                 }
-                Order::Effect(Effect::SnapshotOpen { id }) => {
+                QueueItem::Effect(Effect::SnapshotOpen { id }) => {
                     self.env.counters.snapshots.add(1);
-                    StorageJob::Pin(range, incarnation, Pinned::Snapshot(id))
+                    StorageJob::Pin(range, incarnation, PinPurpose::Snapshot(id))
                 }
-                Order::Effect(Effect::Digest { at, span }) => {
-                    StorageJob::Pin(range, incarnation, Pinned::Digest(at, span))
+                QueueItem::Effect(Effect::Digest { at, span }) => {
+                    StorageJob::Pin(range, incarnation, PinPurpose::Digest(at, span))
                 }
-                Order::Effect(effect) => StorageJob::Effect(range, incarnation, effect),
+                QueueItem::Effect(effect) => StorageJob::Effect(range, incarnation, effect),
             };
             out.jobs.push(job);
         }
     }
 
-    /// Takes the result of a job. The next flush goes on from there.
+    /// Processes the result of a job. The next flush starts any work that it has unblocked.
     pub(super) fn finish_job(
         &mut self,
         now: Now,
-        done: Done<S, R>,
+        result: StorageJobResult<S, R>,
         out: &mut Outbox<S, R>,
     ) -> Result<()> {
-        match done {
-            Done::Settled(batch, settled) => {
-                self.durable.ended(&batch);
-                settled?;
+        match result {
+            StorageJobResult::Persisted(batch, persisted) => {
+                self.pending_appends.finish_batch(&batch);
+                persisted?;
                 for ((range, incarnation), append) in batch.appends {
-                    self.tell(now, range, incarnation, Input::Settled { append });
+                    self.step_replica(now, range, incarnation, Input::Persisted { append });
                 }
             }
-            Done::Applied(range, incarnation, upto, replies) => {
+            StorageJobResult::Applied(range, incarnation, upto, replies) => {
                 let replies = replies?;
-                self.go_on(range);
-                self.tell(now, range, incarnation, Input::Applied { upto, replies });
+                self.finish_item(range);
+                self.step_replica(now, range, incarnation, Input::Applied { upto, replies });
                 if range == META {
-                    out.jobs.push(StorageJob::Map);
+                    out.jobs.push(StorageJob::ReadMap);
                 }
             }
-            Done::Pinned(range, incarnation, what_for, pinned) => {
+            StorageJobResult::Pinned(range, incarnation, purpose, pinned) => {
                 let pinned = pinned?;
-                self.go_on(range);
-                match what_for {
-                    Pinned::Snapshot(id) => {
+                self.finish_item(range);
+                match purpose {
+                    PinPurpose::Snapshot(id) => {
                         let (at, time_ms) = (pinned.at(), pinned.time_ms());
-                        if let Some(lane) = self.lanes.get_mut(&range) {
-                            lane.snapshots.insert(id, pinned);
+                        if let Some(queue) = self.queues.get_mut(&range) {
+                            queue.snapshots.insert(id, pinned);
                         }
                         let input = Input::SnapshotOpened { id, at, time_ms };
-                        self.tell(now, range, incarnation, input);
+                        self.step_replica(now, range, incarnation, input);
                     }
-                    Pinned::Digest(at, span) => {
+                    PinPurpose::Digest(at, span) => {
                         out.jobs
                             .push(StorageJob::Digest(range, incarnation, pinned, at, span))
                     }
                 }
             }
-            Done::Read(range, incarnation, input) => {
-                self.tell(now, range, incarnation, input?);
+            StorageJobResult::Read(range, incarnation, input) => {
+                self.step_replica(now, range, incarnation, input?);
             }
-            Done::Effect(range, incarnation, input) => {
+            StorageJobResult::Effect(range, incarnation, input) => {
                 let input = input?;
                 if range == META && matches!(input, Some(Input::SnapshotInstalled { .. })) {
-                    out.jobs.push(StorageJob::Map);
+                    out.jobs.push(StorageJob::ReadMap);
                 }
-                self.go_on(range);
+                self.finish_item(range);
                 if let Some(input) = input {
-                    self.tell(now, range, incarnation, input);
+                    self.step_replica(now, range, incarnation, input);
                 }
             }
-            Done::Map(map) => {
+            StorageJobResult::Map(map) => {
                 if let Some(map) = map? {
-                    self.node.note_held(map.version);
-                    self.node.learn(map);
+                    self.mux.set_meta_version(map.version);
+                    self.mux.update_map(map);
                 }
             }
         }
         Ok(())
     }
 
-    /// The order that a range's next one waited for is done.
-    fn go_on(&mut self, range: RangeId) {
-        if let Some(lane) = self.lanes.get_mut(&range) {
-            lane.done();
+    /// Marks the item in progress as done, which unblocks the range's queue.
+    fn finish_item(&mut self, range: RangeId) {
+        if let Some(queue) = self.queues.get_mut(&range) {
+            queue.finish_item();
             self.touched.push(range);
         }
     }
 
-    /// Stops every range, as the storage has failed, and answers pending requests with what is known.
+    /// Stops every range after a storage failure, and completes pending requests with their known or fallback outcomes.
     pub(super) fn stop(&mut self, now: Now, out: &mut Outbox<S, R>) {
         self.has_stopped = true;
-        let ranges: Vec<RangeId> = self.node.ranges().map(|range| range.id()).collect();
+        let ranges: Vec<RangeId> = self.mux.replicas().map(|range| range.id()).collect();
         for range in ranges {
-            self.step(now, NodeInput::Range(range, Input::Failed));
+            self.step(now, MuxInput::Range(range, Input::Failed));
         }
         self.flush(now, out);
         out.wakers.extend(self.requests.expire(u64::MAX, false));

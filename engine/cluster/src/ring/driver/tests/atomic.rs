@@ -1,10 +1,10 @@
-//! Commands about keys of several slots.
+//! Tests of commands and transactions that span slots.
 
 use super::*;
 use trilith_redis::command::Transaction;
 use trilith_store::storage::faulty::CrashMode;
 
-/// In five slots, and five ranges.
+/// Keys in five different slots and ranges.
 const KEYS: [&str; 5] = ["apple", "banana", "cherry", "date", "elder"];
 
 fn transaction(lines: &[&str]) -> Command {
@@ -25,7 +25,7 @@ fn mset(value: usize) -> String {
 }
 
 fn mget(cluster: &Cluster) -> Vec<Reply> {
-    match cluster.ask(0, &format!("MGET {}", KEYS.join(" "))) {
+    match cluster.query(0, &format!("MGET {}", KEYS.join(" "))) {
         Reply::Array(values) => values,
         other => panic!("{other:?}"),
     }
@@ -38,8 +38,8 @@ fn the_keys_are_in_several_ranges() {
 }
 
 #[test]
-fn a_node_that_is_alone_takes_keys_of_any_slots() {
-    let cluster = Cluster::founded(BALANCED, 3);
+fn a_single_node_accepts_cross_slot_commands() {
+    let cluster = Cluster::single_node(BALANCED, 3);
     for (line, reply) in [
         ("MSETNX apple 1 banana 2", Reply::Int(1)),
         ("MSETNX cherry 1 banana 2", Reply::Int(0)),
@@ -54,14 +54,14 @@ fn a_node_that_is_alone_takes_keys_of_any_slots() {
         ("DEL banana cherry date elder", Reply::Int(4)),
         ("DBSIZE", Reply::Int(0)),
     ] {
-        assert_eq!(cluster.ask(0, line), reply, "{line}");
+        assert_eq!(cluster.query(0, line), reply, "{line}");
     }
 }
 
 #[test]
-fn a_transaction_may_be_about_all_keys() {
-    let cluster = Cluster::founded(BALANCED, 3);
-    cluster.ask(0, "MSET apple 1 banana 2 cherry 3");
+fn a_transaction_may_contain_keyspace_commands() {
+    let cluster = Cluster::single_node(BALANCED, 3);
+    cluster.query(0, "MSET apple 1 banana 2 cherry 3");
     let lines = [
         "DEL apple",
         "SET date 4",
@@ -71,7 +71,7 @@ fn a_transaction_may_be_about_all_keys() {
         "KEYS *",
         "DBSIZE",
     ];
-    let wanted = vec![
+    let expected = vec![
         Reply::Int(1),
         Reply::OK,
         Reply::Int(3),
@@ -80,38 +80,44 @@ fn a_transaction_may_be_about_all_keys() {
         Reply::Array(vec![bulk("elder")]),
         Reply::Int(1),
     ];
-    assert_eq!(exec(&cluster, &lines), Reply::Array(wanted));
-    assert_eq!(cluster.ask(0, "KEYS *"), Reply::Array(vec![bulk("elder")]));
-    assert_eq!(cluster.ask(0, "DBSIZE"), Reply::Int(1));
+    assert_eq!(exec(&cluster, &lines), Reply::Array(expected));
+    assert_eq!(
+        cluster.query(0, "KEYS *"),
+        Reply::Array(vec![bulk("elder")])
+    );
+    assert_eq!(cluster.query(0, "DBSIZE"), Reply::Int(1));
 }
 
 #[test]
-fn a_node_that_is_not_alone_wants_one_slot() {
-    let mut cluster = Cluster::founded(BALANCED, 1);
+fn a_multi_node_cluster_rejects_cross_slot_commands() {
+    let mut cluster = Cluster::single_node(BALANCED, 1);
     let contacts = vec![cluster.node(0).id()];
-    cluster.add(Start::Join { contacts });
-    cluster.await_that("the second node is a member", |cluster| {
+    cluster.add(StartMode::Join { contacts });
+    cluster.wait_until("the second node is a member", |cluster| {
         let view = cluster.node(0).view();
         view.map.as_ref().is_some_and(|map| map.members.len() == 2)
     });
     let crossslot = Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
-    assert_eq!(cluster.ask(0, "RENAME apple banana"), crossslot);
+    assert_eq!(cluster.query(0, "RENAME apple banana"), crossslot);
     assert_eq!(exec(&cluster, &["SET apple 1", "SET banana 1"]), crossslot);
-    assert_eq!(cluster.insist(0, "MSET apple 1 banana 2"), Reply::OK);
+    assert_eq!(
+        cluster.query_with_retry(0, "MSET apple 1 banana 2"),
+        Reply::OK
+    );
     let one_slot = exec(&cluster, &["SET {x}a 1", "INCR {x}a"]);
     assert_eq!(one_slot, Reply::Array(vec![Reply::OK, Reply::Int(2)]));
 }
 
 #[test]
-fn transactions_come_to_their_turn_among_writes_without_end() {
+fn continuous_writes_do_not_starve_transactions() {
     const ROUNDS: i64 = 40;
-    let cluster = Cluster::founded(BALANCED, 3);
+    let cluster = Cluster::single_node(BALANCED, 3);
     for writer in 0..8 {
         let (node, runtime) = (cluster.node(0).clone(), cluster.runtime.clone());
         cluster.runtime.spawn(Work::Ring, async move {
             for _ in 0..ROUNDS {
                 let batch = match writer {
-                    // Both of its keys are written to all the time.
+                    // The other writers keep writing both of the transaction's keys.
                     0 | 1 => vec![transaction(&["INCR apple", "INCR banana"])],
                     writer => vec![command(&format!("INCR {}", KEYS[writer % 2]))],
                 };
@@ -122,22 +128,22 @@ fn transactions_come_to_their_turn_among_writes_without_end() {
         });
     }
     let sum = 2 * ROUNDS + 3 * ROUNDS;
-    cluster.await_that("all have written", |cluster| {
-        [0, 1].map(|key| cluster.ask(0, &format!("GET {}", KEYS[key])))
+    cluster.wait_until("all writers have finished", |cluster| {
+        [0, 1].map(|key| cluster.query(0, &format!("GET {}", KEYS[key])))
             == [bulk(&sum.to_string()), bulk(&sum.to_string())]
     });
 }
 
 #[test]
-fn after_a_crash_all_of_a_write_is_there_or_nothing() {
-    for (mode, kills_after_ms) in [
+fn cross_slot_writes_are_atomic_across_a_crash() {
+    for (mode, kill_after_ms) in [
         (CrashMode::ProcessKilled, 3),
         (CrashMode::ProcessKilled, 17),
         (CrashMode::PowerLoss, 900),
         (CrashMode::PowerLoss, 1_350),
     ] {
-        let mut cluster = Cluster::founded(BALANCED, 3);
-        cluster.ask(0, &mset(0));
+        let mut cluster = Cluster::single_node(BALANCED, 3);
+        cluster.query(0, &mset(0));
         let (node, runtime) = (cluster.node(0).clone(), cluster.runtime.clone());
         cluster.runtime.spawn(Work::Ring, async move {
             for value in 1.. {
@@ -149,17 +155,17 @@ fn after_a_crash_all_of_a_write_is_there_or_nothing() {
                 runtime.sleep(Duration::from_micros(300)).await;
             }
         });
-        cluster.pass(kills_after_ms);
+        cluster.sleep_ms(kill_after_ms);
         cluster.kill(0);
         let machine = &mut cluster.machines[0];
         machine.storage = machine.storage.restart(mode);
         let quorum = Quorum::new(3, 2, 2).unwrap();
-        cluster.boot(0, Start::Found { quorum });
+        cluster.boot(0, StartMode::Bootstrap { quorum });
         let values = mget(&cluster);
         assert!(
             values.iter().all(|value| *value == values[0]),
             "{mode:?}: {values:?}"
         );
-        assert_eq!(cluster.ask(0, "DBSIZE"), Reply::Int(5));
+        assert_eq!(cluster.query(0, "DBSIZE"), Reply::Int(5));
     }
 }

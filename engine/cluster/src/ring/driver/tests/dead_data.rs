@@ -1,118 +1,122 @@
-//! Requests that meet many expired fields or dead keys, and the counters of expiry.
+//! Requests that skip many expired fields or deleted keys, and the expiry counters.
 
 use trilith_redis::command::testing::format_reply;
 
-use super::builds::each;
+use super::builds::expand;
 use super::*;
-use crate::ring::driver::expiry::MAX_REMOVALS_BY_READS;
+use crate::ring::driver::expiry::MAX_LAZY_REMOVALS;
 
-/// A standalone cluster whose sweep is off.
-fn unswept(nodes: usize) -> Cluster {
+/// Starts a standalone cluster with the expiry sweep disabled.
+fn cluster_without_sweep(nodes: usize) -> Cluster {
     let cluster = match nodes {
-        1 => Cluster::founded_in(Mode::Standalone, BALANCED, 1),
+        1 => Cluster::single_node_in(Mode::Standalone, BALANCED, 1),
         _ => Cluster::in_mode(Mode::Standalone, nodes, BALANCED),
     };
-    cluster.nodes().for_each(|node| node.remove_expired(false));
+    cluster
+        .nodes()
+        .for_each(|node| node.set_active_expiry(false));
     cluster
 }
 
-/// Gives `h` the live fields `plain` and `timed`, among enough expired ones to need a search.
+/// Creates the hash `h` with the live fields `plain` and `timed`, and so many expired fields that reads need a search.
 fn expire_most_fields(cluster: &Cluster) {
-    cluster.ask(0, "HSET h plain 1");
-    cluster.ask(0, "HSETEX h EX 9999 FIELDS 1 timed 2");
-    cluster.ask(
+    cluster.query(0, "HSET h plain 1");
+    cluster.query(0, "HSETEX h EX 9999 FIELDS 1 timed 2");
+    cluster.query(
         0,
-        &format!("HSETEX h PX 5 FIELDS 5000 {}", each(0..5000, "# v")),
+        &format!("HSETEX h PX 5 FIELDS 5000 {}", expand(0..5000, "# v")),
     );
-    cluster.pass(1_000);
+    cluster.sleep_ms(1_000);
 }
 
 #[test]
 fn a_search_finds_the_live_fields_on_every_path() {
     for nodes in [1, 3] {
-        let cluster = unswept(nodes);
+        let cluster = cluster_without_sweep(nodes);
         expire_most_fields(&cluster);
-        for place in 0..nodes {
-            let run = |line| format_reply(&cluster.execute(place, request(line)));
+        for index in 0..nodes {
+            let run = |line| format_reply(&cluster.execute(index, request(line)));
             assert_eq!(run("HGETALL h"), "{$plain=$1 $timed=$2}");
             assert_eq!(run("SET k v; HKEYS h"), "[+OK [$plain $timed]]");
             assert_eq!(run("COPY h copy REPLACE; HLEN copy"), "[:1 :2]");
-            let reply = cluster.eval(place, "HSET h own 3; HDEL h plain; HVALS h");
+            let reply = cluster.eval(index, "HSET h own 3; HDEL h plain; HVALS h");
             assert_eq!(format_reply(&reply), "[$3 $2]");
             run("HDEL h own; HSET h plain 1");
         }
     }
 }
 
-/// The reply to `slow`, while another client that starts just after it sends `write`.
-fn overlapped(cluster: &Cluster, slow: Command, write: &str) -> String {
+/// Sends `slow`, then `write` from a second client, and returns the reply to `slow`.
+fn run_with_concurrent_write(cluster: &Cluster, slow: Command, write: &str) -> String {
     let replies = cluster.client(0, vec![vec![slow]]);
     cluster.client(0, vec![vec![request(write)]]);
-    cluster.await_that("the reply", |_| !replies.lock().is_empty());
+    cluster.wait_until("the slow command has a reply", |_| {
+        !replies.lock().is_empty()
+    });
     format_reply(&replies.lock()[0])
 }
 
 #[test]
-fn writes_continue_while_a_transaction_passes_expired_fields() {
-    let cluster = unswept(1);
+fn writes_continue_while_a_transaction_skips_expired_fields() {
+    let cluster = cluster_without_sweep(1);
     expire_most_fields(&cluster);
-    let reply = overlapped(&cluster, request("SET k v; HKEYS h"), "HSET h added 3");
+    let reply = run_with_concurrent_write(&cluster, request("SET k v; HKEYS h"), "HSET h added 3");
     assert_eq!(reply, "[+OK [$added $plain $timed]]");
 }
 
 #[test]
-fn a_repeated_scan_sees_the_writes_since_the_first() {
+fn a_retried_scan_sees_writes_made_since_its_first_attempt() {
     for (scan, keys) in [
         ("KEYS *", "[$b $c $k]"),
         ("SCANRANGE a k", "[$b $c]"),
         ("SCANRANGE a k LIMIT 1 REV", "[$c]"),
         ("SCANRANGE a k LIMIT 1", "[$b]"),
     ] {
-        let cluster = unswept(1);
-        cluster.ask(0, "MSET a 1 c 1");
+        let cluster = cluster_without_sweep(1);
+        cluster.query(0, "MSET a 1 c 1");
         for from in (0..6_000).step_by(1_000) {
             let keys = || from..from + 1_000;
-            cluster.ask(0, &format!("MSET {}", each(keys(), "b# v")));
-            let deleted = cluster.ask(0, &format!("DEL {}", each(keys(), "b#")));
+            cluster.query(0, &format!("MSET {}", expand(keys(), "b# v")));
+            let deleted = cluster.query(0, &format!("DEL {}", expand(keys(), "b#")));
             assert_eq!(deleted, Reply::Int(1_000));
         }
         let slow = request(&format!("SET k v; {scan}"));
-        let reply = overlapped(&cluster, slow, "DEL a; SET b 1");
+        let reply = run_with_concurrent_write(&cluster, slow, "DEL a; SET b 1");
         assert_eq!(reply, format!("[+OK {keys}]"), "{scan}");
     }
 }
 
 #[test]
 fn scans_omit_a_hash_whose_fields_have_all_expired() {
-    let cluster = unswept(1);
-    cluster.ask(0, "HSETEX small PX 5 FIELDS 1 f v");
-    cluster.ask(
+    let cluster = cluster_without_sweep(1);
+    cluster.query(0, "HSETEX small PX 5 FIELDS 1 f v");
+    cluster.query(
         0,
-        &format!("HSETEX large PX 5 FIELDS 900 {}", each(0..900, "# v")),
+        &format!("HSETEX large PX 5 FIELDS 900 {}", expand(0..900, "# v")),
     );
     cluster.execute(0, request("HSET live f v; HSETEX live PX 5 FIELDS 1 g v"));
-    cluster.pass(100);
+    cluster.sleep_ms(100);
     for (line, reply) in [
         ("KEYS *", "[$live]"),
         ("SCAN 0", "[$0 [$live]]"),
         ("SCANRANGE a z REV", "[$live]"),
         ("RANDOMKEY", "$live"),
     ] {
-        assert_eq!(format_reply(&cluster.ask(0, line)), reply, "{line}");
+        assert_eq!(format_reply(&cluster.query(0, line)), reply, "{line}");
     }
 }
 
 #[test]
 fn a_field_that_is_read_after_its_expiry_and_then_set_counts_as_expired() {
     for nodes in [1, 3] {
-        let cluster = unswept(nodes);
-        for place in 0..nodes {
-            cluster.execute(place, request("HSET h keep 1; HSETEX h PX 5 FIELDS 1 f v"));
-            cluster.pass(100);
-            assert_eq!(cluster.ask(place, "HGET h f"), Reply::Null);
-            cluster.ask(place, "HSET h f w");
+        let cluster = cluster_without_sweep(nodes);
+        for index in 0..nodes {
+            cluster.execute(index, request("HSET h keep 1; HSETEX h PX 5 FIELDS 1 f v"));
+            cluster.sleep_ms(100);
+            assert_eq!(cluster.query(index, "HGET h f"), Reply::Null);
+            cluster.query(index, "HSET h f w");
         }
-        cluster.pass(500);
+        cluster.sleep_ms(500);
         for node in cluster.nodes() {
             assert_eq!(node.store().commands().expired_fields(), nodes as u64);
         }
@@ -121,28 +125,25 @@ fn a_field_that_is_read_after_its_expiry_and_then_set_counts_as_expired() {
 
 #[test]
 fn many_reads_of_an_expired_field_log_a_bounded_number_of_removals() {
-    let cluster = unswept(3);
+    let cluster = cluster_without_sweep(3);
     let leader = cluster.leader_of(0);
     cluster.run(leader, &["HSET h keep 1", "HSETEX h PX 5 FIELDS 1 f v"]);
-    cluster.pass(100);
-    cluster.ask(leader, "SET k v");
+    cluster.sleep_ms(100);
+    cluster.query(leader, "SET k v");
     let applied = || {
         let status = cluster.node(leader).store().ranges().status(0);
         status.unwrap().applied.index
     };
     let before = applied();
-    cluster.run(leader, &["HGET h f"; 8 * MAX_REMOVALS_BY_READS]);
-    cluster.pass(1_000);
+    cluster.run(leader, &["HGET h f"; 8 * MAX_LAZY_REMOVALS]);
+    cluster.sleep_ms(1_000);
     let entries = (applied() - before) as usize;
-    assert!(
-        (1..2 * MAX_REMOVALS_BY_READS).contains(&entries),
-        "{entries}"
-    );
+    assert!((1..2 * MAX_LAZY_REMOVALS).contains(&entries), "{entries}");
 }
 
 #[test]
 fn deadlines_in_the_past_count_as_in_redis() {
-    let cluster = unswept(1);
+    let cluster = cluster_without_sweep(1);
     cluster.run(
         0,
         &[
@@ -164,7 +165,7 @@ fn deadlines_in_the_past_count_as_in_redis() {
 fn every_replica_counts_the_hashes_with_field_deadlines() {
     let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let assert_counts = |cluster: &Cluster, expected: [i64; 2], after: &str| {
-        cluster.pass(1_000);
+        cluster.sleep_ms(1_000);
         for node in cluster.nodes() {
             let counts = cluster.runtime.block_on(node.store().expiring_hashes());
             assert_eq!(counts.unwrap()[..2], expected, "{after}");
@@ -192,6 +193,6 @@ fn every_replica_counts_the_hashes_with_field_deadlines() {
         "HSETEX s EX 9 FIELDS 1 f v; HEXPIRE s 999 FIELDS 1 f; COPY s t; DEL a",
     );
     assert_counts(&cluster, [2, 1], "a script");
-    (0..3).for_each(|place| cluster.restart(place));
+    (0..3).for_each(|index| cluster.restart(index));
     assert_counts(&cluster, [2, 1], "a restart");
 }

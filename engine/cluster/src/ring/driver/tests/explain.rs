@@ -5,7 +5,7 @@ use trilith_redis::command::testing::format_reply;
 
 #[test]
 fn the_type_and_the_layout_of_a_key_are_explained() {
-    let cluster = Cluster::founded((1, 1, 1), 1);
+    let cluster = Cluster::single_node((1, 1, 1), 1);
     let large = format!("RPUSH large{}", " element".repeat(1_000));
     cluster.run(0, &["SET text v", "HSET small f v", &large, "MOVE large 2"]);
     let explain = |database, key| {
@@ -39,6 +39,6 @@ fn the_type_and_the_layout_of_a_key_are_explained() {
     assert_eq!(explain(0, "large"), ":0 $-1 $-1 $-1");
     assert_eq!(explain(2, "large"), ":2 $list $large :1000");
     assert!(
-        format_reply(&cluster.ask(0, "EXPLAIN HGET small f")).contains("packed hash of length 1")
+        format_reply(&cluster.query(0, "EXPLAIN HGET small f")).contains("packed hash of length 1")
     );
 }

@@ -4,42 +4,42 @@ use super::catch_up::{await_keys, fill};
 use super::*;
 
 #[test]
-fn a_large_entry_is_not_sent_again_while_it_may_be_on_its_way() {
+fn a_large_entry_is_not_resent_while_it_may_be_in_flight() {
     const BYTES: usize = 12 << 20;
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let (leader, follower) = cluster.leader_and_follower();
-    let sent = || cluster.wire.sent_bytes(cluster.node(follower).id());
-    let before = sent();
+    let sent_bytes = || cluster.network.sent_bytes(cluster.node(follower).id());
+    let before = sent_bytes();
     cluster.machines[follower].process.pause();
     assert_eq!(
-        cluster.ask(leader, &format!("SET large {}", "x".repeat(BYTES))),
+        cluster.query(leader, &format!("SET large {}", "x".repeat(BYTES))),
         Reply::OK
     );
-    cluster.pass(1_000);
+    cluster.sleep_ms(1_000);
     cluster.machines[follower].process.resume();
-    cluster.pass(1_000);
-    assert_eq!((sent() - before) / BYTES, 1);
+    cluster.sleep_ms(1_000);
+    assert_eq!((sent_bytes() - before) / BYTES, 1);
 }
 
-/// A cluster whose leader has just sent a large part of a snapshot to its only follower, which is paused as a slow link
-/// would delay it. Returns these two nodes.
-fn sending_a_large_part() -> (Cluster, usize, usize) {
+/// Starts a cluster whose leader has just sent a large snapshot part to its only live follower, which is paused to simulate
+/// a slow link. Returns the cluster, the leader and the follower.
+fn with_large_snapshot_part_in_flight() -> (Cluster, usize, usize) {
     const BYTES: usize = 16 << 20;
     let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     cluster.wal_retention = 0;
     (0..3).for_each(|node| cluster.restart(node));
-    cluster.pass(5_000);
+    cluster.sleep_ms(5_000);
     let (leader, follower) = cluster.leader_and_follower();
     let id = cluster.node(follower).id();
     cluster.kill(follower);
-    cluster.pass(1_000);
+    cluster.sleep_ms(1_000);
     let push = format!("RPUSH large {}", "x".repeat(BYTES));
-    assert_eq!(cluster.ask(leader, &push), Reply::Int(1));
+    assert_eq!(cluster.query(leader, &push), Reply::Int(1));
     fill(&cluster, leader, 0..500);
-    let before = cluster.wire.sent_bytes(id);
+    let before = cluster.network.sent_bytes(id);
     cluster.restart(follower);
-    while cluster.wire.sent_bytes(id) < before + BYTES {
-        cluster.pass(1);
+    while cluster.network.sent_bytes(id) < before + BYTES {
+        cluster.sleep_ms(1);
     }
     cluster.machines[follower].process.pause();
     cluster.kill(3 - leader - follower);
@@ -48,29 +48,29 @@ fn sending_a_large_part() -> (Cluster, usize, usize) {
 }
 
 #[test]
-fn a_leader_stays_while_a_large_part_of_a_snapshot_is_on_its_way() {
-    let (cluster, leader, follower) = sending_a_large_part();
-    cluster.pass(1_200);
+fn a_leader_keeps_leading_while_a_large_snapshot_part_is_in_flight() {
+    let (cluster, leader, follower) = with_large_snapshot_part_in_flight();
+    cluster.sleep_ms(1_200);
     assert!(cluster.node(leader).leads(0));
     cluster.machines[follower].process.resume();
     await_keys(&cluster, follower, 501);
     assert_eq!(cluster.node(leader).stats().snapshots, 1);
-    assert_eq!(cluster.ask(leader, "SET small 1"), Reply::OK);
+    assert_eq!(cluster.query(leader, "SET small 1"), Reply::OK);
 }
 
 #[test]
 fn a_leader_steps_down_if_a_large_part_of_a_snapshot_never_arrives() {
-    let (cluster, leader, _) = sending_a_large_part();
-    cluster.pass(2_500);
+    let (cluster, leader, _) = with_large_snapshot_part_in_flight();
+    cluster.sleep_ms(2_500);
     assert!(!cluster.node(leader).leads(0));
 }
 
-/// A cluster that has just replicated a large write, its leader and a follower.
+/// Starts a cluster and replicates a large write. Returns the cluster, the leader and a follower.
 fn after_a_large_write() -> (Cluster, usize, usize) {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let (leader, follower) = cluster.leader_and_follower();
     let set = format!("SET large {}", "x".repeat(16 << 20));
-    assert_eq!(cluster.ask(follower, &set), Reply::OK);
+    assert_eq!(cluster.query(follower, &set), Reply::OK);
     (cluster, leader, follower)
 }
 
@@ -83,32 +83,32 @@ fn followers_wait_longer_for_a_leader_that_is_busy_with_a_large_write() {
     let (cluster, leader, follower) = after_a_large_write();
     let before = term(&cluster, follower);
     cluster.machines[leader].process.pause();
-    cluster.pass(1_500);
+    cluster.sleep_ms(1_500);
     assert_eq!(term(&cluster, follower), before);
-    cluster.pass(2_000);
+    cluster.sleep_ms(2_000);
     assert!(term(&cluster, follower) > before);
 }
 
 #[test]
-fn a_leader_that_hangs_after_a_large_write_gets_no_slack() {
+fn a_leader_that_hangs_after_a_large_write_gets_no_timeout_extension() {
     let (cluster, leader, follower) = after_a_large_write();
     let before = term(&cluster, follower);
-    cluster.pass(800);
+    cluster.sleep_ms(800);
     cluster.machines[leader].process.pause();
-    cluster.pass(1_200);
+    cluster.sleep_ms(1_200);
     assert!(term(&cluster, follower) > before);
 }
 
 #[test]
-fn a_leader_that_hangs_before_a_large_write_gets_no_slack() {
+fn a_leader_that_hangs_before_a_large_write_gets_no_timeout_extension() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let (leader, follower) = cluster.leader_and_follower();
     cluster.machines[leader].process.pause();
-    cluster.pass(250);
-    let began = cluster.runtime.monotonic();
+    cluster.sleep_ms(250);
+    let start = cluster.runtime.monotonic();
     let set = format!("SET large {}", "x".repeat(16 << 20));
-    assert_eq!(cluster.ask(follower, &set), Reply::OK);
-    assert!((cluster.runtime.monotonic() - began).as_millis() < 1_200);
+    assert_eq!(cluster.query(follower, &set), Reply::OK);
+    assert!((cluster.runtime.monotonic() - start).as_millis() < 1_200);
 }
 
 #[test]
@@ -116,19 +116,19 @@ fn a_large_write_does_not_delay_the_failover_from_a_dead_process() {
     let (mut cluster, leader, follower) = after_a_large_write();
     let before = term(&cluster, follower);
     cluster.kill(leader);
-    cluster.pass(1_200);
+    cluster.sleep_ms(1_200);
     assert!(term(&cluster, follower) > before);
 }
 
 #[test]
-fn a_leader_waits_longer_for_its_only_follower_until_the_slack_expires() {
+fn a_leader_waits_longer_for_its_only_follower_until_the_timeout_extension_expires() {
     let (mut cluster, leader, follower) = after_a_large_write();
     cluster.kill(3 - leader - follower);
-    for stays in [true, false] {
+    for keeps_leading in [true, false] {
         cluster.machines[follower].process.pause();
-        cluster.pass(1_200);
-        assert_eq!(cluster.node(leader).leads(0), stays);
+        cluster.sleep_ms(1_200);
+        assert_eq!(cluster.node(leader).leads(0), keeps_leading);
         cluster.machines[follower].process.resume();
-        cluster.pass(3_500);
+        cluster.sleep_ms(3_500);
     }
 }

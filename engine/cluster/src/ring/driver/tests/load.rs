@@ -1,34 +1,34 @@
-//! Snapshots that are written straight to the tables of a new node.
+//! Bulk loading of RDB snapshots directly into the SSTables of a new node.
 
 use trilith_redis::command::testing::format_reply;
 use trilith_store::{Object, Storage};
 
-use super::builds::each;
+use super::builds::expand;
 use super::*;
 use crate::restore::{self, NewNode};
 
 #[test]
-fn a_snapshot_that_is_loaded_twice_gives_its_keys_once_and_reaches_a_new_member() {
-    let (source, text) = (Cluster::founded(BALANCED, 1), "v".repeat(200));
+fn loading_a_snapshot_twice_is_idempotent_and_replicates_to_a_new_member() {
+    let (source, text) = (Cluster::single_node(BALANCED, 1), "v".repeat(200));
     for part in 0..10 {
         let numbers = || part * 500..(part + 1) * 500;
-        source.ask(
+        source.query(
             0,
             &format!(
                 "MSET {}",
-                each(numbers(), &format!("a-long-common-prefix-# {text}"))
+                expand(numbers(), &format!("a-long-common-prefix-# {text}"))
             ),
         );
-        source.ask(
+        source.query(
             0,
-            &format!("RPUSH list {}", each(numbers(), &format!("#{text}"))),
+            &format!("RPUSH list {}", expand(numbers(), &format!("#{text}"))),
         );
     }
     source.run(
         0,
         &[
             "SETRANGE string 200000 x",
-            &format!("ZADD z {}", each(0..900, "# m#")),
+            &format!("ZADD z {}", expand(0..900, "# m#")),
             "EXPIRE list 500",
             "SET soon v EX 30",
         ],
@@ -40,7 +40,7 @@ fn a_snapshot_that_is_loaded_twice_gives_its_keys_once_and_reaches_a_new_member(
         .unwrap()
         .unwrap();
 
-    let mut target = Cluster::founded_in(Mode::Standalone, BALANCED, 1);
+    let mut target = Cluster::single_node_in(Mode::Standalone, BALANCED, 1);
     target.runtime.block_on(async {
         let (mut sink, dump) = (
             NewNode::new(target.node(0).clone()),
@@ -65,10 +65,12 @@ fn a_snapshot_that_is_loaded_twice_gives_its_keys_once_and_reaches_a_new_member(
         "only the end of the list is logged"
     );
     target.restart(0);
-    target.add(Start::Join {
+    target.add(StartMode::Join {
         contacts: vec![target.node(0).id()],
     });
-    target.await_that("the range is in place", |cluster| cluster.are_in_place(2));
+    target.wait_until("the placement has converged", |cluster| {
+        cluster.has_converged(2)
+    });
     for read in [
         "DBSIZE",
         "GET string",
@@ -77,14 +79,14 @@ fn a_snapshot_that_is_loaded_twice_gives_its_keys_once_and_reaches_a_new_member(
         "PEXPIRETIME list",
         "ZRANK z m800",
     ] {
-        assert!(target.ask(1, read) == source.ask(0, read), "{read}");
+        assert!(target.query(1, read) == source.query(0, read), "{read}");
     }
-    target.pass(30_000);
+    target.sleep_ms(30_000);
     assert_eq!(
         [0, 3].map(|database| format_reply(
             &target.execute(1, command("DBSIZE").in_database(database))
         )),
         [":5003", ":1"]
     );
-    assert_eq!(target.values_with_nodes(1), 3);
+    assert_eq!(target.count_chunked_values(1), 3);
 }

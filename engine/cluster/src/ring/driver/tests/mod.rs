@@ -1,6 +1,5 @@
-//! Whole nodes over a network in memory, in virtual time.
+//! Tests of whole nodes on an in-memory network, in virtual time.
 
-mod alone;
 mod atomic;
 mod backup;
 mod blocking;
@@ -10,11 +9,11 @@ mod call_encoding;
 mod catch_up;
 mod clock;
 mod cluster;
+mod cluster_map;
 mod dead_data;
 mod eviction;
 mod explain;
 mod failures;
-mod fence;
 mod field_expiry;
 mod forwarding;
 mod full_disk;
@@ -23,7 +22,6 @@ mod health;
 mod joins;
 mod large_values;
 mod load;
-mod map;
 mod memory;
 mod mutants;
 mod pages;
@@ -35,11 +33,13 @@ mod restarts;
 mod scan;
 mod script_host;
 mod scripts;
-mod short_way;
+mod single_node;
+mod solo_writes;
 mod speculation;
 mod standalone;
 mod tampering;
 mod watches;
+mod write_gate;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,9 +47,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{Consistency, Driver, DriverOptions, Opened, RangeStatus, Start, Transport};
-use crate::ring::meta::{Map, Moving, Proposal};
-use crate::ring::node::Packet;
+use super::{Consistency, Driver, DriverOptions, OpenedStore, RangeStatus, StartMode, Transport};
+use crate::ring::meta::{ClusterMap, MoveSettings, Proposal};
+use crate::ring::mux::Packet;
 use crate::ring::replica::{self, Mutation};
 use crate::ring::{NodeId, Quorum};
 use trilith_redis::Mode;
@@ -60,9 +60,9 @@ use trilith_store::{FaultyStorage, MaybeSend, Runtime, Work, db};
 
 type Node = Driver<FaultyStorage, TestRuntime>;
 
-/// Packets in transit, by receiver. Those to nodes without a queue are lost.
+/// An in-memory network, with a packet queue for each receiver. Packets to a node without a queue are dropped.
 #[derive(Clone, Default)]
-struct Wire {
+struct TestNetwork {
     queues: Arc<Mutex<BTreeMap<NodeId, Vec<Vec<u8>>>>>,
     sent_bytes: Arc<Mutex<BTreeMap<NodeId, usize>>>,
     tap: Arc<Mutex<Option<Box<dyn Tap>>>>,
@@ -73,7 +73,7 @@ trait Tap: FnMut(&mut Packet) + MaybeSend {}
 
 impl<F: FnMut(&mut Packet) + MaybeSend> Tap for F {}
 
-impl Transport for Wire {
+impl Transport for TestNetwork {
     fn send(&self, mut packet: Packet) {
         if let Some(tap) = &mut *self.tap.lock() {
             tap(&mut packet);
@@ -85,20 +85,19 @@ impl Transport for Wire {
         }
     }
 
-    fn learn(&self, _map: &Map) {}
+    fn on_map_change(&self, _map: &ClusterMap) {}
 
-    fn is_cut(&self, node: NodeId) -> bool {
+    fn is_disconnected(&self, node: NodeId) -> bool {
         !self.queues.lock().contains_key(&node)
     }
 }
 
-impl Wire {
-    /// Replaces the tap.
+impl TestNetwork {
     fn set_tap(&self, tap: impl FnMut(&mut Packet) + MaybeSend + 'static) {
         *self.tap.lock() = Some(Box::new(tap));
     }
 
-    /// Bytes sent to a node by all others.
+    /// The total bytes that other nodes have sent to a node.
     fn sent_bytes(&self, to: NodeId) -> usize {
         self.sent_bytes.lock().get(&to).copied().unwrap_or(0)
     }
@@ -119,37 +118,38 @@ struct Machine {
     node: Option<Node>,
 }
 
-/// Nodes, wired to each other.
+/// A test cluster: nodes connected by an in-memory network.
 struct Cluster {
     runtime: TestRuntime,
-    wire: Wire,
+    network: TestNetwork,
     machines: Vec<Machine>,
     mode: Mode,
     shards: usize,
-    /// The budget of the nodes that are started next.
+    /// The memory budget of nodes that are started from now on.
     memory_bytes: usize,
     wal_retention: u64,
     has_aof: bool,
-    /// Whether they replace a silent member at their address.
-    replaces: bool,
-    /// The rule that they break.
+    /// Whether new nodes replace an unreachable member at their address.
+    replaces_members: bool,
+    /// The protocol mutation that new nodes run with.
     mutation: Option<Mutation>,
 }
 
+/// Majority quorums, as (N, W, R).
 const BALANCED: (u8, u8, u8) = (3, 2, 2);
 
 fn command(line: &str) -> Command {
-    let mut words: Vec<bytes::Bytes> = line
+    let mut args: Vec<bytes::Bytes> = line
         .split(' ')
-        .map(|word| bytes::Bytes::copy_from_slice(word.as_bytes()))
+        .map(|arg| bytes::Bytes::copy_from_slice(arg.as_bytes()))
         .collect();
-    match parse(&mut words) {
+    match parse(&mut args) {
         Ok(Parsed::Store(command)) => command,
         other => panic!("{line}: {other:?}"),
     }
 }
 
-/// A command, or several with `; ` between them as a transaction.
+/// Parses a command, or a transaction of several commands separated by `; `.
 fn request(text: &str) -> Command {
     let mut commands: Vec<_> = text.split("; ").map(command).collect();
     match commands.len() {
@@ -163,59 +163,59 @@ fn bulk(text: &str) -> Reply {
 }
 
 impl Cluster {
-    /// A cluster of one.
-    fn founded(quorum: (u8, u8, u8), shards: usize) -> Self {
-        Self::founded_in(Mode::Cluster, quorum, shards)
+    /// Bootstraps a single-node cluster.
+    fn single_node(quorum: (u8, u8, u8), shards: usize) -> Self {
+        Self::single_node_in(Mode::Cluster, quorum, shards)
     }
 
-    fn founded_in(mode: Mode, (n, w, r): (u8, u8, u8), shards: usize) -> Self {
+    fn single_node_in(mode: Mode, (n, w, r): (u8, u8, u8), shards: usize) -> Self {
         let runtime = TestRuntime::new(7);
         runtime.set_time_limit(Duration::from_secs(600));
         let mut cluster = Self {
             runtime,
-            wire: Wire::default(),
+            network: TestNetwork::default(),
             machines: Vec::new(),
             mode,
             shards,
             memory_bytes: 4 << 20,
             wal_retention: 1 << 30,
             has_aof: false,
-            replaces: false,
+            replaces_members: false,
             mutation: None,
         };
         let quorum = Quorum::new(n, w, r).unwrap();
-        cluster.add(Start::Found { quorum });
-        cluster.await_that("a map is there", |cluster| {
+        cluster.add(StartMode::Bootstrap { quorum });
+        cluster.wait_until("the cluster map exists", |cluster| {
             cluster.node(0).view().map.is_some()
         });
         cluster
     }
 
-    /// A cluster of several, every range of which is where it belongs.
-    fn of(nodes: usize, quorum: (u8, u8, u8)) -> Self {
+    /// Starts a cluster of `nodes` nodes, and waits until rebalancing has finished.
+    fn new(nodes: usize, quorum: (u8, u8, u8)) -> Self {
         Self::in_mode(Mode::Cluster, nodes, quorum)
     }
 
     fn in_mode(mode: Mode, nodes: usize, quorum: (u8, u8, u8)) -> Self {
-        let mut cluster = Self::founded_in(mode, quorum, 2);
-        // As fast as can be.
-        let moving = Moving {
+        let mut cluster = Self::single_node_in(mode, quorum, 2);
+        // Rebalance as fast as possible.
+        let rebalancing = MoveSettings {
             at_once: 256,
-            ..Moving::default()
+            ..MoveSettings::default()
         };
-        cluster.propose(Proposal::Moving(moving));
+        cluster.propose(Proposal::MoveSettings(rebalancing));
         let contacts = vec![cluster.node(0).id()];
         for _ in 1..nodes {
             let contacts = contacts.clone();
-            cluster.add(Start::Join { contacts });
+            cluster.add(StartMode::Join { contacts });
         }
-        cluster.await_that("all ranges are in place", |cluster| {
-            cluster.are_in_place(nodes)
+        cluster.wait_until("all ranges are in place", |cluster| {
+            cluster.has_converged(nodes)
         });
         cluster
     }
 
-    fn options(&self, place: usize, start: Start) -> DriverOptions {
+    fn options(&self, index: usize, start: StartMode) -> DriverOptions {
         DriverOptions {
             store: db::Options {
                 memory_bytes: self.memory_bytes,
@@ -230,18 +230,18 @@ impl Cluster {
             shards: self.shards,
             wal_retention: self.wal_retention,
             health: super::HealthOptions {
-                replaces: self.replaces,
+                replaces_predecessor: self.replaces_members,
                 ..Default::default()
             },
             ring: replica::Options {
                 mutation: self.mutation,
                 ..replica::Options::default()
             },
-            ..DriverOptions::new(format!("127.0.0.1:{}", 7000 + place), start)
+            ..DriverOptions::new(format!("127.0.0.1:{}", 7000 + index), start)
         }
     }
 
-    fn add(&mut self, start: Start) {
+    fn add(&mut self, start: StartMode) {
         self.machines.push(Machine {
             storage: FaultyStorage::new(),
             process: self.runtime.process(),
@@ -250,87 +250,87 @@ impl Cluster {
         self.boot(self.machines.len() - 1, start);
     }
 
-    /// Starts a node on a machine as it is.
-    fn boot(&mut self, place: usize, start: Start) {
-        self.boot_in(self.runtime.process(), place, start);
+    /// Starts a node on a machine's existing storage.
+    fn boot(&mut self, index: usize, start: StartMode) {
+        self.boot_in(self.runtime.process(), index, start);
     }
 
-    fn boot_in(&mut self, process: TestRuntime, place: usize, start: Start) {
-        let options = self.options(place, start);
-        let storage = self.machines[place].storage.clone();
-        let wire = self.wire.clone();
+    fn boot_in(&mut self, process: TestRuntime, index: usize, start: StartMode) {
+        let options = self.options(index, start);
+        let storage = self.machines[index].storage.clone();
+        let network = self.network.clone();
         let opening = async {
-            let opened = Opened::open(storage, process.clone(), options.store.clone()).await?;
-            wire.queues.lock().insert(opened.id(), Vec::new());
-            Driver::start(opened, Arc::new(wire.clone()), options).await
+            let opened = OpenedStore::open(storage, process.clone(), options.store.clone()).await?;
+            network.queues.lock().insert(opened.id(), Vec::new());
+            Driver::start(opened, Arc::new(network.clone()), options).await
         };
         let node = self.runtime.block_on(opening).unwrap();
-        node.set_service(Arc::new(script_host::Host(process.clone())));
-        let (pumped, clock) = (node.clone(), process.clone());
+        node.set_service(Arc::new(script_host::ScriptHost(process.clone())));
+        let (receiver, clock) = (node.clone(), process.clone());
         process.spawn(Work::Upkeep, async move {
             loop {
                 clock.sleep(Duration::from_millis(1)).await;
-                pumped.receive(wire.take(pumped.id())).await;
+                receiver.receive(network.take(receiver.id())).await;
             }
         });
-        self.machines[place].process = process;
-        self.machines[place].node = Some(node);
+        self.machines[index].process = process;
+        self.machines[index].node = Some(node);
     }
 
-    /// Ends a node without letting it shut down.
-    fn kill(&mut self, place: usize) {
-        let machine = &mut self.machines[place];
+    /// Kills a node without a clean shutdown.
+    fn kill(&mut self, index: usize) {
+        let machine = &mut self.machines[index];
         if let Some(node) = machine.node.take() {
-            self.wire.queues.lock().remove(&node.id());
+            self.network.queues.lock().remove(&node.id());
         }
         machine.storage.crash();
         machine.process.kill();
     }
 
-    /// Restarts every node with a rule broken.
-    fn break_rule(&mut self, mutation: Option<Mutation>) {
+    /// Restarts every node with the given protocol mutation.
+    fn restart_with_mutation(&mut self, mutation: Option<Mutation>) {
         self.mutation = mutation;
-        for place in 0..self.machines.len() {
-            self.restart(place);
+        for index in 0..self.machines.len() {
+            self.restart(index);
         }
-        self.await_that("all ranges are in place", |cluster| {
-            cluster.are_in_place(cluster.machines.len())
+        self.wait_until("all ranges are in place", |cluster| {
+            cluster.has_converged(cluster.machines.len())
         });
     }
 
-    fn restart(&mut self, place: usize) {
-        self.kill(place);
-        let machine = &mut self.machines[place];
+    fn restart(&mut self, index: usize) {
+        self.kill(index);
+        let machine = &mut self.machines[index];
         machine.storage = machine.storage.survivor(CrashMode::ProcessKilled);
         let contacts = Vec::new();
-        self.boot(place, Start::Join { contacts });
+        self.boot(index, StartMode::Join { contacts });
     }
 
-    /// Starts a client that sends its batches one after the other. Its replies are added as they come.
-    fn client(&self, place: usize, batches: Vec<Vec<Command>>) -> Arc<Mutex<Vec<Reply>>> {
+    /// Starts a client that sends its batches sequentially. Replies are appended to the returned list as they arrive.
+    fn client(&self, index: usize, batches: Vec<Vec<Command>>) -> Arc<Mutex<Vec<Reply>>> {
         let (node, replies) = (
-            self.node(place).clone(),
+            self.node(index).clone(),
             Arc::<Mutex<Vec<Reply>>>::default(),
         );
         let shared = Arc::clone(&replies);
-        self.machines[place].process.spawn(Work::Ring, async move {
+        self.machines[index].process.spawn(Work::Ring, async move {
             for batch in batches {
-                let answered = node.execute(batch, Consistency::default()).await;
-                shared.lock().extend(answered);
+                let batch_replies = node.execute(batch, Consistency::default()).await;
+                shared.lock().extend(batch_replies);
             }
         });
         replies
     }
 
-    fn execute(&self, place: usize, command: Command) -> Reply {
+    fn execute(&self, index: usize, command: Command) -> Reply {
         let executing = self
-            .node(place)
+            .node(index)
             .execute(vec![command], Consistency::default());
         self.runtime.block_on(executing).pop().unwrap()
     }
 
-    fn node(&self, place: usize) -> &Node {
-        self.machines[place].node.as_ref().unwrap()
+    fn node(&self, index: usize) -> &Node {
+        self.machines[index].node.as_ref().unwrap()
     }
 
     fn nodes(&self) -> impl Iterator<Item = &Node> {
@@ -344,41 +344,42 @@ impl Cluster {
         self.runtime.block_on(proposed).unwrap();
     }
 
-    fn run(&self, place: usize, lines: &[&str]) -> Vec<Reply> {
-        self.run_with(place, lines, Consistency::default())
+    fn run(&self, index: usize, lines: &[&str]) -> Vec<Reply> {
+        self.run_with(index, lines, Consistency::default())
     }
 
-    fn run_with(&self, place: usize, lines: &[&str], how: Consistency) -> Vec<Reply> {
+    fn run_with(&self, index: usize, lines: &[&str], consistency: Consistency) -> Vec<Reply> {
         let batch = lines.iter().map(|line| command(line)).collect();
-        self.runtime.block_on(self.node(place).execute(batch, how))
+        self.runtime
+            .block_on(self.node(index).execute(batch, consistency))
     }
 
-    fn ask(&self, place: usize, line: &str) -> Reply {
-        self.run(place, &[line]).pop().unwrap()
+    fn query(&self, index: usize, line: &str) -> Reply {
+        self.run(index, &[line]).pop().unwrap()
     }
 
-    /// Asks until the reply is not that the outcome is unknown.
-    fn insist(&self, place: usize, line: &str) -> Reply {
+    /// Sends a command, and retries it while the reply is `UNKNOWN`.
+    fn query_with_retry(&self, index: usize, line: &str) -> Reply {
         for _ in 0..20 {
-            match self.ask(place, line) {
+            match self.query(index, line) {
                 Reply::Error(text) if text.starts_with("UNKNOWN") => {}
                 reply => return reply,
             }
         }
-        panic!("{line} is never answered");
+        panic!("{line} still has an unknown outcome after all retries");
     }
 
-    fn pass(&self, time_ms: u64) {
+    fn sleep_ms(&self, time_ms: u64) {
         let sleep = self.runtime.sleep(Duration::from_millis(time_ms));
         self.runtime.block_on(sleep);
     }
 
-    fn await_that(&self, what: &str, holds: impl Fn(&Self) -> bool) {
+    fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
         for _ in 0..1200 {
-            if holds(self) {
+            if condition(self) {
                 return;
             }
-            self.pass(50);
+            self.sleep_ms(50);
         }
         for node in self.nodes() {
             eprintln!("{:?}", node.view().progress);
@@ -386,16 +387,16 @@ impl Cluster {
                 eprintln!("{range:?}");
             }
         }
-        panic!("it is awaited in vain that {what}");
+        panic!("timed out waiting until {description}");
     }
 
-    /// Whether every node knows all members, and every range is led and where it belongs.
-    fn are_in_place(&self, members: usize) -> bool {
+    /// Whether every node's cluster map lists all members, and every range has a leader and is on its assigned nodes.
+    fn has_converged(&self, members: usize) -> bool {
         let mut led = 0;
         for node in self.nodes() {
             let view = node.view();
-            let knows = view.map.as_ref().map(|map| map.members.len()) == Some(members);
-            if !knows || view.progress.in_place != view.progress.led {
+            let has_all_members = view.map.as_ref().map(|map| map.members.len()) == Some(members);
+            if !has_all_members || view.progress.in_place != view.progress.led {
                 return false;
             }
             led += view.progress.led;
@@ -403,23 +404,23 @@ impl Cluster {
         led == usize::from(self.mode.range_count()) + 1
     }
 
-    fn range(&self, place: usize, range: u32) -> Option<RangeStatus> {
-        let ranges = self.node(place).ranges();
+    fn range(&self, index: usize, range: u32) -> Option<RangeStatus> {
+        let ranges = self.node(index).ranges();
         ranges.into_iter().find(|status| status.range == range)
     }
 
-    /// The machine whose node is the leader of a range.
+    /// The index of the machine that leads a range.
     fn leader_of(&self, range: u32) -> usize {
-        let is_leader = |&place: &usize| {
-            self.machines[place].node.is_some()
+        let is_leader = |&index: &usize| {
+            self.machines[index].node.is_some()
                 && self
-                    .range(place, range)
+                    .range(index, range)
                     .is_some_and(|status| status.role == "master")
         };
         (0..self.machines.len()).find(is_leader).unwrap()
     }
 
-    /// The machine that leads the first range, and another.
+    /// The indexes of the first range's leader and of another machine.
     fn leader_and_follower(&self) -> (usize, usize) {
         let leader = self.leader_of(0);
         (leader, (leader + 1) % self.machines.len())

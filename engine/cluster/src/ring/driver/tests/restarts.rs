@@ -1,70 +1,72 @@
-//! A node that is shutting down delays no client of the others, and gives its own time to move.
+//! A graceful shutdown delays no client of other nodes, and gives the node's own clients time to move.
 
 use super::*;
 
 #[test]
-fn a_node_that_has_stepped_down_is_not_handed_the_lead_back() {
+fn leadership_is_not_transferred_back_to_a_node_that_has_stepped_down() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
-    cluster.pass(3_000);
-    let leaver = cluster.leader_of(0);
-    cluster.runtime.block_on(cluster.node(leaver).step_down());
+    cluster.sleep_ms(3_000);
+    let old_leader = cluster.leader_of(0);
+    cluster
+        .runtime
+        .block_on(cluster.node(old_leader).step_down());
     let successor = cluster.leader_of(0);
     for _ in 0..100 {
-        let began = cluster.runtime.monotonic();
-        assert_eq!(cluster.ask(successor, "SET k v"), Reply::OK);
-        assert!(cluster.runtime.monotonic() - began < Duration::from_millis(100));
-        cluster.pass(50);
+        let start = cluster.runtime.monotonic();
+        assert_eq!(cluster.query(successor, "SET k v"), Reply::OK);
+        assert!(cluster.runtime.monotonic() - start < Duration::from_millis(100));
+        cluster.sleep_ms(50);
         assert_eq!(cluster.leader_of(0), successor);
     }
 }
 
 #[test]
-fn a_write_does_not_wait_for_a_leader_that_vanishes_after_its_handover() {
+fn a_write_does_not_wait_for_a_leader_that_hangs_after_its_handover() {
     let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     for delay_ms in 0..12 {
-        cluster.pass(3_000);
-        let leaver = cluster.leader_of(0);
-        let node = cluster.node(leaver).clone();
-        let process = &cluster.machines[leaver].process;
+        cluster.sleep_ms(3_000);
+        let old_leader = cluster.leader_of(0);
+        let node = cluster.node(old_leader).clone();
+        let process = &cluster.machines[old_leader].process;
         process.spawn(Work::Ring, async move { node.step_down().await });
-        cluster.pass(delay_ms);
+        cluster.sleep_ms(delay_ms);
         process.pause();
-        let others = (0..3).filter(|&place| place != leaver);
-        let write = |place| cluster.client(place, vec![vec![command("INCR n")]]);
+        let others = (0..3).filter(|&index| index != old_leader);
+        let write = |index| cluster.client(index, vec![vec![command("INCR n")]]);
         let clients: Vec<_> = others.map(write).collect();
-        cluster.pass(2_000);
+        cluster.sleep_ms(2_000);
         for replies in clients {
             assert!(matches!(replies.lock()[..], [Reply::Int(_)]), "{delay_ms}");
         }
-        cluster.kill(leaver);
-        cluster.restart(leaver);
+        cluster.kill(old_leader);
+        cluster.restart(old_leader);
     }
 }
 
 #[test]
-fn a_node_that_steps_down_still_answers_after_a_slow_forwarded_write() {
+fn stepping_down_waits_for_the_reply_to_a_slow_forwarded_write() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
-    cluster.pass(3_000);
-    let leaver = cluster.leader_of(0);
+    cluster.sleep_ms(3_000);
+    let old_leader = cluster.leader_of(0);
     let is_done = Arc::new(Mutex::new(false));
-    let (node, flag) = (cluster.node(leaver).clone(), Arc::clone(&is_done));
-    cluster.machines[leaver]
+    let (node, flag) = (cluster.node(old_leader).clone(), Arc::clone(&is_done));
+    cluster.machines[old_leader]
         .process
         .spawn(Work::Ring, async move {
             node.step_down().await;
             *flag.lock() = true;
         });
-    cluster.pass(50);
+    cluster.sleep_ms(50);
     let successor = cluster.leader_of(0);
-    assert_ne!(successor, leaver);
+    assert_ne!(successor, old_leader);
     cluster.machines[successor].process.pause();
-    let replies = cluster.client(leaver, vec![vec![command("SET k v")]]);
-    cluster.pass(250);
+    let replies = cluster.client(old_leader, vec![vec![command("SET k v")]]);
+    cluster.sleep_ms(250);
     assert!(replies.lock().is_empty());
     cluster.machines[successor].process.resume();
-    cluster.pass(50);
+    cluster.sleep_ms(50);
     assert_eq!(*replies.lock(), [Reply::OK]);
     assert!(!*is_done.lock());
-    cluster.pass(150);
+    cluster.sleep_ms(150);
     assert!(*is_done.lock());
 }

@@ -1,19 +1,19 @@
-//! SCAN among other scans, and after a failover.
+//! `SCAN` with concurrent scans, and after a failover.
 
 use std::collections::BTreeSet;
 
 use super::*;
 use trilith_redis::command::Cursors;
 
-/// Scans to the end, and calls `between` with each page. Returns every key that was returned.
-fn scan_all(cluster: &Cluster, max_calls: usize, between: impl Fn(&[String])) -> Vec<String> {
+/// Runs a complete scan, calling `on_page` for each page. Returns all keys.
+fn scan_all(cluster: &Cluster, max_calls: usize, on_page: impl Fn(&[String])) -> Vec<String> {
     let text = |reply: &Reply| match reply {
         Reply::Bulk(bytes) => String::from_utf8(bytes.to_vec()).unwrap(),
         other => panic!("{other:?}"),
     };
     let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
     for _ in 0..max_calls {
-        let Reply::Array(reply) = cluster.ask(0, &format!("SCAN {cursor}")) else {
+        let Reply::Array(reply) = cluster.query(0, &format!("SCAN {cursor}")) else {
             panic!("not a scan");
         };
         let [next, Reply::Array(page)] = &reply[..] else {
@@ -21,7 +21,7 @@ fn scan_all(cluster: &Cluster, max_calls: usize, between: impl Fn(&[String])) ->
         };
         let page: Vec<String> = page.iter().map(text).collect();
         assert!(page.iter().map(String::len).sum::<usize>() < 3 << 20);
-        between(&page);
+        on_page(&page);
         found.extend(page);
         cursor = text(next);
         if cursor == "0" {
@@ -31,10 +31,13 @@ fn scan_all(cluster: &Cluster, max_calls: usize, between: impl Fn(&[String])) ->
     panic!("the scan has not ended after {max_calls} calls");
 }
 
-fn filled(keys: &BTreeSet<String>) -> Cluster {
-    let cluster = Cluster::founded(BALANCED, 3);
+fn populated_cluster(keys: &BTreeSet<String>) -> Cluster {
+    let cluster = Cluster::single_node(BALANCED, 3);
     for key in keys {
-        assert_eq!(cluster.insist(0, &format!("SET {key} x")), Reply::OK);
+        assert_eq!(
+            cluster.query_with_retry(0, &format!("SET {key} x")),
+            Reply::OK
+        );
     }
     cluster
 }
@@ -42,7 +45,7 @@ fn filled(keys: &BTreeSet<String>) -> Cluster {
 #[test]
 fn a_scan_keeps_its_position_while_others_scan() {
     let keys = (0..30).map(|number| format!("{{shop}}{number}")).collect();
-    let cluster = filled(&keys);
+    let cluster = populated_cluster(&keys);
     let found = scan_all(&cluster, 4, |_| {
         cluster.run(0, &["SCAN 0 COUNT 1"; 4096]);
     });
@@ -56,12 +59,12 @@ fn a_scan_that_loses_every_cursor_ends_and_skips_nothing() {
     let long = (0..200).map(|number| format!("{{a}}{padding}{number}"));
     let short = (0..100).map(|number| format!("{{b}}{number}"));
     let keys = long.chain(short).collect();
-    let cluster = filled(&keys);
+    let cluster = populated_cluster(&keys);
     let found = scan_all(&cluster, 20, |page| {
         *cluster.node(0).parts.dispatcher.keyspace.cursors.lock() = Cursors::default();
-        // Deleting what was returned must not shift the position.
+        // Deleting returned keys must not shift the position.
         if let Some(key) = page.first() {
-            cluster.ask(0, &format!("DEL {key}"));
+            cluster.query(0, &format!("DEL {key}"));
         }
     });
     assert!(found.into_iter().collect::<BTreeSet<_>>() == keys);
@@ -69,24 +72,27 @@ fn a_scan_that_loses_every_cursor_ends_and_skips_nothing() {
 
 #[test]
 fn a_new_leader_applies_its_log_before_it_scans() {
-    let mut cluster = Cluster::of(3, BALANCED);
+    let mut cluster = Cluster::new(3, BALANCED);
     let range = range_of_key("k");
-    let old = cluster.leader_of(range);
-    assert_eq!(cluster.ask(old, "SET k v"), Reply::OK);
-    // The followers have the entry, but do not know that it is committed.
-    cluster.kill(old);
+    let old_leader = cluster.leader_of(range);
+    assert_eq!(cluster.query(old_leader, "SET k v"), Reply::OK);
+    // The followers have the entry, but have not yet received its commit index.
+    cluster.kill(old_leader);
     while !cluster.nodes().any(|node| node.leads(range)) {
         (cluster.runtime).block_on(cluster.runtime.sleep(Duration::from_micros(250)));
     }
-    let new = cluster.leader_of(range);
+    let new_leader = cluster.leader_of(range);
     let weak = Consistency {
         weak: true,
         ..Consistency::default()
     };
-    assert_eq!(cluster.run_with(new, &["DBSIZE"], weak), [Reply::Int(0)]);
+    assert_eq!(
+        cluster.run_with(new_leader, &["DBSIZE"], weak),
+        [Reply::Int(0)]
+    );
     let page = Reply::Array(vec![bulk("0"), Reply::Array(vec![bulk("k")])]);
     assert_eq!(
-        cluster.run(new, &["SCAN 0", "DBSIZE"]),
+        cluster.run(new_leader, &["SCAN 0", "DBSIZE"]),
         [page, Reply::Int(1)]
     );
 }

@@ -4,22 +4,22 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 
-use super::super::{Imported, Service};
+use super::super::{ImportResult, Service};
 use super::*;
 use trilith_redis::command::{Interrupt, Script, ScriptContext, Task};
 
-/// Runs commands that are separated by `; `, and returns the last reply. The word `$` stands for the reply before. The
-/// line `SLOW` needs a thread of its own.
-struct Lines {
+/// A script that runs commands separated by `; `, and returns the last reply. `$` stands for the previous integer reply.
+/// The pseudo-command `SLOW` makes the script slow, so that it needs its own thread.
+struct TestScript {
     text: String,
     keys: Vec<Bytes>,
     process: TestRuntime,
 }
 
-/// Runs other nodes' scripts.
-pub(super) struct Host(pub(super) TestRuntime);
+/// Imports the scripts that other nodes forward.
+pub(super) struct ScriptHost(pub(super) TestRuntime);
 
-impl Lines {
+impl TestScript {
     fn new(text: &str, process: &TestRuntime) -> Arc<Self> {
         let lines = text.split("; ").filter(|line| *line != "SLOW");
         let first_key = |line| command(line).keys().next().cloned();
@@ -31,13 +31,13 @@ impl Lines {
     }
 }
 
-impl std::fmt::Debug for Lines {
+impl std::fmt::Debug for TestScript {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.text)
     }
 }
 
-impl Script for Lines {
+impl Script for TestScript {
     fn keys(&self) -> &[Bytes] {
         &self.keys
     }
@@ -70,34 +70,34 @@ impl Script for Lines {
         Some(reply.expect("a scan of memory does not wait"))
     }
 
-    /// Without its code, it is empty.
+    /// A script that contains `uncached` is exported as empty unless `with_code` is set.
     fn export(&self, with_code: bool) -> Bytes {
         let is_sent = with_code || !self.text.contains("uncached");
         Bytes::from(if is_sent { &self.text[..] } else { "" }.to_owned())
     }
 }
 
-impl Service for Host {
-    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<Imported>>> {
+impl Service for ScriptHost {
+    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<ImportResult>>> {
         let imported = match str::from_utf8(&exported).unwrap() {
-            "" => Imported::NeedsCode,
-            text => Imported::Script(Lines::new(text, &self.0)),
+            "" => ImportResult::NeedsCode,
+            text => ImportResult::Script(TestScript::new(text, &self.0)),
         };
         Box::pin(async { imported })
     }
 }
 
 pub(super) fn script(text: &str, process: &TestRuntime) -> Command {
-    Command::script(Lines::new(text, process))
+    Command::script(TestScript::new(text, process))
 }
 
 impl Cluster {
-    /// A script for a client of a machine.
-    pub(super) fn script(&self, place: usize, text: &str) -> Command {
-        script(text, &self.machines[place].process)
+    /// Creates a script that runs on the given machine.
+    pub(super) fn script(&self, index: usize, text: &str) -> Command {
+        script(text, &self.machines[index].process)
     }
 
-    pub(super) fn eval(&self, place: usize, text: &str) -> Reply {
-        self.execute(place, self.script(place, text))
+    pub(super) fn eval(&self, index: usize, text: &str) -> Reply {
+        self.execute(index, self.script(index, text))
     }
 }

@@ -3,20 +3,25 @@
 use super::*;
 use trilith_redis::command::Transaction;
 
-/// Increments one key by scripts, slow scripts and plain commands at every node. Returns the replies in order.
-fn contend(cluster: &Cluster) -> Vec<Reply> {
-    const CALLS: usize = 30;
+/// Increments one key concurrently on every node, by scripts, slow scripts and plain commands. Returns the sorted replies.
+fn increment_concurrently(cluster: &Cluster) -> Vec<Reply> {
+    const REQUESTS_PER_CLIENT: usize = 30;
     let mut clients = Vec::new();
-    for place in 0..cluster.machines.len() {
-        let script = |text| cluster.script(place, text);
-        for call in [script("INCR n"), script("INCR n; SLOW"), command("INCR n")] {
-            clients.push(cluster.client(place, vec![vec![call; 2]; CALLS / 2]));
+    for index in 0..cluster.machines.len() {
+        let script = |text| cluster.script(index, text);
+        for increment in [script("INCR n"), script("INCR n; SLOW"), command("INCR n")] {
+            clients.push(cluster.client(index, vec![vec![increment; 2]; REQUESTS_PER_CLIENT / 2]));
         }
     }
-    cluster.await_that("all clients are done", |_| {
-        clients.iter().all(|replies| replies.lock().len() == CALLS)
+    cluster.wait_until("all clients are done", |_| {
+        clients
+            .iter()
+            .all(|replies| replies.lock().len() == REQUESTS_PER_CLIENT)
     });
-    let mut all: Vec<Reply> = clients.iter().flat_map(|it| it.lock().clone()).collect();
+    let mut all: Vec<Reply> = clients
+        .iter()
+        .flat_map(|replies| replies.lock().clone())
+        .collect();
     all.sort_by_key(|reply| match reply {
         Reply::Int(number) => *number,
         _ => 0,
@@ -29,7 +34,7 @@ fn are_consecutive(replies: &[Reply]) -> bool {
 }
 
 #[test]
-fn scripts_and_writes_of_all_nodes_take_turns() {
+fn scripts_and_writes_from_all_nodes_are_serialised() {
     for (mode, nodes, quorum) in [
         (Mode::Standalone, 3, BALANCED),
         (Mode::Standalone, 4, (3, 3, 1)),
@@ -37,16 +42,16 @@ fn scripts_and_writes_of_all_nodes_take_turns() {
         (Mode::Cluster, 4, BALANCED),
         (Mode::Cluster, 2, (1, 1, 1)),
     ] {
-        let replies = contend(&Cluster::in_mode(mode, nodes, quorum));
+        let replies = increment_concurrently(&Cluster::in_mode(mode, nodes, quorum));
         assert!(are_consecutive(&replies), "{mode} {quorum:?}: {replies:?}");
     }
 }
 
 #[test]
-fn a_fence_that_does_not_drain_the_log_loses_updates() {
+fn a_write_gate_that_does_not_drain_the_log_loses_updates() {
     let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
-    cluster.break_rule(Some(Mutation::FenceUndrained));
-    assert!(!are_consecutive(&contend(&cluster)));
+    cluster.restart_with_mutation(Some(Mutation::FenceUndrained));
+    assert!(!are_consecutive(&increment_concurrently(&cluster)));
 }
 
 #[test]
@@ -55,8 +60,8 @@ fn a_follower_with_a_slow_clock_grants_a_lock_once() {
     let (leader, follower) = cluster.leader_and_follower();
     cluster.machines[follower].process.skew_wall(-60_000);
     assert_eq!(cluster.eval(follower, "SET lock a NX PX 5000"), Reply::OK);
-    assert_eq!(cluster.ask(leader, "SET lock b NX PX 5000"), Reply::Null);
-    cluster.pass(5_100);
+    assert_eq!(cluster.query(leader, "SET lock b NX PX 5000"), Reply::Null);
+    cluster.sleep_ms(5_100);
     assert_eq!(cluster.eval(follower, "GET lock"), Reply::Null);
 }
 
@@ -64,45 +69,45 @@ fn a_follower_with_a_slow_clock_grants_a_lock_once() {
 fn a_script_that_only_reads_is_not_logged() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let (leader, follower) = cluster.leader_and_follower();
-    cluster.ask(leader, "SET k v");
-    let last = || cluster.range(leader, 0).unwrap().last;
-    let before = last();
+    cluster.query(leader, "SET k v");
+    let last_index = || cluster.range(leader, 0).unwrap().last;
+    let before = last_index();
     assert_eq!(cluster.eval(follower, "GET k"), bulk("v"));
-    assert_eq!(last(), before);
+    assert_eq!(last_index(), before);
 }
 
 #[test]
 fn a_deposed_leader_runs_no_script_on_its_old_state() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let (leader, follower) = cluster.leader_and_follower();
-    cluster.ask(leader, "SET k old");
+    cluster.query(leader, "SET k old");
     let process = &cluster.machines[leader].process;
     process.pause();
-    assert_eq!(cluster.ask(follower, "SET k new"), Reply::OK);
-    cluster.wire.take(cluster.node(leader).id());
+    assert_eq!(cluster.query(follower, "SET k new"), Reply::OK);
+    cluster.network.take(cluster.node(leader).id());
     assert!(cluster.node(leader).leads(0));
     let replies = cluster.client(leader, vec![vec![cluster.script(leader, "GET k")]]);
     process.resume();
-    cluster.await_that("it is answered", |_| !replies.lock().is_empty());
+    cluster.wait_until("the script has a reply", |_| !replies.lock().is_empty());
     assert_eq!(*replies.lock(), [bulk("new")]);
 }
 
 #[test]
-fn code_that_the_leader_lacks_is_sent_when_it_asks() {
+fn script_code_that_the_leader_lacks_is_sent_on_request() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let (_, follower) = cluster.leader_and_follower();
     let script = |text| cluster.script(follower, text);
-    let within = vec![script("INCR uncached"), command("INCR n"), script("INCR n")];
+    let transaction_commands = vec![script("INCR uncached"), command("INCR n"), script("INCR n")];
     let batch = vec![
         script("INCR n"),
         script("INCR uncached"),
-        Command::Exec(Transaction::new(Vec::new(), within).into()),
+        Command::Exec(Transaction::new(Vec::new(), transaction_commands).into()),
     ];
-    let executing = (cluster.node(follower)).execute(batch, Consistency::default());
-    let of_transaction = Reply::Array([2, 2, 3].map(Reply::Int).into());
+    let future = (cluster.node(follower)).execute(batch, Consistency::default());
+    let transaction_reply = Reply::Array([2, 2, 3].map(Reply::Int).into());
     assert_eq!(
-        cluster.runtime.block_on(executing),
-        [Reply::Int(1), Reply::Int(1), of_transaction]
+        cluster.runtime.block_on(future),
+        [Reply::Int(1), Reply::Int(1), transaction_reply]
     );
 }
 
@@ -110,7 +115,7 @@ fn code_that_the_leader_lacks_is_sent_when_it_asks() {
 fn scripts_and_transactions_count_scan_and_flush_all_keys() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
     let (leader, follower) = cluster.leader_and_follower();
-    cluster.ask(leader, "MSET a 1 b 2");
+    cluster.query(leader, "MSET a 1 b 2");
     let only_a = Reply::Array(vec![bulk("a")]);
     assert_eq!(cluster.eval(follower, "KEYS a*"), only_a);
     let lines = ["KEYS a*", "SET c 3"].map(command).into();
@@ -119,5 +124,5 @@ fn scripts_and_transactions_count_scan_and_flush_all_keys() {
     assert_eq!(cluster.execute(follower, transaction), replies);
     let reply = cluster.eval(follower, "DBSIZE; SET count $; FLUSHALL; SET d 4; DBSIZE");
     assert_eq!(reply, Reply::Int(1));
-    assert_eq!(cluster.ask(leader, "DBSIZE"), Reply::Int(1));
+    assert_eq!(cluster.query(leader, "DBSIZE"), Reply::Int(1));
 }

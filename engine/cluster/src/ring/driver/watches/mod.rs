@@ -1,7 +1,7 @@
 //! WATCH. Keys are registered with the leader of their range, which counts the writes to them and runs the transaction.
 //!
-//! A transaction aborts unless all of its watches are found untouched on the node that runs it. Losing a registration,
-//! to a new leader or to the end of its lease, is therefore always safe.
+//! A transaction aborts unless all of its watches are registered and unmodified on the node that runs it. Losing a
+//! registration through a leader change or lease expiry is therefore always safe.
 
 mod registry;
 
@@ -19,7 +19,7 @@ use super::rounds::retry::Attempts;
 use super::{Cluster, Consistency, Env, Handles, Logs, Rounds, Shards};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::node::Said;
+use crate::ring::mux::PeerMessage;
 use registry::{Registry, Scope};
 use trilith_redis::command::{
     Command, DATABASES, KeyspaceListener, Reply, WatchRegistration, WatchResult, WatchedKey,
@@ -27,14 +27,15 @@ use trilith_redis::command::{
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{Runtime, Storage};
 
-/// How long a leader keeps another node's watch, in case that node is gone. Leases are renewed several times as often.
+/// The lease of another node's watch on a leader, in case that node fails. Leases are renewed several times per period.
 const LEASE_MS: u64 = 30_000;
 
+/// The watches that this node's clients have registered with other nodes.
 #[derive(Default)]
-struct Remote {
-    /// By number.
-    held: BTreeMap<u64, RemoteWatch>,
-    /// Those that have ended since the last tick.
+struct RemoteWatches {
+    /// Active watches, by sequence number.
+    active: BTreeMap<u64, RemoteWatch>,
+    /// The numbers of the watches that have ended since the last tick, by the node that they were registered with.
     ended: SortedMap<NodeId, Vec<u64>>,
 }
 
@@ -45,17 +46,17 @@ struct RemoteWatch {
     keys: Vec<Bytes>,
 }
 
-/// A client's watch.
+/// A handle to a client's watch, which unregisters the watch when dropped.
 struct Registration {
     registry: Arc<Registry>,
-    remote: Arc<Mutex<Remote>>,
+    remote: Arc<Mutex<RemoteWatches>>,
     id: u128,
 }
 
-/// The node that has registered the keys, and the reply of [`Command::Watch`] for them.
-type Registered = (NodeId, Reply);
+/// The node that registered the keys, and their fingerprints (the reply to [`Command::Watch`]).
+type WatchResponse = (NodeId, Reply);
 
-fn id_of(origin: NodeId, number: u64) -> u128 {
+fn watch_id(origin: NodeId, number: u64) -> u128 {
     u128::from(origin.0) << 64 | u128::from(number)
 }
 
@@ -75,13 +76,13 @@ impl Drop for Registration {
     fn drop(&mut self) {
         self.registry.remove([self.id]);
         let (mut remote, number) = (self.remote.lock(), self.id as u64);
-        if let Some(RemoteWatch { node, .. }) = remote.held.remove(&number) {
+        if let Some(RemoteWatch { node, .. }) = remote.active.remove(&number) {
             remote.ended.entry(node).or_default().push(number);
         }
     }
 }
 
-/// A node's watches: those that are registered here, and those that its clients hold elsewhere.
+/// A node's `WATCH` state: watches that are registered locally, and watches of its clients on other nodes.
 pub struct Watches<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -89,7 +90,7 @@ pub struct Watches<S: Storage, R: Runtime> {
     logs: Arc<Logs<S, R>>,
     rounds: Arc<Rounds<S, R>>,
     registry: Arc<Registry>,
-    remote: Arc<Mutex<Remote>>,
+    remote: Arc<Mutex<RemoteWatches>>,
     next_number: AtomicU64,
 }
 
@@ -103,12 +104,12 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
             rounds: Arc::clone(rounds),
             registry: Arc::default(),
             remote: Arc::default(),
-            // A random start keeps the numbers of this process apart from those of earlier ones.
+            // A random start keeps this process's watch numbers distinct from those of earlier processes.
             next_number: AtomicU64::new(handles.env.runtime.seed()),
         }
     }
 
-    pub fn watcher(&self) -> Arc<dyn KeyspaceListener> {
+    pub fn listener(&self) -> Arc<dyn KeyspaceListener> {
         self.registry.clone()
     }
 
@@ -118,12 +119,14 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
 
     /// The number of distinct keys that the clients of this node watch, wherever they are registered.
     pub fn client_key_count(&self) -> usize {
-        let me = self.env.id;
-        let mut all = self.registry.keys_of(id_of(me, 0)..=id_of(me, u64::MAX));
-        for RemoteWatch { database, keys, .. } in self.remote.lock().held.values() {
-            all.extend(keys.iter().map(|key| (*database, key.clone())));
+        let node_id = self.env.id;
+        let mut watched = self
+            .registry
+            .keys_of(watch_id(node_id, 0)..=watch_id(node_id, u64::MAX));
+        for RemoteWatch { database, keys, .. } in self.remote.lock().active.values() {
+            watched.extend(keys.iter().map(|key| (*database, key.clone())));
         }
-        SortedSet::from_vec(all).len()
+        SortedSet::from_vec(watched).len()
     }
 
     pub async fn watch_keys(
@@ -140,12 +143,12 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
         }
         let mut watches = Vec::with_capacity(by_range.len());
         for (range, keys) in by_range {
-            watches.push(self.watch_in(range, database, keys).await?);
+            watches.push(self.watch_in_range(range, database, keys).await?);
         }
         Ok(watches)
     }
 
-    async fn watch_in(
+    async fn watch_in_range(
         &self,
         range: RangeId,
         database: u8,
@@ -153,9 +156,9 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
     ) -> Result<WatchResult, Reply> {
         let mut attempts = Attempts::default();
         loop {
-            // Each attempt has its own id, so that one which arrives late cannot replace another.
+            // Each attempt has its own id, so that a delayed attempt cannot replace a later one.
             let number = self.next_number.fetch_add(1, Relaxed);
-            let (id, registry) = (id_of(self.env.id, number), Arc::clone(&self.registry));
+            let (id, registry) = (watch_id(self.env.id, number), Arc::clone(&self.registry));
             let remote = Arc::clone(&self.remote);
             let registration = Arc::new(Registration {
                 registry,
@@ -173,7 +176,7 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
                     (Procedure::Watch(call).call(&self.logs.replicated, range, 0, u64::MAX)).await
                 }
             };
-            if let Ok((node, marks)) = registered {
+            if let Ok((node, fingerprints)) = registered {
                 if node != self.env.id {
                     let keys = keys.clone();
                     let watch = RemoteWatch {
@@ -181,14 +184,14 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
                         database,
                         keys,
                     };
-                    self.remote.lock().held.insert(number, watch);
+                    self.remote.lock().active.insert(number, watch);
                 }
-                let keys = WatchedKey::from_reply(database, &keys, marks)?;
+                let keys = WatchedKey::from_reply(database, &keys, fingerprints)?;
                 return Ok(WatchResult { keys, registration });
             }
-            // A watch has no effect, so it can always be repeated.
-            let retried = self.rounds.retry(&Outcome::NotLeader(None), &mut attempts);
-            if let Some(response) = retried.await {
+            // `WATCH` changes no data, so a retry is always safe.
+            let retry = self.rounds.retry(&Outcome::NotLeader(None), &mut attempts);
+            if let Some(response) = retry.await {
                 return Err(into_reply(response));
             }
         }
@@ -201,72 +204,73 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
         Ok(encode(&registered))
     }
 
-    /// Reads the fingerprints, and then registers the keys. In this order, no write that was acknowledged before WATCH
-    /// is still to be applied here, and a write in between shows in the fingerprints unless it changed nothing.
+    /// Reads the fingerprints, and then registers the keys. This order ensures that every write acknowledged before `WATCH`
+    /// has been applied locally. A write in between shows in the fingerprints, unless it changed nothing.
     async fn register(
         &self,
         range: RangeId,
         call: WatchCall,
-        until_ms: u64,
-    ) -> Result<Registered, Outcome> {
+        lease_end_ms: u64,
+    ) -> Result<WatchResponse, Outcome> {
         let WatchCall { id, database, keys } = call;
         if database >= DATABASES {
             return Err(Outcome::NotLeader(None));
         }
         let read = Command::Watch(keys.clone()).in_database(database);
-        let marks = (self.rounds).run_on(range, &read, Consistency::default());
-        let marks = into_reply(marks.await);
+        let fingerprints = (self.rounds).run_on(range, &read, Consistency::default());
+        let fingerprints = into_reply(fingerprints.await);
         match self.shards.term_as_leader(range) {
             Some(term) => {
                 let scope = Scope {
                     database,
                     range,
                     term,
-                    until_ms,
+                    lease_end_ms,
                 };
                 self.registry.add(id, &keys, scope);
             }
             None if self.cluster.is_upgraded() => return Err(Outcome::NotLeader(None)),
-            // The leader may not know calls. Without a registration the transaction aborts.
+            // During an upgrade, the leader may not support calls. Without a registration, the transaction aborts.
             None => {}
         }
-        Ok((self.env.id, marks))
+        Ok((self.env.id, fingerprints))
     }
 
-    /// Whether no write to a command's watched keys was applied since they were registered. This covers all earlier
-    /// writes only if the log is applied, and nothing is appended before the command.
+    /// Whether no write to a command's watched keys has been applied since they were registered. This covers all earlier
+    /// writes only if the whole log is applied, and nothing is appended before the command.
     pub fn are_intact(&self, command: &Command) -> bool {
         let Command::Exec(transaction) = command else {
             return true;
         };
         transaction.registration_ids().all(|id| {
-            let scope = self.registry.untouched(id);
+            let scope = self.registry.scope_if_unmodified(id);
             scope.is_some_and(|scope| self.shards.term_as_leader(scope.range) == Some(scope.term))
         })
     }
 
-    /// Tells leaders which of this node's watches have ended and, if `renews`, which are still held.
-    pub fn maintain(&self, renews: bool) {
-        let mut news: SortedMap<NodeId, (Vec<u64>, Vec<u64>)> = SortedMap::new();
+    /// Notifies leaders of this node's ended watches. With `renew`, also renews the active ones and removes expired leases.
+    pub fn maintain(&self, renew: bool) {
+        let mut updates: SortedMap<NodeId, (Vec<u64>, Vec<u64>)> = SortedMap::new();
         {
             let mut remote = self.remote.lock();
             for (node, ended) in std::mem::take(&mut remote.ended) {
-                news.entry(node).or_default().0 = ended;
+                updates.entry(node).or_default().0 = ended;
             }
-            for (&number, watch) in remote.held.iter().take_while(|_| renews) {
-                news.entry(watch.node).or_default().1.push(number);
+            for (&number, watch) in remote.active.iter().take_while(|_| renew) {
+                updates.entry(watch.node).or_default().1.push(number);
             }
         }
-        for (node, (ended, renewed)) in news {
-            self.cluster.notify(node, Said::Watches { ended, renewed });
+        for (node, (ended, renewed)) in updates {
+            self.cluster
+                .notify(node, PeerMessage::Watches { ended, renewed });
         }
-        if renews {
+        if renew {
             self.registry.expire(self.env.now_ms());
         }
     }
 
-    pub fn note_remote(&self, from: NodeId, ended: &[u64], renewed: &[u64]) {
-        let (registry, id) = (&self.registry, |number: &u64| id_of(from, *number));
+    pub fn on_remote_update(&self, from: NodeId, ended: &[u64], renewed: &[u64]) {
+        let (registry, id) = (&self.registry, |number: &u64| watch_id(from, *number));
         registry.remove(ended.iter().map(id));
         registry.renew(renewed.iter().map(id), self.env.now_ms() + LEASE_MS);
     }

@@ -1,4 +1,4 @@
-//! The watches that are registered on this node, and which of them have seen a write.
+//! The watches that are registered on this node, and the writes to their keys.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -10,42 +10,42 @@ use parking_lot::Mutex;
 use crate::ring::ids::{RangeId, Term};
 use trilith_redis::command::{DATABASES, Event, KeyspaceListener};
 
-/// See the module.
+/// Counts the writes to watched keys, so that `EXEC` can detect changes since `WATCH`.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     tables: Mutex<Tables>,
-    /// Whether there is any watch, to be read without the lock.
-    is_on: AtomicBool,
+    /// Whether any watch is registered. Readable without the lock.
+    has_watches: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct Tables {
-    watches: BTreeMap<u128, Registered>,
-    keys: BTreeMap<Bytes, Writes>,
+    watches: BTreeMap<u128, RegisteredWatch>,
+    keys: BTreeMap<Bytes, KeyCounters>,
 }
 
 #[derive(Debug)]
-struct Registered {
+struct RegisteredWatch {
     scope: Scope,
-    /// Each key with its count of writes at the time.
+    /// Each key, with its write count at registration.
     keys: Vec<(Bytes, u64)>,
 }
 
-/// What a watch is valid for.
+/// The database, range, term and lease within which a watch is valid.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scope {
     pub(super) database: u8,
     pub(super) range: RangeId,
     /// The term in which this node led the range. After a gap in its leadership it may have missed writes.
     pub(super) term: Term,
-    /// When its lease ends, by the monotonic clock.
-    pub(super) until_ms: u64,
+    /// The end of the lease, on the monotonic clock.
+    pub(super) lease_end_ms: u64,
 }
 
 #[derive(Debug, Default)]
-struct Writes {
-    watches: usize,
-    by_database: [u64; DATABASES as usize],
+struct KeyCounters {
+    watch_count: usize,
+    writes_by_database: [u64; DATABASES as usize],
 }
 
 impl Registry {
@@ -53,59 +53,65 @@ impl Registry {
         let mut tables = self.tables.lock();
         tables.remove(id);
         let with_count = |key: &Bytes| {
-            // The key may outlive its client, and must not keep that client's input buffer.
+            // Copy the key: it may outlive its client, and must not keep that client's input buffer alive.
             let key = Bytes::copy_from_slice(key);
-            let writes = tables.keys.entry(key.clone()).or_default();
-            writes.watches += 1;
-            (key, writes.by_database[usize::from(scope.database)])
+            let counters = tables.keys.entry(key.clone()).or_default();
+            counters.watch_count += 1;
+            (
+                key,
+                counters.writes_by_database[usize::from(scope.database)],
+            )
         };
         let keys = keys.iter().map(with_count).collect();
-        tables.watches.insert(id, Registered { scope, keys });
-        self.is_on.store(true, SeqCst);
+        tables.watches.insert(id, RegisteredWatch { scope, keys });
+        self.has_watches.store(true, SeqCst);
     }
 
     pub(super) fn remove(&self, ids: impl IntoIterator<Item = u128>) {
         let mut tables = self.tables.lock();
         ids.into_iter().for_each(|id| tables.remove(id));
-        self.is_on.store(!tables.watches.is_empty(), SeqCst);
+        self.has_watches.store(!tables.watches.is_empty(), SeqCst);
     }
 
-    pub(super) fn renew(&self, ids: impl IntoIterator<Item = u128>, until_ms: u64) {
+    pub(super) fn renew(&self, ids: impl IntoIterator<Item = u128>, lease_end_ms: u64) {
         let mut tables = self.tables.lock();
         for id in ids {
             if let Some(watch) = tables.watches.get_mut(&id) {
-                watch.scope.until_ms = until_ms;
+                watch.scope.lease_end_ms = lease_end_ms;
             }
         }
     }
 
-    /// Removes the watches whose leases have ended.
+    /// Removes the watches whose leases have expired.
     pub(super) fn expire(&self, now_ms: u64) {
         let expired: Vec<u128> = {
             let tables = self.tables.lock();
             let watches = tables.watches.iter();
-            let expired = watches.filter(|(_, watch)| watch.scope.until_ms <= now_ms);
+            let expired = watches.filter(|(_, watch)| watch.scope.lease_end_ms <= now_ms);
             expired.map(|(&id, _)| id).collect()
         };
         self.remove(expired);
     }
 
-    /// The scope of a watch, if it is registered here and none of its keys was written to since.
-    pub(super) fn untouched(&self, id: u128) -> Option<Scope> {
+    /// Returns the scope of a watch, if it is registered here and none of its keys has been written since.
+    pub(super) fn scope_if_unmodified(&self, id: u128) -> Option<Scope> {
         let tables = self.tables.lock();
-        let Registered { scope, keys } = tables.watches.get(&id)?;
-        let count = |key| Some(tables.keys.get(key)?.by_database[usize::from(scope.database)]);
-        let is_untouched = keys.iter().all(|(key, then)| count(key) == Some(*then));
-        is_untouched.then_some(*scope)
+        let RegisteredWatch { scope, keys } = tables.watches.get(&id)?;
+        let count =
+            |key| Some(tables.keys.get(key)?.writes_by_database[usize::from(scope.database)]);
+        let is_unmodified = keys
+            .iter()
+            .all(|(key, registered_count)| count(key) == Some(*registered_count));
+        is_unmodified.then_some(*scope)
     }
 
     /// The database and name of each key of the watches whose ids are in `ids`.
     pub(super) fn keys_of(&self, ids: RangeInclusive<u128>) -> Vec<(u8, Bytes)> {
-        let mut all = Vec::new();
-        for (_, Registered { scope, keys }) in self.tables.lock().watches.range(ids) {
-            all.extend(keys.iter().map(|(key, _)| (scope.database, key.clone())));
+        let mut watched = Vec::new();
+        for (_, RegisteredWatch { scope, keys }) in self.tables.lock().watches.range(ids) {
+            watched.extend(keys.iter().map(|(key, _)| (scope.database, key.clone())));
         }
-        all
+        watched
     }
 
     pub(super) fn key_count(&self) -> usize {
@@ -115,10 +121,15 @@ impl Registry {
 
 impl Tables {
     fn remove(&mut self, id: u128) {
-        for (key, _) in self.watches.remove(&id).into_iter().flat_map(|it| it.keys) {
-            if let Some(writes) = self.keys.get_mut(&key) {
-                writes.watches -= 1;
-                if writes.watches == 0 {
+        for (key, _) in self
+            .watches
+            .remove(&id)
+            .into_iter()
+            .flat_map(|watch| watch.keys)
+        {
+            if let Some(counters) = self.keys.get_mut(&key) {
+                counters.watch_count -= 1;
+                if counters.watch_count == 0 {
                     self.keys.remove(&key);
                 }
             }
@@ -128,19 +139,20 @@ impl Tables {
 
 impl KeyspaceListener for Registry {
     fn is_enabled(&self) -> bool {
-        self.is_on.load(SeqCst)
+        self.has_watches.load(SeqCst)
     }
 
     fn on_change(&self, _range: u32, event: Event<'_>) {
-        // Removing an expired key changes nothing. If it was still alive at WATCH, its fingerprint shows that.
+        // Removing an expired key is not a modification. If the key was live at `WATCH`, its fingerprint reveals the
+        // expiry.
         if event.name == "expired" {
             return;
         }
         if let Some(writes) = self.tables.lock().keys.get_mut(event.key) {
-            writes.by_database[usize::from(event.database)] += 1;
+            writes.writes_by_database[usize::from(event.database)] += 1;
         }
     }
 
-    /// As in Redis, a flush touches only keys that existed, and their fingerprints show that.
+    /// As in Redis, a flush modifies only keys that existed, which their fingerprints reveal.
     fn on_range_reset(&self, _range: u32) {}
 }

@@ -1,7 +1,7 @@
 //! Checks a replica's invariants after every change: those of its [state], and those of the [transition] that led there.
 //!
-//! The checks see one replica. What holds between replicas, such as one leader per term, is checked by the test bench and
-//! the simulator. The checks must never change the replica or draw random numbers, or they would change a seed's run.
+//! The checks cover one replica. Invariants across replicas, such as one leader per term, are checked by the test harness
+//! and the simulator. The checks must never modify the replica or draw random numbers, or they would change a seed's run.
 
 mod state;
 mod transition;
@@ -11,15 +11,15 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::Replica;
-use transition::Summary;
+use transition::StateSummary;
 
-/// A replica that is broken once usually fails every later check too.
+/// After one violation, a replica usually fails every later check too.
 const MAX_VIOLATIONS: usize = 20;
 
-/// Whether replicas check their invariants, and what a violation causes.
+/// Whether replicas check their invariants, and how violations are handled.
 #[derive(Clone, Debug, Default)]
 pub enum InvariantChecks {
-    /// Only the assertions that every build has apply.
+    /// Only the assertions of release builds apply.
     #[cfg_attr(not(test), default)]
     Off,
     /// A violation causes a panic.
@@ -55,12 +55,12 @@ fn require(holds: bool, invariant: &'static str) -> Check {
 }
 
 impl Replica {
-    /// Runs `act`, and then checks the invariants if the options ask for that.
+    /// Runs `action`, and then checks the invariants if they are enabled.
     #[inline]
-    pub(super) fn checked<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn checked<T>(&mut self, action: impl FnOnce(&mut Self) -> T) -> T {
         let is_on = !matches!(self.options.checks, InvariantChecks::Off);
-        let before = is_on.then(|| Summary::of(self));
-        let result = act(self);
+        let before = is_on.then(|| StateSummary::of(self));
+        let result = action(self);
         if let Some(before) = &before {
             self.check_invariants(before);
         }
@@ -68,17 +68,16 @@ impl Replica {
     }
 
     #[cold]
-    fn check_invariants(&self, before: &Summary) {
-        let checked =
-            state::check(self, before.last).and_then(|()| transition::check(before, self));
-        let Err(invariant) = checked else {
+    fn check_invariants(&self, before: &StateSummary) {
+        let result = state::check(self, before.last).and_then(|()| transition::check(before, self));
+        let Err(invariant) = result else {
             return;
         };
         let violation = format!(
             "range {}: the replica on {} violates the invariant \"{invariant}\"; before: {before:?}; after: {:?}",
             self.id,
             self.me.node,
-            Summary::of(self)
+            StateSummary::of(self)
         );
         match &self.options.checks {
             InvariantChecks::Report(violations) => violations.add(violation),

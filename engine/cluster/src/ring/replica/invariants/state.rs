@@ -1,20 +1,20 @@
 //! The invariants of a replica's state between two inputs.
 
-use super::super::leadership::{Follower, Leadership, Pace};
+use super::super::leadership::{FollowerProgress, Leadership, ReplicationMode};
 use super::super::{Replica, Role};
 use super::{Check, require};
 use crate::ring::effect::Input;
 use crate::ring::entry::EntryExt as _;
 use crate::ring::ids::LogId;
 
-/// A log of up to this many entries is checked in full. Of a longer one only the new entries are, as the checks would
-/// otherwise take quadratic time.
+/// A log of up to this many entries is checked in full. In a longer log only new entries are checked, to avoid quadratic
+/// time.
 const MAX_RESCANNED_ENTRIES: u64 = 16;
 
-/// Checks a replica whose log ended with `checked` at the previous check.
-pub(super) fn check(replica: &Replica, checked: LogId) -> Check {
+/// Checks a replica whose log ended with `last_checked` at the previous check.
+pub(super) fn check(replica: &Replica, last_checked: LogId) -> Check {
     check_indexes(replica)?;
-    check_log(replica, checked)?;
+    check_log(replica, last_checked)?;
     check_flags(replica)?;
     check_requests(replica)?;
     let (state, me) = (replica.state, replica.me.node);
@@ -23,13 +23,13 @@ pub(super) fn check(replica: &Replica, checked: LogId) -> Check {
             replica.following.leader() != Some(me),
             "a follower does not follow itself",
         ),
-        Role::Candidate(ballots) => {
+        Role::Candidate(tally) => {
             require(
-                ballots.term == state.term + u64::from(ballots.pre),
+                tally.term == state.term + u64::from(tally.is_pre_vote),
                 "a candidate counts the votes of its term, or the pre-votes of the next",
             )?;
             require(
-                ballots.pre || state.vote == Some(me),
+                tally.is_pre_vote || state.vote == Some(me),
                 "a candidate has voted for itself",
             )?;
             require(
@@ -40,7 +40,7 @@ pub(super) fn check(replica: &Replica, checked: LogId) -> Check {
         Role::Leader(leadership) => {
             check_leader(replica, leadership)?;
             check_writes(replica, leadership)?;
-            check_fence(replica, leadership)?;
+            check_gate(replica, leadership)?;
             let mut followers = leadership.followers.values();
             followers.try_for_each(|follower| check_progress(replica, leadership, follower))
         }
@@ -63,7 +63,7 @@ fn check_indexes(replica: &Replica) -> Check {
         "the log continues from the applied entry",
     )?;
     require(
-        replica.following.verified <= last,
+        replica.following.matched <= last,
         "only entries of the log are verified",
     )?;
     require(
@@ -72,15 +72,15 @@ fn check_indexes(replica: &Replica) -> Check {
     )
 }
 
-fn check_log(replica: &Replica, checked: LogId) -> Check {
+fn check_log(replica: &Replica, last_checked: LogId) -> Check {
     let log = &replica.log;
-    let (before, last) = (log.before(), log.last());
-    let is_long = last.index.saturating_sub(before.index) > MAX_RESCANNED_ENTRIES;
-    let is_extended = log.id_at(checked.index) == Some(checked);
+    let (base, last) = (log.base(), log.last());
+    let is_long = last.index.saturating_sub(base.index) > MAX_RESCANNED_ENTRIES;
+    let is_extended = log.id_at(last_checked.index) == Some(last_checked);
     let start = if is_long && is_extended {
-        checked
+        last_checked
     } else {
-        before
+        base
     };
     let (mut term, mut bytes) = (start.term, 0);
     for index in start.index + 1..=last.index {
@@ -90,7 +90,7 @@ fn check_log(replica: &Replica, checked: LogId) -> Check {
         (term, bytes) = (entry.term, bytes + entry.bytes());
     }
     require(
-        start != before || bytes == log.bytes(),
+        start != base || bytes == log.bytes(),
         "the log's size is that of its entries",
     )?;
     require(
@@ -98,13 +98,14 @@ fn check_log(replica: &Replica, checked: LogId) -> Check {
         "no entry is from a future term",
     )?;
     let ascends = |one: &LogId, next: &LogId| one.term < next.term && one.index < next.index;
-    let ends_with_last = |began: &LogId| began.term == last.term && began.index <= last.index;
+    let ends_with_last =
+        |term_start: &LogId| term_start.term == last.term && term_start.index <= last.index;
     require(
         log.terms().is_sorted_by(ascends) && log.terms().last().is_some_and(ends_with_last),
         "the list of terms matches the log",
     )?;
     require(
-        log.configured_at() <= last.index,
+        log.config_index() <= last.index,
         "the configuration is that of an entry in the log",
     )
 }
@@ -112,15 +113,15 @@ fn check_log(replica: &Replica, checked: LogId) -> Check {
 fn check_flags(replica: &Replica) -> Check {
     let (state, following) = (replica.state, &replica.following);
     require(
-        state.amnesiac == following.nonce.is_some(),
+        state.flagged == following.nonce.is_some(),
         "a replica has a nonce exactly while it is flagged",
     )?;
     require(
-        state.amnesiac || following.remembers_at.is_none(),
+        state.flagged || following.clear_flag_at.is_none(),
         "only a flagged replica waits to clear its flag",
     )?;
     require(
-        !state.void || following.verified == 0,
+        !state.void || following.matched == 0,
         "a void replica has verified no entry",
     )
 }
@@ -130,15 +131,15 @@ fn check_requests(replica: &Replica) -> Check {
     let (awaits_apply, awaits_leader) = replica.reads.are_pending();
     let has_requests = awaits_apply || awaits_leader || !replica.undecided.is_empty();
     require(
-        !replica.ended || (!has_requests && !replica.is_leader()),
+        !replica.is_terminated || (!has_requests && !replica.is_leader()),
         "a replica that has ended has no requests and does not lead",
     )?;
     require(
-        !replica.is_read_only || (!awaits_apply && replica.unproven.is_none()),
+        !replica.is_read_only || (!awaits_apply && replica.deferred_message.is_none()),
         "nothing waits for a read-only store",
     )?;
     require(
-        !replica.is_leader() || (!awaits_leader && replica.recovering.is_none()),
+        !replica.is_leader() || (!awaits_leader && replica.recovery_request.is_none()),
         "nothing waits for another leader at a leader",
     )?;
     let max_term = replica.state.term - u64::from(replica.is_leader());
@@ -153,7 +154,7 @@ fn check_leader(replica: &Replica, leadership: &Leadership) -> Check {
     let (state, log, me) = (replica.state, &replica.log, replica.me.node);
     require(state.vote == Some(me), "a leader has voted for itself")?;
     require(
-        !state.amnesiac && !state.void,
+        !state.flagged && !state.void,
         "a leader is neither flagged nor void",
     )?;
     require(
@@ -162,8 +163,8 @@ fn check_leader(replica: &Replica, leadership: &Leadership) -> Check {
     )?;
     require(
         (log.terms().last())
-            .is_some_and(|first| first.term == state.term && first.index <= leadership.began_at)
-            && leadership.began_at <= log.last().index,
+            .is_some_and(|first| first.term == state.term && first.index <= leadership.term_start)
+            && leadership.term_start <= log.last().index,
         "a leader's log ends with the entries of its term",
     )?;
     require(
@@ -178,18 +179,18 @@ fn check_leader(replica: &Replica, leadership: &Leadership) -> Check {
         "a leader tracks exactly the other members",
     )?;
     require(
-        (leadership.change).is_none_or(|(index, _)| index == log.configured_at()),
+        (leadership.change).is_none_or(|(index, _)| index == log.config_index()),
         "a pending change waits for the newest configuration",
     )?;
     require(
-        leadership.rounds.is_consistent(replica.commit),
+        leadership.read_rounds.is_consistent(replica.commit),
         "pending reads have a round and a committed index",
     )
 }
 
 fn check_writes(replica: &Replica, leadership: &Leadership) -> Check {
     let writes = &leadership.writes;
-    let (mut previous, mut bytes) = (leadership.began_at, 0);
+    let (mut previous, mut bytes) = (leadership.term_start, 0);
     for pending in &writes.pending {
         let (next, last) = (pending.replies.next(), pending.replies.last_index());
         require(
@@ -212,52 +213,56 @@ fn check_writes(replica: &Replica, leadership: &Leadership) -> Check {
     )
 }
 
-fn check_fence(replica: &Replica, leadership: &Leadership) -> Check {
-    let Some(fence) = &leadership.fence else {
+fn check_gate(replica: &Replica, leadership: &Leadership) -> Check {
+    let Some(gate) = &leadership.gate else {
         return Ok(());
     };
     let unapplied = replica.applied.index + 1..=replica.log.last().index;
     require(
-        (fence.draining).is_none_or(|(_, index)| unapplied.contains(&index)),
+        (gate.draining).is_none_or(|(_, index)| unapplied.contains(&index)),
         "a fence waits only for entries that are yet to be applied",
     )?;
     let bytes_of = |input: &Input| match input {
         Input::Propose { payloads, .. } => Some(payloads.iter().map(|payload| payload.len()).sum()),
-        Input::Elapse { .. } => Some(0),
+        Input::AdvanceClock { .. } => Some(0),
         _ => None,
     };
     require(
-        fence.waiting.iter().map(bytes_of).sum::<Option<usize>>() == Some(fence.waiting_bytes),
+        gate.waiting.iter().map(bytes_of).sum::<Option<usize>>() == Some(gate.waiting_bytes),
         "only writes wait at a fence, and their size is their sum",
     )
 }
 
 /// `next` may lie beyond the log, if the follower has entries that this leader has lost.
-fn check_progress(replica: &Replica, leadership: &Leadership, follower: &Follower) -> Check {
+fn check_progress(
+    replica: &Replica,
+    leadership: &Leadership,
+    follower: &FollowerProgress,
+) -> Check {
     let last = replica.log.last().index;
     require(
         follower.stored <= last && follower.stored < follower.next,
         "a follower has stored only entries of the log, and is sent later ones",
     )?;
     let inflight = &follower.inflight;
-    let max_inflight = match follower.pace {
-        Pace::Stream => replica.options.inflight,
-        Pace::Probe { .. } | Pace::Snapshot(_) => 0,
+    let max_inflight = match follower.mode {
+        ReplicationMode::Stream => replica.options.max_inflight,
+        ReplicationMode::Probe { .. } | ReplicationMode::Snapshot(_) => 0,
     };
-    let is_unanswered =
+    let is_unacknowledged =
         |&upto: &u64| follower.stored < upto && upto < follower.next && upto <= last;
     require(
         inflight.len() <= max_inflight
             && inflight.iter().is_sorted()
-            && inflight.iter().all(is_unanswered),
+            && inflight.iter().all(is_unacknowledged),
         "appends in flight are bounded, in order and unacknowledged",
     )?;
     require(
-        follower.told_commit <= replica.commit,
+        follower.sent_commit <= replica.commit,
         "a follower is told only of commits that have happened",
     )?;
     require(
-        follower.round <= leadership.rounds.newest(),
+        follower.round <= leadership.read_rounds.newest(),
         "a follower has confirmed only rounds that have begun",
     )
 }

@@ -6,9 +6,9 @@ use crate::ring::effect::{HardState, Record};
 use crate::ring::entry::EntryExt as _;
 use crate::ring::ids::{Index, LogId};
 
-/// The part of a replica's state that the next one is compared with.
+/// The parts of a replica's state that are compared before and after an input.
 #[derive(Debug)]
-pub(super) struct Summary {
+pub(super) struct StateSummary {
     state: HardState,
     state_append: u64,
     pub(super) last: LogId,
@@ -16,16 +16,16 @@ pub(super) struct Summary {
     commit: LogId,
     applying: LogId,
     applied: LogId,
-    configured_at: Index,
+    config_index: Index,
     is_leader: bool,
     is_candidate: bool,
-    is_fenced: bool,
-    has_asked_successor: bool,
+    is_gate_closed: bool,
+    has_requested_handover: bool,
     is_installing: bool,
-    has_ended: bool,
+    is_terminated: bool,
 }
 
-impl Summary {
+impl StateSummary {
     pub(super) fn of(replica: &Replica) -> Self {
         let log = &replica.log;
         let id_at = |index| log.id_at(index).unwrap_or(LogId { term: 0, index });
@@ -37,18 +37,18 @@ impl Summary {
             commit: id_at(replica.commit),
             applying: id_at(replica.applying),
             applied: replica.applied,
-            configured_at: log.configured_at(),
+            config_index: log.config_index(),
             is_leader: replica.is_leader(),
             is_candidate: replica.is_candidate(),
-            is_fenced: replica.is_fenced(),
-            has_asked_successor: replica.asked_successor().is_some(),
+            is_gate_closed: replica.is_gate_closed(),
+            has_requested_handover: replica.campaigning_successor().is_some(),
             is_installing: replica.following.is_installing(),
-            has_ended: replica.ended,
+            is_terminated: replica.is_terminated,
         }
     }
 }
 
-pub(super) fn check(before: &Summary, replica: &Replica) -> Check {
+pub(super) fn check(before: &StateSummary, replica: &Replica) -> Check {
     let (old, new) = (before.state, replica.state);
     require(new.term >= old.term, "the term never decreases")?;
     require(
@@ -56,7 +56,7 @@ pub(super) fn check(before: &Summary, replica: &Replica) -> Check {
         "a vote stands for its term",
     )?;
     require(
-        replica.ended || !before.has_ended,
+        replica.is_terminated || !before.is_terminated,
         "a replica that has ended stays so",
     )?;
     if before.is_installing && !replica.following.is_installing() {
@@ -64,19 +64,19 @@ pub(super) fn check(before: &Summary, replica: &Replica) -> Check {
         return Ok(());
     }
     require(
-        new == old || replica.ended || is_state_recorded(before, replica),
+        new == old || replica.is_terminated || is_state_recorded(before, replica),
         "a change of the term, the vote or a flag is logged",
     )?;
     require(
-        new.void || !old.void || replica.recovering.is_some(),
+        new.void || !old.void || replica.recovery_request.is_some(),
         "only a snapshot or a recovery repairs a void replica",
     )?;
     check_log(before, replica)?;
     check_leader(before, replica)
 }
 
-fn is_state_recorded(before: &Summary, replica: &Replica) -> bool {
-    let gathered = replica
+fn is_state_recorded(before: &StateSummary, replica: &Replica) -> bool {
+    let buffered = replica
         .records
         .iter()
         .rev()
@@ -84,25 +84,25 @@ fn is_state_recorded(before: &Summary, replica: &Replica) -> bool {
             Record::HardState(state) => Some(*state),
             _ => None,
         });
-    match gathered {
+    match buffered {
         Some(state) => state == replica.state,
         None => replica.state_append > before.state_append,
     }
 }
 
 /// Whether an entry is still in the log, or was trimmed after it was applied.
-fn is_kept(replica: &Replica, id: LogId) -> bool {
-    id.index < replica.log.before().index || replica.log.id_at(id.index) == Some(id)
+fn is_retained(replica: &Replica, id: LogId) -> bool {
+    id.index < replica.log.base().index || replica.log.id_at(id.index) == Some(id)
 }
 
-fn check_log(before: &Summary, replica: &Replica) -> Check {
+fn check_log(before: &StateSummary, replica: &Replica) -> Check {
     require(
         replica.applied.index >= before.applied.index
             && replica.applying >= before.applying.index
-            && is_kept(replica, before.applying),
+            && is_retained(replica, before.applying),
         "applied entries are never undone",
     )?;
-    let is_extended = is_kept(replica, before.last);
+    let is_extended = is_retained(replica, before.last);
     require(
         is_extended || replica.following.leader().is_some(),
         "only a leader's entries truncate a log",
@@ -111,15 +111,15 @@ fn check_log(before: &Summary, replica: &Replica) -> Check {
         !is_extended || replica.appends.stored() >= before.stored,
         "durable entries stay durable",
     )?;
-    // See `revoke_commit`. The leader of an entry's own term always has it.
-    let holds = match is_kept(replica, before.commit) {
+    // See `revoke_commit`. The leader of an entry's own term always has that entry.
+    let holds = match is_retained(replica, before.commit) {
         true => replica.commit >= before.commit.index,
         false => before.commit.term < replica.state.term,
     };
     require(holds, "only a later leader's entries revoke a commit")
 }
 
-fn check_leader(before: &Summary, replica: &Replica) -> Check {
+fn check_leader(before: &StateSummary, replica: &Replica) -> Check {
     let Role::Leader(leadership) = &replica.role else {
         return Ok(());
     };
@@ -129,34 +129,37 @@ fn check_leader(before: &Summary, replica: &Replica) -> Check {
     )?;
     let (log, last) = (&replica.log, replica.log.last());
     require(
-        !before.has_asked_successor || replica.asked_successor().is_none() || last == before.last,
+        !before.has_requested_handover
+            || replica.campaigning_successor().is_none()
+            || last == before.last,
         "a leader appends nothing while its successor campaigns",
     )?;
-    let has_just_asked = !before.has_asked_successor && replica.asked_successor().is_some();
+    let has_just_requested =
+        !before.has_requested_handover && replica.campaigning_successor().is_some();
     require(
-        !has_just_asked || leadership.writes.is_empty() || replica.disk.is_stalled,
+        !has_just_requested || leadership.writes.is_empty() || replica.disk.is_stalled,
         "only a stalled leader hands over with pending writes",
     )?;
-    // Entries that the driver has logged under exclusive ownership are not held, and are commands.
+    // Entries that the driver has logged under exclusive ownership are not in memory, and are commands.
     let may_be_command = |index| log.entry(index).is_none_or(|entry| entry.is_command());
-    let stays_fenced = before.is_fenced && replica.is_fenced();
+    let gate_stayed_closed = before.is_gate_closed && replica.is_gate_closed();
     require(
-        !stays_fenced || !(before.last.index + 1..=last.index).any(may_be_command),
+        !gate_stayed_closed || !(before.last.index + 1..=last.index).any(may_be_command),
         "no write passes a fence",
     )?;
     if replica.commit == before.commit.index {
         return Ok(());
     }
-    // A sole member that cannot store its election commits its older entries: see `note_read_only`.
+    // A sole member that cannot persist its election commits its older entries: see `set_read_only`.
     require(
         log.term_at(replica.commit) == Some(replica.state.term)
-            || (replica.is_read_only && replica.votes_alone()),
+            || (replica.is_read_only && replica.is_sole_voter()),
         "a leader commits only up to an entry of its own term",
     )?;
     let stored = |member| replica.stored_by(leadership, member, replica.appends.stored());
     require(
-        log.configured_at() != before.configured_at
-            || replica.commit <= log.configuration().committed(stored),
+        log.config_index() != before.config_index
+            || replica.commit <= log.configuration().committed_index(stored),
         "a leader commits only what a quorum has stored",
     )
 }

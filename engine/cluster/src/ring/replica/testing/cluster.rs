@@ -1,11 +1,11 @@
-//! Replicas of one range with their disks and their network, and the checks that run at every step.
+//! The replicas of one range with simulated disks and a simulated network, checked at every step.
 //!
-//! Everything happens by a call, in the order of the calls: nothing here runs by itself.
+//! Nothing runs in the background: the test's calls alone determine the order of events.
 
 use std::collections::BTreeMap;
 
-use super::checks::{Checks, Mirror};
-use super::disk::{Disk, Policy};
+use super::checker::{Checker, ShadowLog};
+use super::disk::{Disk, FsyncPolicy};
 use super::machine::WriteId;
 use super::network::Network;
 use crate::ring::effect::{Effect, Input, Now, Outcome, Record};
@@ -17,84 +17,87 @@ use crate::ring::quorum::Quorum;
 use crate::ring::replica::{InvariantChecks, Mutation, Options, Replica, Violations};
 use crate::ring::trace::Event;
 
-/// A machine and the replica that it holds, if any.
+/// A simulated server and its replica, if it has one.
 pub(in crate::ring::replica) struct Node {
     pub(super) id: NodeId,
-    /// None while the process is down, or without a replica.
-    pub(super) range: Option<Replica>,
+    /// `None` while the process is down, or if the node has no replica.
+    pub(super) replica: Option<Replica>,
     pub(super) disk: Option<Disk>,
-    pub(super) mirror: Mirror,
+    pub(super) shadow: ShadowLog,
     pub(super) is_up: bool,
-    /// Whether its disk is held, and does no work.
-    pub(super) is_held: bool,
-    /// How far its clock is off.
+    /// Whether the disk is stalled, and performs no I/O.
+    pub(super) is_stalled: bool,
+    /// The offset of the node's wall clock.
     pub(super) skew_ms: i64,
-    /// Incarnations up to here are destroyed for good.
-    buried: Option<LogId>,
+    /// The newest destroyed incarnation. Neither it nor an earlier one is ever created again.
+    tombstone: Option<LogId>,
     boots: u64,
 }
 
-/// What a client has asked for.
+/// The kind of a pending client request, with the data needed to check its outcome.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Asked {
+pub(super) enum RequestKind {
     Write(WriteId),
-    Read { floor: Index, is_strong: bool },
-    Else,
+    Read {
+        min_read_index: Index,
+        is_strong: bool,
+    },
+    Other,
 }
 
-/// See the module.
+/// A deterministic test cluster for one range.
 pub(in crate::ring::replica) struct Cluster {
     pub(super) options: Options,
-    policy: Policy,
+    policy: FsyncPolicy,
     pub(super) now_ms: u64,
     pub(super) nodes: Vec<Node>,
     pub(super) network: Network,
-    pub(super) checks: Checks,
-    pub(super) asked: BTreeMap<RequestId, (NodeId, Asked)>,
+    pub(super) checker: Checker,
+    pub(super) pending: BTreeMap<RequestId, (NodeId, RequestKind)>,
     pub(super) outcomes: BTreeMap<RequestId, Outcome>,
-    pub(super) requests: RequestId,
+    pub(super) last_request: RequestId,
     pub(super) events: Vec<(NodeId, Event)>,
-    pub(super) records_events: bool,
-    /// Whether followers are served from the disk's log even where no snapshot has come before.
+    pub(super) is_tracing: bool,
+    /// Whether disks serve optional log reads too, and not only those required after a snapshot.
     pub(super) retains_log: bool,
     /// Whether replicas use the messages of semantics 4.
     pub(super) is_upgraded: bool,
-    /// What the replicas' own checks have found since the last step.
+    /// Violations that the replicas' own invariant checks have reported since the last step.
     broken_invariants: Violations,
     effects: Vec<Effect>,
     seed: u64,
 }
 
-/// The range that every test is about.
+/// The id of the range under test.
 pub(super) const RANGE: u32 = 7;
 const EPOCH_MS: u64 = 1_700_000_000_000;
 
 impl Cluster {
-    /// Nodes 1 to `machines`, the first of which found a range with the quorums of this row.
+    /// Creates nodes 1 to `node_count`. The first N bootstrap a range with the quorums `nwr`, that is (N, W, R).
     pub(in crate::ring::replica) fn new(
-        row: (u8, u8, u8),
-        machines: u64,
+        nwr: (u8, u8, u8),
+        node_count: u64,
         mutation: Option<Mutation>,
-        policy: Policy,
+        policy: FsyncPolicy,
     ) -> Self {
         let options = Options {
             mutation,
             trace: true,
             ..Options::default()
         };
-        Self::with(row, machines, options, policy, 1)
+        Self::with_options(nwr, node_count, options, policy, 1)
     }
 
-    pub(in crate::ring::replica) fn with(
-        row: (u8, u8, u8),
-        machines: u64,
+    pub(in crate::ring::replica) fn with_options(
+        nwr: (u8, u8, u8),
+        node_count: u64,
         mut options: Options,
-        policy: Policy,
+        policy: FsyncPolicy,
         seed: u64,
     ) -> Self {
-        let quorum = Quorum::new(row.0, row.1, row.2).unwrap();
-        let founders: Vec<_> = (1..=u64::from(row.0)).map(NodeId).collect();
-        let founding = Configuration::founding(&founders, quorum);
+        let quorum = Quorum::new(nwr.0, nwr.1, nwr.2).unwrap();
+        let voters: Vec<_> = (1..=u64::from(nwr.0)).map(NodeId).collect();
+        let initial = Configuration::initial(&voters, quorum);
         let broken_invariants = Violations::default();
         // Not every test inspects the violations, so without a mutation they cause a panic.
         if options.mutation.is_some() {
@@ -106,41 +109,41 @@ impl Cluster {
             now_ms: 1_000,
             nodes: Vec::new(),
             network: Network::default(),
-            checks: Checks::of(quorum),
-            asked: BTreeMap::new(),
+            checker: Checker::new(quorum),
+            pending: BTreeMap::new(),
             outcomes: BTreeMap::new(),
-            requests: 0,
+            last_request: 0,
             events: Vec::new(),
-            records_events: false,
+            is_tracing: false,
             retains_log: false,
             is_upgraded: false,
             broken_invariants,
             effects: Vec::new(),
             seed,
         };
-        for id in (1..=machines).map(NodeId) {
+        for id in (1..=node_count).map(NodeId) {
             cluster.nodes.push(Node {
                 id,
-                range: None,
+                replica: None,
                 disk: None,
-                mirror: Mirror::default(),
+                shadow: ShadowLog::default(),
                 is_up: true,
-                is_held: false,
+                is_stalled: false,
                 skew_ms: 0,
-                buried: None,
+                tombstone: None,
                 boots: 0,
             });
-            if let Some(me) = founding.member(id) {
-                let seed = cluster.draw_seed(id);
-                let range =
-                    Replica::found(RANGE, me, founding.clone(), cluster.options.clone(), seed);
-                cluster.settle_in(me, founding.clone(), range);
+            if let Some(me) = initial.member(id) {
+                let seed = cluster.next_seed(id);
+                let replica =
+                    Replica::bootstrap(RANGE, me, initial.clone(), cluster.options.clone(), seed);
+                cluster.add_replica(me, initial.clone(), replica);
             }
         }
         cluster
     }
 
-    fn draw_seed(&mut self, node: NodeId) -> u64 {
+    fn next_seed(&mut self, node: NodeId) -> u64 {
         let boots = &mut self.nodes[node.0 as usize - 1].boots;
         *boots += 1;
         self.seed
@@ -148,32 +151,30 @@ impl Cluster {
             .wrapping_add(node.0 * 65_537 + *boots)
     }
 
-    fn settle_in(&mut self, me: Member, configuration: Configuration, range: Replica) {
-        let merge = self.options.mutation == Some(Mutation::MergeSnapshot);
+    fn add_replica(&mut self, me: Member, configuration: Configuration, replica: Replica) {
+        let merges_snapshots = self.options.mutation == Some(Mutation::MergeSnapshot);
         let policy = self.policy;
-        let node = self.at(me.node);
-        node.disk = Some(Disk::new(me, configuration, policy, merge));
-        node.mirror = Mirror::default();
-        node.range = Some(range);
+        let node = self.node_mut(me.node);
+        node.disk = Some(Disk::new(me, configuration, policy, merges_snapshots));
+        node.shadow = ShadowLog::default();
+        node.replica = Some(replica);
     }
 
-    pub(super) fn at(&mut self, node: NodeId) -> &mut Node {
+    pub(super) fn node_mut(&mut self, node: NodeId) -> &mut Node {
         &mut self.nodes[node.0 as usize - 1]
     }
 
-    /// A node's replica, which must be up.
-    pub(in crate::ring::replica) fn range(&self, node: u64) -> &Replica {
-        self.nodes[node as usize - 1].range.as_ref().unwrap()
+    /// Returns a node's replica. Panics unless it is running.
+    pub(in crate::ring::replica) fn replica(&self, node: u64) -> &Replica {
+        self.nodes[node as usize - 1].replica.as_ref().unwrap()
     }
 
-    /// A node's disk.
     pub(in crate::ring::replica) fn disk(&self, node: u64) -> &Disk {
         self.nodes[node as usize - 1].disk.as_ref().unwrap()
     }
 
-    /// What the checks have found.
     pub(in crate::ring::replica) fn violations(&self) -> &[String] {
-        self.checks.violations()
+        self.checker.violations()
     }
 
     fn now_of(&self, node: NodeId) -> Now {
@@ -186,45 +187,46 @@ impl Cluster {
 
     /// Steps a replica, if it is up.
     pub(super) fn step(&mut self, id: NodeId, input: Input) {
-        self.checks.step += 1;
+        self.checker.step += 1;
         let now = self.now_of(id);
         let mut effects = std::mem::take(&mut self.effects);
         let is_upgraded = self.is_upgraded;
-        let Some(range) = &mut self.at(id).range else {
+        let Some(replica) = &mut self.node_mut(id).replica else {
             return;
         };
-        range.set_upgraded(is_upgraded);
-        range.step(now, input, &mut effects);
-        range.flush(now, &mut effects);
+        replica.set_upgraded(is_upgraded);
+        replica.step(now, input, &mut effects);
+        replica.flush(now, &mut effects);
         for effect in effects.drain(..) {
-            self.carry_out(id, effect);
+            self.handle_effect(id, effect);
         }
         self.effects = effects;
-        self.look_at(id);
-        // They repeat at every step, and would crowd out other findings.
-        let is_known = |what: &String| what.starts_with("invariant");
+        self.check_node(id);
+        // Invariant violations repeat at every step, and would crowd out the others.
+        let is_invariant = |violation: &String| violation.starts_with("invariant");
         if let Some(first) = self.broken_invariants.take().first()
-            && !self.violations().iter().any(is_known)
+            && !self.violations().iter().any(is_invariant)
         {
-            self.checks.violate("invariant", first);
+            self.checker.add_violation("invariant", first);
         }
     }
 
-    fn look_at(&mut self, id: NodeId) {
+    fn check_node(&mut self, id: NodeId) {
         let node = &mut self.nodes[id.0 as usize - 1];
-        let (Some(range), Some(disk)) = (&node.range, &mut node.disk) else {
+        let (Some(replica), Some(disk)) = (&node.replica, &mut node.disk) else {
             return;
         };
-        let leader_in = range.is_leader().then(|| range.term());
-        let (commit, term) = (range.commit(), range.term());
-        self.checks
-            .stepped(disk.me(), &mut node.mirror, leader_in, commit, term);
-        for fault in disk.take_faults() {
-            self.checks.violate("disk", format!("{id}: {fault}"));
+        let leader_term = replica.is_leader().then(|| replica.term());
+        let (commit, term) = (replica.commit(), replica.term());
+        self.checker
+            .on_step(disk.me(), &mut node.shadow, leader_term, commit, term);
+        for violation in disk.take_violations() {
+            self.checker
+                .add_violation("disk", format!("{id}: {violation}"));
         }
     }
 
-    fn carry_out(&mut self, id: NodeId, effect: Effect) {
+    fn handle_effect(&mut self, id: NodeId, effect: Effect) {
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(disk) = &mut node.disk else {
             return;
@@ -239,11 +241,11 @@ impl Cluster {
             } => {
                 for record in &records {
                     match record {
-                        Record::Entry(entry) => self.checks.appended(id, &mut node.mirror, entry),
+                        Record::Entry(entry) => self.checker.on_append(id, &mut node.shadow, entry),
                         Record::HardState(state) => {
-                            self.checks.recorded(id, &mut node.mirror, *state)
+                            self.checker.on_hard_state(id, &mut node.shadow, *state)
                         }
-                        Record::Truncate(from) => node.mirror.truncate(*from),
+                        Record::Truncate(from) => node.shadow.truncate(*from),
                     }
                 }
                 disk.append(append, records, synced);
@@ -252,24 +254,27 @@ impl Cluster {
             Effect::Digest { at, .. } => disk.digest(at),
             Effect::ReadLog(request) => disk.read_log(request, self.retains_log),
             Effect::Appended { .. } => {}
-            Effect::DiscardChunks => disk.discard_chunks(),
+            Effect::DiscardParts => disk.discard_chunks(),
             Effect::SnapshotOpen { id } => disk.snapshot_open(id),
             Effect::SnapshotRead { id, number } => disk.snapshot_read(id, number),
             Effect::SnapshotClose { id } => disk.snapshot_close(id),
-            Effect::ChunkStore {
+            Effect::StorePart {
                 id,
                 number,
                 bytes,
                 last,
             } => disk.chunk_store(id, number, bytes, last),
             Effect::SnapshotInstall { head, state } => {
-                self.checks.recorded(id, &mut node.mirror, state);
-                node.mirror.replace(head.at, state);
+                self.checker.on_hard_state(id, &mut node.shadow, state);
+                node.shadow.begin_install(head.at, state);
                 disk.install(head, state);
             }
-            Effect::WriteLost { entries, behind } => {
-                self.checks.lost(&entries);
-                disk.write_lost(entries, behind);
+            Effect::WriteLost {
+                entries,
+                last_common,
+            } => {
+                self.checker.on_lost(&entries);
+                disk.write_lost(entries, last_common);
             }
             Effect::Destroy => self.destroy(id),
             Effect::Trace(event) => self.observe(id, event),
@@ -280,17 +285,17 @@ impl Cluster {
         let disk = self.nodes[message.from.node.0 as usize - 1].disk.as_ref();
         let (from, term) = (message.from, message.term);
         match &message.body {
-            Body::Ballot {
-                pre: false,
+            Body::VoteResponse {
+                is_pre_vote: false,
                 granted: true,
                 ..
             } => {
                 let is_synced = disk.is_some_and(|disk| disk.has_voted(term, message.to.node));
-                self.checks.voted(from, term, message.to.node, is_synced);
+                self.checker.on_vote(from, term, message.to.node, is_synced);
             }
             Body::Report(report) => {
-                let is_stored = disk.is_some_and(|disk| disk.stores(report.stored));
-                self.checks.reported(from, report.stored, is_stored);
+                let is_stored = disk.is_some_and(|disk| disk.is_durable(report.stored));
+                self.checker.on_report(from, report.stored, is_stored);
             }
             _ => {}
         }
@@ -298,21 +303,28 @@ impl Cluster {
     }
 
     fn reply(&mut self, id: NodeId, request: RequestId, outcome: Outcome) {
-        let Some((_, asked)) = self.asked.remove(&request) else {
+        let Some((_, kind)) = self.pending.remove(&request) else {
             return self
-                .checks
-                .violate("answered twice", format!("request {request} at {id}"));
+                .checker
+                .add_violation("answered twice", format!("request {request} at {id}"));
         };
-        match (asked, &outcome) {
-            (Asked::Write(write), Outcome::Done { reply, at }) => {
-                self.checks.acknowledge(write, reply, *at)
+        match (kind, &outcome) {
+            (RequestKind::Write(write), Outcome::Done { reply, at }) => {
+                self.checker.on_acknowledge(write, reply, *at)
             }
-            (Asked::Write(write), Outcome::NotLeader(_) | Outcome::Refused(_)) => {
-                self.checks.refuse(write)
+            (RequestKind::Write(write), Outcome::NotLeader(_) | Outcome::Rejected(_)) => {
+                self.checker.on_reject(write)
             }
-            (Asked::Read { floor, is_strong }, Outcome::Read { index, .. }) => {
+            (
+                RequestKind::Read {
+                    min_read_index,
+                    is_strong,
+                },
+                Outcome::Read { index, .. },
+            ) => {
                 if let Some(disk) = &self.nodes[id.0 as usize - 1].disk {
-                    self.checks.read(id, floor, *index, disk.state(), is_strong);
+                    self.checker
+                        .on_read(id, min_read_index, *index, disk.state(), is_strong);
                 }
             }
             _ => {}
@@ -321,14 +333,14 @@ impl Cluster {
     }
 
     fn destroy(&mut self, id: NodeId) {
-        let node = self.at(id);
+        let node = self.node_mut(id);
         let Some(disk) = node.disk.take() else {
             return;
         };
-        node.buried = node.buried.max(Some(disk.me().incarnation));
-        node.range = None;
-        let mirror = std::mem::take(&mut self.at(id).mirror);
-        self.checks.destroyed(disk.me(), &mirror);
+        node.tombstone = node.tombstone.max(Some(disk.me().incarnation));
+        node.replica = None;
+        let shadow = std::mem::take(&mut self.node_mut(id).shadow);
+        self.checker.on_destroy(disk.me(), &shadow);
         self.forget_requests(id);
     }
 
@@ -339,68 +351,70 @@ impl Cluster {
             ..
         } = event
         {
-            let mirror = &self.nodes[id.0 as usize - 1].mirror;
-            self.checks.elected_by_flagged(term, mirror);
+            let shadow = &self.nodes[id.0 as usize - 1].shadow;
+            self.checker.on_flagged_election(term, shadow);
         }
-        if self.records_events {
+        if self.is_tracing {
             self.events.push((id, event));
         }
     }
 
     fn forget_requests(&mut self, id: NodeId) {
-        self.asked.retain(|_, (node, _)| *node != id);
+        self.pending.retain(|_, (node, _)| *node != id);
     }
 
-    /// Delivers a message to its node, which begins a replica if a leader wants one there.
-    pub(super) fn hear(&mut self, message: Message) {
+    /// Delivers a message. A node without a replica creates one if the message is a leader's append or snapshot chunk.
+    pub(super) fn receive(&mut self, message: Message) {
         let (options, to) = (self.options.clone(), message.to);
-        let node = self.at(to.node);
+        let node = self.node_mut(to.node);
         if !node.is_up {
             return;
         }
-        let begins = matches!(message.body, Body::Append(_) | Body::Chunk(_));
-        let was_buried = node.buried.is_some_and(|buried| to.incarnation <= buried);
-        if node.disk.is_none() && was_buried {
-            if let Some(gone) = message.answer_of_one_gone() {
-                self.send(gone);
+        let creates_replica = matches!(message.body, Body::Append(_) | Body::SnapshotPart(_));
+        let was_destroyed = node
+            .tombstone
+            .is_some_and(|tombstone| to.incarnation <= tombstone);
+        if node.disk.is_none() && was_destroyed {
+            if let Some(response) = message.response_if_destroyed() {
+                self.send(response);
             }
             return;
         }
-        if node.disk.is_none() && begins {
-            let seed = self.draw_seed(to.node);
-            let range = Replica::empty(RANGE, to, options, seed);
-            self.settle_in(to, Configuration::unknown(), range);
+        if node.disk.is_none() && creates_replica {
+            let seed = self.next_seed(to.node);
+            let replica = Replica::empty(RANGE, to, options, seed);
+            self.add_replica(to, Configuration::unknown(), replica);
         }
         self.step(to.node, Input::Message(message));
     }
 
-    /// Ends a process or a machine. `more` items that its log was about to keep are kept all the same.
-    pub(super) fn end(&mut self, id: NodeId, power: bool, more: usize) {
-        let node = self.at(id);
+    /// Simulates a process crash or a power loss. Up to `extra` more log items survive than are guaranteed to.
+    pub(super) fn stop(&mut self, id: NodeId, is_power_loss: bool, extra: usize) {
+        let node = self.node_mut(id);
         if !node.is_up {
             return;
         }
         node.is_up = false;
-        node.range = None;
+        node.replica = None;
         if let Some(disk) = &mut node.disk {
-            if power {
-                disk.lose_power(more);
+            if is_power_loss {
+                disk.lose_power(extra);
             } else {
-                disk.kill(more);
+                disk.kill(extra);
             }
         }
         self.forget_requests(id);
     }
 
     pub(super) fn start(&mut self, id: NodeId) {
-        let seed = self.draw_seed(id);
+        let seed = self.next_seed(id);
         let options = self.options.clone();
-        let node = self.at(id);
+        let node = self.node_mut(id);
         if node.is_up {
             return;
         }
         node.is_up = true;
-        node.is_held = false;
+        node.is_stalled = false;
         let Some(disk) = &node.disk else {
             return;
         };
@@ -409,37 +423,39 @@ impl Cluster {
             .entries
             .iter()
             .map(|entry| (entry.id(), entry.time_ms));
-        node.mirror = Mirror::recovered(
-            recovered.before,
+        node.shadow = ShadowLog::recovered(
+            recovered.base,
             entries,
             recovered.applied.index,
             recovered.state,
         );
-        node.range = Some(Replica::restore(recovered, options, seed));
+        node.replica = Some(Replica::restore(recovered, options, seed));
     }
 
-    /// Does one job of a disk; returns whether there was anything to do.
-    pub(super) fn work(&mut self, id: NodeId, what: Job) -> bool {
+    /// Runs one job on a node's disk. Returns whether the disk had work to do.
+    pub(super) fn run_disk_job(&mut self, id: NodeId, job: DiskJob) -> bool {
         let term = self.nodes[id.0 as usize - 1]
-            .range
+            .replica
             .as_ref()
             .map_or(0, Replica::term);
         let node = &mut self.nodes[id.0 as usize - 1];
-        let (Some(disk), false, true) = (&mut node.disk, node.is_held, node.range.is_some()) else {
+        let (Some(disk), false, true) = (&mut node.disk, node.is_stalled, node.replica.is_some())
+        else {
             return false;
         };
-        if disk.is_idle() && !matches!(what, Job::Flush(_)) {
+        if disk.is_idle() && !matches!(job, DiskJob::Flush(_)) {
             return false;
         }
-        let checks = &mut self.checks;
-        let inputs: Vec<Input> = match what {
-            Job::Write => disk.write().into_iter().collect(),
-            Job::Sync => disk.sync(),
-            Job::Answer => disk.answer().into_iter().collect(),
-            Job::Flush(keep) => disk.flush(keep),
-            Job::Apply => {
-                let applied =
-                    disk.work(|entry, state, reply| checks.applied(id, entry, state, reply, term));
+        let checker = &mut self.checker;
+        let inputs: Vec<Input> = match job {
+            DiskJob::Write => disk.write().into_iter().collect(),
+            DiskJob::Sync => disk.sync(),
+            DiskJob::Respond => disk.next_response().into_iter().collect(),
+            DiskJob::Flush(keep) => disk.flush(keep),
+            DiskJob::Apply => {
+                let applied = disk.run_task(|entry, state, reply| {
+                    checker.on_apply(id, entry, state, reply, term)
+                });
                 applied.into_iter().collect()
             }
         };
@@ -447,8 +463,8 @@ impl Cluster {
             .iter()
             .any(|input| matches!(input, Input::SnapshotInstalled { .. }))
         {
-            checks.installed(id, disk.state());
-            node.mirror.replaced();
+            checker.on_install(id, disk.state());
+            node.shadow.finish_install();
         }
         for input in inputs {
             self.step(id, input);
@@ -457,12 +473,12 @@ impl Cluster {
     }
 }
 
-/// A job of a disk.
+/// A unit of work for a simulated disk.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Job {
+pub(super) enum DiskJob {
     Write,
     Sync,
     Apply,
-    Answer,
+    Respond,
     Flush(u64),
 }

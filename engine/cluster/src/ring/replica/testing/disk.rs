@@ -1,8 +1,8 @@
-//! One replica's storage: a log whose records are appended, then written, then synced, and a state that
-//! is in memory until it is flushed.
+//! One replica's simulated storage: a log whose records are appended, then written, then synced, and a state that stays in
+//! memory until it is flushed.
 //!
-//! It promises what the real store does: a killed process loses what was not written, a machine that loses power what
-//! was not synced. A log that is opened again is synced first.
+//! The guarantees are the real store's: a process crash loses unwritten data, and a power loss unsynced data. A reopened
+//! log is synced first.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,32 +15,31 @@ use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, Term};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::message::SnapshotHead;
-use crate::ring::replica::Recovered;
+use crate::ring::replica::RecoveredReplica;
 use trilith_redis::command::Reply;
 use trilith_store::ranges::LoggedEntries;
 
-/// When an append is durable, as `appendfsync` has it.
+/// The point at which an append counts as durable, as set by `appendfsync`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::ring::replica) enum Policy {
-    /// Once it is synced.
+pub(in crate::ring::replica) enum FsyncPolicy {
+    /// Durable once synced.
     Always,
-    /// Once it is written, unless the append asks to be synced.
+    /// Durable once written, unless the append requests a sync.
     EverySecond,
 }
 
-/// Entries that were written to the lost-writes file, and the last that both logs have.
-pub(in crate::ring::replica) type Lost = (Vec<Arc<Entry>>, LogId);
+/// Entries written to the lost-writes file, and the last entry that the replica's and the leader's logs share.
+pub(in crate::ring::replica) type LostEntries = (Vec<Arc<Entry>>, LogId);
 
-/// The contents of a log.
 #[derive(Clone, Debug)]
-struct Image {
+struct LogImage {
     state: HardState,
-    before: LogId,
+    base: LogId,
     entries: VecDeque<Arc<Entry>>,
 }
 
 #[derive(Clone, Debug)]
-enum Item {
+enum LogItem {
     Append {
         append: u64,
         records: Vec<Record>,
@@ -54,56 +53,56 @@ enum Item {
 }
 
 #[derive(Clone, Debug)]
-enum Work {
+enum StateTask {
     Apply(Vec<Arc<Entry>>),
     Digest(Index),
-    /// The state is about to be replaced: what follows is applied on the new one.
+    /// A snapshot is about to replace the state. Later tasks run on the new state.
     Installing,
 }
 
-/// See the module.
+/// An in-memory model of a replica's log, state and snapshots.
 #[derive(Clone, Debug)]
 pub(in crate::ring::replica) struct Disk {
     me: Member,
-    policy: Policy,
-    /// Break rule 13: install a snapshot over what is there.
-    merge: bool,
-    synced: Image,
+    policy: FsyncPolicy,
+    /// Breaks rule 13 by merging a snapshot into the existing state.
+    merges_snapshots: bool,
+    synced: LogImage,
     flushed: State,
-    lost: Vec<Lost>,
-    /// Items that are not synced; the first `written` have been written.
-    queue: VecDeque<Item>,
+    lost: Vec<LostEntries>,
+    /// Unsynced items, of which the first `written` have been written.
+    queue: VecDeque<LogItem>,
     written: usize,
-    told: u64,
+    reported_durable: u64,
     state: State,
-    work: VecDeque<Work>,
+    tasks: VecDeque<StateTask>,
     snapshots: BTreeMap<u64, State>,
-    /// The id of the incoming snapshot, its parts so far, and whether the last is among them.
-    parts: Option<(u64, Vec<Bytes>, bool)>,
+    /// The incoming snapshot: its id, the parts received so far, and whether it is complete.
+    incoming: Option<(u64, Vec<Bytes>, bool)>,
     /// The entries that were applied since the process started or the state was replaced.
     retained: BTreeMap<Index, Arc<Entry>>,
-    /// The entry before those.
-    retained_after: LogId,
-    answers: VecDeque<Input>,
-    /// Misuses of the log or of snapshots that were noticed.
-    faults: Vec<String>,
+    /// The entry that precedes `retained`.
+    retained_base: LogId,
+    responses: VecDeque<Input>,
+    /// Detected misuses of the log or of snapshots.
+    violations: Vec<String>,
 }
 
-impl Image {
-    fn take(&mut self, record: &Record) -> Result<(), String> {
+impl LogImage {
+    fn apply(&mut self, record: &Record) -> Result<(), String> {
         match record {
             Record::HardState(state) => self.state = *state,
             Record::Truncate(from) => self.truncate(*from),
             Record::Entry(entry) => {
-                let place = entry.index.checked_sub(self.before.index + 1);
-                let place = place.map_or(usize::MAX, |place| place as usize);
-                if place > self.entries.len() {
+                let position = entry.index.checked_sub(self.base.index + 1);
+                let position = position.map_or(usize::MAX, |position| position as usize);
+                if position > self.entries.len() {
                     return Err(format!("entry {} leaves a gap in the log", entry.id()));
                 }
-                if place == self.entries.len() {
+                if position == self.entries.len() {
                     self.entries.push_back(Arc::clone(entry));
                 } else {
-                    self.entries[place] = Arc::clone(entry);
+                    self.entries[position] = Arc::clone(entry);
                 }
             }
         }
@@ -111,8 +110,8 @@ impl Image {
     }
 
     fn truncate(&mut self, from: Index) {
-        let kept = from.saturating_sub(self.before.index + 1) as usize;
-        self.entries.truncate(kept);
+        let len = from.saturating_sub(self.base.index + 1) as usize;
+        self.entries.truncate(len);
     }
 }
 
@@ -120,32 +119,32 @@ impl Disk {
     pub(super) fn new(
         me: Member,
         configuration: Configuration,
-        policy: Policy,
-        merge: bool,
+        policy: FsyncPolicy,
+        merges_snapshots: bool,
     ) -> Self {
         let state = State::new(configuration);
         Self {
             me,
             policy,
-            merge,
-            synced: Image {
+            merges_snapshots,
+            synced: LogImage {
                 state: HardState::default(),
-                before: LogId::default(),
+                base: LogId::default(),
                 entries: VecDeque::new(),
             },
             flushed: state.clone(),
             lost: Vec::new(),
             queue: VecDeque::new(),
             written: 0,
-            told: 0,
+            reported_durable: 0,
             state,
-            work: VecDeque::new(),
+            tasks: VecDeque::new(),
             snapshots: BTreeMap::new(),
-            parts: None,
+            incoming: None,
             retained: BTreeMap::new(),
-            retained_after: LogId::default(),
-            answers: VecDeque::new(),
-            faults: Vec::new(),
+            retained_base: LogId::default(),
+            responses: VecDeque::new(),
+            violations: Vec::new(),
         }
     }
 
@@ -157,40 +156,39 @@ impl Disk {
         &self.state
     }
 
-    pub(in crate::ring::replica) fn lost(&self) -> &[Lost] {
+    pub(in crate::ring::replica) fn lost(&self) -> &[LostEntries] {
         &self.lost
     }
 
-    pub(super) fn take_faults(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.faults)
+    pub(super) fn take_violations(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.violations)
     }
 
-    /// Whether the synced log has this vote.
+    /// Whether the synced hard state has this vote, or a later term.
     pub(super) fn has_voted(&self, term: Term, candidate: NodeId) -> bool {
         let state = self.synced.state;
         state.term > term || (state.term == term && state.vote == Some(candidate))
     }
 
-    /// Whether the entry at an index is stored, as durably as `appendfsync` asks for.
-    pub(super) fn stores(&self, index: Index) -> bool {
-        let synced = self.synced.before.index + self.synced.entries.len() as u64;
-        let holds =
+    /// Whether the entry at `index` is as durable as `appendfsync` requires.
+    pub(super) fn is_durable(&self, index: Index) -> bool {
+        let synced = self.synced.base.index + self.synced.entries.len() as u64;
+        let is_entry =
             |record: &Record| matches!(record, Record::Entry(entry) if entry.index == index);
         index <= synced
-            || self.policy == Policy::EverySecond
+            || self.policy == FsyncPolicy::EverySecond
                 && self.queue.iter().take(self.written).any(|item| match item {
-                    Item::Append { records, .. } => records.iter().any(holds),
-                    Item::Install { head, .. } => head.at.index >= index,
+                    LogItem::Append { records, .. } => records.iter().any(is_entry),
+                    LogItem::Install { head, .. } => head.at.index >= index,
                 })
     }
 
-    /// Whether nothing is under way.
     pub(super) fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.work.is_empty() && self.answers.is_empty()
+        self.queue.is_empty() && self.tasks.is_empty() && self.responses.is_empty()
     }
 
     pub(super) fn append(&mut self, append: u64, records: Vec<Record>, synced: bool) {
-        self.queue.push_back(Item::Append {
+        self.queue.push_back(LogItem::Append {
             append,
             records,
             synced,
@@ -198,40 +196,39 @@ impl Disk {
     }
 
     pub(super) fn apply(&mut self, entries: Vec<Arc<Entry>>) {
-        self.work.push_back(Work::Apply(entries));
+        self.tasks.push_back(StateTask::Apply(entries));
     }
 
     pub(super) fn digest(&mut self, at: Index) {
-        self.work.push_back(Work::Digest(at));
+        self.tasks.push_back(StateTask::Digest(at));
     }
 
-    /// Corrupts the applied state.
-    pub(super) fn rot(&mut self, way: u64) {
-        self.state.rot(way);
+    pub(super) fn corrupt_state(&mut self, mask: u64) {
+        self.state.corrupt(mask);
     }
 
-    pub(super) fn write_lost(&mut self, entries: Vec<Arc<Entry>>, behind: LogId) {
-        self.lost.push((entries, behind));
+    pub(super) fn write_lost(&mut self, entries: Vec<Arc<Entry>>, last_common: LogId) {
+        self.lost.push((entries, last_common));
     }
 
     pub(super) fn snapshot_open(&mut self, id: u64) {
         let state = self.state.clone();
         let (at, time_ms) = (state.at, state.time_ms);
         self.snapshots.insert(id, state);
-        self.answers
+        self.responses
             .push_back(Input::SnapshotOpened { id, at, time_ms });
     }
 
     pub(super) fn snapshot_read(&mut self, id: u64, number: u64) {
         if let Some(state) = self.snapshots.get(&id) {
-            let (bytes, last) = state.part(number);
-            let answer = Input::SnapshotRead {
+            let (bytes, last) = state.snapshot_part(number);
+            let response = Input::SnapshotRead {
                 id,
                 number,
                 bytes,
                 last,
             };
-            self.answers.push_back(answer);
+            self.responses.push_back(response);
         }
     }
 
@@ -240,88 +237,96 @@ impl Disk {
     }
 
     pub(super) fn read_log(&mut self, request: LogRequest, retains_log: bool) {
-        let before = match self.retained.get(&(request.from - 1)) {
+        let previous = match self.retained.get(&(request.from - 1)) {
             Some(entry) => entry.id(),
-            None => self.retained_after,
+            None => self.retained_base,
         };
         let entries = self.retained.range(request.from..=request.upto).take(3);
         let entries: Vec<_> = entries.map(|(_, entry)| Arc::clone(entry)).collect();
-        let is_there = before.index + 1 == request.from && !entries.is_empty();
-        let found = (is_there && (retains_log || request.is_required)).then_some(LoggedEntries {
-            term_before: before.term,
-            entries,
-        });
-        self.answers.push_back(Input::LogRead { request, found });
+        let is_available = previous.index + 1 == request.from && !entries.is_empty();
+        let found =
+            (is_available && (retains_log || request.is_required)).then_some(LoggedEntries {
+                term_before: previous.term,
+                entries,
+            });
+        self.responses.push_back(Input::LogRead { request, found });
     }
 
     pub(super) fn chunk_store(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
-        if number == 0 && self.parts.as_ref().is_none_or(|parts| parts.0 != id) {
-            self.parts = Some((id, Vec::new(), false));
+        if number == 0
+            && self
+                .incoming
+                .as_ref()
+                .is_none_or(|incoming| incoming.0 != id)
+        {
+            self.incoming = Some((id, Vec::new(), false));
         }
         let mut next = Some(0);
-        if let Some((_, parts, is_complete)) = self.parts.as_mut().filter(|parts| parts.0 == id) {
+        if let Some((_, parts, is_complete)) = self.incoming.as_mut().filter(|parts| parts.0 == id)
+        {
             if number == parts.len() as u64 {
                 parts.push(bytes);
                 *is_complete = last;
             }
             next = (!*is_complete).then_some(parts.len() as u64);
         }
-        self.answers.push_back(Input::ChunkStored { id, next });
+        self.responses.push_back(Input::PartStored { id, next });
     }
 
     pub(super) fn discard_chunks(&mut self) {
-        self.parts = None;
+        self.incoming = None;
     }
 
     pub(super) fn install(&mut self, head: SnapshotHead, state: HardState) {
-        let (id, parts, is_complete) = self.parts.take().unwrap_or_default();
+        let (id, parts, is_complete) = self.incoming.take().unwrap_or_default();
         if id != head.id || !is_complete {
-            let fault = format!("snapshot {} is installed without its parts", head.id);
-            self.faults.push(fault);
+            let violation = format!("snapshot {} is installed without its parts", head.id);
+            self.violations.push(violation);
         }
-        self.queue.push_back(Item::Install { head, state, parts });
-        self.work.push_back(Work::Installing);
+        self.queue
+            .push_back(LogItem::Install { head, state, parts });
+        self.tasks.push_back(StateTask::Installing);
     }
 
-    /// The next answer to an effect on a snapshot.
-    pub(super) fn answer(&mut self) -> Option<Input> {
-        self.answers.pop_front()
+    /// Takes the next response to a snapshot effect or a log read.
+    pub(super) fn next_response(&mut self) -> Option<Input> {
+        self.responses.pop_front()
     }
 
-    /// Applies the next batch.
-    pub(super) fn work(
+    /// Runs the next task: applies a batch of entries, or computes a digest.
+    pub(super) fn run_task(
         &mut self,
-        mut applied: impl FnMut(&Entry, &State, Option<&Reply>),
+        mut on_apply: impl FnMut(&Entry, &State, Option<&Reply>),
     ) -> Option<Input> {
-        // Like a driver, it reports a snapshot before it applies more. The leader could otherwise forget the
+        // Like the driver, report an opened snapshot before applying more. The leader could otherwise discard the
         // configuration at the snapshot's index.
-        let is_opened = |answer: &Input| matches!(answer, Input::SnapshotOpened { .. });
-        if self.answers.iter().any(is_opened) {
+        let is_opened = |response: &Input| matches!(response, Input::SnapshotOpened { .. });
+        if self.responses.iter().any(is_opened) {
             return None;
         }
-        let entries = match self.work.front()? {
-            Work::Apply(entries) => entries.clone(),
-            Work::Digest(at) => {
+        let entries = match self.tasks.front()? {
+            StateTask::Apply(entries) => entries.clone(),
+            StateTask::Digest(at) => {
                 let (at, digest) = (*at, self.state.digest());
-                self.work.pop_front();
-                return Some(Input::Digested {
+                self.tasks.pop_front();
+                return Some(Input::DigestComputed {
                     at,
                     digest,
                     next: Bytes::new(),
                 });
             }
-            Work::Installing => return None,
+            StateTask::Installing => return None,
         };
-        self.work.pop_front();
+        self.tasks.pop_front();
         let mut replies = Vec::new();
         for entry in &entries {
             if entry.index != self.state.at.index + 1 {
-                let fault = format!("{} is applied behind {}", entry.id(), self.state.at);
-                self.faults.push(fault);
+                let violation = format!("{} is applied after {}", entry.id(), self.state.at);
+                self.violations.push(violation);
             }
             let reply = self.state.apply(entry);
             self.retained.insert(entry.index, Arc::clone(entry));
-            applied(entry, &self.state, reply.as_ref());
+            on_apply(entry, &self.state, reply.as_ref());
             replies.extend(reply.map(|reply| (entry.index, reply)));
         }
         Some(Input::Applied {
@@ -330,169 +335,168 @@ impl Disk {
         })
     }
 
-    /// Writes the next item of the log; reports the appends that are durable by that.
+    /// Writes the next log item, and reports the appends that this makes durable.
     pub(super) fn write(&mut self) -> Option<Input> {
         if self.written < self.queue.len() {
             self.written += 1;
         }
-        self.settled()
+        self.report_written()
     }
 
-    fn settled(&mut self) -> Option<Input> {
+    fn report_written(&mut self) -> Option<Input> {
         let mut upto = 0;
         for item in self.queue.iter().take(self.written) {
             match item {
-                Item::Append {
+                LogItem::Append {
                     append,
                     synced: false,
                     ..
-                } if self.policy == Policy::EverySecond => {
+                } if self.policy == FsyncPolicy::EverySecond => {
                     upto = *append;
                 }
                 _ => break,
             }
         }
-        self.tell(upto)
+        self.report_durable(upto)
     }
 
-    fn tell(&mut self, upto: u64) -> Option<Input> {
-        (upto > self.told).then(|| {
-            self.told = upto;
-            Input::Settled { append: upto }
+    fn report_durable(&mut self, upto: u64) -> Option<Input> {
+        (upto > self.reported_durable).then(|| {
+            self.reported_durable = upto;
+            Input::Persisted { append: upto }
         })
     }
 
-    /// Syncs what has been written, and installs the snapshots among it.
+    /// Syncs the written items, and installs the snapshots among them.
     pub(super) fn sync(&mut self) -> Vec<Input> {
-        let mut answers = Vec::new();
-        let mut upto = self.told;
+        let mut responses = Vec::new();
+        let mut upto = self.reported_durable;
         while self.written > 0 {
             self.written -= 1;
             match self.queue.pop_front() {
-                Some(Item::Append {
+                Some(LogItem::Append {
                     append, records, ..
                 }) => {
                     upto = append;
-                    self.keep(&records);
+                    self.persist(&records);
                 }
-                Some(Item::Install { head, state, parts }) => {
-                    answers.extend(self.tell(upto));
-                    answers.push(Input::SnapshotInstalled { id: head.id });
-                    self.replace(head, state, &parts);
+                Some(LogItem::Install { head, state, parts }) => {
+                    responses.extend(self.report_durable(upto));
+                    responses.push(Input::SnapshotInstalled { id: head.id });
+                    self.replace_state(head, state, &parts);
                 }
                 None => break,
             }
         }
-        answers.extend(self.tell(upto));
-        answers
+        responses.extend(self.report_durable(upto));
+        responses
     }
 
-    fn keep(&mut self, records: &[Record]) {
+    fn persist(&mut self, records: &[Record]) {
         for record in records {
-            if let Err(fault) = self.synced.take(record) {
-                self.faults.push(fault);
+            if let Err(violation) = self.synced.apply(record) {
+                self.violations.push(violation);
             }
         }
     }
 
-    fn replace(&mut self, head: SnapshotHead, state: HardState, parts: &[Bytes]) {
-        // Work from before the snapshot is dropped, as the state is replaced.
-        while let Some(work) = self.work.pop_front() {
-            if matches!(work, Work::Installing) {
+    fn replace_state(&mut self, head: SnapshotHead, state: HardState, parts: &[Bytes]) {
+        // Drop the tasks from before the snapshot, because it replaces the state.
+        while let Some(task) = self.tasks.pop_front() {
+            if matches!(task, StateTask::Installing) {
                 break;
             }
         }
-        self.state.install(parts.iter(), self.merge);
+        self.state.install(parts.iter(), self.merges_snapshots);
         self.state.at = head.at;
         self.state.time_ms = head.time_ms;
         self.state.configuration = (head.configured_at, head.configuration);
-        (self.retained, self.retained_after) = (BTreeMap::new(), head.at);
+        (self.retained, self.retained_base) = (BTreeMap::new(), head.at);
         self.flushed = self.state.clone();
-        self.synced = Image {
+        self.synced = LogImage {
             state,
-            before: head.at,
+            base: head.at,
             entries: VecDeque::new(),
         };
     }
 
-    /// Writes the applied state into the store's own files; drops the log up to there, except for the last `keep`
-    /// entries.
+    /// Persists the applied state, and drops the applied entries from the log, except for the last `keep`.
     pub(super) fn flush(&mut self, keep: u64) -> Vec<Input> {
         if self
             .queue
             .iter()
-            .any(|item| matches!(item, Item::Install { .. }))
+            .any(|item| matches!(item, LogItem::Install { .. }))
         {
             return Vec::new();
         }
         self.written = self.queue.len();
-        let mut answers = self.sync();
+        let mut responses = self.sync();
         self.flushed = self.state.clone();
         let upto = self.flushed.at.index;
         while let Some(first) = self.synced.entries.front()
             && first.index.saturating_add(keep) <= upto
         {
-            self.synced.before = first.id();
+            self.synced.base = first.id();
             self.synced.entries.pop_front();
         }
-        answers.push(Input::Flushed { upto });
-        answers
+        responses.push(Input::Flushed { upto });
+        responses
     }
 
-    /// Ends the process: written items stay, and `more` of those that were about to be written.
-    pub(super) fn kill(&mut self, more: usize) {
-        let kept = (self.written + more).min(self.queue.len());
-        self.cut(kept);
+    /// Simulates a process crash. Written items survive, as do up to `extra` unwritten ones.
+    pub(super) fn kill(&mut self, extra: usize) {
+        let surviving = (self.written + extra).min(self.queue.len());
+        self.crash(surviving);
     }
 
-    /// Ends the machine: synced items stay, and `more` of those that were about to be synced.
-    pub(super) fn lose_power(&mut self, more: usize) {
-        self.cut(more.min(self.written));
-        if self.policy == Policy::EverySecond {
-            self.synced.state.amnesiac = true;
+    /// Simulates a power loss. Synced items survive, as do up to `extra` that were written but not synced.
+    pub(super) fn lose_power(&mut self, extra: usize) {
+        self.crash(extra.min(self.written));
+        if self.policy == FsyncPolicy::EverySecond {
+            self.synced.state.flagged = true;
         }
     }
 
-    fn cut(&mut self, kept: usize) {
+    fn crash(&mut self, surviving: usize) {
         let mut queue = std::mem::take(&mut self.queue);
-        queue.truncate(kept);
+        queue.truncate(surviving);
         for item in queue {
             match item {
-                Item::Append { records, .. } => self.keep(&records),
-                Item::Install { .. } => break,
+                LogItem::Append { records, .. } => self.persist(&records),
+                LogItem::Install { .. } => break,
             }
         }
         self.written = 0;
-        self.told = 0;
+        self.reported_durable = 0;
         self.state = self.flushed.clone();
-        self.work.clear();
+        self.tasks.clear();
         self.snapshots.clear();
-        if let Some((_, parts, is_complete)) = &mut self.parts {
-            // Only full tables survive.
+        if let Some((_, parts, is_complete)) = &mut self.incoming {
+            // Only completed SSTables survive.
             parts.truncate(parts.len() / 2);
             *is_complete = false;
         }
-        (self.retained, self.retained_after) = (BTreeMap::new(), self.state.at);
-        self.answers.clear();
+        (self.retained, self.retained_base) = (BTreeMap::new(), self.state.at);
+        self.responses.clear();
     }
 
-    /// What a restart finds.
-    pub(super) fn recover(&self, range: RangeId) -> Recovered {
+    /// Returns the state that a restart recovers.
+    pub(super) fn recover(&self, range: RangeId) -> RecoveredReplica {
         let newer = self
             .synced
             .entries
             .iter()
             .filter(|entry| entry.index > self.state.configuration.0)
             .filter_map(|entry| Some((entry.index, entry.configuration()?)));
-        let known = std::iter::once(self.state.configuration.clone());
-        Recovered {
+        let applied = std::iter::once(self.state.configuration.clone());
+        RecoveredReplica {
             range,
             me: self.me,
             state: self.synced.state,
-            configurations: known.chain(newer).collect(),
+            configurations: applied.chain(newer).collect(),
             applied: self.state.at,
             applied_time_ms: self.state.time_ms,
-            before: self.synced.before,
+            base: self.synced.base,
             entries: self.synced.entries.iter().cloned().collect(),
         }
     }

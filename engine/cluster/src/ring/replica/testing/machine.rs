@@ -1,4 +1,4 @@
-//! A state small enough to be compared in full at every step: lists that commands append to and clear.
+//! A state machine small enough to compare in full at every step: lists that commands append to and clear.
 //!
 //! The state at an index is a pure function of the entries up to there, time and seed included: two replicas hold the
 //! same state if, and only if, they applied the same entries.
@@ -12,15 +12,15 @@ use crate::ring::ids::{Index, LogId};
 use crate::ring::membership::Configuration;
 use trilith_redis::command::Reply;
 
-/// Identifies a write, over a whole run.
+/// A write's id, unique within a run.
 pub(in crate::ring::replica) type WriteId = u64;
 
 /// A client's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::ring::replica) enum Command {
-    /// Append the write's id to a list; answers with its length.
+    /// Appends the write's id to a list, and replies with the new length.
     Push(u8),
-    /// Remove a list; answers with the length that it had.
+    /// Removes a list, and replies with its former length.
     Clear(u8),
 }
 
@@ -44,7 +44,7 @@ impl Command {
     }
 }
 
-/// The write that an entry carries.
+/// Returns the id of the write in an entry, if any.
 pub(super) fn write_of(entry: &Entry) -> Option<WriteId> {
     match &entry.content {
         Content::Command(payload) => Some(Command::decode(payload).1),
@@ -52,11 +52,11 @@ pub(super) fn write_of(entry: &Entry) -> Option<WriteId> {
     }
 }
 
-/// A list: its length, and a number that depends on everything in it.
+/// A list, reduced to its length and a checksum of its elements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct List {
     length: u64,
-    sum: u64,
+    checksum: u64,
 }
 
 /// The state of one replica.
@@ -64,12 +64,12 @@ struct List {
 pub(in crate::ring::replica) struct State {
     /// The last entry applied.
     pub(super) at: LogId,
-    /// That entry's time.
+    /// The timestamp of the last entry applied.
     pub(super) time_ms: u64,
-    /// The newest configuration at or before it.
+    /// The newest applied configuration, and its index.
     pub(super) configuration: (Index, Configuration),
-    /// Depends on every entry applied.
-    history: u64,
+    /// A hash of all entries applied.
+    history_hash: u64,
     lists: BTreeMap<u8, List>,
 }
 
@@ -79,7 +79,7 @@ fn mix(a: u64, b: u64) -> u64 {
     mixed ^ (mixed >> 29)
 }
 
-/// A number that two entries share only if they are equal, as far as a test cares.
+/// Hashes an entry. Tests assume that there are no collisions.
 pub(super) fn fingerprint(entry: &Entry) -> u64 {
     let content = match &entry.content {
         Content::Empty => 1,
@@ -104,7 +104,7 @@ impl State {
             at: LogId::default(),
             time_ms: 0,
             configuration: (0, configuration),
-            history: 0,
+            history_hash: 0,
             lists: BTreeMap::new(),
         }
     }
@@ -113,7 +113,7 @@ impl State {
     pub(super) fn apply(&mut self, entry: &Entry) -> Option<Reply> {
         self.at = entry.id();
         self.time_ms = entry.time_ms;
-        self.history = mix(self.history, fingerprint(entry));
+        self.history_hash = mix(self.history_hash, fingerprint(entry));
         match &entry.content {
             Content::Empty => None,
             Content::Configuration(_) => {
@@ -130,27 +130,27 @@ impl State {
             Command::Push(name) => {
                 let list = self.lists.entry(name).or_default();
                 list.length += 1;
-                list.sum = mix(list.sum, write);
+                list.checksum = mix(list.checksum, write);
                 Reply::Int(list.length as i64)
             }
             Command::Clear(name) => {
-                let had = self.lists.remove(&name).unwrap_or_default();
-                Reply::Int(had.length as i64)
+                let removed = self.lists.remove(&name).unwrap_or_default();
+                Reply::Int(removed.length as i64)
             }
         }
     }
 
-    /// A number that two states share only if they are equal, as far as a test cares.
+    /// Hashes the state. Tests assume that there are no collisions.
     pub(super) fn digest(&self) -> u64 {
         let lists = self.lists.iter();
-        lists.fold(self.history, |sum, (&name, list)| {
-            mix(mix(mix(sum, name.into()), list.length), list.sum)
+        lists.fold(self.history_hash, |sum, (&name, list)| {
+            mix(mix(mix(sum, name.into()), list.length), list.checksum)
         })
     }
 
-    /// Corrupts the state, for each `way` to another one.
-    pub(super) fn rot(&mut self, way: u64) {
-        self.lists.entry(0).or_default().sum ^= way;
+    /// Corrupts the state, differently for each `mask`.
+    pub(super) fn corrupt(&mut self, mask: u64) {
+        self.lists.entry(0).or_default().checksum ^= mask;
     }
 
     /// The length of a list.
@@ -158,33 +158,33 @@ impl State {
         self.lists.get(&list).map_or(0, |list| list.length)
     }
 
-    /// A part of a snapshot, and whether it is the last: first what comes before the lists, then one list each.
-    pub(super) fn part(&self, number: u64) -> (Bytes, bool) {
+    /// Returns a snapshot part, and whether it is the last. Part 0 is the history hash, and each further part is one list.
+    pub(super) fn snapshot_part(&self, number: u64) -> (Bytes, bool) {
         let last = number as usize >= self.lists.len();
         if number == 0 {
-            return (self.history.to_be_bytes().to_vec().into(), last);
+            return (self.history_hash.to_be_bytes().to_vec().into(), last);
         }
         let Some((&name, list)) = self.lists.iter().nth(number as usize - 1) else {
             return (Bytes::new(), true);
         };
         let mut bytes = vec![name];
         bytes.extend_from_slice(&list.length.to_be_bytes());
-        bytes.extend_from_slice(&list.sum.to_be_bytes());
+        bytes.extend_from_slice(&list.checksum.to_be_bytes());
         (bytes.into(), last)
     }
 
-    /// Installs a snapshot's parts; `merge` keeps what was there.
+    /// Installs a snapshot's parts. With `merge`, the existing lists are not cleared first.
     pub(super) fn install<'a>(&mut self, parts: impl Iterator<Item = &'a Bytes>, merge: bool) {
         if !merge {
             self.lists.clear();
         }
-        let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().unwrap());
+        let read_u64 = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().unwrap());
         for part in parts {
             match part.len() {
-                8 => self.history = number(part),
+                8 => self.history_hash = read_u64(part),
                 17 => {
-                    let (length, sum) = (number(&part[1..9]), number(&part[9..]));
-                    self.lists.insert(part[0], List { length, sum });
+                    let (length, checksum) = (read_u64(&part[1..9]), read_u64(&part[9..]));
+                    self.lists.insert(part[0], List { length, checksum });
                 }
                 _ => {}
             }

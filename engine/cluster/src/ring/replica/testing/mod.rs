@@ -1,15 +1,15 @@
-//! A test bench for a range: its replicas run over disks and a network that do only what a test tells them, with checks
-//! at every step. No files, no tasks, no clock: a run is a function of its calls.
+//! A deterministic test harness for one range. Its replicas run on simulated disks and a simulated network that the test
+//! controls, and invariants are checked at every step. It uses no files, tasks or real clock.
 
-mod checks;
+mod checker;
 mod cluster;
-mod direct;
+mod control;
 mod disk;
 mod machine;
 mod network;
-mod walk;
+mod random_walk;
 
 pub(super) use cluster::Cluster;
-pub(super) use disk::Policy;
+pub(super) use disk::FsyncPolicy;
 pub(super) use machine::Command;
-pub(super) use walk::{Faults, Walk};
+pub(super) use random_walk::{FaultRates, RandomWalk};

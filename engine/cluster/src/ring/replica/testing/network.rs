@@ -1,71 +1,76 @@
-//! Messages in flight, and the links that are cut.
+//! The simulated network between replicas.
 
 use std::collections::BTreeSet;
 
 use crate::ring::ids::NodeId;
 use crate::ring::message::Message;
 
-/// See the module.
+/// The messages in flight, and the links that are cut.
 #[derive(Clone, Debug, Default)]
 pub(in crate::ring::replica) struct Network {
-    flying: Vec<Message>,
-    /// Links that lose everything, by sender and receiver.
-    cut: BTreeSet<(NodeId, NodeId)>,
+    in_flight: Vec<Message>,
+    /// Links that drop every message, as (sender, receiver).
+    cut_links: BTreeSet<(NodeId, NodeId)>,
 }
 
 impl Network {
     pub(super) fn send(&mut self, message: Message) {
         if self.is_open(&message) {
-            self.flying.push(message);
+            self.in_flight.push(message);
         }
     }
 
     fn is_open(&self, message: &Message) -> bool {
-        !self.cut.contains(&(message.from.node, message.to.node))
+        !self
+            .cut_links
+            .contains(&(message.from.node, message.to.node))
     }
 
-    /// How many messages are in flight.
+    /// The number of messages in flight.
     pub(super) fn len(&self) -> usize {
-        self.flying.len()
+        self.in_flight.len()
     }
 
-    /// Removes a message, or copies it; `None` if its link is cut.
-    pub(super) fn take(&mut self, place: usize, copy: bool) -> Option<Message> {
+    /// Removes or copies the message at `position`. Returns `None` if its link is cut.
+    pub(super) fn take(&mut self, position: usize, copy: bool) -> Option<Message> {
         let message = if copy {
-            self.flying[place].clone()
+            self.in_flight[position].clone()
         } else {
-            self.flying.remove(place)
+            self.in_flight.remove(position)
         };
         self.is_open(&message).then_some(message)
     }
 
-    /// Removes all messages.
+    /// Removes all messages, and returns those whose link is not cut.
     pub(super) fn take_all(&mut self) -> Vec<Message> {
-        let mut all = std::mem::take(&mut self.flying);
-        all.retain(|message| self.is_open(message));
-        all
+        let mut messages = std::mem::take(&mut self.in_flight);
+        messages.retain(|message| self.is_open(message));
+        messages
     }
 
-    /// Loses the messages that `wanted` picks; returns how many there were.
-    pub(super) fn lose(&mut self, wanted: impl Fn(&Message) -> bool) -> usize {
-        let before = self.flying.len();
-        self.flying.retain(|message| !wanted(message));
-        before - self.flying.len()
+    /// Drops the matching messages, and returns their number.
+    pub(super) fn drop_matching(&mut self, filter: impl Fn(&Message) -> bool) -> usize {
+        let before = self.in_flight.len();
+        self.in_flight.retain(|message| !filter(message));
+        before - self.in_flight.len()
     }
 
-    /// Copies the messages that `wanted` picks.
-    pub(super) fn copies(&self, wanted: impl Fn(&Message) -> bool) -> Vec<Message> {
-        self.flying.iter().filter(|m| wanted(m)).cloned().collect()
+    pub(super) fn copy_matching(&self, filter: impl Fn(&Message) -> bool) -> Vec<Message> {
+        self.in_flight
+            .iter()
+            .filter(|m| filter(m))
+            .cloned()
+            .collect()
     }
 
     /// Cuts the link from one node to another.
     pub(super) fn cut(&mut self, from: NodeId, to: NodeId) {
-        self.cut.insert((from, to));
-        self.flying
+        self.cut_links.insert((from, to));
+        self.in_flight
             .retain(|message| (message.from.node, message.to.node) != (from, to));
     }
 
     pub(super) fn heal(&mut self) {
-        self.cut.clear();
+        self.cut_links.clear();
     }
 }

@@ -1,50 +1,50 @@
-//! Planned changes of the leader.
+//! Leadership transfers.
 
 use super::*;
 
 #[test]
-fn a_handover_takes_less_than_an_election() {
+fn a_handover_needs_no_election_timeout() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.handover(1, Some(3));
-    cluster.settle();
-    assert!(cluster.range(3).is_leader());
+    cluster.quiesce();
+    assert!(cluster.replica(3).is_leader());
     assert_eq!(cluster.leader(), Some(3));
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn no_entry_overtakes_a_successor_that_was_asked_to_campaign() {
+fn a_leader_appends_nothing_once_its_successor_is_to_campaign() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.handover(1, Some(3));
     cluster.scrub(1);
-    cluster.elapse(1);
-    cluster.settle();
+    cluster.advance_log_time(1);
+    cluster.quiesce();
     assert_eq!(cluster.leader(), Some(3));
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn a_joint_configuration_is_left_by_the_successor_that_was_asked() {
+fn the_successor_leaves_a_joint_configuration_after_a_handover() {
     let mut cluster = cluster((3, 2, 2), 3, None);
-    cluster.hold_settles(1);
-    cluster.hold_settles(2);
+    cluster.stall_disk(1);
+    cluster.stall_disk(2);
     cluster.change(1, voters(&[1, 2, 3], (3, 3, 1)));
-    cluster.settle();
-    assert!(cluster.range(1).configuration().is_joint());
+    cluster.quiesce();
+    assert!(cluster.replica(1).configuration().is_joint());
     cluster.handover(1, Some(3));
-    let asked = cluster.copy(|message| message.body == Body::Handover);
+    let handover = cluster.copy_messages(|message| message.body == Body::Handover);
     assert_eq!(
         cluster.drop_messages(|message| message.body == Body::Handover),
         1
     );
-    let last = cluster.range(1).last();
-    cluster.release(1);
-    cluster.release(2);
+    let last = cluster.replica(1).last();
+    cluster.resume_disk(1);
+    cluster.resume_disk(2);
     cluster.run(20);
-    assert_eq!(cluster.range(1).last(), last);
-    cluster.replay(asked);
+    assert_eq!(cluster.replica(1).last(), last);
+    cluster.replay(handover);
     cluster.run(50);
     assert_eq!(cluster.leader(), Some(3));
-    assert!(!cluster.range(3).configuration().is_joint());
-    assert_sound(&cluster);
+    assert!(!cluster.replica(3).configuration().is_joint());
+    assert_no_violations(&cluster);
 }

@@ -1,4 +1,4 @@
-//! Which followers are sent heartbeats, and which need none.
+//! Heartbeats are sent only to the followers that need them.
 
 use super::*;
 
@@ -9,43 +9,46 @@ fn is_heartbeat_to(node: u64) -> impl Fn(&Message) -> bool {
     }
 }
 
-/// The heartbeats that node 1 sends to each of the others in a second, with a write every 10 ms or none.
-fn heartbeats_of_a_second(cluster: &mut Cluster, writes: bool) -> [usize; 2] {
+/// Counts the heartbeats that node 1 sends to each follower in one second, optionally with a write every 10 ms.
+fn heartbeats_per_second(cluster: &mut Cluster, with_writes: bool) -> [usize; 2] {
     let mut sent = [0, 0];
     for _ in 0..100 {
-        if writes {
+        if with_writes {
             cluster.push(1);
         }
-        cluster.settle();
-        cluster.pass(10);
+        cluster.quiesce();
+        cluster.tick_all(10);
         for (node, sent) in [2, 3].into_iter().zip(&mut sent) {
-            *sent += cluster.copy(is_heartbeat_to(node)).len();
+            *sent += cluster.copy_messages(is_heartbeat_to(node)).len();
         }
     }
-    cluster.settle();
+    cluster.quiesce();
     sent
 }
 
 #[test]
-fn a_follower_that_is_sent_entries_all_the_time_is_sent_no_heartbeats() {
+fn continuous_appends_suppress_heartbeats() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.run(300);
-    assert_eq!(heartbeats_of_a_second(&mut cluster, false), [10, 10]);
-    assert_eq!(heartbeats_of_a_second(&mut cluster, true), [0, 0]);
-    // The followers learn from the next heartbeat that is due that the last write is committed.
+    assert_eq!(heartbeats_per_second(&mut cluster, false), [10, 10]);
+    assert_eq!(heartbeats_per_second(&mut cluster, true), [0, 0]);
+    // The next scheduled heartbeat carries the last write's commit index to the followers.
     cluster.run(200);
-    let last = cluster.range(1).last();
-    assert_eq!([2, 3].map(|node| cluster.range(node).applied()), [last; 2]);
+    let last = cluster.replica(1).last();
+    assert_eq!(
+        [2, 3].map(|node| cluster.replica(node).applied()),
+        [last; 2]
+    );
     assert_eq!(cluster.leader(), Some(1));
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn a_follower_that_does_not_answer_is_sent_heartbeats_however_many_entries_there_are() {
+fn an_unresponsive_follower_gets_heartbeats_despite_appends() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.run(300);
-    cluster.hold_settles(3);
-    assert_eq!(heartbeats_of_a_second(&mut cluster, true), [0, 10]);
+    cluster.stall_disk(3);
+    assert_eq!(heartbeats_per_second(&mut cluster, true), [0, 10]);
     assert_eq!(cluster.leader(), Some(1));
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::super::leadership::{Follower, Leadership};
+use super::super::leadership::{FollowerProgress, Leadership};
 use super::super::{InvariantChecks, Replica, Role, Violations};
 use super::*;
 use crate::ring::effect::Input;
@@ -17,18 +17,18 @@ fn replica(node: u64) -> Replica {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.run(200);
     cluster.push(LEADER);
-    cluster.settle_disks();
+    cluster.drain_disks();
     cluster.take_replica(node)
 }
 
 fn leadership(replica: &mut Replica) -> &mut Leadership {
     match &mut replica.role {
         Role::Leader(leadership) => leadership,
-        _ => panic!("it does not lead"),
+        _ => panic!("the replica is not the leader"),
     }
 }
 
-fn progress(replica: &mut Replica) -> &mut Follower {
+fn progress(replica: &mut Replica) -> &mut FollowerProgress {
     replica.follower_mut(NodeId(FOLLOWER)).unwrap()
 }
 
@@ -45,8 +45,11 @@ fn assert_violates(mut replica: Replica, invariant: &str, change: fn(&mut Replic
     replica.checked(|_| ());
     assert_eq!(violations.take(), [""; 0]);
     replica.checked(change);
-    let found = violations.take();
-    assert!(found.iter().any(|it| it.contains(invariant)), "{found:?}");
+    let messages = violations.take();
+    assert!(
+        messages.iter().any(|it| it.contains(invariant)),
+        "{messages:?}"
+    );
 }
 
 #[test]
@@ -54,16 +57,16 @@ fn a_corrupted_follower_is_detected() {
     let check = |invariant, change| assert_violates(replica(FOLLOWER), invariant, change);
     check("committed <= last", |it| it.commit += 1);
     check("applied <= applying", |it| it.applying -= 1);
-    check("durable <= last", |it| it.appends.replace(99));
+    check("durable <= last", |it| it.appends.reset(99));
     check("from the applied entry", |it| it.applied.term += 1);
-    check("are verified", |it| it.following.verified = 99);
+    check("are verified", |it| it.following.matched = 99);
     check("outstanding appends", |it| it.state_append = 99);
     check("terms never decrease", |it| push_in_term(it, 0));
     check("future term", |it| push_in_term(it, 99));
-    check("has a nonce", |it| it.state.amnesiac = true);
+    check("has a nonce", |it| it.state.flagged = true);
     check("a void replica", |it| it.state.void = true);
     check("follow itself", |it| it.follow(it.me));
-    check("candidate has voted", |it| it.stand());
+    check("candidate has voted", |it| it.become_candidate());
 }
 
 #[test]
@@ -71,8 +74,8 @@ fn a_corrupted_leader_is_detected() {
     let check = |invariant, change| assert_violates(replica(LEADER), invariant, change);
     check("voted for itself", |it| it.state.vote = None);
     check("nor void", |it| it.state.void = true);
-    check("has ended", |it| it.ended = true);
-    check("entries of its term", |it| leadership(it).began_at = 0);
+    check("has ended", |it| it.is_terminated = true);
+    check("entries of its term", |it| leadership(it).term_start = 0);
     check("other members", |it| {
         leadership(it).followers.remove(&NodeId(FOLLOWER));
     });
@@ -81,7 +84,7 @@ fn a_corrupted_leader_is_detected() {
     check("read-only store", |it| it.is_read_only = true);
     check("has stored only", |it| progress(it).stored = 99);
     check("in flight", |it| progress(it).inflight.push_back(1));
-    check("only of commits", |it| progress(it).told_commit = 99);
+    check("only of commits", |it| progress(it).sent_commit = 99);
     check("only rounds", |it| progress(it).round = u64::MAX);
 }
 
@@ -91,7 +94,7 @@ fn a_forbidden_transition_is_detected() {
     check(FOLLOWER, "vote stands", |it| it.state.vote = None);
     check(FOLLOWER, "is logged", |it| it.state.term += 1);
     check(FOLLOWER, "never undone", |it| it.applied = LogId::default());
-    check(LEADER, "stay durable", |it| it.appends.replace(it.commit));
+    check(LEADER, "stay durable", |it| it.appends.reset(it.commit));
     check(LEADER, "a quorum has stored", |it| it.commit += 1);
 
     let mut ahead = replica(FOLLOWER);
@@ -102,14 +105,14 @@ fn a_forbidden_transition_is_detected() {
     committed.commit += 1;
     assert_violates(committed, "revoke a commit", |it| it.commit -= 1);
 
-    let mut fenced = replica(LEADER);
-    fenced.raise_fence(9);
-    assert_violates(fenced, "passes a fence", |it| {
+    let mut gated = replica(LEADER);
+    gated.close_gate(9);
+    assert_violates(gated, "passes a fence", |it| {
         it.append(Content::Command("write".into()));
     });
 }
 
-/// Tests that expect a panic. On WebAssembly it would end the whole module.
+/// Tests that expect a panic, which would abort the whole module on WebAssembly.
 #[cfg(not(target_family = "wasm"))]
 mod panics {
     use super::*;
@@ -153,12 +156,12 @@ mod panics {
 fn a_later_leader_may_replace_a_committed_entry_that_is_not_applied() {
     let mut cluster = cluster((3, 1, 1), 3, None);
     cluster.run(200);
-    cluster.hold_settles(FOLLOWER);
+    cluster.stall_disk(FOLLOWER);
     cluster.push(LEADER);
     let is_append = |message: &Message| {
         matches!(message.body, Body::Append(_)) && message.to.node == NodeId(FOLLOWER)
     };
-    let mut message = cluster.copy(is_append).pop().unwrap();
+    let mut message = cluster.copy_messages(is_append).pop().unwrap();
     cluster.run(200);
     let mut replica = cluster.take_replica(FOLLOWER);
     let commit = replica.commit();
@@ -183,10 +186,10 @@ fn a_later_leader_may_replace_a_committed_entry_that_is_not_applied() {
 fn an_append_with_a_gap_is_ignored() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.run(200);
-    let last = cluster.range(FOLLOWER).last();
+    let last = cluster.replica(FOLLOWER).last();
     cluster.push(LEADER);
     for index in [0, last.index + 2, u64::MAX] {
-        let mut messages = cluster.copy(|message| message.body.name() == "append");
+        let mut messages = cluster.copy_messages(|message| message.body.name() == "append");
         assert_eq!(messages.len(), 2);
         for message in &mut messages {
             if let Body::Append(append) = &mut message.body {
@@ -194,8 +197,8 @@ fn an_append_with_a_gap_is_ignored() {
             }
         }
         cluster.replay(messages);
-        assert_eq!(cluster.range(FOLLOWER).last(), last);
+        assert_eq!(cluster.replica(FOLLOWER).last(), last);
     }
-    assert!(cluster.run_until(500, Cluster::agrees));
-    assert_sound(&cluster);
+    assert!(cluster.run_until(500, Cluster::has_converged));
+    assert_no_violations(&cluster);
 }

@@ -1,42 +1,42 @@
-//! What a range must do, rule by rule, and whether the checks notice when it does not.
+//! Tests of the replication rules, and of whether the checker detects a broken rule.
 
-mod agreement;
+mod consensus;
 mod handover;
 mod heartbeats;
 mod invariants;
 mod membership;
+mod misc_requests;
 mod mutants;
+mod random_walks;
 mod read_only;
 mod recover;
 mod removed;
 mod scrub;
-mod small;
 mod storage;
 mod undecided;
-mod walks;
 
 use super::Options;
 use super::mutation::Mutation;
-use super::testing::{Cluster, Command, Faults, Policy, Walk};
-use crate::ring::effect::{Change, Outcome, ReadLevel, Refusal};
+use super::testing::{Cluster, Command, FaultRates, FsyncPolicy, RandomWalk};
+use crate::ring::effect::{ConfigChange, Outcome, ReadLevel, Rejection};
 use crate::ring::ids::{NodeId, RequestId};
 use crate::ring::message::{Body, Message};
 use crate::ring::quorum::Quorum;
 
-const STRONG: ReadLevel = ReadLevel::Strong { at_least: 0 };
+const STRONG: ReadLevel = ReadLevel::Strong { min_replicas: 0 };
 
 /// A cluster whose first node is the leader and has acknowledged a write.
-fn cluster(row: (u8, u8, u8), machines: u64, mutation: Option<Mutation>) -> Cluster {
-    cluster_with(row, machines, mutation, Policy::Always)
+fn cluster(nwr: (u8, u8, u8), node_count: u64, mutation: Option<Mutation>) -> Cluster {
+    cluster_with(nwr, node_count, mutation, FsyncPolicy::Always)
 }
 
 fn cluster_with(
-    row: (u8, u8, u8),
-    machines: u64,
+    nwr: (u8, u8, u8),
+    node_count: u64,
     mutation: Option<Mutation>,
-    policy: Policy,
+    policy: FsyncPolicy,
 ) -> Cluster {
-    let mut cluster = Cluster::new(row, machines, mutation, policy);
+    let mut cluster = Cluster::new(nwr, node_count, mutation, policy);
     cluster.elect(1);
     let write = cluster.push(1);
     cluster.run(100);
@@ -44,8 +44,7 @@ fn cluster_with(
     cluster
 }
 
-/// Asserts that no check has failed.
-fn assert_sound(cluster: &Cluster) {
+fn assert_no_violations(cluster: &Cluster) {
     assert!(
         cluster.violations().is_empty(),
         "{:#?}",
@@ -53,14 +52,16 @@ fn assert_sound(cluster: &Cluster) {
     );
 }
 
-/// Asserts that a schedule is clean when no rule is broken, and noticed when this one is.
-fn assert_noticed(mutation: Mutation, name: &str, schedule: impl Fn(Option<Mutation>) -> Cluster) {
-    assert_sound(&schedule(None));
-    let broken = schedule(Some(mutation));
-    let found = broken.violations();
+/// Asserts that a schedule passes without a mutation, and fails the check `name` with `mutation`.
+fn assert_detected(mutation: Mutation, name: &str, schedule: impl Fn(Option<Mutation>) -> Cluster) {
+    assert_no_violations(&schedule(None));
+    let mutant = schedule(Some(mutation));
+    let violations = mutant.violations();
     assert!(
-        found.iter().any(|what| what.starts_with(name)),
-        "{mutation:?} is not noticed: {found:?}"
+        violations
+            .iter()
+            .any(|violation| violation.starts_with(name)),
+        "{mutation:?} is not detected: {violations:?}"
     );
 }
 
@@ -68,15 +69,15 @@ fn nodes(ids: &[u64]) -> Vec<NodeId> {
     ids.iter().copied().map(NodeId).collect()
 }
 
-fn voters(ids: &[u64], (n, w, r): (u8, u8, u8)) -> Change {
-    Change::Voters {
+fn voters(ids: &[u64], (n, w, r): (u8, u8, u8)) -> ConfigChange {
+    ConfigChange::Voters {
         nodes: nodes(ids),
         quorum: Quorum::new(n, w, r).unwrap(),
     }
 }
 
-fn learners(add: &[u64], remove: &[u64]) -> Change {
-    Change::Learners {
+fn learners(add: &[u64], remove: &[u64]) -> ConfigChange {
+    ConfigChange::Learners {
         add: nodes(add),
         remove: nodes(remove),
     }

@@ -1,87 +1,87 @@
-//! Walks that break one rule each: the checks must notice, within so many seeds.
+//! Mutation tests: the checker must detect each broken rule within a bounded number of random walks.
 
 use super::*;
 use crate::ring::ids::Index;
 
-/// The walks in which a broken rule has to be noticed.
-fn walk(mutation: Mutation, seed: u64) -> Walk {
-    let row = match mutation {
+/// Returns a walk whose quorums and fault rates are suited to expose `mutation`.
+fn walk(mutation: Mutation, seed: u64) -> RandomWalk {
+    let nwr = match mutation {
         Mutation::ElectByMajority => (3, 1, 3),
         Mutation::KeepDiverged => (3, 1, 1),
         _ => (3, 2, 2),
     };
     let policy = match mutation {
-        Mutation::ForgetAmnesia => Policy::EverySecond,
-        _ => Policy::Always,
+        Mutation::ForgetAmnesia => FsyncPolicy::EverySecond,
+        _ => FsyncPolicy::Always,
     };
-    let mut faults = Faults::default();
+    let mut faults = FaultRates::default();
     match mutation {
-        Mutation::ForgetAmnesia => faults.power = 60,
-        Mutation::ChangeAtOnce => faults.change = 250,
-        Mutation::IgnoreIncarnation => faults.change = 500,
+        Mutation::ForgetAmnesia => faults.power_loss = 60,
+        Mutation::ChangeAtOnce => faults.config_change = 250,
+        Mutation::IgnoreIncarnation => faults.config_change = 500,
         Mutation::RunAhead => faults.crash = 60,
         Mutation::CommitOlderTerms => {
-            faults = Faults {
-                hold: 60,
+            faults = FaultRates {
+                disk_stall: 60,
                 crash: 40,
-                part: 60,
-                change: 0,
+                partition: 60,
+                config_change: 0,
                 ..faults
             };
         }
         _ => {}
     }
-    if row == (3, 1, 1) {
-        faults.change = 0;
+    if nwr == (3, 1, 1) {
+        faults.config_change = 0;
     }
-    Walk {
+    RandomWalk {
         policy,
         faults,
-        ..Walk::new(row, seed)
+        ..RandomWalk::new(nwr, seed)
     }
 }
 
-/// The first seed by which a broken rule is noticed; the same walk is clean without it.
-fn noticed(mutation: Mutation, seeds: u64) -> Option<(u64, String)> {
+/// Returns the first seed that exposes `mutation`, and the violation. Asserts that the same walk is safe without it.
+fn first_detection(mutation: Mutation, seeds: u64) -> Option<(u64, String)> {
     (0..seeds).find_map(|seed| {
         let walk = walk(mutation, seed);
-        let broken = Walk {
+        let mutant = RandomWalk {
             mutation: Some(mutation),
             ..walk
         };
-        let broken = broken.run();
-        if broken.is_safe() {
+        let mutant = mutant.run();
+        if mutant.is_safe() {
             return None;
         }
-        let sound = walk.run();
-        assert!(sound.is_safe(), "{walk:?}: {:#?}", sound.violations());
-        Some((seed, broken.violations()[0].clone()))
+        let baseline = walk.run();
+        assert!(baseline.is_safe(), "{walk:?}: {:#?}", baseline.violations());
+        Some((seed, mutant.violations()[0].clone()))
     })
 }
 
 #[test]
-fn every_broken_rule_is_noticed_by_walks() {
-    // Walks do not come by the schedules that these need; the first two have tests of their own.
+fn random_walks_detect_every_mutation() {
+    // Random walks do not reach the schedules that these mutations need. The first two have their own tests.
     let directed = [
         Mutation::NeverStepDown,
         Mutation::ReadUnconfirmed,
         Mutation::CommitOlderTerms,
-        // These show only in keys that expire, which the simulator has.
+        // These affect only expiring keys, which the simulator covers.
         Mutation::IgnoreClockSteps,
         Mutation::FollowOwnClock,
         Mutation::StepBackUnswept,
-        // These need a driver, whose tests have them.
+        // These need a driver, and the driver's tests cover them.
         Mutation::IgnoreReceipts,
         Mutation::FenceUndrained,
     ];
-    // So do the rules from 16 on, which concern whole nodes.
+    // Rules 16 and later concern whole nodes, so they need a driver too.
     let mutations = Mutation::ALL
         .iter()
         .filter(|mutation| (1..16).contains(&mutation.rule()) && !directed.contains(mutation));
     let mut missed = Vec::new();
     for &mutation in mutations {
-        match noticed(mutation, 150) {
-            Some((seed, what)) => println!("{mutation:?}: seed {seed}: {what}"),
+        match first_detection(mutation, 150) {
+            Some((seed, violation)) => println!("{mutation:?}: seed {seed}: {violation}"),
             None => missed.push(mutation),
         }
     }
@@ -89,15 +89,15 @@ fn every_broken_rule_is_noticed_by_walks() {
 }
 
 /// Lets a node win an election whose first entry reaches no other node: votes are delivered, and entries are not.
-fn win_unheard(cluster: &mut Cluster, node: u64) {
+fn elect_without_replication(cluster: &mut Cluster, node: u64) {
     let has_entries = |message: &Message| matches!(&message.body, Body::Append(append) if !append.entries.is_empty());
     for _ in 0..500 {
         cluster.tick(node, 10);
-        cluster.settle_disks();
+        cluster.drain_disks();
         cluster.drop_messages(has_entries);
         cluster.deliver(|_| true);
-        cluster.settle_disks();
-        if cluster.range(node).is_leader() {
+        cluster.drain_disks();
+        if cluster.replica(node).is_leader() {
             cluster.drop_messages(|_| true);
             return;
         }
@@ -105,46 +105,46 @@ fn win_unheard(cluster: &mut Cluster, node: u64) {
     panic!("{}", cluster.describe());
 }
 
-/// Figure 8 of the Raft paper: an entry of an older term is on a majority, and a leader of a term between
-/// may yet replace it.
+/// Figure 8 of the Raft paper: an entry of an older term is stored on a majority, but the leader of an intermediate term
+/// may still overwrite it.
 #[test]
-fn committing_older_terms_by_counting_is_noticed() {
-    assert_noticed(
+fn committing_older_terms_by_counting_is_detected() {
+    assert_detected(
         Mutation::CommitOlderTerms,
         "leader completeness",
         |mutation| {
             let options = Options {
                 mutation,
                 trace: true,
-                // One entry a message, so that the older one arrives without the new term's.
+                // One entry per message, so that the older entry arrives without that of the new term.
                 message_bytes: 1,
                 ..Options::default()
             };
-            let mut cluster = Cluster::with((3, 2, 2), 3, options, Policy::Always, 1);
+            let mut cluster = Cluster::with_options((3, 2, 2), 3, options, FsyncPolicy::Always, 1);
             cluster.elect(1);
             cluster.run(100);
             cluster.isolate(1);
             cluster.push(1);
-            cluster.settle_disks();
+            cluster.drain_disks();
             cluster.crash(1);
-            win_unheard(&mut cluster, 3);
+            elect_without_replication(&mut cluster, 3);
             cluster.crash(3);
             cluster.heal();
             cluster.restart(1);
-            win_unheard(&mut cluster, 1);
-            // The older entry reaches node 2, and node 2's answer node 1; the new term's own entry does not.
-            let older = cluster.range(1).last().index - 1;
+            elect_without_replication(&mut cluster, 1);
+            // The older entry reaches node 2, whose response reaches node 1. The new term's entry is not delivered.
+            let older = cluster.replica(1).last().index - 1;
             for _ in 0..40 {
                 cluster.tick(1, 20);
-                // Node 2 has to refuse the newest entry once before it is sent the older one.
-                if cluster.range(2).last().index == older {
-                    cluster.drop_messages(|message| carries_after(message, older));
+                // Node 2 must reject the newest entry once before it is sent the older one.
+                if cluster.replica(2).last().index == older {
+                    cluster.drop_messages(|message| has_entry_after(message, older));
                 }
                 cluster.deliver(|_| true);
-                cluster.settle_disks();
+                cluster.drain_disks();
             }
             assert_eq!(
-                cluster.range(2).last().index,
+                cluster.replica(2).last().index,
                 older,
                 "{}",
                 cluster.describe()
@@ -158,20 +158,19 @@ fn committing_older_terms_by_counting_is_noticed() {
     );
 }
 
-/// Whether a message holds an entry after this index.
-fn carries_after(message: &Message, index: Index) -> bool {
+fn has_entry_after(message: &Message, index: Index) -> bool {
     matches!(&message.body, Body::Append(append) if append.entries.iter().any(|entry| entry.index > index))
 }
 
 #[test]
-fn counting_entries_that_are_not_durable_is_noticed() {
-    for (broken, name) in [
+fn counting_entries_that_are_not_durable_is_detected() {
+    for (mutant, name) in [
         (Mutation::CountUnsynced, "stored first"),
         (Mutation::ApplyUncommitted, "invariant"),
     ] {
-        assert_noticed(broken, name, |mutation| {
+        assert_detected(mutant, name, |mutation| {
             let mut cluster = cluster((3, 2, 2), 3, mutation);
-            (1..=3).for_each(|node| cluster.hold_settles(node));
+            (1..=3).for_each(|node| cluster.stall_disk(node));
             cluster.push(1);
             cluster.run(200);
             cluster
@@ -180,22 +179,22 @@ fn counting_entries_that_are_not_durable_is_noticed() {
 }
 
 #[test]
-fn counting_the_report_of_another_incarnation_is_noticed() {
-    assert_noticed(
+fn counting_the_report_of_another_incarnation_is_detected() {
+    assert_detected(
         Mutation::IgnoreIncarnation,
         "leader completeness",
         |mutation| {
             let mut cluster = cluster((3, 2, 2), 3, mutation);
             let is_report = |message: &Message| matches!(message.body, Body::Report(_));
-            while cluster.copy(is_report).is_empty() {
-                cluster.pass(10);
+            while cluster.copy_messages(is_report).is_empty() {
+                cluster.tick_all(10);
                 cluster.deliver(|message| !is_report(message));
             }
-            let mut message = cluster.copy(is_report).remove(0);
+            let mut message = cluster.copy_messages(is_report).remove(0);
             cluster.isolate(1);
             cluster.push(1);
-            cluster.settle();
-            let last = cluster.range(1).last();
+            cluster.quiesce();
+            let last = cluster.replica(1).last();
             message.from.incarnation = last;
             if let Body::Report(report) = &mut message.body {
                 report.stored = last.index;

@@ -1,28 +1,28 @@
-//! Replicas whose stores accept no writes for a while.
+//! Replicas whose stores are temporarily read-only.
 
 use super::*;
 
-fn is_full_append(message: &crate::ring::message::Message, to: u64) -> bool {
+fn is_nonempty_append(message: &crate::ring::message::Message, to: u64) -> bool {
     let has_entries = matches!(&message.body, Body::Append(append) if !append.entries.is_empty());
     has_entries && message.to.node == NodeId(to)
 }
 
-fn reads(cluster: &mut Cluster, node: u64) -> bool {
+fn serves_read(cluster: &mut Cluster, node: u64) -> bool {
     let read = cluster.read(node, STRONG);
     cluster.run(200);
     matches!(cluster.outcome(read), Some(Outcome::Read { .. }))
 }
 
 #[test]
-fn a_leader_whose_disk_is_full_hands_over_and_takes_the_lead_back() {
+fn a_leader_with_a_full_disk_transfers_and_later_regains_leadership() {
     let mut cluster = cluster((3, 2, 2), 3, None);
-    cluster.hold_settles(1);
+    cluster.stall_disk(1);
     let pending = cluster.push(1);
-    cluster.fill(1);
+    cluster.fill_disk(1);
     assert_eq!(cluster.outcome(pending), Some(&Outcome::Unknown));
-    let refused = cluster.push(1);
+    let rejected = cluster.push(1);
     assert!(matches!(
-        cluster.outcome(refused),
+        cluster.outcome(rejected),
         Some(Outcome::NotLeader(_))
     ));
     assert!(cluster.run_until(1_000, |cluster| {
@@ -32,154 +32,160 @@ fn a_leader_whose_disk_is_full_hands_over_and_takes_the_lead_back() {
     let write = cluster.push(leader);
     cluster.run(100);
     assert!(cluster.is_done(write));
-    // All nodes answer reads, and node 1 is sent no entries that it cannot store.
-    assert!(reads(&mut cluster, leader) && reads(&mut cluster, 5 - leader));
+    // The other nodes serve reads, and node 1 is sent no entries, which it could not store.
+    assert!(serves_read(&mut cluster, leader) && serves_read(&mut cluster, 5 - leader));
     let mut sent = 0;
     for _ in 0..200 {
-        cluster.pass(10);
-        sent += cluster.copy(|message| is_full_append(message, 1)).len();
-        cluster.settle();
+        cluster.tick_all(10);
+        sent += cluster
+            .copy_messages(|message| is_nonempty_append(message, 1))
+            .len();
+        cluster.quiesce();
     }
     assert_eq!(sent, 0);
-    let last = cluster.range(1).last();
-    assert!(last < cluster.range(leader).last());
-    cluster.release(1);
+    let last = cluster.replica(1).last();
+    assert!(last < cluster.replica(leader).last());
+    cluster.resume_disk(1);
     assert!(cluster.run_until(5_000, |cluster| cluster.leader() == Some(1)));
-    assert!(cluster.run_until(2_000, Cluster::agrees));
+    assert!(cluster.run_until(2_000, Cluster::has_converged));
     cluster.check_acknowledged();
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn a_follower_whose_disk_is_full_reads_in_a_term_that_it_has_not_stored() {
+fn a_follower_with_a_full_disk_redirects_reads_in_a_term_it_has_not_stored() {
     let mut cluster = cluster((3, 2, 2), 3, None);
-    cluster.fill(3);
+    cluster.fill_disk(3);
     cluster.run(100);
     cluster.handover(1, Some(2));
     assert!(cluster.run_until(1_000, |cluster| cluster.leader() == Some(2)));
     cluster.run(500);
-    // Entries that were appended since are not stored here, and are read elsewhere.
+    // Node 3 has not stored the new term's entries, so it redirects the read to the leader.
     let read = cluster.read(3, STRONG);
     cluster.run(200);
     assert_eq!(
         cluster.outcome(read),
         Some(&Outcome::NotLeader(Some(NodeId(2))))
     );
-    cluster.release(3);
+    cluster.resume_disk(3);
     cluster.run(1_000);
-    assert!(reads(&mut cluster, 3));
-    assert_sound(&cluster);
+    assert!(serves_read(&mut cluster, 3));
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn a_vote_that_cannot_be_stored_is_not_given() {
+fn a_vote_that_cannot_be_stored_is_not_granted() {
     let mut cluster = cluster((3, 2, 2), 3, None);
-    cluster.fill(3);
+    cluster.fill_disk(3);
     cluster.crash(1);
     cluster.run(5_000);
     assert_eq!(cluster.leader(), None);
-    cluster.release(3);
+    cluster.resume_disk(3);
     assert!(cluster.run_until(3_000, |cluster| cluster.leader().is_some()));
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn where_nobody_could_take_over_a_leader_stays_and_reads_go_on() {
+fn a_leader_without_a_possible_successor_stays_and_serves_reads() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     for node in [2, 3] {
-        cluster.fill(node);
+        cluster.fill_disk(node);
     }
     cluster.run(200);
-    let refused = cluster.push(1);
+    let rejected = cluster.push(1);
     assert_eq!(
-        cluster.outcome(refused),
-        Some(&Outcome::Refused(Refusal::TooFewReplicas))
+        cluster.outcome(rejected),
+        Some(&Outcome::Rejected(Rejection::TooFewReplicas))
     );
-    cluster.fill(1);
+    cluster.fill_disk(1);
     for _ in 0..10 {
         cluster.run(500);
         assert_eq!(cluster.leader(), Some(1));
-        assert!((1..=3).all(|node| reads(&mut cluster, node)));
-        let refused = cluster.push(1);
+        assert!((1..=3).all(|node| serves_read(&mut cluster, node)));
+        let rejected = cluster.push(1);
         assert_eq!(
-            cluster.outcome(refused),
-            Some(&Outcome::Refused(Refusal::ReadOnly))
+            cluster.outcome(rejected),
+            Some(&Outcome::Rejected(Rejection::ReadOnly))
         );
     }
-    // One follower that has room again is not enough to elect it; two are.
-    cluster.release(2);
+    // An election needs two followers with free space, not just one.
+    cluster.resume_disk(2);
     cluster.run(2_000);
     assert_eq!(cluster.leader(), Some(1));
-    cluster.release(3);
+    cluster.resume_disk(3);
     assert!(cluster.run_until(3_000, |cluster| {
         cluster.leader().is_some_and(|leader| leader != 1)
     }));
-    cluster.release(1);
-    assert!(cluster.run_until(5_000, Cluster::agrees));
+    cluster.resume_disk(1);
+    assert!(cluster.run_until(5_000, Cluster::has_converged));
     cluster.check_acknowledged();
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
-/// The follower that was to take over had entered a newer term, alone, and counted as silent from then on: so a full
-/// leader never handed over, though two of three had room again.
+/// Regression test: the intended successor had entered a newer term on its own, and then counted as unreachable. A leader
+/// with a full disk thus never transferred leadership, although two of three nodes had free space again.
 #[test]
-fn a_full_leader_hands_over_to_one_that_has_the_vote_of_a_replica_that_left_for_a_newer_term() {
+fn a_leader_with_a_full_disk_hands_over_although_a_voter_is_in_a_newer_term() {
     let mut cluster = cluster((3, 2, 2), 3, None);
-    cluster.hold_settles(2);
-    cluster.fill(1);
+    cluster.stall_disk(2);
+    cluster.fill_disk(1);
     cluster.run(100);
-    cluster.fill(2);
+    cluster.fill_disk(2);
     cluster.run(2_000);
     assert_eq!(cluster.leader(), Some(1));
-    assert!(cluster.range(3).term() > cluster.range(1).term());
-    cluster.release(2);
+    assert!(cluster.replica(3).term() > cluster.replica(1).term());
+    cluster.resume_disk(2);
     assert!(cluster.run_until(5_000, |cluster| {
         cluster.leader().is_some_and(|leader| leader != 1)
     }));
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
-/// All disks were full, and only the leader's was known to be: the successor that it asked to take over entered a term
-/// that could not be stored, and told the leader of it, which then stepped down as well.
+/// Regression test: all disks were full, but only the leader had detected it. Its successor entered a term that could not
+/// be stored, and reported that term to the leader, which then stepped down too.
 #[test]
-fn leadership_is_not_left_to_one_whose_disk_is_full_unnoticed() {
+fn leadership_is_not_lost_to_a_successor_with_an_undetected_full_disk() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     for node in [2, 3] {
-        cluster.hold_settles(node);
+        cluster.stall_disk(node);
     }
-    cluster.fill(1);
+    cluster.fill_disk(1);
     cluster.run(100);
     for node in [2, 3] {
-        cluster.fill(node);
+        cluster.fill_disk(node);
     }
     for _ in 0..10 {
         cluster.run(500);
         assert_eq!(cluster.leader(), Some(1));
-        assert!((1..=3).all(|node| reads(&mut cluster, node)));
+        assert!((1..=3).all(|node| serves_read(&mut cluster, node)));
     }
     for node in 1..=3 {
-        cluster.release(node);
+        cluster.resume_disk(node);
     }
-    assert!(cluster.run_until(5_000, Cluster::agrees));
-    assert_sound(&cluster);
+    assert!(cluster.run_until(5_000, Cluster::has_converged));
+    assert_no_violations(&cluster);
 }
 
-/// Node 3 had campaigned when its disk was found to be full.
+/// Node 3 has already campaigned when its disk is detected as full.
 #[test]
-fn a_term_that_cannot_be_stored_unseats_nobody() {
+fn a_term_that_cannot_be_stored_does_not_depose_the_leader() {
     let mut cluster = cluster((3, 2, 2), 3, None);
-    cluster.hold_settles(3);
+    cluster.stall_disk(3);
     cluster.handover(1, Some(3));
     cluster.run(100);
-    cluster.settle_held(3);
-    cluster.fill(3);
-    let term = cluster.range(1).term();
-    assert!(cluster.range(3).term() > term);
+    cluster.sync_stalled_disk(3);
+    cluster.fill_disk(3);
+    let term = cluster.replica(1).term();
+    assert!(cluster.replica(3).term() > term);
     cluster.run(2_000);
     assert_eq!(cluster.leader(), Some(1));
-    assert_eq!(cluster.range(1).term(), term, "it was not elected anew");
-    assert!([1, 2].into_iter().all(|node| reads(&mut cluster, node)));
-    cluster.release(3);
-    assert!(cluster.run_until(5_000, Cluster::agrees));
-    assert_sound(&cluster);
+    assert_eq!(cluster.replica(1).term(), term, "there was a new election");
+    assert!(
+        [1, 2]
+            .into_iter()
+            .all(|node| serves_read(&mut cluster, node))
+    );
+    cluster.resume_disk(3);
+    assert!(cluster.run_until(5_000, Cluster::has_converged));
+    assert_no_violations(&cluster);
 }

@@ -1,15 +1,15 @@
-//! An operator makes one replica the whole range (rule 9).
+//! Forced recovery, in which an operator makes one replica the range's only member (rule 9).
 
 use super::*;
 use crate::ring::ids::LogId;
 
-/// Nodes 1 and 2 are gone for good; node 3 has everything that was acknowledged.
-fn alone() -> (Cluster, u64) {
+/// Returns a cluster that has lost nodes 1 and 2, and the term of node 3, which has all acknowledged writes.
+fn with_lost_quorum() -> (Cluster, u64) {
     let mut cluster = cluster((3, 2, 2), 5, None);
     let write = cluster.push(1);
     cluster.run(100);
     assert!(cluster.is_done(write));
-    let term = cluster.range(3).term();
+    let term = cluster.replica(3).term();
     cluster.lose_power(1);
     cluster.lose_power(2);
     cluster.run(2_000);
@@ -18,24 +18,24 @@ fn alone() -> (Cluster, u64) {
 }
 
 #[test]
-fn a_copy_that_is_left_over_is_made_the_whole_range() {
-    let (mut cluster, term) = alone();
-    let asked = cluster.recover(3);
+fn recovery_makes_the_surviving_replica_the_only_member() {
+    let (mut cluster, term) = with_lost_quorum();
+    let request = cluster.recover(3);
     cluster.run(100);
-    assert!(cluster.is_done(asked), "{:?}", cluster.outcome(asked));
+    assert!(cluster.is_done(request), "{:?}", cluster.outcome(request));
     assert_eq!(cluster.leader(), Some(3));
-    assert!(cluster.range(3).term() > term);
+    assert!(cluster.replica(3).term() > term);
     assert_eq!(cluster.disk(3).state().length(0), 2);
     let write = cluster.push(3);
     cluster.run(100);
     assert!(cluster.is_done(write));
     cluster.check_acknowledged();
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn it_grows_again_and_nodes_that_come_back_begin_anew() {
-    let (mut cluster, _) = alone();
+fn a_recovered_range_grows_and_returning_nodes_get_new_incarnations() {
+    let (mut cluster, _) = with_lost_quorum();
     cluster.recover(3);
     cluster.run(100);
     cluster.change(3, learners(&[4, 1], &[]));
@@ -43,61 +43,64 @@ fn it_grows_again_and_nodes_that_come_back_begin_anew() {
     cluster.restart(1);
     cluster.restart(2);
     cluster.run(2_000);
-    assert!(cluster.range(1).me().incarnation > LogId::default());
+    assert!(cluster.replica(1).me().incarnation > LogId::default());
     let change = cluster.change(3, voters(&[3, 4, 1], (3, 2, 2)));
     cluster.run(1_000);
     assert!(cluster.is_done(change), "{:?}", cluster.outcome(change));
     assert!(
-        cluster.run_until(3_000, Cluster::agrees),
+        cluster.run_until(3_000, Cluster::has_converged),
         "{}",
         cluster.describe()
     );
     cluster.check_acknowledged();
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn a_recovery_survives_the_process() {
-    let (mut cluster, _) = alone();
+fn recovery_survives_a_power_loss() {
+    let (mut cluster, _) = with_lost_quorum();
     cluster.recover(3);
-    cluster.settle_log(3);
+    cluster.drain_disk(3);
     cluster.lose_power(3);
     cluster.restart(3);
     assert!(cluster.run_until(3_000, |cluster| cluster.leader() == Some(3)));
     cluster.check_acknowledged();
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn nothing_counts_before_it_is_synced() {
-    let (mut cluster, _) = alone();
-    cluster.hold_settles(3);
-    let asked = cluster.recover(3);
+fn recovery_takes_effect_only_once_synced() {
+    let (mut cluster, _) = with_lost_quorum();
+    cluster.stall_disk(3);
+    let request = cluster.recover(3);
     cluster.run(100);
-    assert_eq!((cluster.leader(), cluster.is_done(asked)), (None, false));
-    cluster.release(3);
+    assert_eq!((cluster.leader(), cluster.is_done(request)), (None, false));
+    cluster.resume_disk(3);
     cluster.run(100);
-    assert_eq!((cluster.leader(), cluster.is_done(asked)), (Some(3), true));
-    assert_sound(&cluster);
+    assert_eq!(
+        (cluster.leader(), cluster.is_done(request)),
+        (Some(3), true)
+    );
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn while_there_is_a_leader_it_is_refused() {
+fn recovery_is_rejected_while_there_is_a_leader() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     for node in [1, 3] {
-        let asked = cluster.recover(node);
+        let request = cluster.recover(node);
         assert_eq!(
-            cluster.outcome(asked),
-            Some(&Outcome::Refused(Refusal::Led))
+            cluster.outcome(request),
+            Some(&Outcome::Rejected(Rejection::HasLeader))
         );
     }
     assert_eq!(cluster.leader(), Some(1));
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn a_flagged_copy_is_recovered_too() {
-    let mut cluster = cluster_with((3, 1, 1), 3, None, Policy::EverySecond);
+fn a_flagged_replica_can_be_recovered() {
+    let mut cluster = cluster_with((3, 1, 1), 3, None, FsyncPolicy::EverySecond);
     cluster.lose_power(1);
     for node in [2, 3] {
         cluster.lose_power(node);
@@ -105,12 +108,12 @@ fn a_flagged_copy_is_recovered_too() {
     }
     cluster.run(3_000);
     assert_eq!(cluster.leader(), None);
-    assert!(cluster.range(2).state().amnesiac);
+    assert!(cluster.replica(2).state().flagged);
     cluster.recover(2);
     cluster.run(200);
     assert_eq!(cluster.leader(), Some(2));
-    assert!(!cluster.range(2).state().amnesiac);
-    // Node 3 is no longer a member, and is told so.
+    assert!(!cluster.replica(2).state().flagged);
+    // Node 3 is notified that it is no longer a member.
     cluster.run(2_000);
-    assert!(!cluster.holds_copy(3));
+    assert!(!cluster.has_replica(3));
 }

@@ -1,4 +1,4 @@
-//! How a replica that was removed while it was away learns of it.
+//! Probes, by which a replica discovers that it was removed while it was offline.
 
 use super::*;
 use crate::ring::effect::{Effect, Input, Now};
@@ -6,35 +6,35 @@ use crate::ring::ids::LogId;
 use crate::ring::membership::Member;
 use crate::ring::replica::Replica;
 
-/// Where writes may be lost, a follower cannot tell whether a replica was removed for good.
+/// If the quorums allow lost writes, a follower cannot determine whether a removal is final.
 #[test]
-fn a_follower_passes_the_probe_of_a_stranger_on_to_the_leader() {
+fn a_follower_forwards_a_non_members_probe_to_the_leader() {
     let mut cluster = cluster((3, 1, 1), 4, None);
-    let stranger = Member {
+    let non_member = Member {
         node: NodeId(4),
         incarnation: LogId::default(),
     };
-    let follower = cluster.range(2);
+    let follower = cluster.replica(2);
     let probe = Message {
         range: follower.id(),
-        from: stranger,
+        from: non_member,
         to: follower.me(),
         term: 0,
-        body: Body::Probe { passed_on: false },
+        body: Body::Probe { forwarded: false },
     };
     cluster.replay(vec![probe]);
     assert_eq!(
-        cluster.deliver(|message| message.from == stranger && message.to.node == NodeId(1)),
+        cluster.deliver(|message| message.from == non_member && message.to.node == NodeId(1)),
         1
     );
 }
 
-/// It cannot campaign, which is how other voters learn that they were removed.
+/// A void voter cannot campaign, which is how other voters discover that they were removed.
 #[test]
 fn a_voter_that_has_lost_its_state_probes() {
     let cluster = cluster((3, 1, 1), 3, None);
-    let voter = cluster.range(2);
-    let mut replica = Replica::found(
+    let voter = cluster.replica(2);
+    let mut replica = Replica::bootstrap(
         voter.id(),
         voter.me(),
         voter.configuration().clone(),

@@ -1,19 +1,19 @@
-//! What is durable before what, and what a crash leaves (rules 1, 9, 10, 12, 13).
+//! Durability ordering and crash recovery (rules 1, 9, 10, 12, 13).
 
 use super::*;
 
 #[test]
-fn a_vote_leaves_only_once_it_is_synced() {
+fn a_vote_is_sent_only_once_it_is_synced() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.crash(1);
-    cluster.hold_settles(3);
+    cluster.stall_disk(3);
     cluster.run(3_000);
     let grants = |cluster: &mut Cluster| {
-        let votes = cluster.copy(|m| {
+        let votes = cluster.copy_messages(|m| {
             matches!(
                 m.body,
-                Body::Ballot {
-                    pre: false,
+                Body::VoteResponse {
+                    is_pre_vote: false,
                     granted: true,
                     ..
                 }
@@ -22,38 +22,38 @@ fn a_vote_leaves_only_once_it_is_synced() {
         votes.len()
     };
     assert_eq!((cluster.leader(), grants(&mut cluster)), (None, 0));
-    cluster.release(3);
+    cluster.resume_disk(3);
     assert!(cluster.run_until(3_000, |cluster| cluster.leader().is_some()));
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn a_killed_process_forgets_nothing_that_was_acknowledged() {
-    let mut cluster = cluster_with((3, 2, 2), 3, None, Policy::EverySecond);
+fn a_process_crash_loses_no_acknowledged_writes() {
+    let mut cluster = cluster_with((3, 2, 2), 3, None, FsyncPolicy::EverySecond);
     let write = cluster.push(1);
-    cluster.settle();
+    cluster.quiesce();
     assert!(cluster.is_done(write));
     for node in 1..=3 {
         cluster.crash(node);
     }
     for node in 1..=3 {
         cluster.restart(node);
-        assert!(!cluster.range(node).state().amnesiac);
+        assert!(!cluster.replica(node).state().flagged);
     }
-    assert!(cluster.run_until(3_000, Cluster::agrees));
+    assert!(cluster.run_until(3_000, Cluster::has_converged));
     cluster.check_acknowledged();
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
-fn one_forgets(mutation: Option<Mutation>) -> Cluster {
-    let mut cluster = cluster_with((3, 2, 2), 3, mutation, Policy::EverySecond);
+fn with_lost_unsynced_write(mutation: Option<Mutation>) -> Cluster {
+    let mut cluster = cluster_with((3, 2, 2), 3, mutation, FsyncPolicy::EverySecond);
     cluster.isolate(3);
     // Node 2 writes and does not sync.
     let write = cluster.push(1);
     for _ in 0..20 {
         cluster.deliver(|_| true);
-        cluster.settle_log(1);
-        cluster.write_only(2);
+        cluster.drain_disk(1);
+        cluster.write_without_sync(2);
     }
     assert!(cluster.is_done(write), "{:?}", cluster.outcome(write));
     cluster.lose_power(2);
@@ -65,9 +65,9 @@ fn one_forgets(mutation: Option<Mutation>) -> Cluster {
 
 #[test]
 fn a_flagged_replica_does_not_vote() {
-    assert_noticed(Mutation::ForgetAmnesia, "leader completeness", |mutation| {
-        let mut cluster = one_forgets(mutation);
-        assert!(cluster.range(2).state().amnesiac);
+    assert_detected(Mutation::ForgetAmnesia, "leader completeness", |mutation| {
+        let mut cluster = with_lost_unsynced_write(mutation);
+        assert!(cluster.replica(2).state().flagged);
         cluster.run(4_000);
         cluster
     });
@@ -75,19 +75,19 @@ fn a_flagged_replica_does_not_vote() {
 
 #[test]
 fn a_flagged_replica_counts_again_once_it_has_caught_up() {
-    let mut cluster = one_forgets(None);
+    let mut cluster = with_lost_unsynced_write(None);
     cluster.run(2_000);
-    assert!(cluster.range(2).state().amnesiac);
+    assert!(cluster.replica(2).state().flagged);
     cluster.heal();
-    assert!(cluster.run_until(4_000, Cluster::agrees));
-    assert!(!cluster.range(2).state().amnesiac);
+    assert!(cluster.run_until(4_000, Cluster::has_converged));
+    assert!(!cluster.replica(2).state().flagged);
     cluster.check_acknowledged();
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn when_all_have_lost_power_all_together_elect() {
-    let mut cluster = cluster_with((3, 2, 2), 3, None, Policy::EverySecond);
+fn an_election_after_a_total_power_loss_needs_all_replicas() {
+    let mut cluster = cluster_with((3, 2, 2), 3, None, FsyncPolicy::EverySecond);
     for node in 1..=3 {
         cluster.lose_power(node);
     }
@@ -97,30 +97,30 @@ fn when_all_have_lost_power_all_together_elect() {
     assert_eq!(cluster.leader(), None);
     cluster.restart(3);
     assert!(
-        cluster.run_until(4_000, Cluster::agrees),
+        cluster.run_until(4_000, Cluster::has_converged),
         "{}",
         cluster.describe()
     );
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
 #[test]
-fn a_diverged_replica_names_its_lost_writes() {
-    assert_noticed(Mutation::KeepDiverged, "equal state", |mutation| {
+fn a_diverged_replica_reports_its_lost_writes() {
+    assert_detected(Mutation::KeepDiverged, "equal state", |mutation| {
         let mut cluster = cluster((3, 1, 1), 3, mutation);
         cluster.isolate(1);
         let write = cluster.push(1);
-        cluster.settle();
+        cluster.quiesce();
         assert!(cluster.is_done(write));
         cluster.run(3_000);
-        let new = cluster.leader().unwrap();
-        cluster.push(new);
+        let new_leader = cluster.leader().unwrap();
+        cluster.push(new_leader);
         cluster.run(100);
         cluster.heal();
         cluster.run(3_000);
         if mutation.is_none() {
             assert_eq!(cluster.disk(1).lost().len(), 1);
-            assert!(cluster.agrees(), "{}", cluster.describe());
+            assert!(cluster.has_converged(), "{}", cluster.describe());
         }
         cluster.check_acknowledged();
         cluster
@@ -128,16 +128,16 @@ fn a_diverged_replica_names_its_lost_writes() {
 }
 
 #[test]
-fn a_restart_does_not_run_ahead_of_what_is_committed() {
-    assert_noticed(Mutation::RunAhead, "state machine safety", |mutation| {
+fn replay_after_a_restart_stops_at_the_commit_index() {
+    assert_detected(Mutation::RunAhead, "state machine safety", |mutation| {
         let mut cluster = cluster((3, 2, 2), 3, mutation);
         cluster.isolate(1);
         cluster.push(1);
-        cluster.settle();
+        cluster.quiesce();
         cluster.crash(1);
         cluster.run(3_000);
-        let new = cluster.leader().unwrap();
-        cluster.push(new);
+        let new_leader = cluster.leader().unwrap();
+        cluster.push(new_leader);
         cluster.run(100);
         cluster.restart(1);
         cluster.run(1_000);
@@ -146,19 +146,19 @@ fn a_restart_does_not_run_ahead_of_what_is_committed() {
 }
 
 #[test]
-fn alone_everything_in_the_log_is_committed() {
+fn a_single_replica_commits_its_whole_log_after_a_restart() {
     let mut cluster = cluster((1, 1, 1), 1, None);
     cluster.crash(1);
     cluster.restart(1);
     assert!(cluster.run_until(200, |cluster| cluster.disk(1).state().length(0) == 1));
     let write = cluster.push(1);
-    cluster.settle();
+    cluster.quiesce();
     assert!(cluster.is_done(write));
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
-/// A replica that is far behind has its state replaced.
-fn is_left_behind(mutation: Option<Mutation>) -> Cluster {
+/// Returns a cluster in which node 3 fell so far behind that a snapshot has replaced its state.
+fn after_snapshot_catch_up(mutation: Option<Mutation>) -> Cluster {
     let mut cluster = cluster((3, 2, 2), 3, mutation);
     cluster.propose(1, Command::Push(9));
     cluster.run(100);
@@ -169,7 +169,7 @@ fn is_left_behind(mutation: Option<Mutation>) -> Cluster {
         cluster.push(1);
         cluster.run(20);
     }
-    // A node that restarts holds no more than its log has.
+    // After a restart, a node has only the entries that remain in its log.
     for node in [1, 2] {
         cluster.flush(node, 0);
         cluster.crash(node);
@@ -183,10 +183,10 @@ fn is_left_behind(mutation: Option<Mutation>) -> Cluster {
 
 #[test]
 fn a_snapshot_replaces_the_state_and_merges_nothing() {
-    assert_noticed(Mutation::MergeSnapshot, "equal state", |mutation| {
-        let cluster = is_left_behind(mutation);
+    assert_detected(Mutation::MergeSnapshot, "equal state", |mutation| {
+        let cluster = after_snapshot_catch_up(mutation);
         assert!(
-            mutation.is_some() || cluster.agrees(),
+            mutation.is_some() || cluster.has_converged(),
             "{}",
             cluster.describe()
         );
@@ -194,43 +194,43 @@ fn a_snapshot_replaces_the_state_and_merges_nothing() {
     });
 }
 
-/// A leader must keep in memory what only it has stored, or it could not list these writes when it loses them.
+/// A leader must keep unreplicated entries in memory, or it could not list them as lost writes.
 #[test]
-fn a_lone_leader_names_more_lost_writes_than_it_normally_keeps() {
+fn an_isolated_leader_reports_lost_writes_beyond_its_retention_limit() {
     let options = Options {
         keep_bytes: 200,
         ..Options::default()
     };
-    let mut cluster = Cluster::with((3, 1, 1), 3, options, Policy::Always, 1);
+    let mut cluster = Cluster::with_options((3, 1, 1), 3, options, FsyncPolicy::Always, 1);
     cluster.elect(1);
     cluster.run(200);
     cluster.isolate(1);
     for _ in 0..20 {
         let write = cluster.push(1);
-        cluster.settle();
+        cluster.quiesce();
         assert!(cluster.is_done(write));
     }
     cluster.run(3_000);
-    // It trims its log once more, now as a follower.
-    assert!(!cluster.range(1).is_leader());
+    // Node 1 trims its log again, now as a follower.
+    assert!(!cluster.replica(1).is_leader());
     cluster.flush(1, 0);
     cluster.push(cluster.leader().unwrap());
     cluster.heal();
-    assert!(cluster.run_until(3_000, Cluster::agrees));
-    let named = cluster.disk(1).lost().iter().map(|(lost, _)| lost.len());
-    assert_eq!(named.sum::<usize>(), 20);
+    assert!(cluster.run_until(3_000, Cluster::has_converged));
+    let reported = cluster.disk(1).lost().iter().map(|(lost, _)| lost.len());
+    assert_eq!(reported.sum::<usize>(), 20);
     cluster.check_acknowledged();
-    assert_sound(&cluster);
+    assert_no_violations(&cluster);
 }
 
-/// A replica drops messages while it installs a snapshot, so it has to ask again afterwards.
+/// A replica drops messages while it installs a snapshot, so it must request the read index again afterwards.
 #[test]
-fn a_read_does_not_wait_for_a_reply_that_came_during_a_snapshot() {
+fn a_read_index_dropped_during_a_snapshot_is_requested_again() {
     let options = Options {
         keep_bytes: 0,
         ..Options::default()
     };
-    let mut cluster = Cluster::with((3, 2, 2), 3, options, Policy::Always, 1);
+    let mut cluster = Cluster::with_options((3, 2, 2), 3, options, FsyncPolicy::Always, 1);
     cluster.elect(1);
     cluster.crash(3);
     for _ in 0..5 {
@@ -238,25 +238,28 @@ fn a_read_does_not_wait_for_a_reply_that_came_during_a_snapshot() {
         cluster.run(20);
     }
     cluster.restart(3);
-    cluster.hold_settles(3);
-    assert!(cluster.run_until(500, |cluster| cluster.range(3).leader().is_some()));
+    cluster.stall_disk(3);
+    assert!(cluster.run_until(500, |cluster| cluster.replica(3).leader().is_some()));
 
     let read = cluster.read(3, STRONG);
-    let is_reply = |message: &Message| matches!(message.body, Body::ReadIndex { .. });
-    let is_installing = |cluster: &Cluster| cluster.range(3).following.is_installing();
+    let is_response = |message: &Message| matches!(message.body, Body::ReadIndexResponse { .. });
+    let is_installing = |cluster: &Cluster| cluster.replica(3).following.is_installing();
     for _ in 0..100 {
-        cluster.pass(10);
-        cluster.deliver(|message| !is_reply(message));
-        cluster.settle_disks();
+        cluster.tick_all(10);
+        cluster.deliver(|message| !is_response(message));
+        cluster.drain_disks();
         if !is_installing(&cluster) {
-            cluster.settle_held(3);
-        } else if cluster.deliver(is_reply) > 0 {
+            cluster.sync_stalled_disk(3);
+        } else if cluster.deliver(is_response) > 0 {
             assert_eq!(cluster.outcome(read), None);
-            cluster.release(3);
+            cluster.resume_disk(3);
             cluster.run(200);
             assert!(cluster.is_done(read), "{:?}", cluster.outcome(read));
-            return assert_sound(&cluster);
+            return assert_no_violations(&cluster);
         }
     }
-    panic!("no reply came during a snapshot: {}", cluster.describe());
+    panic!(
+        "no response arrived during a snapshot: {}",
+        cluster.describe()
+    );
 }

@@ -1,24 +1,24 @@
-//! Backups of ranges: one index whatever comes later, and what tells that nothing has changed since another one.
+//! Range backups: point-in-time consistency, and detecting that a range is unchanged since an earlier backup.
 
 use super::*;
-use crate::ring::store::{BackedUp, Position, RangeBackup};
+use crate::ring::store::{BackupItem, Position, RangeBackup};
 use trilith_redis::command::Deadline;
 
 type Backup = RangeBackup<FaultyStorage, TestRuntime>;
 
-fn read(process: &Process, backup: &mut Backup, bytes_most: usize) -> Vec<BackedUp> {
-    let mut all = Vec::new();
+fn read_all(process: &Process, backup: &mut Backup, max_bytes: usize) -> Vec<BackupItem> {
+    let mut items = Vec::new();
     loop {
-        let part = process.do_(backup.next(bytes_most)).unwrap();
+        let part = process.block_on(backup.next(max_bytes)).unwrap();
         if part.is_empty() {
-            return all;
+            return items;
         }
-        all.extend(part);
+        items.extend(part);
     }
 }
 
 fn backup(process: &Process, range: RangeId) -> Backup {
-    process.do_(process.store.backup(range)).unwrap()
+    process.block_on(process.store.backup(range)).unwrap()
 }
 
 fn position(term: u64, index: u64) -> Position {
@@ -28,52 +28,59 @@ fn position(term: u64, index: u64) -> Position {
     }
 }
 
-fn changed(process: &Process, range: RangeId) -> Position {
-    backup(process, range).changed()
+fn last_change(process: &Process, range: RangeId) -> Position {
+    backup(process, range).last_change()
 }
 
 #[test]
-fn a_backup_holds_one_index_whatever_is_applied_while_it_is_read() {
-    let process = Process::with(&[2, 3]);
+fn a_backup_is_unaffected_by_entries_applied_while_it_is_read() {
+    let process = Process::with_ranges(&[2, 3]);
     let first: Vec<_> = (1..=50).map(|index| put(2, 1, index, b"first")).collect();
     process.commit(2, &first);
     process.commit(3, &[put(3, 1, 1, b"of another range")]);
     process.flush();
     let mut pinned = backup(&process, 2);
     assert_eq!(pinned.position(), position(1, 50));
-    assert_eq!(pinned.keys(), (50, 0));
-    let one = process.do_(pinned.next(1)).unwrap();
-    assert_eq!(one.len(), 1, "as few as can be");
+    assert_eq!(pinned.key_counts(), (50, 0));
+    let first_part = process.block_on(pinned.next(1)).unwrap();
+    assert_eq!(first_part.len(), 1, "the smallest part has one key");
 
     let second: Vec<_> = (1..=50)
         .map(|n| command(1, 50 + n, &set(2, n + 25, b"second")))
         .collect();
     process.commit(2, &second);
     process.flush();
-    process.do_(process.store.db().compact()).unwrap();
-    let mut all = one;
-    all.extend(read(&process, &mut pinned, 300));
-    assert_eq!(all.len(), 50);
-    assert!(all.is_sorted_by(|a, b| a.key < b.key));
-    assert!(all.iter().all(|entry| entry.value == "first"));
-    assert!(process.do_(pinned.next(300)).unwrap().is_empty());
-    assert_eq!(read(&process, &mut backup(&process, 2), 1 << 20).len(), 75);
+    process.block_on(process.store.db().compact()).unwrap();
+    let mut items = first_part;
+    items.extend(read_all(&process, &mut pinned, 300));
+    assert_eq!(items.len(), 50);
+    assert!(items.is_sorted_by(|a, b| a.key < b.key));
+    assert!(items.iter().all(|entry| entry.value == "first"));
+    assert!(process.block_on(pinned.next(300)).unwrap().is_empty());
+    assert_eq!(
+        read_all(&process, &mut backup(&process, 2), 1 << 20).len(),
+        75
+    );
 }
 
 #[test]
-fn keys_keep_their_deadlines_and_those_that_had_expired_are_left_out() {
-    let process = Process::with(&[2]);
+fn a_backup_keeps_deadlines_and_omits_expired_keys() {
+    let process = Process::with_ranges(&[2]);
     let until = |ms: u64| Expiry::Set(Deadline::At((NOW_MS + ms) as i64));
     let entries = [
-        command(1, 1, &set_for(2, 1, b"gone", until(3))),
-        command(1, 2, &set_for(2, 2, b"stays", until(5))),
+        command(1, 1, &set_with_expiry(2, 1, b"gone", until(3))),
+        command(1, 2, &set_with_expiry(2, 2, b"stays", until(5))),
         command(1, 3, &set(2, 3, b"for ever")),
     ];
     process.commit(2, &entries);
     let mut pinned = backup(&process, 2);
-    assert_eq!(pinned.keys(), (3, 2), "one is yet to be removed");
-    let all = read(&process, &mut pinned, 1 << 20);
-    let found: Vec<_> = all
+    assert_eq!(
+        pinned.key_counts(),
+        (3, 2),
+        "the expired key is still counted"
+    );
+    let items = read_all(&process, &mut pinned, 1 << 20);
+    let found: Vec<_> = items
         .iter()
         .map(|entry| (&entry.value[..], entry.deadline_ms))
         .collect();
@@ -82,78 +89,81 @@ fn keys_keep_their_deadlines_and_those_that_had_expired_are_left_out() {
 }
 
 #[test]
-fn only_what_changes_keys_moves_what_tells_changes_apart() {
-    let process = Process::with(&[2, 3]);
-    assert_eq!(changed(&process, 2), Position::default());
+fn only_entries_that_modify_keys_advance_the_last_change() {
+    let process = Process::with_ranges(&[2, 3]);
+    assert_eq!(last_change(&process, 2), Position::default());
     process.commit(2, &[put(2, 1, 1, b"one"), empty(1, 2)]);
-    assert_eq!(changed(&process, 2), position(1, 1));
+    assert_eq!(last_change(&process, 2), position(1, 1));
     assert_eq!(backup(&process, 2).position(), position(1, 2));
-    // A command that finds nothing to do.
+    // A command without effect.
     let missing = command(1, 3, &Command::Del(vec![key(2, 9)]));
     process.commit(2, &[missing, empty(2, 4)]);
-    assert_eq!(changed(&process, 2), position(1, 1));
+    assert_eq!(last_change(&process, 2), position(1, 1));
     process.commit(3, &[put(3, 1, 1, b"of another range")]);
-    assert_eq!(changed(&process, 2), position(1, 1));
+    assert_eq!(last_change(&process, 2), position(1, 1));
     process.commit(2, &[command(2, 5, &Command::Del(vec![key(2, 1)]))]);
-    assert_eq!(changed(&process, 2), position(2, 5));
+    assert_eq!(last_change(&process, 2), position(2, 5));
     process.commit(2, &[command(2, 6, &Command::FlushAll)]);
-    assert!(changed(&process, 2).at.index >= 5);
+    assert!(last_change(&process, 2).at.index >= 5);
 }
 
 #[test]
-fn after_a_restart_no_change_is_overlooked() {
-    let process = Process::with(&[2]);
+fn no_change_is_missed_after_a_restart() {
+    let process = Process::with_ranges(&[2]);
     process.commit(2, &[put(2, 1, 1, b"one"), empty(1, 2)]);
     process.flush();
     let process = process.kill();
-    // What the tables have is not told apart any more.
-    assert_eq!(changed(&process, 2), position(1, 2));
+    // After a restart, the last flushed entry counts as the last change.
+    assert_eq!(last_change(&process, 2), position(1, 2));
     process.commit(2, &[empty(1, 3)]);
-    assert_eq!(changed(&process, 2), position(1, 2));
+    assert_eq!(last_change(&process, 2), position(1, 2));
     process.commit(2, &[put(2, 1, 4, b"four")]);
     let process = process.kill();
     let entries = process.range(2).entries.clone();
     process.apply(2, &entries);
-    assert_eq!(changed(&process, 2), position(1, 4));
+    assert_eq!(last_change(&process, 2), position(1, 4));
 }
 
 #[test]
-fn a_backup_of_a_copy_that_goes_meanwhile_fails() {
-    let process = Process::with(&[2]);
+fn a_backup_fails_if_its_replica_is_destroyed() {
+    let process = Process::with_ranges(&[2]);
     let entries: Vec<_> = (1..=20).map(|index| put(2, 1, index, b"value")).collect();
     process.commit(2, &entries);
     let mut pinned = backup(&process, 2);
-    process.do_(pinned.next(1)).unwrap();
-    process.do_(process.store.destroy(2)).unwrap();
-    let error = process.do_(pinned.next(1)).unwrap_err();
+    process.block_on(pinned.next(1)).unwrap();
+    process.block_on(process.store.destroy(2)).unwrap();
+    let error = process.block_on(pinned.next(1)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid);
-    let gone = process.do_(process.store.backup(2)).err();
-    assert_eq!(gone.map(|error| error.kind()), Some(ErrorKind::Invalid));
-    let meta = process.do_(process.store.backup(META)).err();
+    let destroyed = process.block_on(process.store.backup(2)).err();
+    assert_eq!(
+        destroyed.map(|error| error.kind()),
+        Some(ErrorKind::Invalid)
+    );
+    let meta = process.block_on(process.store.backup(META)).err();
     assert_eq!(meta.map(|error| error.kind()), Some(ErrorKind::Invalid));
 }
 
 #[test]
-fn a_large_list_is_read_in_parts_as_it_was_and_never_taken_for_a_string() {
-    let process = Process::with(&[2]);
+fn a_large_list_is_backed_up_in_parts_and_never_as_a_string() {
+    let process = Process::with_ranges(&[2]);
     for index in 1..=20 {
-        let mut words = vec!["RPUSH".into(), key(2, 1)];
-        words.resize(252, "element".into());
+        let mut args = vec!["RPUSH".into(), key(2, 1)];
+        args.resize(252, "element".into());
         let Ok(trilith_redis::command::Parsed::Store(push)) =
-            trilith_redis::command::parse(&mut words)
+            trilith_redis::command::parse(&mut args)
         else {
             panic!("no command");
         };
         process.commit(2, &[command(1, index, &push)]);
     }
-    let refused = process.do_(backup(&process, 2).next(1)).unwrap_err();
-    assert_eq!(refused.kind(), ErrorKind::Invalid);
+    let error = process.block_on(backup(&process, 2).next(1)).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Invalid);
     let mut pinned = backup(&process, 2);
-    assert_eq!(process.do_(pinned.next_rdb(1)).unwrap().keys, 1);
+    assert_eq!(process.block_on(pinned.next_rdb(1)).unwrap().keys, 1);
     process.commit(2, &[command(1, 21, &Command::FlushAll)]);
     process.flush();
-    process.do_(process.store.db().compact()).unwrap();
-    let parts = std::iter::repeat_with(|| process.do_(pinned.next_rdb(1)).unwrap().bytes);
+    process.block_on(process.store.db().compact()).unwrap();
+    let parts = std::iter::repeat_with(|| process.block_on(pinned.next_rdb(1)).unwrap().bytes);
     let parts: Vec<Vec<u8>> = parts.take_while(|part| !part.is_empty()).collect();
     assert!(parts.len() >= 4, "{} parts", parts.len());
     assert!(parts.concat() == b"\x07element".repeat(5000));

@@ -1,35 +1,39 @@
-//! What lagging replicas are served from: the retained log, snapshots that resume, and digests of spans.
+//! Catch-up of lagging replicas: the retained WAL, resumable snapshots, and digests of spans.
 
-use super::replace::{head, parts, source, store_part};
+use super::replace::{snapshot_head, snapshot_parts, source, store_part};
 use super::*;
 use crate::ring::effect::LogRequest;
 use crate::ring::message::ScrubSpan;
 
-/// All that the log returns of range 8 from an index on.
+/// Reads as many of range 8's entries `from..=upto` as the retained WAL has.
 fn read_log(process: &Process, from: u64, upto: u64) -> Vec<Arc<Entry>> {
-    let mut all: Vec<Arc<Entry>> = Vec::new();
-    while from + all.len() as u64 <= upto {
+    let mut entries: Vec<Arc<Entry>> = Vec::new();
+    while from + entries.len() as u64 <= upto {
         let request = LogRequest {
             to: NODE,
             term: 0,
-            from: from + all.len() as u64,
+            from: from + entries.len() as u64,
             upto,
             max_bytes: 3_000,
             is_required: true,
         };
-        let Some(found) = process.do_(process.store.read_log(8, request)) else {
+        let Some(found) = process.block_on(process.store.read_log(8, request)) else {
             break;
         };
-        assert!(all.last().is_none_or(|last| last.term == found.term_before));
-        all.extend(found.entries);
+        assert!(
+            entries
+                .last()
+                .is_none_or(|last| last.term == found.term_before)
+        );
+        entries.extend(found.entries);
     }
-    all
+    entries
 }
 
 /// Commits entries to ranges 8 and 9, across many segments and flushes. Some are first logged in an earlier term.
 fn write_log(process: &Process, retention: u64) -> Vec<Arc<Entry>> {
     process.store.ranges().set_log_retention(retention);
-    let mut all = Vec::new();
+    let mut entries = Vec::new();
     for index in 1..=300_u64 {
         let term = 2 + index / 10;
         if index.is_multiple_of(10) {
@@ -37,17 +41,17 @@ fn write_log(process: &Process, retention: u64) -> Vec<Arc<Entry>> {
             process.log(8, &as_records(&stale));
             process.log(8, &[Record::Truncate(index)]);
         }
-        all.push(put(8, term, index, &[index as u8; 200]));
-        process.log(8, &as_records(&all[all.len() - 1..]));
+        entries.push(put(8, term, index, &[index as u8; 200]));
+        process.log(8, &as_records(&entries[entries.len() - 1..]));
         process.commit(9, &[put(9, 1, index, b"another range")]);
         if index.is_multiple_of(70) {
-            // The unapplied entry is logged once more.
+            // The flush logs the unapplied entry again.
             process.flush();
         }
-        process.apply(8, &all[all.len() - 1..]);
+        process.apply(8, &entries[entries.len() - 1..]);
     }
     process.flush();
-    all
+    entries
 }
 
 fn count(process: &Process, is_counted: fn(&Object) -> bool) -> usize {
@@ -60,51 +64,51 @@ fn tables(process: &Process) -> usize {
 }
 
 #[test]
-fn flushed_entries_are_read_back_without_those_that_were_truncated() {
-    let process = Process::with(&[8, 9]);
-    let all = write_log(&process, 1 << 20);
+fn the_retained_log_returns_flushed_entries_but_not_truncated_ones() {
+    let process = Process::with_ranges(&[8, 9]);
+    let entries = write_log(&process, 1 << 20);
     for from in [1, 2, 10, 11, 70, 71, 299] {
-        assert_eq!(read_log(&process, from, 300), all[from as usize - 1..]);
+        assert_eq!(read_log(&process, from, 300), entries[from as usize - 1..]);
     }
-    assert_eq!(read_log(&process, 5, 20), all[4..20]);
+    assert_eq!(read_log(&process, 5, 20), entries[4..20]);
 }
 
 #[test]
-fn the_retained_log_is_bounded_and_gives_way_to_a_full_disk() {
-    let process = Process::with(&[8, 9]);
-    let all = write_log(&process, 30_000);
+fn the_retained_log_is_bounded_and_dropped_when_the_disk_is_full() {
+    let process = Process::with_ranges(&[8, 9]);
+    let entries = write_log(&process, 30_000);
     let ranges = process.store.ranges();
     assert!((10_000..30_000).contains(&ranges.retained_log_bytes()));
     assert_eq!(read_log(&process, 1, 300), []);
-    assert_eq!(read_log(&process, 260, 300), all[259..]);
+    assert_eq!(read_log(&process, 260, 300), entries[259..]);
     process.storage.set_full(true);
-    let entries = as_records(&[put(8, 40, 301, b"no room")]);
-    let ticket = process.store.append(8, LogId::default(), &entries).unwrap();
+    let records = as_records(&[put(8, 40, 301, b"no room")]);
+    let ticket = process.store.append(8, LogId::default(), &records).unwrap();
     let store = process.store.clone();
-    process.later(async move {
+    process.in_background(async move {
         store
             .ranges()
             .await_durable(ticket, Durability::Synced)
             .await
     });
-    process.pass(100);
+    process.sleep_ms(100);
     assert_eq!(ranges.retained_log_bytes(), 0);
 }
 
 #[test]
 fn entries_from_before_a_restart_are_read_back() {
-    let process = Process::with(&[8]);
-    let all: Vec<_> = (1..=100).map(|index| put(8, 1, index, b"x")).collect();
-    process.commit(8, &all);
+    let process = Process::with_ranges(&[8]);
+    let entries: Vec<_> = (1..=100).map(|index| put(8, 1, index, b"x")).collect();
+    process.commit(8, &entries);
     let process = process.kill();
-    process.apply(8, &all);
-    assert_eq!(read_log(&process, 3, 100), all[2..]);
+    process.apply(8, &entries);
+    assert_eq!(read_log(&process, 3, 100), entries[2..]);
 }
 
 #[test]
 fn parts_belong_to_one_snapshot_and_are_stored_in_order() {
-    let (at, parts) = parts(&source(), 8, 1000);
-    let process = Process::with(&[8]);
+    let (at, parts) = snapshot_parts(&source(), 8, 1000);
+    let process = Process::with_ranges(&[8]);
     let store = |id, number: usize| store_part(&process, 8, (id, number), &parts[number], false);
     for (id, number, next) in [
         (1, 1, 0),
@@ -118,11 +122,11 @@ fn parts_belong_to_one_snapshot_and_are_stored_in_order() {
     ] {
         assert_eq!(store(id, number).unwrap(), Some(next), "{id} {number}");
     }
-    let install = process.do_(
-        process
-            .store
-            .snapshot_install(8, &head(2, at), state(1, None)),
-    );
+    let install = process.block_on(process.store.install_snapshot(
+        8,
+        &snapshot_head(2, at),
+        state(1, None),
+    ));
     assert_eq!(install.unwrap_err().kind(), ErrorKind::Invalid);
     for part in [&parts[0], &Bytes::from_static(b"no part")] {
         let error = store_part(&process, 8, (2, 1), part, false).unwrap_err();
@@ -131,7 +135,7 @@ fn parts_belong_to_one_snapshot_and_are_stored_in_order() {
     assert_eq!(process.kill().range(8).state.term, 0);
 }
 
-/// A store whose tables are so small that a snapshot has several.
+/// Options with SSTables so small that a snapshot needs several.
 fn small_tables() -> Options {
     Options {
         memtable_bytes: Some(4096),
@@ -141,17 +145,17 @@ fn small_tables() -> Options {
 }
 
 #[test]
-fn a_snapshot_continues_after_a_crash_and_stays_invisible_until_it_is_installed() {
+fn a_snapshot_resumes_after_a_crash_and_stays_invisible_until_it_is_installed() {
     let source = source();
-    let (at, all) = parts(&source, 8, 700);
-    for crash_at in [1, 5, 12, all.len() - 1] {
-        let target = Process::with(&[8, 9]);
+    let (at, all_parts) = snapshot_parts(&source, 8, 700);
+    for crash_at in [1, 5, 12, all_parts.len() - 1] {
+        let target = Process::with_ranges(&[8, 9]);
         target.commit(8, &[command(1, 1, &set(8, 500, b"old"))]);
         target.flush();
         let target = target
             .restart_with(CrashMode::ProcessKilled, small_tables())
             .unwrap();
-        for (number, part) in all[..crash_at].iter().enumerate() {
+        for (number, part) in all_parts[..crash_at].iter().enumerate() {
             store_part(&target, 8, (7, number), part, false).unwrap();
             target.commit(9, &[put(9, 1, number as u64 + 1, &[9; 900])]);
         }
@@ -163,8 +167,8 @@ fn a_snapshot_continues_after_a_crash_and_stays_invisible_until_it_is_installed(
                 &target,
                 8,
                 (7, number),
-                &all[number],
-                number + 1 == all.len(),
+                &all_parts[number],
+                number + 1 == all_parts.len(),
             )
         };
         let mut next = store(crash_at).unwrap();
@@ -179,19 +183,19 @@ fn a_snapshot_continues_after_a_crash_and_stays_invisible_until_it_is_installed(
             (target.get(8, 1), target.get(8, 500).unwrap()),
             (None, b"old".to_vec())
         );
-        let before = target.do_(target.store.snapshot_open(8)).unwrap();
+        let before = target.block_on(target.store.open_snapshot(8)).unwrap();
         target
-            .do_(
+            .block_on(
                 target
                     .store
-                    .snapshot_install(8, &head(7, at), state(6, None)),
+                    .install_snapshot(8, &snapshot_head(7, at), state(6, None)),
             )
             .unwrap();
-        let pinned = target.do_(target.store.snapshot_read(&before, 0, 1 << 20));
+        let pinned = target.block_on(target.store.read_snapshot_part(&before, 0, 1 << 20));
         assert!(pinned.unwrap().0.ends_with(b"old"));
         drop(before);
         let check = |target: &Process| {
-            assert_eq!(parts(target, 8, 700).1, all);
+            assert_eq!(snapshot_parts(target, 8, 700).1, all_parts);
             assert_eq!(
                 (target.get(8, 500), target.get(8, 2).unwrap()),
                 (None, vec![2; 9000])
@@ -200,62 +204,71 @@ fn a_snapshot_continues_after_a_crash_and_stays_invisible_until_it_is_installed(
                 target.store.ranges().counts(8),
                 source.store.ranges().counts(8)
             );
-            assert!(target.do_(target.store.db().verify()).unwrap().is_sound());
+            assert!(
+                target
+                    .block_on(target.store.db().verify())
+                    .unwrap()
+                    .is_sound()
+            );
         };
         check(&target);
         let target = target.kill();
         check(&target);
-        assert_eq!(target.store.receiving(), []);
-        target.do_(target.store.db().compact()).unwrap();
+        assert_eq!(target.store.receiving_ranges(), []);
+        target.block_on(target.store.db().compact()).unwrap();
         check(&target);
     }
 }
 
 #[test]
 fn an_abandoned_snapshot_leaves_no_files() {
-    let (_, all) = parts(&source(), 8, 700);
-    let target = Process::with(&[8]);
+    let (_, all_parts) = snapshot_parts(&source(), 8, 700);
+    let target = Process::with_ranges(&[8]);
     let target = target
         .restart_with(CrashMode::ProcessKilled, small_tables())
         .unwrap();
-    let store_most = |target: &Process, id| {
-        for (number, part) in all[..20].iter().enumerate() {
+    let store_partially = |target: &Process, id| {
+        for (number, part) in all_parts[..20].iter().enumerate() {
             store_part(target, 8, (id, number), part, false).unwrap();
         }
         tables(target)
     };
-    assert_eq!(store_most(&target, 1), store_most(&target, 2));
+    assert_eq!(store_partially(&target, 1), store_partially(&target, 2));
     let target = target.kill();
-    assert!(tables(&target) > 1 && target.store.receiving() == [8]);
-    target.do_(target.store.discard_chunks(8)).unwrap();
+    assert!(tables(&target) > 1 && target.store.receiving_ranges() == [8]);
+    target
+        .block_on(target.store.discard_snapshot_parts(8))
+        .unwrap();
     assert_eq!(tables(&target), 0);
-    assert_eq!(target.kill().store.receiving(), []);
+    assert_eq!(target.kill().store.receiving_ranges(), []);
 }
 
 #[test]
 fn spans_cover_every_key_and_show_where_states_differ() {
-    let digests = |process: &Process| {
-        let snapshot = process.do_(process.store.snapshot_open(8)).unwrap();
-        let (mut all, mut from) = (Vec::new(), Bytes::new());
+    let digests_of = |process: &Process| {
+        let snapshot = process.block_on(process.store.open_snapshot(8)).unwrap();
+        let (mut digests, mut from) = (Vec::new(), Bytes::new());
         loop {
             let span = ScrubSpan {
                 from,
                 max_bytes: 2_000,
             };
-            let (digest, next) = process.do_(process.store.digest(&snapshot, &span)).unwrap();
-            all.push(digest);
+            let (digest, next) = process
+                .block_on(process.store.digest(&snapshot, &span))
+                .unwrap();
+            digests.push(digest);
             if next.is_empty() {
-                return all;
+                return digests;
             }
             from = next;
         }
     };
-    let expected = digests(&source());
+    let expected = digests_of(&source());
     assert!(expected.len() > 8);
     for n in 4..=60 {
         let other = source();
         other.commit(8, &[command(2, 61, &set(8, n, &[0; 300]))]);
-        let differing = digests(&other)
+        let differing = digests_of(&other)
             .into_iter()
             .zip(&expected)
             .filter(|(a, b)| a != *b);

@@ -1,4 +1,4 @@
-//! Flushes, and the segments of the log that they release.
+//! Flushes, and the WAL segments that they release.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ fn segments(process: &Process) -> usize {
     process.store.db().stats().segments
 }
 
-/// Commits `count` entries of a range, after `from`, and gives the last index.
+/// Commits `count` entries after index `from`, and returns the last index.
 fn fill(process: &Process, range: RangeId, from: u64, count: u64) -> u64 {
     for index in from + 1..=from + count {
         process.commit(range, &[put(range, 1, index, &[index as u8; 500])]);
@@ -18,30 +18,30 @@ fn fill(process: &Process, range: RangeId, from: u64, count: u64) -> u64 {
 }
 
 #[test]
-fn a_flush_records_what_is_in_tables_and_tells() {
-    let process = Process::with(&[1, 2]);
-    let (seen, before) = process.store.ranges().flushed();
+fn a_flush_persists_and_reports_the_applied_index() {
+    let process = Process::with_ranges(&[1, 2]);
+    let (flushes_before, before) = process.store.ranges().flushed();
     assert_eq!(before, [(1, 0), (2, 0)]);
     process.log(1, &[Record::HardState(state(5, Some(7)))]);
     process.commit(1, &[put(1, 5, 1, b"x"), empty(5, 2)]);
     process.log(1, &as_records(&[put(1, 5, 3, b"later")]));
-    process.do_(process.store.db().flush()).unwrap();
+    process.block_on(process.store.db().flush()).unwrap();
     let (flushes, after) = process.store.ranges().flushed();
-    assert!(flushes > seen);
+    assert!(flushes > flushes_before);
     assert_eq!(after, [(1, 2), (2, 0)]);
     let process = process.kill();
-    let found = process.range(1);
-    assert_eq!(found.applied, LogId { term: 5, index: 2 });
-    assert_eq!(found.applied_time_ms, NOW_MS + 2);
-    assert_eq!(found.before, found.applied);
-    assert_eq!(found.state, state(5, Some(7)));
-    assert_eq!(process.ids(1), [(5, 3)]);
+    let recovered = process.range(1);
+    assert_eq!(recovered.applied, LogId { term: 5, index: 2 });
+    assert_eq!(recovered.applied_time_ms, NOW_MS + 2);
+    assert_eq!(recovered.base, recovered.applied);
+    assert_eq!(recovered.state, state(5, Some(7)));
+    assert_eq!(process.entry_ids(1), [(5, 3)]);
     assert_eq!(process.get(1, 1).unwrap(), b"x");
 }
 
 #[test]
 fn an_idle_range_does_not_pin_the_log() {
-    let process = Process::with(&[1, 2]);
+    let process = Process::with_ranges(&[1, 2]);
     process.log(2, &[Record::HardState(state(9, Some(3)))]);
     let waiting = [put(2, 9, 1, b"waits"), put(2, 9, 2, b"waits too")];
     process.log(2, &as_records(&waiting));
@@ -59,19 +59,19 @@ fn an_idle_range_does_not_pin_the_log() {
     assert!(first.unwrap() > 1, "the first segment is still there");
     for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
         let survivor = process.storage.survivor(mode);
-        let again = Process::start(&survivor);
-        assert_eq!(again.range(2).entries, waiting);
-        assert_eq!(again.range(2).state.term, 9);
-        assert_eq!(again.range(2).state.vote, Some(NodeId(3)));
-        assert_eq!(again.range(1).applied.index, 100);
-        again.runtime.kill_all();
+        let restarted = Process::start(&survivor);
+        assert_eq!(restarted.range(2).entries, waiting);
+        assert_eq!(restarted.range(2).state.term, 9);
+        assert_eq!(restarted.range(2).state.vote, Some(NodeId(3)));
+        assert_eq!(restarted.range(1).applied.index, 100);
+        restarted.runtime.kill_all();
     }
 }
 
 #[test]
-fn what_was_replaced_does_not_come_back_when_its_segment_goes() {
-    let process = Process::with(&[1, 2]);
-    // Of two dead entries the first goes with its segment, the second does not.
+fn overwritten_entries_do_not_reappear_when_a_segment_is_deleted() {
+    let process = Process::with_ranges(&[1, 2]);
+    // The two overwritten entries are in different segments.
     process.log(2, &as_records(&[put(2, 1, 1, b"dead")]));
     fill(&process, 1, 0, 20);
     process.log(2, &as_records(&[put(2, 1, 2, b"dead")]));
@@ -80,12 +80,12 @@ fn what_was_replaced_does_not_come_back_when_its_segment_goes() {
     process.flush();
     assert_eq!(segments(&process), 1);
     let process = process.kill();
-    assert_eq!(process.ids(2), [(2, 1)]);
+    assert_eq!(process.entry_ids(2), [(2, 1)]);
 }
 
 #[test]
-fn a_store_in_which_nothing_changes_but_the_log_trims_it() {
-    let process = Process::with(&[1]);
+fn the_wal_is_trimmed_even_if_no_key_changes() {
+    let process = Process::with_ranges(&[1]);
     for index in 1..=2000 {
         process.commit(1, &[empty(1, index)]);
     }
@@ -99,8 +99,8 @@ fn a_store_in_which_nothing_changes_but_the_log_trims_it() {
 }
 
 #[test]
-fn too_much_that_waits_keeps_its_segments_and_is_not_copied() {
-    let process = Process::with(&[1, 2]);
+fn a_large_unapplied_backlog_keeps_its_segments_and_is_not_copied() {
+    let process = Process::with_ranges(&[1, 2]);
     for index in 1..=400 {
         process.log(2, &as_records(&[put(2, 1, index, &[1; 500])]));
     }
@@ -110,19 +110,19 @@ fn too_much_that_waits_keeps_its_segments_and_is_not_copied() {
     let written = process.store.db().stats().log_bytes - before;
     assert!(written < 100 << 10, "{written} bytes were written again");
     let process = process.kill();
-    assert_eq!(process.ids(2).len(), 400);
+    assert_eq!(process.entry_ids(2).len(), 400);
 }
 
 #[test]
-fn compaction_and_flushes_leave_a_sound_store() {
-    let process = Process::with(&[1, 2]);
+fn compaction_and_flushes_leave_the_store_intact() {
+    let process = Process::with_ranges(&[1, 2]);
     let mut upto = 0;
     for _ in 0..6 {
         upto = fill(&process, 1, upto, 50);
         process.flush();
     }
-    process.do_(process.store.db().compact()).unwrap();
-    let verified = process.do_(process.store.db().verify()).unwrap();
+    process.block_on(process.store.db().compact()).unwrap();
+    let verified = process.block_on(process.store.db().verify()).unwrap();
     assert!(verified.is_sound(), "{:?}", verified.problems);
     let process = process.restart(CrashMode::PowerLoss);
     assert_eq!(process.range(1).applied.index, upto);
@@ -130,8 +130,8 @@ fn compaction_and_flushes_leave_a_sound_store() {
 }
 
 #[test]
-fn copies_that_go_one_after_another_go_with_one_flush() {
-    let process = Process::with(&[1, 2, 3, 4]);
+fn replicas_destroyed_in_quick_succession_share_one_flush() {
+    let process = Process::with_ranges(&[1, 2, 3, 4]);
     for range in 1..=4 {
         fill(&process, range, 0, 3);
     }
@@ -146,25 +146,25 @@ fn copies_that_go_one_after_another_go_with_one_flush() {
         }
     };
     let both = futures_lite::future::zip(destroy(1, 0), destroy(2, 1_000));
-    let (first, second) = process.do_(both);
+    let (first, second) = process.block_on(both);
     assert_eq!(first, second);
     assert_eq!(flushes(), before + 1);
-    // A caller that cannot wait for others says so.
-    let hurried = async {
+    // A caller that cannot wait for the batch to fill can start it early.
+    let expedite = async {
         process.runtime.sleep(Duration::from_millis(100)).await;
         process.store.ranges().expedite_destroys();
     };
-    let (third, ()) = process.do_(futures_lite::future::zip(destroy(3, 0), hurried));
+    let (third, ()) = process.block_on(futures_lite::future::zip(destroy(3, 0), expedite));
     assert!(third < second + Duration::from_secs(1));
     let process = process.kill();
-    assert_eq!(process.found.len(), 1);
+    assert_eq!(process.recovered.len(), 1);
 }
 
 #[test]
 fn a_sole_voter_replays_entries_that_were_logged_again_after_their_successors() {
-    let process = Process::founded(&[5], &alone());
+    let process = Process::bootstrap(&[5], &single_voter());
     for index in [3, 1, 2] {
         process.log(5, &as_records(&[put(5, 1, index, b"v")]));
     }
-    assert_eq!(process.kill().ids(5), [(1, 1), (1, 2), (1, 3)]);
+    assert_eq!(process.kill().entry_ids(5), [(1, 1), (1, 2), (1, 3)]);
 }

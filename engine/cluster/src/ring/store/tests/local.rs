@@ -1,5 +1,5 @@
-//! Entries that are applied as soon as they are durable, and a crash at every operation meanwhile: several writers
-//! overlap, so that memtables are frozen while entries are in progress.
+//! Entries that are applied as soon as they are durable, with a crash at every operation. Several writers overlap, so that
+//! memtables are frozen while entries are in progress.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,16 +13,16 @@ use trilith_store::storage::faulty::{Fault, When};
 
 const RANGES: [RangeId; 3] = [3, 4, 5];
 /// Each batch fills about half a segment.
-const BATCH: u64 = 4;
+const BATCH_LEN: u64 = 4;
 const BATCHES: u64 = 8;
 const FLUSHES: usize = 8;
 
-/// The last index of each range that was acknowledged.
+/// The last acknowledged index of each range.
 type Acknowledged = RefCell<BTreeMap<RangeId, u64>>;
 
 /// The entries of a range's `batch`th batch.
 fn batch(range: RangeId, batch: u64) -> impl Iterator<Item = LocalEntry> {
-    let indexes = batch * BATCH + 1..=(batch + 1) * BATCH;
+    let indexes = batch * BATCH_LEN + 1..=(batch + 1) * BATCH_LEN;
     indexes.map(move |index| {
         let entry = put(range, 1, index, &[index as u8; 900]);
         LocalEntry::new(range, Entry::clone(&entry))
@@ -38,7 +38,7 @@ async fn write(
         let replies = Submission::default();
         let ticket = loop {
             match store.ranges().append_local(batch(range, number), &replies) {
-                // Nothing was logged: it is asked again.
+                // Nothing was logged, so retry.
                 Err(error) if !store.ranges().has_stopped() => {
                     assert!(matches!(
                         error.kind(),
@@ -53,11 +53,11 @@ async fn write(
         let answers = replies.take().requests.results;
         assert_eq!(
             answers,
-            vec![PipelineResult::Reply(Reply::OK); BATCH as usize]
+            vec![PipelineResult::Reply(Reply::OK); BATCH_LEN as usize]
         );
         acknowledged
             .borrow_mut()
-            .insert(range, (number + 1) * BATCH);
+            .insert(range, (number + 1) * BATCH_LEN);
     }
     Ok(())
 }
@@ -72,36 +72,38 @@ async fn flush(store: &RangeStore<FaultyStorage, TestRuntime>) -> Result<()> {
 
 fn run(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged) -> Result<()> {
     let runtime = TestRuntime::new(4);
-    let done = runtime.block_on(async {
+    let result = runtime.block_on(async {
         let (store, _) =
             RangeStore::open(storage.clone(), runtime.clone(), crash_options(sync)).await?;
-        store.found_all(&RANGES, founder(), &alone()).await?;
+        store
+            .create_replicas(&RANGES, initial_member(), &single_voter())
+            .await?;
         let [a, b, c] = RANGES.map(|range| write(&store, range, acknowledged));
         let writes = futures_lite::future::zip(futures_lite::future::zip(a, b), c);
         let (((a, b), c), flushed) = futures_lite::future::zip(writes, flush(&store)).await;
         a.and(b).and(c).and(flushed)
     });
     runtime.kill_all();
-    done
+    result
 }
 
 fn check(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged, survives: bool) {
     let process = Process::start_with(storage, crash_options(sync)).unwrap();
-    for found in &process.found {
-        let range = found.range;
-        let behind: Vec<u64> = found.entries.iter().map(|entry| entry.index).collect();
-        let applied = found.applied.index;
-        let last = applied + behind.len() as u64;
-        assert_eq!(behind, (applied + 1..=last).collect::<Vec<_>>(), "a gap");
-        let promised = acknowledged.borrow().get(&range).copied().unwrap_or(0);
+    for recovered in &process.recovered {
+        let range = recovered.range;
+        let unapplied: Vec<u64> = recovered.entries.iter().map(|entry| entry.index).collect();
+        let applied = recovered.applied.index;
+        let last = applied + unapplied.len() as u64;
+        assert_eq!(unapplied, (applied + 1..=last).collect::<Vec<_>>(), "a gap");
+        let acked = acknowledged.borrow().get(&range).copied().unwrap_or(0);
         assert!(
-            last >= promised || !survives,
-            "{last} of {promised} are there"
+            last >= acked || !survives,
+            "{last} of {acked} acknowledged entries were recovered"
         );
         process
-            .do_(process.store.apply(range, &found.entries))
+            .block_on(process.store.apply(range, &recovered.entries))
             .unwrap();
-        for n in 1..=BATCH * BATCHES {
+        for n in 1..=BATCH_LEN * BATCHES {
             let value = (n <= last).then(|| vec![n as u8; 900]);
             assert_eq!(
                 process.get(range, n).as_deref(),
@@ -110,39 +112,42 @@ fn check(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged, survi
             );
         }
     }
-    let promised: u64 = acknowledged.borrow().values().sum();
-    assert!(!process.found.is_empty() || promised == 0);
-    let verified = process.do_(process.store.db().verify()).unwrap();
+    let acked: u64 = acknowledged.borrow().values().sum();
+    assert!(!process.recovered.is_empty() || acked == 0);
+    let verified = process.block_on(process.store.db().verify()).unwrap();
     assert!(verified.is_sound(), "{:?}", verified.problems);
     process.runtime.kill_all();
 }
 
-/// An operation fails, once; the log is repaired, and the machine goes down at the end.
-fn every_failure(sync: Sync, seed: u64, fault: &Fault) {
+/// Fails each operation in turn, once. The WAL is repaired, and the node crashes after the workload.
+fn check_every_failure(sync: Sync, seed: u64, fault: &Fault) {
     let plan = || Plan::slow(seed, 4);
-    let calm = FaultyStorage::with_plan(plan());
-    run(&calm, sync, &Acknowledged::default()).unwrap();
-    let mut whole = 0;
-    for index in 1..calm.operations() {
+    let baseline = FaultyStorage::with_plan(plan());
+    run(&baseline, sync, &Acknowledged::default()).unwrap();
+    let mut completed = 0;
+    for index in 1..baseline.operations() {
         let plan = plan().once(When::index(index), fault.clone());
         let storage = FaultyStorage::with_plan(plan);
         let acknowledged = Acknowledged::default();
-        let done = run(&storage, sync, &acknowledged);
-        whole += u64::from(done.is_ok());
-        eprintln!("operation {index}, {fault:?}, {sync:?}, seed {seed}: {done:?}");
+        let result = run(&storage, sync, &acknowledged);
+        completed += u64::from(result.is_ok());
+        eprintln!("operation {index}, {fault:?}, {sync:?}, seed {seed}: {result:?}");
         for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
             let survives = mode == CrashMode::ProcessKilled || sync == Sync::Always;
             check(&storage.restart(mode), sync, &acknowledged, survives);
         }
     }
-    assert!(whole > calm.operations() / 2, "{whole} were mended");
+    assert!(
+        completed > baseline.operations() / 2,
+        "{completed} runs completed"
+    );
 }
 
-fn every_crash(sync: Sync, seed: u64) {
+fn check_every_crash(sync: Sync, seed: u64) {
     let plan = || Plan::slow(seed, 4);
-    let calm = FaultyStorage::with_plan(plan());
-    run(&calm, sync, &Acknowledged::default()).unwrap();
-    for point in Plan::every_crash(calm.operations()) {
+    let baseline = FaultyStorage::with_plan(plan());
+    run(&baseline, sync, &Acknowledged::default()).unwrap();
+    for point in Plan::every_crash(baseline.operations()) {
         let crash = Fault::Crash(point.moment);
         let storage = FaultyStorage::with_plan(plan().once(When::index(point.index), crash));
         let acknowledged = Acknowledged::default();
@@ -158,13 +163,13 @@ fn every_crash(sync: Sync, seed: u64) {
 #[test]
 fn a_crash_at_any_operation_loses_nothing_that_was_acknowledged() {
     for (seed, sync) in [(0, Sync::Always), (1, Sync::EverySecond)] {
-        every_crash(sync, seed);
+        check_every_crash(sync, seed);
     }
 }
 
 #[test]
-fn a_flush_leaves_the_log_what_has_settled_and_is_yet_to_be_applied() {
-    let process = Process::founded(&RANGES, &alone());
+fn a_flush_keeps_durable_but_unapplied_entries_in_the_wal() {
+    let process = Process::bootstrap(&RANGES, &single_voter());
     let replies = Submission::default();
     let append = |range, number| {
         process
@@ -173,23 +178,25 @@ fn a_flush_leaves_the_log_what_has_settled_and_is_yet_to_be_applied() {
             .append_local(batch(range, number), &replies)
     };
     let ticket = append(3, 0).unwrap();
-    process.do_(process.store.ranges().finish(ticket)).unwrap();
+    process
+        .block_on(process.store.ranges().finish(ticket))
+        .unwrap();
     // More than a segment of entries that are not applied.
     for number in 0..3 {
-        let _four = append(4, number).unwrap();
-        let five = append(5, number).unwrap();
+        let _ticket = append(4, number).unwrap();
+        let last_ticket = append(5, number).unwrap();
         process
-            .do_(
+            .block_on(
                 process
                     .store
                     .ranges()
-                    .await_durable(five, Durability::Synced),
+                    .await_durable(last_ticket, Durability::Synced),
             )
             .unwrap();
     }
     process.flush();
     let process = process.kill();
-    for (range, last) in [(3, BATCH), (4, 3 * BATCH), (5, 3 * BATCH)] {
+    for (range, last) in [(3, BATCH_LEN), (4, 3 * BATCH_LEN), (5, 3 * BATCH_LEN)] {
         assert_eq!(process.range(range).applied.index, last);
         let value = process.get(range, last);
         assert_eq!(value.as_deref(), Some(&[last as u8; 900][..]));
@@ -199,18 +206,18 @@ fn a_flush_leaves_the_log_what_has_settled_and_is_yet_to_be_applied() {
 #[test]
 fn a_failure_of_any_operation_loses_nothing_that_was_acknowledged() {
     for (seed, fault) in [(2, Fault::Full), (3, Fault::Fail)] {
-        every_failure(Sync::EverySecond, seed, &fault);
-        every_failure(Sync::Always, seed, &fault);
+        check_every_failure(Sync::EverySecond, seed, &fault);
+        check_every_failure(Sync::Always, seed, &fault);
     }
 }
 
-/// Otherwise no step would span connections.
+/// Otherwise no apply batch would span connections.
 #[test]
 fn the_first_writer_applies_all_entries_that_share_its_write() {
     let process = Process::start_with(&FaultyStorage::new(), options(Sync::EverySecond)).unwrap();
     let (store, replies) = (&process.store, Submission::default());
     process
-        .do_(store.found_all(&RANGES, founder(), &alone()))
+        .block_on(store.create_replicas(&RANGES, initial_member(), &single_voter()))
         .unwrap();
     let tickets = RANGES.map(|range| {
         store
@@ -218,6 +225,6 @@ fn the_first_writer_applies_all_entries_that_share_its_write() {
             .append_local(batch(range, 0).take(1), &replies)
             .unwrap()
     });
-    process.do_(store.ranges().finish(tickets[0])).unwrap();
+    process.block_on(store.ranges().finish(tickets[0])).unwrap();
     assert_eq!(replies.take().requests.results.len(), RANGES.len());
 }

@@ -1,42 +1,51 @@
-//! What a manifest says of its store without the store, and a store that has nothing left but its archive.
+//! Reading a manifest without opening its store, and opening a directory that has only an archive.
 
 use super::*;
-use crate::ring::store::Named;
+use crate::ring::store::ManifestNodes;
 use trilith_redis::archive::aof::names;
 use trilith_store::sorted::SortedSet;
 use trilith_store::storage::{Storage, Writer};
 
 #[test]
-fn a_manifest_names_the_nodes_that_hold_copies() {
+fn a_manifest_lists_the_nodes_that_have_replicas() {
     let process = Process::start(&FaultyStorage::new());
     let node = process.store.node_id();
-    let named = |process: &Process| Named::by(&process.storage.meta().unwrap()).unwrap();
-    let nobody = Named {
+    let manifest_nodes =
+        |process: &Process| ManifestNodes::decode(&process.storage.meta().unwrap()).unwrap();
+    let no_members = ManifestNodes {
         node,
         members: SortedSet::new(),
     };
-    assert_eq!(named(&process), nobody);
+    assert_eq!(manifest_nodes(&process), no_members);
     process
-        .do_(process.store.found_all(&[3], founder(), &alone()))
+        .block_on(
+            process
+                .store
+                .create_replicas(&[3], initial_member(), &single_voter()),
+        )
         .unwrap();
-    assert_eq!(named(&process).members, [NODE].into());
-    let others = Configuration::founding(&[NODE, NodeId(8), NodeId(9)], Quorum::ALONE);
+    assert_eq!(manifest_nodes(&process).members, [NODE].into());
+    let others = Configuration::initial(&[NODE, NodeId(8), NodeId(9)], Quorum::SINGLE);
     process
-        .do_(process.store.found_all(&[4], founder(), &others))
+        .block_on(
+            process
+                .store
+                .create_replicas(&[4], initial_member(), &others),
+        )
         .unwrap();
-    let everybody = [NODE, NodeId(8), NodeId(9)].into();
-    assert_eq!(named(&process).members, everybody);
+    let all_nodes = [NODE, NodeId(8), NodeId(9)].into();
+    assert_eq!(manifest_nodes(&process).members, all_nodes);
 
     let meta = process.storage.meta().unwrap();
     for at in 0..meta.len() {
-        let mut damaged = meta.to_vec();
-        damaged[at] ^= 1;
-        assert!(Named::by(&damaged).is_err(), "byte {at}");
+        let mut corrupt = meta.to_vec();
+        corrupt[at] ^= 1;
+        assert!(ManifestNodes::decode(&corrupt).is_err(), "byte {at}");
     }
 }
 
 #[test]
-fn no_store_is_begun_where_there_is_only_an_archive() {
+fn no_store_is_created_in_a_directory_with_only_an_archive() {
     for object in [names::manifest(), Object::Archive("dump.rdb".into())] {
         let storage = FaultyStorage::new();
         let runtime = TestRuntime::new(1);

@@ -1,12 +1,13 @@
-//! Tests of whole stores of ranges, on storage that fails and in virtual time.
+//! Tests of `RangeStore`, on fault-injecting storage and in virtual time.
 
-mod amnesia;
+mod apply_batches;
 mod archive;
 mod backup;
 mod catch_up;
 mod crash;
 mod flush;
 mod local;
+mod loss_flag;
 mod members;
 mod overload;
 mod records;
@@ -14,7 +15,6 @@ mod repair;
 mod replace;
 mod replace_readers;
 mod state;
-mod steps;
 mod warm;
 
 use std::cell::RefCell;
@@ -31,7 +31,7 @@ use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{LogId, META, NodeId, RangeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::message::SnapshotHead;
-use crate::ring::replica::Recovered;
+use crate::ring::replica::RecoveredReplica;
 use trilith_redis::command::{Command, Expiry, Reply, command_payload};
 use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::db::{Options, Sync};
@@ -44,12 +44,12 @@ use trilith_store::{ErrorKind, FaultyStorage, Object, Result};
 const NODE: NodeId = NodeId(7);
 const NOW_MS: u64 = 1_700_000_000_000;
 
-/// One process that holds a store.
+/// A simulated process with an open store.
 struct Process {
     storage: FaultyStorage,
     runtime: TestRuntime,
     store: RangeStore<FaultyStorage, TestRuntime>,
-    found: Vec<Recovered>,
+    recovered: Vec<RecoveredReplica>,
 }
 
 fn options(sync: Sync) -> Options {
@@ -71,20 +71,20 @@ fn crash_options(sync: Sync) -> Options {
 
 impl Process {
     fn keys(&self, range: RangeId, now_ms: u64) -> Vec<(Bytes, Type)> {
-        let (home, mut found) = (
+        let (home, mut keys) = (
             Namespace {
                 range: range as u16,
                 database: 0,
             },
             Vec::new(),
         );
-        let add = |key: &[u8], of| found.push((Bytes::copy_from_slice(key), of));
-        self.do_(
+        let add = |key: &[u8], key_type| keys.push((Bytes::copy_from_slice(key), key_type));
+        self.block_on(
             self.store
-                .keys(home, (b"", None), &mut KeyBudget::of(100), now_ms, add),
+                .keys(home, (b"", None), &mut KeyBudget::new(100), now_ms, add),
         )
         .unwrap();
-        found
+        keys
     }
 
     fn start(storage: &FaultyStorage) -> Self {
@@ -93,33 +93,38 @@ impl Process {
 
     fn start_with(storage: &FaultyStorage, options: Options) -> Result<Self> {
         let runtime = TestRuntime::new(3);
-        let (store, found) =
+        let (store, recovered) =
             runtime.block_on(RangeStore::open(storage.clone(), runtime.clone(), options))?;
         Ok(Self {
             storage: storage.clone(),
             runtime,
             store,
-            found,
+            recovered,
         })
     }
 
-    /// A new store that holds these ranges.
-    fn with(ranges: &[RangeId]) -> Self {
-        Self::founded(ranges, &replicated())
+    /// Creates a store with replicas of these ranges.
+    fn with_ranges(ranges: &[RangeId]) -> Self {
+        Self::bootstrap(ranges, &replicated())
     }
 
-    fn founded(ranges: &[RangeId], members: &Configuration) -> Self {
-        let this = Self::start(&FaultyStorage::new());
-        this.do_(this.store.found_all(ranges, founder(), members))
+    fn bootstrap(ranges: &[RangeId], members: &Configuration) -> Self {
+        let process = Self::start(&FaultyStorage::new());
+        process
+            .block_on(
+                process
+                    .store
+                    .create_replicas(ranges, initial_member(), members),
+            )
             .unwrap();
-        this
+        process
     }
 
-    fn do_<F: Future>(&self, future: F) -> F::Output {
+    fn block_on<F: Future>(&self, future: F) -> F::Output {
         self.runtime.block_on(future)
     }
 
-    /// Ends the process, and what a crash leaves is opened anew.
+    /// Crashes the process, and reopens the store from the surviving data.
     fn restart(self, mode: CrashMode) -> Self {
         self.restart_with(mode, options(Sync::EverySecond)).unwrap()
     }
@@ -138,17 +143,17 @@ impl Process {
         self.log_until(range, records, Durability::Written).unwrap();
     }
 
-    fn log_until(&self, range: RangeId, records: &[Record], to: Durability) -> Result<()> {
+    fn log_until(&self, range: RangeId, records: &[Record], durability: Durability) -> Result<()> {
         let ticket = self.store.append(range, LogId::default(), records)?;
-        self.do_(self.store.ranges().await_durable(ticket, to))
+        self.block_on(self.store.ranges().await_durable(ticket, durability))
     }
 
     fn apply(&self, range: RangeId, entries: &[Arc<Entry>]) -> Vec<Reply> {
-        let replies = self.do_(self.store.apply(range, entries)).unwrap();
+        let replies = self.block_on(self.store.apply(range, entries)).unwrap();
         replies.into_iter().map(|(_, reply)| reply).collect()
     }
 
-    /// Logs and applies.
+    /// Appends entries to the WAL, and applies them.
     fn commit(&self, range: RangeId, entries: &[Arc<Entry>]) {
         self.log(range, &as_records(entries));
         self.apply(range, entries);
@@ -156,7 +161,7 @@ impl Process {
 
     fn get(&self, range: RangeId, n: u64) -> Option<Vec<u8>> {
         let command = Command::Get(key(range, n));
-        match self.do_(self.store.read(&command, NOW_MS)).unwrap() {
+        match self.block_on(self.store.read(&command, NOW_MS)).unwrap() {
             Reply::Bulk(value) => Some(value.to_vec()),
             Reply::Null => None,
             reply => panic!("{reply:?}"),
@@ -164,38 +169,38 @@ impl Process {
     }
 
     fn flush(&self) {
-        self.do_(self.store.db().flush()).unwrap();
+        self.block_on(self.store.db().flush()).unwrap();
     }
 
-    fn range(&self, range: RangeId) -> &Recovered {
-        self.found
+    fn range(&self, range: RangeId) -> &RecoveredReplica {
+        self.recovered
             .iter()
-            .find(|found| found.range == range)
+            .find(|recovered| recovered.range == range)
             .unwrap()
     }
 
-    /// (term, index) of the entries found.
-    fn ids(&self, range: RangeId) -> Vec<(u64, u64)> {
+    /// The (term, index) of each recovered entry.
+    fn entry_ids(&self, range: RangeId) -> Vec<(u64, u64)> {
         let entries = self.range(range).entries.iter();
         entries.map(|entry| (entry.term, entry.index)).collect()
     }
 }
 
-fn founder() -> Member {
+fn initial_member() -> Member {
     Member {
         node: NODE,
         incarnation: LogId::default(),
     }
 }
 
-/// Other nodes vote in the range: its log is applied when the ring says so.
+/// A configuration with a second voter, so that entries are applied only once they are declared committed.
 fn replicated() -> Configuration {
-    Configuration::founding(&[NODE, NodeId(8)], Quorum::new(2, 2, 1).unwrap())
+    Configuration::initial(&[NODE, NodeId(8)], Quorum::new(2, 2, 1).unwrap())
 }
 
-/// The log is all there is of the range: it is applied as soon as it is durable.
-fn alone() -> Configuration {
-    Configuration::founding(&[NODE], Quorum::ALONE)
+/// A configuration with one voter, so that entries are applied as soon as they are durable.
+fn single_voter() -> Configuration {
+    Configuration::initial(&[NODE], Quorum::SINGLE)
 }
 
 thread_local! {
@@ -215,15 +220,15 @@ fn key(range: RangeId, n: u64) -> Bytes {
     TAGS.with_borrow_mut(|tags| format!("{}{n}", tags.entry(range).or_insert_with(search)).into())
 }
 
-/// The modes to crash in: the exact ones and one torn one that is drawn, or all if there is time.
-fn modes_to_check(dice: &mut Random) -> Vec<CrashMode> {
+/// The crash modes to test: the two exact ones and a random torn one, or all if `TRILITH_LONG` is set.
+fn modes_to_check(rng: &mut Random) -> Vec<CrashMode> {
     let mut modes: Vec<CrashMode> = CrashMode::all(0..4).collect();
     if std::env::var("TRILITH_LONG").is_err() {
-        let drawn = dice.index(modes.len());
+        let chosen = rng.index(modes.len());
         modes = modes
             .into_iter()
             .enumerate()
-            .filter(|&(number, _)| number < 2 || number == drawn)
+            .filter(|&(number, _)| number < 2 || number == chosen)
             .map(|(_, mode)| mode)
             .collect();
     }
@@ -231,10 +236,10 @@ fn modes_to_check(dice: &mut Random) -> Vec<CrashMode> {
 }
 
 fn set(range: RangeId, n: u64, value: &[u8]) -> Command {
-    set_for(range, n, value, Expiry::Clear)
+    set_with_expiry(range, n, value, Expiry::Clear)
 }
 
-fn set_for(range: RangeId, n: u64, value: &[u8], expiry: Expiry) -> Command {
+fn set_with_expiry(range: RangeId, n: u64, value: &[u8], expiry: Expiry) -> Command {
     Command::set(key(range, n), Bytes::copy_from_slice(value), expiry)
 }
 
@@ -252,7 +257,7 @@ fn empty(term: u64, index: u64) -> Arc<Entry> {
     entry(term, index, Content::Empty)
 }
 
-/// Sets the key of the entry's own number.
+/// Returns an entry that sets key number `index` of the range.
 fn put(range: RangeId, term: u64, index: u64, value: &[u8]) -> Arc<Entry> {
     command(term, index, &set(range, index, value))
 }

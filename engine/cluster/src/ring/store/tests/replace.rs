@@ -1,10 +1,10 @@
-//! Snapshots, and the end of a replica.
+//! Tests of installing snapshots and destroying replicas.
 
 use trilith_redis::command::Paging;
 
 use super::*;
 
-pub(super) fn head(id: u64, at: LogId) -> SnapshotHead {
+pub(super) fn snapshot_head(id: u64, at: LogId) -> SnapshotHead {
     SnapshotHead {
         id,
         at,
@@ -14,22 +14,30 @@ pub(super) fn head(id: u64, at: LogId) -> SnapshotHead {
     }
 }
 
-/// Every part of a snapshot.
-pub(super) fn parts(process: &Process, range: RangeId, bytes_most: usize) -> (LogId, Vec<Bytes>) {
-    let snapshot = process.do_(process.store.snapshot_open(range)).unwrap();
+/// Returns the ID of the last entry in a snapshot of `range`, and all of the snapshot's parts.
+pub(super) fn snapshot_parts(
+    process: &Process,
+    range: RangeId,
+    max_bytes: usize,
+) -> (LogId, Vec<Bytes>) {
+    let snapshot = process
+        .block_on(process.store.open_snapshot(range))
+        .unwrap();
     let mut parts = Vec::new();
     loop {
         let number = parts.len() as u64;
-        let read = process.store.snapshot_read(&snapshot, number, bytes_most);
-        let (part, last) = process.do_(read).unwrap();
+        let read = process
+            .store
+            .read_snapshot_part(&snapshot, number, max_bytes);
+        let (part, is_last) = process.block_on(read).unwrap();
         parts.push(part);
-        if last {
+        if is_last {
             return (snapshot.at(), parts);
         }
     }
 }
 
-pub(super) fn lay_aside(process: &Process, range: RangeId, id: u64, parts: &[Bytes]) {
+pub(super) fn stage_snapshot(process: &Process, range: RangeId, id: u64, parts: &[Bytes]) {
     for (number, part) in parts.iter().enumerate() {
         store_part(
             process,
@@ -50,18 +58,21 @@ pub(super) fn store_part(
     is_last: bool,
 ) -> Result<Option<u64>> {
     let store = &process.store;
-    process.do_(store.chunk_store(range, (id, number as u64), part.clone(), is_last))
+    process.block_on(store.store_snapshot_part(range, (id, number as u64), part.clone(), is_last))
 }
 
-/// A source with keys of every kind in range 8, in memory and in tables.
+/// Returns a snapshot source whose range 8 has small, large and expiring values, in memory and in SSTables.
 pub(super) fn source() -> Process {
-    let process = Process::with(&[7, 8]);
-    let soon = Expiry::Set(trilith_redis::command::Deadline::At(NOW_MS as i64 + 10));
+    let process = Process::with_ranges(&[7, 8]);
+    let expiry = Expiry::Set(trilith_redis::command::Deadline::At(NOW_MS as i64 + 10));
     process.commit(7, &[put(7, 1, 1, b"another range")]);
     process.commit(8, &[put(8, 1, 1, b"small")]);
     process.commit(8, &[put(8, 1, 2, &[2; 9000])]);
     process.flush();
-    process.commit(8, &[command(1, 3, &set_for(8, 3, b"expires", soon))]);
+    process.commit(
+        8,
+        &[command(1, 3, &set_with_expiry(8, 3, b"expires", expiry))],
+    );
     for index in 4..=60 {
         process.commit(8, &[put(8, 2, index, &[index as u8; 300])]);
     }
@@ -71,23 +82,23 @@ pub(super) fn source() -> Process {
 #[test]
 fn a_snapshot_is_the_state_at_its_index() {
     let process = source();
-    let snapshot = process.do_(process.store.snapshot_open(8)).unwrap();
+    let snapshot = process.block_on(process.store.open_snapshot(8)).unwrap();
     assert_eq!(snapshot.at(), LogId { term: 2, index: 60 });
-    let read = |number| process.do_(process.store.snapshot_read(&snapshot, number, 2000));
-    let (first, last) = read(0).unwrap();
-    assert!(!last && first.len() < 12_000);
+    let read = |number| process.block_on(process.store.read_snapshot_part(&snapshot, number, 2000));
+    let (first, is_last) = read(0).unwrap();
+    assert!(!is_last && first.len() < 12_000);
     assert!(read(2).is_err(), "a part was skipped");
-    // What is applied meanwhile is not in it, and reading again gives the same.
+    // Entries applied later are not in the snapshot, and rereading a part returns the same bytes.
     process.commit(8, &[command(2, 61, &Command::FlushAll)]);
     process.flush();
-    process.do_(process.store.db().compact()).unwrap();
+    process.block_on(process.store.db().compact()).unwrap();
     read(1).unwrap();
     assert_eq!(read(0).unwrap().0, first);
     let mut bytes = 0;
     for number in 0.. {
-        let (part, last) = read(number).unwrap();
+        let (part, is_last) = read(number).unwrap();
         bytes += part.len();
-        if last {
+        if is_last {
             break;
         }
     }
@@ -95,11 +106,11 @@ fn a_snapshot_is_the_state_at_its_index() {
 }
 
 #[test]
-fn an_install_replaces_state_log_and_promises() {
+fn an_install_replaces_data_log_and_hard_state() {
     let source = source();
-    for bytes_most in [500, 5000, 1 << 20] {
-        let (at, parts) = parts(&source, 8, bytes_most);
-        let target = Process::with(&[8, 9]);
+    for max_bytes in [500, 5000, 1 << 20] {
+        let (last_id, parts) = snapshot_parts(&source, 8, max_bytes);
+        let target = Process::with_ranges(&[8, 9]);
         // Keys that the snapshot does not have, in tables, in memory, and logged only.
         for index in 100..130 {
             let entries = [command(1, index - 99, &set(8, index, b"old"))];
@@ -112,10 +123,14 @@ fn an_install_replaces_state_log_and_promises() {
         target.commit(9, &[put(9, 1, 1, b"stays")]);
         target.log(8, &as_records(&[put(8, 1, 31, b"void")]));
         target.log(8, &[Record::HardState(state(1, Some(1)))]);
-        lay_aside(&target, 8, 77, &parts);
-        let hard = state(6, Some(2));
+        stage_snapshot(&target, 8, 77, &parts);
+        let hard_state = state(6, Some(2));
         target
-            .do_(target.store.snapshot_install(8, &head(77, at), hard))
+            .block_on(
+                target
+                    .store
+                    .install_snapshot(8, &snapshot_head(77, last_id), hard_state),
+            )
             .unwrap();
         let check = |target: &Process| {
             assert_eq!(target.get(8, 1).unwrap(), b"small");
@@ -123,118 +138,131 @@ fn an_install_replaces_state_log_and_promises() {
             assert_eq!(target.get(8, 60).unwrap(), [60; 300]);
             assert_eq!(target.get(8, 100), None);
             assert_eq!(target.get(8, 129), None);
-            // It was flushed on the way.
+            // The install flushed the other range.
             assert_eq!(target.get(9, 1).unwrap(), b"stays");
         };
         check(&target);
         assert_eq!(target.store.dbsize(), 61);
-        // Both hold the same, what has expired included.
+        // Both replicas have the same records, including expired keys.
         assert_eq!(
-            self::parts(&target, 8, 1 << 20).1,
-            self::parts(&source, 8, 1 << 20).1
+            self::snapshot_parts(&target, 8, 1 << 20).1,
+            self::snapshot_parts(&source, 8, 1 << 20).1
         );
-        let verified = target.do_(target.store.db().verify()).unwrap();
-        assert!(verified.is_sound(), "{:?}", verified.problems);
-        // The range goes on from there.
+        let report = target.block_on(target.store.db().verify()).unwrap();
+        assert!(report.is_sound(), "{:?}", report.problems);
+        // The log continues after the snapshot's last entry.
         target.commit(8, &[put(8, 6, 61, b"next")]);
         let target = target.restart(CrashMode::ProcessKilled);
-        let found = target.range(8);
-        assert_eq!((found.applied, found.applied_time_ms), (at, NOW_MS + 1000));
-        assert_eq!(found.state, hard);
-        assert_eq!(found.configurations, [(3, replicated())]);
-        assert_eq!(target.ids(8), [(6, 61)]);
+        let recovered = target.range(8);
+        assert_eq!(
+            (recovered.applied, recovered.applied_time_ms),
+            (last_id, NOW_MS + 1000)
+        );
+        assert_eq!(recovered.state, hard_state);
+        assert_eq!(recovered.configurations, [(3, replicated())]);
+        assert_eq!(target.entry_ids(8), [(6, 61)]);
         check(&target);
-        // Logged, and not applied here yet.
+        // Entry 61 is logged, but has not been applied since the restart.
         assert_eq!(target.store.dbsize(), 61);
         target.flush();
-        target.do_(target.store.db().compact()).unwrap();
+        target.block_on(target.store.db().compact()).unwrap();
         check(&target);
     }
 }
 
 #[test]
-fn an_install_may_go_back() {
-    let process = Process::with(&[8]);
+fn an_install_may_lower_the_applied_index() {
+    let process = Process::with_ranges(&[8]);
     process.commit(8, &[put(8, 1, 1, b"one")]);
-    let (at, parts) = parts(&process, 8, 1000);
+    let (last_id, parts) = snapshot_parts(&process, 8, 1000);
     let more: Vec<_> = (2..=20).map(|index| put(8, 1, index, b"more")).collect();
     process.commit(8, &more);
     process.flush();
-    lay_aside(&process, 8, 1, &parts);
+    stage_snapshot(&process, 8, 1, &parts);
     process
-        .do_(
+        .block_on(
             process
                 .store
-                .snapshot_install(8, &head(1, at), state(3, None)),
+                .install_snapshot(8, &snapshot_head(1, last_id), state(3, None)),
         )
         .unwrap();
     assert_eq!(process.store.dbsize(), 1);
     assert_eq!(process.store.ranges().flushed().1, [(8, 1)]);
     process.commit(8, &[put(8, 3, 2, b"other")]);
     let process = process.kill();
-    assert_eq!(process.ids(8), [(3, 2)]);
+    assert_eq!(process.entry_ids(8), [(3, 2)]);
 }
 
 #[test]
-fn a_copy_that_was_destroyed_stays_so() {
-    let process = Process::with(&[8, 9]);
+fn a_destroyed_replica_stays_destroyed_after_a_restart() {
+    let process = Process::with_ranges(&[8, 9]);
     process.commit(8, &[put(8, 1, 1, b"x"), put(8, 1, 2, b"y")]);
     process.commit(9, &[put(9, 1, 1, b"stays")]);
     process.log(8, &as_records(&[put(8, 1, 3, b"z")]));
-    process.do_(process.store.destroy(8)).unwrap();
+    process.block_on(process.store.destroy(8)).unwrap();
     let read = Command::Get(key(8, 1));
     assert!(
         process
-            .do_(process.store.read_in(8, &read, 0, || NOW_MS, Paging::Never))
+            .block_on(
+                process
+                    .store
+                    .read_range(8, &read, 0, || NOW_MS, Paging::Never)
+            )
             .is_err()
     );
     assert_eq!(process.store.dbsize(), 1);
-    assert!(process.do_(process.store.destroy(8)).is_err());
+    assert!(process.block_on(process.store.destroy(8)).is_err());
     assert!(process.store.append(8, LogId::default(), &[]).is_err());
     let process = process.restart(CrashMode::PowerLoss);
-    assert_eq!(process.found.len(), 1);
-    assert_eq!(process.store.destroyed(), [(8, founder())]);
+    assert_eq!(process.recovered.len(), 1);
+    assert_eq!(process.store.destroyed(), [(8, initial_member())]);
     assert_eq!(process.get(8, 1), None);
-    // Under a later incarnation the node may hold it again, from nothing.
-    let found = |incarnation| {
-        let me = Member {
+    // The node may create an empty replica of the range again, with a later incarnation.
+    let create = |incarnation| {
+        let member = Member {
             incarnation,
-            ..founder()
+            ..initial_member()
         };
-        process.do_(process.store.found(8, me, &Configuration::unknown()))
+        process.block_on(
+            process
+                .store
+                .create_replica(8, member, &Configuration::unknown()),
+        )
     };
-    assert!(found(LogId::default()).is_err());
+    assert!(create(LogId::default()).is_err());
     let later = LogId { term: 2, index: 12 };
-    found(later).unwrap();
+    create(later).unwrap();
     let process = process.kill();
     assert_eq!(process.range(8).me.incarnation, later);
-    assert_eq!(process.ids(8), []);
+    assert_eq!(process.entry_ids(8), []);
     assert!(process.store.destroyed().is_empty());
 }
 
 #[test]
-fn a_copy_that_begins_again_has_nothing_of_the_earlier_one() {
-    let (at, parts) = parts(&source(), 8, 1 << 20);
+fn a_recreated_replica_has_no_data_of_its_earlier_incarnation() {
+    let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);
     for is_read_before in [true, false] {
-        let process = Process::with(&[8, 9]);
+        let process = Process::with_ranges(&[8, 9]);
         process.commit(9, &[put(9, 1, 1, b"stays")]);
         let old: Vec<_> = (1..=61).map(|n| put(8, 1, n, b"old")).collect();
         process.commit(8, &old);
-        process.do_(process.store.destroy(8)).unwrap();
-        let me = Member {
+        process.block_on(process.store.destroy(8)).unwrap();
+        let member = Member {
             incarnation: LogId { term: 2, index: 12 },
-            ..founder()
+            ..initial_member()
         };
         let unknown = Configuration::unknown();
-        process.do_(process.store.found(8, me, &unknown)).unwrap();
+        process
+            .block_on(process.store.create_replica(8, member, &unknown))
+            .unwrap();
         if is_read_before {
             assert_eq!((process.get(8, 1), process.get(8, 61)), (None, None));
         }
-        // Before anything else is flushed: nothing that hid the earlier one may hide this.
-        lay_aside(&process, 8, 77, &parts);
-        let head = head(77, at);
-        let install = (process.store).snapshot_install(8, &head, state(6, Some(2)));
-        process.do_(install).unwrap();
+        // Install before any other flush: the deletion of the old incarnation must not hide the snapshot's keys.
+        stage_snapshot(&process, 8, 77, &parts);
+        let head = snapshot_head(77, last_id);
+        let install = (process.store).install_snapshot(8, &head, state(6, Some(2)));
+        process.block_on(install).unwrap();
         let check = |process: &Process| {
             assert_eq!(process.get(8, 1).unwrap(), b"small");
             assert_eq!(process.get(8, 60).unwrap(), [60; 300]);
@@ -244,24 +272,28 @@ fn a_copy_that_begins_again_has_nothing_of_the_earlier_one() {
         };
         check(&process);
         process.flush();
-        process.do_(process.store.db().compact()).unwrap();
+        process.block_on(process.store.db().compact()).unwrap();
         check(&process);
         check(&process.kill());
     }
 }
 
 #[test]
-fn copies_that_begin_again_one_by_one_cost_one_look_through_memory() {
-    let process = Process::with(&[7, 8, 9]);
-    let destroy = |range| process.do_(process.store.destroy(range)).unwrap();
-    let begin_again = |range, index| {
+fn replicas_recreated_in_sequence_share_one_hash_table_sweep() {
+    let process = Process::with_ranges(&[7, 8, 9]);
+    let destroy = |range| process.block_on(process.store.destroy(range)).unwrap();
+    let recreate = |range, index| {
         let incarnation = LogId { term: 2, index };
-        let me = Member {
+        let member = Member {
             incarnation,
-            ..founder()
+            ..initial_member()
         };
         process
-            .do_(process.store.found(range, me, &Configuration::unknown()))
+            .block_on(
+                process
+                    .store
+                    .create_replica(range, member, &Configuration::unknown()),
+            )
             .unwrap();
         assert_eq!(process.get(range, 1), None);
     };
@@ -272,56 +304,56 @@ fn copies_that_begin_again_one_by_one_cost_one_look_through_memory() {
     destroy(8);
     let sweeps = || process.store.db().stats().memory.sweeps;
     let before = sweeps();
-    begin_again(8, 12);
-    begin_again(7, 12);
+    recreate(8, 12);
+    recreate(7, 12);
     assert_eq!(sweeps(), before + 1);
     assert_eq!(process.get(9, 1).unwrap(), b"old");
-    // What goes and comes once more is looked for once more.
+    // Destroying and recreating a replica again needs another sweep.
     destroy(7);
-    begin_again(7, 20);
+    recreate(7, 20);
     assert_eq!(sweeps(), before + 2);
 }
 
 #[test]
-fn the_first_copy_of_a_range_is_installed_without_a_flush() {
-    let (at, parts) = parts(&source(), 8, 1 << 20);
-    let process = Process::with(&[8, 9]);
+fn the_first_replica_of_a_range_is_installed_without_a_flush() {
+    let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);
+    let process = Process::with_ranges(&[8, 9]);
     process.commit(9, &[put(9, 1, 1, b"stays")]);
-    lay_aside(&process, 8, 77, &parts);
+    stage_snapshot(&process, 8, 77, &parts);
     let flushes = || process.store.db().stats().flushes;
     let before = flushes();
-    let head = head(77, at);
-    let install = (process.store).snapshot_install(8, &head, state(6, Some(2)));
-    process.do_(install).unwrap();
+    let head = snapshot_head(77, last_id);
+    let install = (process.store).install_snapshot(8, &head, state(6, Some(2)));
+    process.block_on(install).unwrap();
     assert_eq!(flushes(), before);
-    // What is written now is newer than the snapshot, wherever it comes to lie.
-    let n = at.index + 1;
+    // Later writes are newer than the snapshot, in whichever level they end up.
+    let n = last_id.index + 1;
     process.commit(8, &[put(8, 6, n, b"newer")]);
     process.commit(9, &[put(9, 1, 2, b"stays too")]);
     process.flush();
-    process.do_(process.store.db().compact()).unwrap();
+    process.block_on(process.store.db().compact()).unwrap();
     assert_eq!(process.get(8, n).unwrap(), b"newer");
     assert_eq!(process.get(8, 60).unwrap(), [60; 300]);
     assert_eq!(process.get(9, 1).unwrap(), b"stays");
-    let verified = process.do_(process.store.db().verify()).unwrap();
-    assert!(verified.is_sound(), "{:?}", verified.problems);
+    let report = process.block_on(process.store.db().verify()).unwrap();
+    assert!(report.is_sound(), "{:?}", report.problems);
 }
 
-/// What is yet to end, by number.
-type Waiting<'a> = (u32, std::pin::Pin<Box<dyn Future<Output = ()> + 'a>>);
+/// A future, with a number that identifies it.
+type NumberedFuture<'a> = (u32, std::pin::Pin<Box<dyn Future<Output = ()> + 'a>>);
 
-/// Waits for all, each polled as long as it is not ready; in which order they were.
-fn atomic<'a>(process: &Process, mut waiting: Vec<Waiting<'a>>) -> Vec<u32> {
+/// Polls the futures concurrently until all complete, and returns their numbers in order of completion.
+fn join_all<'a>(process: &Process, mut pending: Vec<NumberedFuture<'a>>) -> Vec<u32> {
     let mut order = Vec::new();
-    process.do_(std::future::poll_fn(|context| {
-        waiting.retain_mut(|(name, future)| {
+    process.block_on(std::future::poll_fn(|context| {
+        pending.retain_mut(|(number, future)| {
             let ready = future.as_mut().poll(context).is_ready();
             if ready {
-                order.push(*name);
+                order.push(*number);
             }
             !ready
         });
-        match waiting.is_empty() {
+        match pending.is_empty() {
             true => std::task::Poll::Ready(()),
             false => std::task::Poll::Pending,
         }
@@ -330,95 +362,95 @@ fn atomic<'a>(process: &Process, mut waiting: Vec<Waiting<'a>>) -> Vec<u32> {
 }
 
 #[test]
-fn copies_that_go_together_cost_two_flushes_and_not_one_each() {
+fn concurrent_destroys_share_two_flushes() {
     let ranges: Vec<RangeId> = (0..40).collect();
-    let process = Process::with(&ranges);
+    let process = Process::with_ranges(&ranges);
     for &range in &ranges {
         process.commit(range, &[put(range, 1, 1, b"x")]);
     }
     let flushes = || process.store.db().stats().flushes;
     let before = flushes();
-    let going = ranges[1..].iter().map(|&range| {
+    let destroys = ranges[1..].iter().map(|&range| {
         let store = &process.store;
-        let going: std::pin::Pin<Box<dyn Future<Output = ()>>> =
+        let future: std::pin::Pin<Box<dyn Future<Output = ()>>> =
             Box::pin(async move { store.destroy(range).await.unwrap() });
-        (range, going)
+        (range, future)
     });
-    atomic(&process, going.collect());
-    // The first goes alone, and all the others with the next turn.
+    join_all(&process, destroys.collect());
+    // The first destroy runs by itself, and all others in the next batch.
     assert!(flushes() <= before + 2, "{}", flushes() - before);
     assert_eq!(process.store.dbsize(), 1);
     let process = process.restart(CrashMode::PowerLoss);
-    assert_eq!(process.found.len(), 1);
+    assert_eq!(process.recovered.len(), 1);
     assert_eq!(process.store.destroyed().len(), 39);
     assert_eq!(process.get(0, 1).unwrap(), b"x");
     assert!((1..40).all(|range| process.get(range, 1).is_none()));
 }
 
 #[test]
-fn a_node_that_cannot_go_does_not_keep_others() {
-    let process = Process::with(&[1, 2]);
+fn a_failed_destroy_does_not_affect_the_rest_of_its_batch() {
+    let process = Process::with_ranges(&[1, 2]);
     let store = &process.store;
     let results = parking_lot::Mutex::new(Vec::new());
-    let going = [1, 9, 2, 1].into_iter().enumerate().map(|(place, range)| {
+    let destroys = [1, 9, 2, 1].into_iter().enumerate().map(|(index, range)| {
         let results = &results;
-        let going: std::pin::Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async move {
-            let done = store.destroy(range).await.is_ok();
-            results.lock().push((place, done));
+        let future: std::pin::Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async move {
+            let is_ok = store.destroy(range).await.is_ok();
+            results.lock().push((index, is_ok));
         });
-        (range, going)
+        (range, future)
     });
-    atomic(&process, going.collect());
+    join_all(&process, destroys.collect());
     let mut results = results.into_inner();
     results.sort_unstable();
     assert_eq!(results, [(0, true), (1, false), (2, true), (3, false)]);
 }
 
 #[test]
-fn snapshots_that_are_installed_together_cost_two_flushes_and_not_one_each() {
+fn concurrent_snapshot_installs_share_two_flushes() {
     let source = source();
-    let (at, parts) = parts(&source, 8, 1 << 20);
-    // The same state stands for all, as far as keys go: none of them is looked at.
+    let (last_id, parts) = snapshot_parts(&source, 8, 1 << 20);
+    // One snapshot serves for all ranges, because installing does not inspect its keys.
     let ranges: Vec<RangeId> = (0..20).collect();
-    let target = Process::with(&ranges);
+    let target = Process::with_ranges(&ranges);
     target.commit(0, &[put(0, 1, 1, b"in memory")]);
     target.commit(19, &[put(19, 1, 1, b"in memory")]);
     for &range in &ranges[1..19] {
-        lay_aside(&target, range, 77, &parts);
+        stage_snapshot(&target, range, 77, &parts);
     }
     let before = target.store.db().stats().flushes;
-    let (head, store) = (head(77, at), &target.store);
-    let filling = ranges[1..19].iter().map(|&range| {
+    let (head, store) = (snapshot_head(77, last_id), &target.store);
+    let installs = ranges[1..19].iter().map(|&range| {
         let head = &head;
-        let filling: std::pin::Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async move {
-            let installed = store.snapshot_install(range, head, state(6, None)).await;
+        let future: std::pin::Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async move {
+            let installed = store.install_snapshot(range, head, state(6, None)).await;
             installed.unwrap();
         });
-        (range, filling)
+        (range, future)
     });
-    atomic(&target, filling.collect());
+    join_all(&target, installs.collect());
     assert!(store.db().stats().flushes <= before + 2);
-    // What is applied before and after such an install never comes into one table.
+    // Entries applied before and after such an install are never flushed to the same SSTable.
     target.commit(0, &[put(0, 1, 2, b"later")]);
     target.commit(19, &[put(19, 1, 2, b"later")]);
     target.flush();
-    target.do_(target.store.db().compact()).unwrap();
+    target.block_on(target.store.db().compact()).unwrap();
     let target = target.kill();
     assert_eq!(target.get(8, 60).unwrap(), [60; 300]);
     assert_eq!(target.get(0, 1).unwrap(), b"in memory");
     assert_eq!(target.get(19, 2).unwrap(), b"later");
-    assert_eq!(target.range(8).applied, at);
+    assert_eq!(target.range(8).applied, last_id);
 }
 
 #[test]
-fn a_range_that_catches_up_lets_others_have_their_turn() {
-    let process = Process::with(&[7, 8]);
+fn a_range_that_catches_up_yields_to_other_ranges() {
+    let process = Process::with_ranges(&[7, 8]);
     let many: Vec<_> = (1..=1000).map(|index| put(7, 1, index, b"x")).collect();
     let one = [put(8, 1, 1, b"y")];
     process.log(7, &as_records(&many));
     process.log(8, &as_records(&one));
     let store = &process.store;
-    let order = atomic(
+    let order = join_all(
         &process,
         vec![
             (7, Box::pin(async { drop(store.apply(7, &many).await) })),

@@ -6,64 +6,64 @@ use futures_lite::future::{or, poll_once};
 use trilith_redis::command::Paging;
 use trilith_store::{Range, Runtime, Work};
 
-use super::replace::{head, lay_aside, parts, source};
+use super::replace::{snapshot_head, snapshot_parts, source, stage_snapshot};
 use super::*;
 
 /// Stores a snapshot of range 8, and returns the future that installs it.
 fn prepare_install(target: &Process) -> impl Future<Output = ()> {
-    let (at, parts) = parts(&source(), 8, 1 << 20);
-    lay_aside(target, 8, 77, &parts);
+    let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);
+    stage_snapshot(target, 8, 77, &parts);
     async move {
-        let head = head(77, at);
-        let install = target.store.snapshot_install(8, &head, state(6, None));
+        let head = snapshot_head(77, last_id);
+        let install = target.store.install_snapshot(8, &head, state(6, None));
         install.await.unwrap();
     }
 }
 
 #[test]
 fn nothing_is_read_while_the_hash_table_has_the_old_state_and_the_tables_the_new() {
-    let target = Process::with(&[8]);
+    let target = Process::with_ranges(&[8]);
     let store = &target.store;
     target.commit(8, &[put(8, 1, 1, b"old")]);
     target.flush();
     let mut install = Box::pin(prepare_install(&target));
-    // This holds up the sweep of the hash table.
+    // Starving flushes stalls the sweep of the hash table.
     target.runtime.starve(Work::Flush);
-    target.do_(or(
+    target.block_on(or(
         &mut install,
         target.runtime.sleep(Duration::from_secs(1)),
     ));
-    assert!(target.do_(poll_once(&mut install)).is_none());
+    assert!(target.block_on(poll_once(&mut install)).is_none());
     assert_eq!(store.ranges().status(8).unwrap().applied.index, 60);
 
     let get = Command::Get(key(8, 1));
     let read = || {
-        let seen = target.do_(store.read_in(8, &get, 60, || NOW_MS, Paging::IfLong));
-        seen.unwrap().map(|seen| seen.reply)
+        let result = target.block_on(store.read_range(8, &get, 60, || NOW_MS, Paging::IfLong));
+        result.unwrap().map(|result| result.reply)
     };
     let measure = || {
-        target.do_(store.measure(8)).unwrap();
+        target.block_on(store.measure(8)).unwrap();
         store.commands().data_size().range_size(8)
     };
     assert_eq!(read(), None);
-    assert_eq!(store.get_in(8, &get, 60, || NOW_MS), None);
+    assert_eq!(store.try_get(8, &get, 60, || NOW_MS), None);
     assert_eq!(measure(), None);
-    assert!(target.do_(store.backup(8)).is_err());
+    assert!(target.block_on(store.backup(8)).is_err());
 
     target.runtime.unstarve(Work::Flush);
-    target.do_(install);
+    target.block_on(install);
     assert_eq!(read(), Some(Reply::Bulk("small".into())));
     assert!(measure().is_some());
 }
 
 #[test]
 fn an_arriving_range_does_not_appear_in_an_earlier_pin() {
-    let target = Process::with(&[8, 9]);
+    let target = Process::with_ranges(&[8, 9]);
     target.commit(9, &[put(9, 1, 1, b"another range")]);
     let pin = target.store.ranges().pin();
-    target.do_(prepare_install(&target));
+    target.block_on(prepare_install(&target));
 
     let mut scan = pin.scan(Range::prefix(&8_u16.to_be_bytes())).unwrap();
-    assert_eq!(target.do_(scan.next()).unwrap(), None);
+    assert_eq!(target.block_on(scan.next()).unwrap(), None);
     assert_eq!(target.get(8, 1).unwrap(), b"small");
 }

@@ -1,4 +1,4 @@
-//! What applied entries do, and what reads see.
+//! Tests of the effects of applied entries, and of their visibility to reads.
 
 use super::*;
 use crate::ring::store::LOST_WRITES;
@@ -8,12 +8,12 @@ use trilith_store::storage::faulty::{Fault, OpKind, When};
 
 fn expiring(range: RangeId, index: u64, at_ms: u64) -> Arc<Entry> {
     let expiry = Expiry::Set(Deadline::At(at_ms as i64));
-    command(1, index, &set_for(range, index, b"short", expiry))
+    command(1, index, &set_with_expiry(range, index, b"short", expiry))
 }
 
 #[test]
-fn a_clear_keeps_to_its_range() {
-    let process = Process::with(&[3, 4]);
+fn a_clear_affects_only_its_range() {
+    let process = Process::with_ranges(&[3, 4]);
     for range in [3, 4] {
         let entries: Vec<_> = (1..=3).map(|index| put(range, 1, index, b"x")).collect();
         process.commit(range, &entries);
@@ -30,7 +30,7 @@ fn a_clear_keeps_to_its_range() {
 
 #[test]
 fn counts_are_exact_after_a_crash_at_any_distance_from_a_flush() {
-    let mut process = Process::with(&[3, 4]);
+    let mut process = Process::with_ranges(&[3, 4]);
     let mut entries = [Vec::new(), Vec::new()];
     for index in 1..=40 {
         for range in [3, 4] {
@@ -45,9 +45,9 @@ fn counts_are_exact_after_a_crash_at_any_distance_from_a_flush() {
             process = process.kill();
             for range in [3, 4] {
                 let applied = process.range(range).applied.index as usize;
-                let of_range = &entries[range as usize - 3];
-                assert_eq!(process.range(range).entries, of_range[applied..]);
-                process.apply(range, &of_range[applied..]);
+                let range_entries = &entries[range as usize - 3];
+                assert_eq!(process.range(range).entries, range_entries[applied..]);
+                process.apply(range, &range_entries[applied..]);
             }
         }
         assert_eq!(process.store.dbsize(), 2 * index);
@@ -55,12 +55,14 @@ fn counts_are_exact_after_a_crash_at_any_distance_from_a_flush() {
 }
 
 #[test]
-fn time_is_the_readers_and_expired_keys_are_listed_for_removal() {
-    let process = Process::with(&[6]);
+fn reads_use_the_callers_time_and_expired_keys_are_listed_for_removal() {
+    let process = Process::with_ranges(&[6]);
     process.commit(6, &[expiring(6, 1, NOW_MS + 500), put(6, 1, 2, b"long")]);
     let read = |now_ms| {
         let command = Command::Get(key(6, 1));
-        process.do_(process.store.read(&command, now_ms)).unwrap()
+        process
+            .block_on(process.store.read(&command, now_ms))
+            .unwrap()
     };
     assert_eq!(
         read(NOW_MS + 499),
@@ -69,7 +71,7 @@ fn time_is_the_readers_and_expired_keys_are_listed_for_removal() {
     assert_eq!(read(NOW_MS + 500), Reply::Null);
     let expired = |now_ms| {
         let mut cursor = SweepCursor::default();
-        let due = process.do_(process.store.due(6, &mut cursor, now_ms));
+        let due = process.block_on(process.store.next_removals(6, &mut cursor, now_ms));
         due.unwrap().0.pop()
     };
     assert_eq!(expired(NOW_MS + 499), None);
@@ -89,17 +91,17 @@ fn time_is_the_readers_and_expired_keys_are_listed_for_removal() {
     assert_eq!(expired(NOW_MS + 600), None);
 }
 
-/// Starting each batch at the first deadline means walking over the tombstones of all batches before it.
+/// Starting each batch at the first deadline would scan the tombstones of all earlier batches.
 #[test]
-fn a_sweep_never_looks_at_a_deadline_twice() {
-    let process = Process::with(&[6]);
+fn a_sweep_never_visits_a_deadline_twice() {
+    let process = Process::with_ranges(&[6]);
     let deadline_ms = |index| NOW_MS + 5_000 + index / 1_000;
     let entries = (1..1_200).map(|index| expiring(6, index, deadline_ms(index)));
     process.commit(6, &entries.collect::<Vec<_>>());
     let batches = |from_ms| {
         let mut cursor = SweepCursor::from_deadline(from_ms);
         let next = || {
-            let due = process.do_(process.store.due(6, &mut cursor, NOW_MS + 6_000));
+            let due = process.block_on(process.store.next_removals(6, &mut cursor, NOW_MS + 6_000));
             due.unwrap().0.pop()
         };
         std::iter::from_fn(next).take(10).count()
@@ -111,18 +113,18 @@ fn a_sweep_never_looks_at_a_deadline_twice() {
 }
 
 #[test]
-fn a_command_that_writes_is_not_read() {
-    let process = Process::with(&[6]);
-    let read = process.do_(process.store.read(&set(6, 1, b"x"), NOW_MS));
+fn the_read_path_rejects_write_commands() {
+    let process = Process::with_ranges(&[6]);
+    let read = process.block_on(process.store.read(&set(6, 1, b"x"), NOW_MS));
     assert_eq!(read.unwrap_err().kind(), ErrorKind::Invalid);
 }
 
 #[test]
-fn the_state_of_meta_moves_with_its_entries() {
-    let process = Process::with(&[META]);
+fn applying_meta_entries_updates_and_persists_the_meta_state() {
+    let process = Process::with_ranges(&[META]);
     let add = |index, bytes: &'static [u8]| entry(1, index, Content::Command(bytes.into()));
     let entries = [add(1, b"a"), empty(1, 2), add(3, b"b")];
-    let step = |state: Option<Bytes>, entry: &Entry| {
+    let apply = |state: Option<Bytes>, entry: &Entry| {
         let Content::Command(payload) = &entry.content else {
             panic!("not a command")
         };
@@ -131,10 +133,10 @@ fn the_state_of_meta_moves_with_its_entries() {
     };
     process.log(META, &as_records(&entries));
     let replies = process
-        .do_(process.store.apply_meta(&entries, step))
+        .block_on(process.store.apply_meta(&entries, apply))
         .unwrap();
     assert_eq!(replies, [(1, Reply::Int(1)), (3, Reply::Int(3))]);
-    let meta = |process: &Process| process.do_(process.store.meta()).unwrap();
+    let meta = |process: &Process| process.block_on(process.store.meta()).unwrap();
     assert_eq!(meta(&process).unwrap(), b"ab"[..]);
     process.flush();
     let process = process.kill();
@@ -144,18 +146,18 @@ fn the_state_of_meta_moves_with_its_entries() {
 }
 
 #[test]
-fn lost_writes_are_written_down_for_people() {
-    let process = Process::with(&[6]);
-    let behind = LogId { term: 1, index: 1 };
-    let lost = |process: &Process| process.do_(process.store.lost()).unwrap();
+fn lost_writes_are_recorded_in_readable_form() {
+    let process = Process::with_ranges(&[6]);
+    let last_common = LogId { term: 1, index: 1 };
+    let lost = |process: &Process| process.block_on(process.store.lost_writes()).unwrap();
     assert!(lost(&process).is_empty());
     let entries = [put(6, 1, 2, b"gone"), empty(1, 3)];
     process
-        .do_(process.store.write_lost(6, &entries, behind))
+        .block_on(process.store.write_lost(6, &entries, last_common))
         .unwrap();
     let process = process.restart(CrashMode::PowerLoss);
     process
-        .do_(process.store.write_lost(6, &entries[1..], behind))
+        .block_on(process.store.write_lost(6, &entries[1..], last_common))
         .unwrap();
     let lines = lost(&process);
     assert_eq!(lines.len(), 3);
@@ -164,21 +166,22 @@ fn lost_writes_are_written_down_for_people() {
 }
 
 #[test]
-fn lost_writes_are_written_down_though_the_file_cannot_be_synced_any_more() {
-    let process = Process::with(&[6]);
-    let behind = LogId { term: 1, index: 1 };
-    let write =
-        |process: &Process, entry| process.do_(process.store.write_lost(6, &[entry], behind));
+fn lost_writes_are_recorded_after_a_failed_sync_of_their_file() {
+    let process = Process::with_ranges(&[6]);
+    let last_common = LogId { term: 1, index: 1 };
+    let write = |process: &Process, entry| {
+        process.block_on(process.store.write_lost(6, &[entry], last_common))
+    };
     write(&process, put(6, 1, 2, b"first")).unwrap();
     let file = Object::Archive(LOST_WRITES.into());
-    let fails = When::kind(OpKind::SettleSynced).of(file);
+    let trigger = When::kind(OpKind::SettleSynced).of(file);
     process
         .storage
-        .set_plan(Plan::new().once(fails, Fault::Fail));
+        .set_plan(Plan::new().once(trigger, Fault::Fail));
     write(&process, put(6, 1, 3, b"second")).unwrap();
     write(&process, put(6, 1, 4, b"third")).unwrap();
     let process = process.restart(CrashMode::PowerLoss);
-    let lines = process.do_(process.store.lost()).unwrap();
+    let lines = process.block_on(process.store.lost_writes()).unwrap();
     let has = |line: &String, word| line.contains(word);
     assert!(has(&lines[0], "first") && has(&lines[1], "second") && has(&lines[2], "third"));
     assert_eq!(lines.len(), 3);

@@ -1,26 +1,30 @@
-//! A store of ranges that is opened again reads back what was in use.
+//! Tests of warm restarts, in which a reopened range store reloads its hot keys.
 
 use std::time::Duration;
 
 use super::*;
 use trilith_store::Runtime;
 
-const EVERY: Duration = Duration::from_secs(60);
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 const RANGES: [RangeId; 3] = [1, 2, 200];
 const KEYS: u64 = 300;
 
-fn warm() -> Options {
+fn warm_options() -> Options {
     Options {
-        warm_restart_every: Some(EVERY),
+        warm_restart_every: Some(SAVE_INTERVAL),
         ..options(Sync::EverySecond)
     }
 }
 
-/// All keys are in tables.
-fn filled() -> Process {
-    let process = Process::start_with(&FaultyStorage::new(), warm()).unwrap();
+/// Returns a store whose keys have all been flushed to SSTables.
+fn flushed_store() -> Process {
+    let process = Process::start_with(&FaultyStorage::new(), warm_options()).unwrap();
     process
-        .do_(process.store.found_all(&RANGES, founder(), &replicated()))
+        .block_on(
+            process
+                .store
+                .create_replicas(&RANGES, initial_member(), &replicated()),
+        )
         .unwrap();
     for range in RANGES {
         let puts: Vec<_> = (1..=KEYS).map(|n| put(range, 1, n, b"value")).collect();
@@ -30,13 +34,13 @@ fn filled() -> Process {
     process
 }
 
-/// How many of these keys memory answers.
-fn in_memory(process: &Process, range: RangeId, keys: std::ops::RangeInclusive<u64>) -> u64 {
-    let (count, cold) = (keys.clone().count() as u64, cold_reads(process));
+/// Reads the keys, and returns the number of reads that were served from memory.
+fn count_hits(process: &Process, range: RangeId, keys: std::ops::RangeInclusive<u64>) -> u64 {
+    let (count, misses_before) = (keys.clone().count() as u64, cold_reads(process));
     for n in keys {
         assert_eq!(process.get(range, n).as_deref(), Some(&b"value"[..]));
     }
-    count - (cold_reads(process) - cold)
+    count - (cold_reads(process) - misses_before)
 }
 
 fn cold_reads(process: &Process) -> u64 {
@@ -45,45 +49,45 @@ fn cold_reads(process: &Process) -> u64 {
 
 fn await_warm(process: &Process) {
     while process.store.db().stats().warm.is_loading {
-        process.do_(process.runtime.sleep(Duration::from_millis(1)));
+        process.block_on(process.runtime.sleep(Duration::from_millis(1)));
     }
 }
 
 #[test]
-fn keys_in_use_of_every_range_are_in_memory_after_a_close_and_after_a_kill() {
+fn hot_keys_of_every_range_are_reloaded_after_a_close_or_a_kill() {
     for is_killed in [true, false] {
-        let process = filled();
+        let process = flushed_store();
         for range in RANGES {
-            in_memory(&process, range, 1..=100);
+            count_hits(&process, range, 1..=100);
         }
         if is_killed {
-            process.do_(process.runtime.sleep(EVERY + EVERY / 2));
+            process.block_on(process.runtime.sleep(SAVE_INTERVAL + SAVE_INTERVAL / 2));
         } else {
-            process.do_(process.store.close()).unwrap();
+            process.block_on(process.store.close()).unwrap();
         }
         let process = process
-            .restart_with(CrashMode::ProcessKilled, warm())
+            .restart_with(CrashMode::ProcessKilled, warm_options())
             .unwrap();
         await_warm(&process);
         assert_eq!(process.store.db().stats().warm.keys_loaded, 300);
         for range in RANGES {
-            assert_eq!(in_memory(&process, range, 1..=100), 100);
-            assert_eq!(in_memory(&process, range, 200..=250), 0);
+            assert_eq!(count_hits(&process, range, 1..=100), 100);
+            assert_eq!(count_hits(&process, range, 200..=250), 0);
         }
     }
 }
 
 #[test]
-fn entries_that_are_applied_after_the_opening_are_newer_than_what_was_read_back() {
-    let process = filled();
-    in_memory(&process, 1, 1..=100);
+fn entries_applied_after_opening_supersede_reloaded_values() {
+    let process = flushed_store();
+    count_hits(&process, 1, 1..=100);
     let newer: Vec<_> = (1..=50)
         .map(|n| command(1, KEYS + n, &set(1, n, b"newer")))
         .collect();
     process.log(1, &as_records(&newer));
-    process.do_(process.store.close()).unwrap();
+    process.block_on(process.store.close()).unwrap();
     let process = process
-        .restart_with(CrashMode::ProcessKilled, warm())
+        .restart_with(CrashMode::ProcessKilled, warm_options())
         .unwrap();
     await_warm(&process);
     assert_eq!(process.get(1, 7).as_deref(), Some(&b"value"[..]));
@@ -93,15 +97,15 @@ fn entries_that_are_applied_after_the_opening_are_newer_than_what_was_read_back(
 }
 
 #[test]
-fn the_keys_of_a_copy_that_was_destroyed_do_not_come_back() {
-    let process = filled();
+fn keys_of_a_destroyed_replica_are_not_reloaded() {
+    let process = flushed_store();
     for range in RANGES {
-        in_memory(&process, range, 1..=100);
+        count_hits(&process, range, 1..=100);
     }
-    process.do_(process.runtime.sleep(EVERY + EVERY / 2));
-    process.do_(process.store.destroy(2)).unwrap();
+    process.block_on(process.runtime.sleep(SAVE_INTERVAL + SAVE_INTERVAL / 2));
+    process.block_on(process.store.destroy(2)).unwrap();
     let process = process
-        .restart_with(CrashMode::ProcessKilled, warm())
+        .restart_with(CrashMode::ProcessKilled, warm_options())
         .unwrap();
     await_warm(&process);
     assert_eq!(process.store.db().stats().warm.keys_loaded, 200);

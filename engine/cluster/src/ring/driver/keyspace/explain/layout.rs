@@ -1,4 +1,4 @@
-//! How a key's value is stored.
+//! The storage layout of a key's value, for EXPLAIN.
 
 use bytes::Bytes;
 
@@ -6,20 +6,20 @@ use trilith_redis::collection::{Collection, Hash, List, Set, SortedSet, Stream, 
 use trilith_redis::command::{State, Stop};
 use trilith_store::abort::Abort;
 
-/// The size and the form of a collection.
+/// The size and representation of a collection.
 #[derive(Clone, Copy)]
 pub(super) struct Layout {
-    pub(super) of: Type,
+    pub(super) value_type: Type,
     pub(super) elements: u64,
-    /// About how many bytes its record and its nodes have.
+    /// The approximate total size of the collection's record and chunks.
     pub(super) bytes: u64,
     is_large: bool,
 }
 
 impl Layout {
-    /// `None` unless the key holds a collection. Reads no nodes.
+    /// Returns `None` unless the key holds a collection. Reads no chunks.
     pub(super) fn read(key: &Bytes, state: &mut State<'_>) -> Result<Option<Self>, Abort> {
-        let read = match state.meta(key)?.map(|meta| meta.kind) {
+        let result = match state.meta(key)?.map(|meta| meta.kind) {
             None | Some(Type::String) => return Ok(None),
             Some(Type::List) => Self::read_as::<List>(key, state),
             Some(Type::Set) => Self::read_as::<Set>(key, state),
@@ -27,16 +27,16 @@ impl Layout {
             Some(Type::Hash) => Self::read_as::<Hash>(key, state),
             Some(Type::Stream) => Self::read_as::<Stream>(key, state),
         };
-        match read {
-            Err(Stop::Abort(halt)) => Err(halt),
-            read => Ok(read.ok()),
+        match result {
+            Err(Stop::Abort(abort)) => Err(abort),
+            result => Ok(result.ok()),
         }
     }
 
     fn read_as<C: Collection>(key: &Bytes, state: &mut State<'_>) -> Result<Self, Stop> {
         let collection = state.open::<C>(key)?;
         Ok(Self {
-            of: C::TYPE,
+            value_type: C::TYPE,
             elements: collection.len(),
             bytes: collection.bytes(),
             is_large: state.get(key)?.is_some_and(|value| value.is_large),
@@ -47,7 +47,7 @@ impl Layout {
         if self.is_large { "large" } else { "packed" }
     }
 
-    pub(super) fn sentence(self) -> String {
+    pub(super) fn describe(self) -> String {
         let form = match self.is_large {
             true => format!(
                 "this record is the header; about {} bytes in total",
@@ -58,7 +58,7 @@ impl Layout {
         format!(
             "{} {} of length {}: {form}",
             self.name(),
-            self.of.name(),
+            self.value_type.name(),
             self.elements
         )
     }

@@ -1,4 +1,4 @@
-//! EXPLAIN: the path that a command's keys take, as sentences for people or as fields for programs.
+//! EXPLAIN: reports the path that each of a command's keys takes, as human-readable text or as structured fields.
 
 mod layout;
 
@@ -16,19 +16,19 @@ use trilith_store::{Result, Runtime, Storage};
 
 use layout::Layout;
 
-/// The path of one key.
-struct Path {
+/// The routing and lookup path of one key.
+struct KeyPath {
     key: Bytes,
     database: u8,
     range: RangeId,
     /// The known leader of the key's range.
     leader: Option<NodeId>,
-    /// What the replica here knows, if there is one.
+    /// The status of the local replica, if there is one.
     replica: Option<ReplicaStatus>,
-    /// The outcome of asking the leader; `None` for a write.
+    /// The outcome of the read index request; `None` for a write.
     outcome: Option<Outcome>,
-    /// The steps in which the store here has looked for the key, and after how many nanoseconds each was done.
-    found: Option<(Explanation, Vec<u64>)>,
+    /// The stages of the local store's lookup, and the elapsed nanoseconds at the end of each.
+    lookup: Option<(Explanation, Vec<u64>)>,
     /// Set if a collection was found.
     layout: Option<Layout>,
 }
@@ -39,7 +39,7 @@ struct ReplicaStatus {
 }
 
 impl<S: Storage, R: Runtime> Keyspace<S, R> {
-    /// The path that a command's keys take. A read is in fact carried out, as far as a replica on this node goes.
+    /// Explains the path of each of a command's keys. If this node has a replica, a read is actually performed on it.
     pub(super) async fn explain(&self, command: &Command, as_fields: bool) -> Result<Reply> {
         let mut replies = Vec::new();
         for key in command.keys() {
@@ -53,18 +53,18 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         Ok(Reply::Array(replies))
     }
 
-    async fn path_of(&self, key: &Bytes, command: &Command) -> Result<Path> {
+    async fn path_of(&self, key: &Bytes, command: &Command) -> Result<KeyPath> {
         let (database, _) = command.split_database();
         let range = self.env.mode.range_of(key);
         let (leader, replica) = self.replica_of(range);
-        let mut path = Path {
+        let mut path = KeyPath {
             key: key.clone(),
             database,
             range,
             leader,
             replica,
             outcome: None,
-            found: None,
+            lookup: None,
             layout: None,
         };
         if path.replica.is_none() {
@@ -74,9 +74,9 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             let outcome = self.shards.read_index(range, ReadLevel::Configured).await;
             path.outcome = Some(outcome);
         }
-        if path.is_looked_up() && self.shards.generation_of(range).is_some() {
+        if path.is_served_locally() && self.shards.generation_of(range).is_some() {
             let record = internal_key(self.env.mode.namespace_of(database, key), key);
-            path.found = Some(self.env.store.db().explain_steps(&record).await?);
+            path.lookup = Some(self.env.store.db().explain_steps(&record).await?);
             let scope = Scope::at(self.env.mode, self.logs.time_of(range), 0);
             let read = |state: &mut State<'_>| {
                 state.select(database);
@@ -89,34 +89,34 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
 
     fn replica_of(&self, range: RangeId) -> (Option<NodeId>, Option<ReplicaStatus>) {
         let shard = self.shards.lock(range);
-        let Some(replica) = shard.node.range(range) else {
+        let Some(replica) = shard.mux.replica(range) else {
             let routes = &self.cluster.view().routes;
             return (routes.get(range as usize).copied(), None);
         };
-        let known = ReplicaStatus {
+        let status = ReplicaStatus {
             term: replica.term(),
             configuration: replica.configuration().clone(),
         };
-        (replica.leader(), Some(known))
+        (replica.leader(), Some(status))
     }
 }
 
-fn id(node: NodeId) -> String {
+fn format_id(node: NodeId) -> String {
     format!("{node:016x}")
 }
 
-impl Path {
-    /// Whether the replica on this node answers.
-    fn is_looked_up(&self) -> bool {
+impl KeyPath {
+    /// Whether the local replica serves the lookup.
+    fn is_served_locally(&self) -> bool {
         matches!(self.outcome, None | Some(Outcome::Read { .. }))
     }
 
     fn type_name(&self) -> Option<&'static str> {
-        let of = self.layout.map_or(Type::String, |layout| layout.of);
-        self.found.as_ref()?.0.found.then(|| of.name())
+        let value_type = self.layout.map_or(Type::String, |layout| layout.value_type);
+        self.lookup.as_ref()?.0.found.then(|| value_type.name())
     }
 
-    /// As text for people. The wording may change: programs use the fields.
+    /// Formats the path as human-readable text. The wording may change, so programs should use the fields.
     fn lines(&self) -> Vec<String> {
         let slot = slot_of(&self.key);
         let mut lines = vec![format!(
@@ -129,15 +129,15 @@ impl Path {
             lines.push(format!("database {}", self.database));
         }
         let Some(replica) = &self.replica else {
-            let leader = self.leader.map_or("an unknown leader".into(), id);
+            let leader = self.leader.map_or("an unknown leader".into(), format_id);
             lines.push(format!("no local replica: forwarded to {leader}"));
             return lines;
         };
         let voters = &replica.configuration.voters;
-        let names = Vec::from_iter(voters.members.iter().map(|member| id(member.node)));
+        let names = Vec::from_iter(voters.members.iter().map(|member| format_id(member.node)));
         lines.push(format!(
             "leader {} in term {}, voters {}, N,W,R {}",
-            self.leader.map_or("unknown".into(), id),
+            self.leader.map_or("unknown".into(), format_id),
             replica.term,
             names.join(" "),
             voters.quorum
@@ -162,14 +162,14 @@ impl Path {
             }) => format!("weak read: served locally at index {index}, {ms} ms since last contact with the leader"),
             Some(outcome) => format!("not served locally ({outcome:?}): forwarded to another replica"),
         });
-        if let Some((explanation, _)) = &self.found {
+        if let Some((explanation, _)) = &self.lookup {
             lines.extend(explanation.to_string().lines().map(Into::into));
         }
-        lines.extend(self.layout.map(Layout::sentence));
+        lines.extend(self.layout.map(Layout::describe));
         lines
     }
 
-    /// As names and values. Every field is always present, and null if it is not known or does not apply.
+    /// Formats the path as a map. Every field is always present, and is null if unknown or not applicable.
     fn fields(&self) -> Reply {
         let slot = slot_of(&self.key);
         let configuration = self.replica.as_ref().map(|replica| &replica.configuration);
@@ -178,36 +178,48 @@ impl Path {
             Some(Outcome::Read { index, behind_ms }) => (Some(index), behind_ms),
             _ => (None, None),
         };
-        let found = self.found.as_ref();
-        let steps = found.map_or_else(Vec::new, |(explanation, after_ns)| {
+        let lookup = self.lookup.as_ref();
+        let steps = lookup.map_or_else(Vec::new, |(explanation, after_ns)| {
             let steps = explanation.steps.iter().zip(after_ns);
-            steps.map(|(step, &ns)| fields_of(step, ns)).collect()
+            steps.map(|(step, &ns)| stage_fields(step, ns)).collect()
         });
-        let of_quorum = |of: fn(Quorum) -> u8| or_null(quorum, |it| number(of(it).into()));
-        let of_found = |of: fn(&Explanation) -> u64| or_null(found, |(it, _)| number(of(it)));
-        let (term, layout) = (self.replica.as_ref().map(|it| it.term), self.layout);
+        let quorum_field =
+            |get: fn(Quorum) -> u8| or_null(quorum, |quorum| number(get(quorum).into()));
+        let lookup_field = |get: fn(&Explanation) -> u64| {
+            or_null(lookup, |(explanation, _)| number(get(explanation)))
+        };
+        let (term, layout) = (
+            self.replica.as_ref().map(|replica| replica.term),
+            self.layout,
+        );
         map([
             ("key", Reply::Bulk(self.key.clone())),
             ("slot", number(u64::from(slot))),
             ("position", number(u64::from(position_of(slot)))),
             ("range", number(u64::from(self.range))),
-            ("leader", or_null(self.leader.map(id), Reply::text)),
+            ("leader", or_null(self.leader.map(format_id), Reply::text)),
             ("term", or_null(term, number)),
             ("nodes", Reply::Array(self.nodes())),
-            ("n", of_quorum(|it| it.replicas())),
-            ("w", of_quorum(|it| it.acknowledge())),
-            ("r", of_quorum(|it| it.read())),
+            ("n", quorum_field(|quorum| quorum.replicas())),
+            ("w", quorum_field(|quorum| quorum.acknowledge())),
+            ("r", quorum_field(|quorum| quorum.read())),
             ("index", or_null(index, number)),
             ("behind-ms", or_null(behind_ms, number)),
             ("steps", Reply::Array(steps)),
-            ("found", of_found(|it| it.found.into())),
-            ("bytes", of_found(|it| it.value_bytes as u64)),
-            ("ns", of_found(|it| it.took_ns)),
+            ("found", lookup_field(|lookup| lookup.found.into())),
+            ("bytes", lookup_field(|lookup| lookup.value_bytes as u64)),
+            ("ns", lookup_field(|lookup| lookup.took_ns)),
             ("database", number(self.database.into())),
             ("type", or_null(self.type_name(), Reply::fixed)),
             ("layout", or_null(layout.map(Layout::name), Reply::fixed)),
-            ("elements", or_null(layout, |it| number(it.elements))),
-            ("total-bytes", or_null(layout, |it| number(it.bytes))),
+            (
+                "elements",
+                or_null(layout, |collection| number(collection.elements)),
+            ),
+            (
+                "total-bytes",
+                or_null(layout, |collection| number(collection.bytes)),
+            ),
         ])
     }
 
@@ -222,8 +234,12 @@ impl Path {
         });
         let learners = configuration.learners.iter();
         let nodes = voters.chain(learners.map(|member| (member.node, "learner")));
-        let fields =
-            |(node, role)| map([("id", Reply::text(id(node))), ("role", Reply::fixed(role))]);
+        let fields = |(node, role)| {
+            map([
+                ("id", Reply::text(format_id(node))),
+                ("role", Reply::fixed(role)),
+            ])
+        };
         nodes.map(fields).collect()
     }
 }
@@ -241,8 +257,8 @@ fn or_null<V>(value: Option<V>, reply: impl FnOnce(V) -> Reply) -> Reply {
     value.map_or(Reply::Null, reply)
 }
 
-/// A step of a look-up; `found` says whether the layer has the key, or may have it.
-fn fields_of(step: &Step, after_ns: u64) -> Reply {
+/// Formats one stage of a lookup. The `found` field reports whether the layer contains, or may contain, the key.
+fn stage_fields(step: &Step, after_ns: u64) -> Reply {
     let after = ("after-ns", number(after_ns));
     let layer = |name| ("layer", Reply::fixed(name));
     match *step {

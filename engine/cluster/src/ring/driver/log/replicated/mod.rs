@@ -1,8 +1,8 @@
-//! The log of ranges whose replicas order and replicate the entries. A write is forwarded to its range's leader, and a
-//! read to another node if the replica here cannot serve it.
+//! The log of replicated ranges. A write is forwarded to its range's leader, and a read is forwarded to another node if the
+//! local replica cannot serve it.
 
-pub mod fence;
-mod riders;
+pub mod gate;
+mod piggyback;
 mod submit;
 
 use std::sync::Arc;
@@ -13,44 +13,44 @@ use super::clocks::Clocks;
 use crate::ring::driver::{Cluster, Consistency, Env, RequestGroup, Shards};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
-use crate::ring::node::{Forwarded, NodeInput};
+use crate::ring::mux::{ForwardedRequest, MuxInput};
 use trilith_store::{Runtime, Storage};
 
-/// See [`RangeLog::Replicated`](super::RangeLog::Replicated).
-pub struct Replicated<S: Storage, R: Runtime> {
+/// The log that submits operations to the ranges' replicas, whose leaders replicate each entry to a quorum.
+pub struct ReplicatedLog<S: Storage, R: Runtime> {
     pub(super) env: Arc<Env<S, R>>,
     pub(super) cluster: Arc<Cluster<S, R>>,
     pub(super) shards: Arc<Shards<S, R>>,
     pub(super) clocks: Arc<Clocks<S, R>>,
 }
 
-impl<S: Storage, R: Runtime> Replicated<S, R> {
-    /// Whether reads of a range can ride with the writes before them.
-    pub fn takes_riders(&self, range: RangeId, how: Consistency) -> bool {
-        riders::are_possible(&self.shards.lock(range), range, how)
+impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
+    /// Whether reads of a range can be piggybacked on the preceding writes.
+    pub fn can_piggyback(&self, range: RangeId, consistency: Consistency) -> bool {
+        piggyback::is_possible(&self.shards.lock(range), range, consistency)
     }
 
-    /// Makes one attempt to have the driver of a range's leader, which is another node, serve a call.
+    /// Makes one attempt to send a call to the driver of a range's remote leader, and returns the outcome.
     pub async fn call(
         &self,
         range: RangeId,
         payload: Bytes,
-        at_least: u8,
+        min_replicas: u8,
         deadline_ms: u64,
     ) -> Outcome {
-        let _large = self.cluster.announce_write(payload.len()).await;
+        let _announcement = self.cluster.announce_write(payload.len()).await;
         let call = |request| {
-            let asked = Forwarded {
+            let forwarded = ForwardedRequest {
                 request,
                 range,
                 payload,
-                at_least,
+                min_replicas,
             };
-            NodeInput::Call(asked, deadline_ms)
+            MuxInput::Call(forwarded, deadline_ms)
         };
-        // The node times it out, unless the leader reports that it is in progress.
+        // The multiplexer times the call out, unless the leader reports that it is in progress.
         let (group, timeout) = (RequestGroup::default(), (u64::MAX, Outcome::Unknown));
         self.shards.add_request(&group, range, timeout, call);
-        group.only().await
+        group.wait_one().await
     }
 }

@@ -1,104 +1,106 @@
-//! Submits the operations of a round. Those of one range are one request: a batch of writes, or one read index.
+//! Submits the operations of a round. The operations on one range form one request: a batch of writes, or one read index.
 
 use std::sync::Arc;
 
-use super::Replicated;
-use super::riders::{self, Riding};
+use super::ReplicatedLog;
+use super::piggyback::{self, PiggybackedReads};
 use crate::ring::driver::cluster::messages::REQUEST_TIMEOUT_MS;
 use crate::ring::driver::shards::SHARD_TIMEOUT_MS;
 use crate::ring::driver::{Consistency, Kind, Op, RequestGroup, Shard};
 use crate::ring::effect::{Input, Now, Outcome};
 use crate::ring::ids::RequestId;
-use crate::ring::node::{ForwardedRead, NodeInput, Said};
+use crate::ring::mux::{ForwardedRead, MuxInput, PeerMessage};
 use crate::ring::replica::Replica;
-use crate::ring::store::Rider;
+use crate::ring::store::PiggybackedRead;
 use trilith_redis::command::{Command, command_payload};
 use trilith_store::sorted::sort_cold_by_key;
 use trilith_store::{Runtime, Storage};
 
-/// A batch of a client's writes takes no further one at this size.
+/// A batch of a client's writes is closed once it reaches this size.
 const MAX_BATCH_BYTES: usize = 1 << 20;
-/// The most writes in a forwarded batch that return values: its replies come back in one message.
+/// The maximum number of value-returning writes in a forwarded batch, whose replies all travel in one message.
 const MAX_FORWARDED_VALUES: usize = 8;
 
-/// The requests for the operations of a round.
-pub struct Submitted<S: Storage, R: Runtime> {
-    how: Consistency,
+/// The in-flight requests for the operations of a round.
+pub struct PendingRound<S: Storage, R: Runtime> {
+    consistency: Consistency,
     group: RequestGroup,
     /// The indexes of the operations, in the order of their requests.
     indexes: Vec<usize>,
     /// The number of operations of each request.
     lens: Vec<usize>,
-    riding: Riding<S, R>,
+    piggybacked: PiggybackedReads<S, R>,
 }
 
-impl<S: Storage, R: Runtime> Replicated<S, R> {
-    /// Submits the operations that have no outcome, to the replicas here and to other nodes.
-    pub async fn submit(&self, ops: &[Op<'_>], how: Consistency) -> Submitted<S, R> {
+impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
+    /// Submits the operations that have no outcome yet, to local replicas and to other nodes.
+    pub async fn submit(&self, ops: &[Op<'_>], consistency: Consistency) -> PendingRound<S, R> {
         let range = |index: usize| ops[index].range;
         let shard = |index: usize| self.shards.shard_of(range(index));
-        let mut due = Vec::from_iter((0..ops.len()).filter(|&index| ops[index].outcome.is_none()));
-        sort_cold_by_key(&mut due, |&index| (shard(index), range(index)));
-        let mut submitted = Submitted {
-            how,
+        let mut pending =
+            Vec::from_iter((0..ops.len()).filter(|&index| ops[index].outcome.is_none()));
+        sort_cold_by_key(&mut pending, |&index| (shard(index), range(index)));
+        let mut round = PendingRound {
+            consistency,
             group: RequestGroup::default(),
-            indexes: Vec::with_capacity(due.len()),
+            indexes: Vec::with_capacity(pending.len()),
             lens: Vec::new(),
-            riding: Vec::new(),
+            piggybacked: Vec::new(),
         };
-        let (mut must_carry_out, mut elsewhere) = (false, Vec::new());
-        for of_shard in due.chunk_by(|&a, &b| range(a) == range(b) || shard(a) == shard(b)) {
-            self.shards.gather(shard(of_shard[0]), |shard, now| {
-                must_carry_out |= !shard.has_gathered();
-                for of_range in of_shard.chunk_by(|&a, &b| range(a) == range(b)) {
-                    if !submitted.add(shard, now, ops, of_range) {
-                        elsewhere.push(of_range);
+        let (mut must_execute_effects, mut remote_reads) = (false, Vec::new());
+        for shard_ops in pending.chunk_by(|&a, &b| range(a) == range(b) || shard(a) == shard(b)) {
+            self.shards
+                .step_buffered(shard(shard_ops[0]), |shard, now| {
+                    must_execute_effects |= !shard.has_buffered_effects();
+                    for range_ops in shard_ops.chunk_by(|&a, &b| range(a) == range(b)) {
+                        if !round.add(shard, now, ops, range_ops) {
+                            remote_reads.push(range_ops);
+                        }
                     }
-                }
-            });
+                });
         }
-        for reads in elsewhere {
-            self.forward_reads(ops, reads, &mut submitted);
+        for reads in remote_reads {
+            self.forward_reads(ops, reads, &mut round);
         }
-        // Otherwise another task is about to carry out the effects that have gathered.
-        if must_carry_out {
-            self.shards.carry_out_gathered().await;
+        // Otherwise another task is about to execute the buffered effects.
+        if must_execute_effects {
+            self.shards.execute_buffered().await;
         }
-        submitted
+        round
     }
 
     /// Waits for the outcomes of submitted operations.
-    pub async fn finish(&self, submitted: Submitted<S, R>, ops: &mut [Op<'_>]) {
-        let mut indexes = &submitted.indexes[..];
-        for (&len, outcome) in submitted.lens.iter().zip(submitted.group.all().await) {
-            distribute(outcome, &indexes[..len], ops);
+    pub async fn finish(&self, round: PendingRound<S, R>, ops: &mut [Op<'_>]) {
+        let mut indexes = &round.indexes[..];
+        for (&len, outcome) in round.lens.iter().zip(round.group.wait_all().await) {
+            assign_outcomes(outcome, &indexes[..len], ops);
             indexes = &indexes[len..];
         }
-        if !submitted.riding.is_empty() {
-            Box::pin(riders::finish(&self.env, submitted.riding, ops)).await;
+        if !round.piggybacked.is_empty() {
+            Box::pin(piggyback::finish(&self.env, round.piggybacked, ops)).await;
         }
     }
 
-    /// Forwards reads of one range to another node, a different one at each try of the first. They share a packet, so
-    /// that they run in order.
-    fn forward_reads(&self, ops: &[Op<'_>], reads: &[usize], submitted: &mut Submitted<S, R>) {
-        let (first, how, group) = (&ops[reads[0]], submitted.how, &submitted.group);
-        submitted.indexes.extend(reads);
-        let next = || self.cluster.next_holder(first.range, first.tries);
+    /// Forwards reads of one range to another node, choosing a different node on each retry of the first read. The reads
+    /// share a packet, so that they run in order.
+    fn forward_reads(&self, ops: &[Op<'_>], reads: &[usize], round: &mut PendingRound<S, R>) {
+        let (first, consistency, group) = (&ops[reads[0]], round.consistency, &round.group);
+        round.indexes.extend(reads);
+        let next = || self.cluster.next_candidate(first.range, first.tries);
         let Some(to) = first.hint.filter(|&node| node != self.env.id).or_else(next) else {
             group.add(Some(Outcome::NotLeader(None)));
-            return submitted.lens.push(reads.len());
+            return round.lens.push(reads.len());
         };
-        submitted.lens.extend(reads.iter().map(|_| 1));
-        let kind = match how.streams && self.cluster.is_upgraded() {
-            true => Said::AskedToPage,
-            false => Said::AskedToRead,
+        round.lens.extend(reads.iter().map(|_| 1));
+        let kind = match consistency.accepts_streaming && self.cluster.is_upgraded() {
+            true => PeerMessage::PagedReadRequest,
+            false => PeerMessage::ReadRequest,
         };
         let request = |&index: &usize| {
             kind(ForwardedRead {
                 request: self.cluster.add_request(group, REQUEST_TIMEOUT_MS),
                 range: first.range,
-                level: how.level(),
+                level: consistency.read_level(),
                 payload: ops[index].command.map(command_payload).unwrap_or_default(),
             })
         };
@@ -106,73 +108,90 @@ impl<S: Storage, R: Runtime> Replicated<S, R> {
     }
 }
 
-impl<S: Storage, R: Runtime> Submitted<S, R> {
-    /// Submits operations on one range, or the first of them. False if another node has to read them.
-    fn add(&mut self, shard: &mut Shard<S, R>, now: Now, ops: &[Op<'_>], due: &[usize]) -> bool {
-        let (first, how) = (&ops[due[0]], self.how);
-        let (range, level) = (first.range, how.level());
-        // Every other attempt is made here, in case no other node can be reached.
-        let is_slow = |it: &Replica| {
-            let is_stalled = it.is_stalled() && !it.is_leader();
-            (is_stalled || it.is_far_behind() && !how.weak) && first.tries.is_multiple_of(2)
+impl<S: Storage, R: Runtime> PendingRound<S, R> {
+    /// Submits a prefix of the pending operations on one range. Returns false if they are reads that must be forwarded.
+    fn add(
+        &mut self,
+        shard: &mut Shard<S, R>,
+        now: Now,
+        ops: &[Op<'_>],
+        pending: &[usize],
+    ) -> bool {
+        let (first, consistency) = (&ops[pending[0]], self.consistency);
+        let (range, level) = (first.range, consistency.read_level());
+        // Every second attempt is local, in case no other node is reachable.
+        let is_slow = |replica: &Replica| {
+            let is_stalled = replica.is_stalled() && !replica.is_leader();
+            (is_stalled || replica.is_far_behind() && !consistency.weak)
+                && first.tries.is_multiple_of(2)
         };
         let fallback = match first.kind {
             Kind::Write => Outcome::Unknown,
-            _ if first.hint.is_some() || shard.node.range(range).is_none_or(is_slow) => {
+            _ if first.hint.is_some() || shard.mux.replica(range).is_none_or(is_slow) => {
                 return false;
             }
-            Kind::Read | Kind::Elapse => Outcome::NotLeader(None),
+            Kind::Read | Kind::AdvanceClock => Outcome::NotLeader(None),
         };
         // The outcome of a client's write must not be reported as unknown while it can still be appended.
-        let appends_until_ms = Some(first.deadline_ms).filter(|&it| it != u64::MAX);
-        let deadline_ms = (now.monotonic_ms + SHARD_TIMEOUT_MS).max(appends_until_ms.unwrap_or(0));
+        let append_deadline_ms = Some(first.deadline_ms).filter(|&until_ms| until_ms != u64::MAX);
+        let deadline_ms =
+            (now.monotonic_ms + SHARD_TIMEOUT_MS).max(append_deadline_ms.unwrap_or(0));
         let request = shard.requests.add(&self.group, deadline_ms, fallback);
-        let read = NodeInput::Read {
+        let read = MuxInput::Read {
             request,
             range,
             level,
         };
         let (input, len) = match first.kind {
-            Kind::Write => self.batch_writes(shard, request, ops, due),
-            Kind::Read => (read, due.len()),
-            Kind::Elapse => (NodeInput::Range(range, Input::Elapse { request }), 1),
+            Kind::Write => self.batch_writes(shard, request, ops, pending),
+            Kind::Read => (read, pending.len()),
+            Kind::AdvanceClock => (MuxInput::Range(range, Input::AdvanceClock { request }), 1),
         };
-        self.indexes.extend(&due[..len]);
+        self.indexes.extend(&pending[..len]);
         self.lens.push(len);
-        if let Some(lane) = shard.lanes.get_mut(&range) {
-            let submitted = due[..len].iter().map(|&index| &ops[index]);
+        if let Some(queue) = shard.queues.get_mut(&range) {
+            let submitted = pending[..len].iter().map(|&index| &ops[index]);
             for op in submitted.filter(|op| op.tries == 0) {
-                lane.writes += u64::from(op.kind == Kind::Write);
-                lane.reads += u64::from(op.kind == Kind::Read);
+                queue.writes += u64::from(op.kind == Kind::Write);
+                queue.reads += u64::from(op.kind == Kind::Read);
             }
         }
         shard.step(now, input);
         true
     }
 
-    /// The input for the first of these writes, whose riders it registers.
+    /// Builds the input for a prefix of the pending writes, and registers their piggybacked reads. Also returns the number
+    /// of operations included.
     fn batch_writes(
         &mut self,
         shard: &mut Shard<S, R>,
         request: RequestId,
         ops: &[Op<'_>],
-        due: &[usize],
-    ) -> (NodeInput, usize) {
-        let (range, how) = (ops[due[0]].range, self.how);
-        let (mut payloads, mut riders, mut bytes) = (Vec::with_capacity(due.len()), Vec::new(), 0);
-        let is_forwarded = !shard.node.range(range).is_some_and(Replica::is_leader);
+        pending: &[usize],
+    ) -> (MuxInput, usize) {
+        let (range, consistency) = (ops[pending[0]].range, self.consistency);
+        let (mut payloads, mut reads, mut bytes) =
+            (Vec::with_capacity(pending.len()), Vec::new(), 0);
+        let is_forwarded = !shard.mux.replica(range).is_some_and(Replica::is_leader);
         let mut values = 0;
-        for &index in due {
+        for &index in pending {
             let op = &ops[index];
             let has_values = |command| is_forwarded && Command::writes_and_returns_values(command);
             values += usize::from(op.kind == Kind::Write && op.command.is_some_and(has_values));
             let is_full = bytes >= MAX_BATCH_BYTES || values > MAX_FORWARDED_VALUES;
-            match op.command.filter(|_| op.rides) {
-                Some(_) if riders.is_empty() && !riders::are_possible(shard, range, how) => break,
+            match op.command.filter(|_| op.is_piggybacked) {
+                Some(_)
+                    if reads.is_empty() && !piggyback::is_possible(shard, range, consistency) =>
+                {
+                    break;
+                }
                 Some(command) => {
-                    let rider = Arc::new(Rider::new(command.clone(), how.streams));
-                    riders.push((payloads.len() as u64 - 1, Arc::clone(&rider)));
-                    self.riding.push((index, rider));
+                    let read = Arc::new(PiggybackedRead::new(
+                        command.clone(),
+                        consistency.accepts_streaming,
+                    ));
+                    reads.push((payloads.len() as u64 - 1, Arc::clone(&read)));
+                    self.piggybacked.push((index, read));
                 }
                 None if op.kind != Kind::Write || (is_full && op.command.is_some()) => break,
                 None => {
@@ -181,25 +200,25 @@ impl<S: Storage, R: Runtime> Submitted<S, R> {
                 }
             }
         }
-        let (len, has_riders) = (payloads.len() + riders.len(), !riders.is_empty());
-        if has_riders {
-            shard.unplaced.insert(request, riders);
+        let (len, has_reads) = (payloads.len() + reads.len(), !reads.is_empty());
+        if has_reads {
+            shard.unbound_reads.insert(request, reads);
         }
-        let input = NodeInput::Write {
+        let input = MuxInput::Write {
             request,
             range,
             payloads,
-            at_least: how.w,
-            has_riders,
-            deadline_ms: ops[due[0]].deadline_ms,
+            min_replicas: consistency.w,
+            has_piggybacked_reads: has_reads,
+            deadline_ms: ops[pending[0]].deadline_ms,
         };
         (input, len)
     }
 }
 
-/// Sets the outcomes of a request's operations, except those of riders.
-fn distribute(outcome: Outcome, indexes: &[usize], ops: &mut [Op<'_>]) {
-    let (mut replies, mut at, rest) = match outcome {
+/// Sets the outcomes of a request's operations, except for piggybacked reads.
+fn assign_outcomes(outcome: Outcome, indexes: &[usize], ops: &mut [Op<'_>]) {
+    let (mut replies, mut log_id, rest) = match outcome {
         Outcome::Batch {
             replies,
             first,
@@ -209,15 +228,17 @@ fn distribute(outcome: Outcome, indexes: &[usize], ops: &mut [Op<'_>]) {
             first,
             is_rest_unknown.then_some(Outcome::Unknown),
         ),
-        // The first operation never rides.
+        // The first operation is never a piggybacked read.
         done @ Outcome::Done { .. } => return ops[indexes[0]].outcome = Some(done),
         outcome => (Default::default(), Default::default(), Some(outcome)),
     };
     for &index in indexes {
-        if !ops[index].rides {
-            let done = replies.next().map(|reply| Outcome::Done { reply, at });
+        if !ops[index].is_piggybacked {
+            let done = replies
+                .next()
+                .map(|reply| Outcome::Done { reply, at: log_id });
             ops[index].outcome = done.or_else(|| rest.clone());
-            at = at.plus(1);
+            log_id = log_id.plus(1);
         }
     }
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 
-use super::Solo;
+use super::SoloLog;
 use super::full::NOT_WRITTEN;
-use crate::ring::driver::log::ownership::Locked;
+use crate::ring::driver::log::ownership::OwnedRangesGuard;
 use crate::ring::driver::requests::done;
 use crate::ring::driver::{Consistency, Kind, Op};
 use crate::ring::effect::Outcome;
@@ -18,46 +18,46 @@ use crate::ring::store::{LocalEntry, Submission, Ticket};
 use trilith_redis::command::PipelineResult;
 use trilith_store::{Result, Runtime, Storage};
 
-/// The range of an entry, its content, and whether it takes effect atomically with the next one.
-pub(super) type Write = (RangeId, Content, bool);
+/// An entry's range and content, and whether the entry is atomic with the next one.
+pub(super) type EntryWrite = (RangeId, Content, bool);
 
 /// An append, with the index and the range of each of its operations.
-type Appended<S, R> = (Ticket, Submission<S, R>, Vec<(usize, RangeId)>);
+type PendingAppend<S, R> = (Ticket, Submission<S, R>, Vec<(usize, RangeId)>);
 
-/// What has become of appended entries.
+/// The outcome of appended entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Finished {
+pub(super) enum AppendOutcome {
     Applied,
-    /// The storage is full, and they have no effect.
-    Void,
-    /// Their outcome is unknown. They take effect once the log has been repaired or memory flushed, if that can be done.
+    /// The storage is full, and the entries have no effect.
+    Discarded,
+    /// The outcome is unknown. The entries take effect if and when the WAL is repaired or the memtables are flushed.
     Interrupted,
 }
 
-impl<S: Storage, R: Runtime> Solo<S, R> {
-    /// Appends writes to owned ranges, which fixes their order. None of `ranges` returns to its replica before they
-    /// are applied. After an error nothing is appended, and `writes` is unread.
+impl<S: Storage, R: Runtime> SoloLog<S, R> {
+    /// Appends writes to owned ranges, which fixes their order. None of `ranges` returns to its replica before the writes
+    /// are applied. On error, nothing is appended and `writes` is not consumed.
     #[inline]
     pub(super) fn append(
         &self,
-        mut owned: Locked<'_>,
-        writes: impl Iterator<Item = Write>,
+        mut owned: OwnedRangesGuard<'_>,
+        writes: impl Iterator<Item = EntryWrite>,
         ranges: impl Iterator<Item = RangeId>,
         submission: &Submission<S, R>,
     ) -> Result<Ticket> {
-        let (now, slots) = (owned.now, owned.slots);
-        let entries = writes.filter_map(|(range, content, continues)| {
+        let (now, atomics) = (owned.now, owned.atomics);
+        let entries = writes.filter_map(|(range, content, is_atomic_with_next)| {
             let is_command = matches!(content, Content::Command(_));
-            let entry = owned.get(range)?.ownership.next(now, content);
-            let slot = &slots[range as usize];
-            slot.time_ms.store(entry.time_ms, Relaxed);
+            let entry = owned.get(range)?.ownership.next_entry(now, content);
+            let state = &atomics[range as usize];
+            state.time_ms.store(entry.time_ms, Relaxed);
             // The count changes only under the lock.
-            let writes = slot.writes.load(Relaxed) + u64::from(is_command);
-            slot.writes.store(writes, Relaxed);
+            let writes = state.writes.load(Relaxed) + u64::from(is_command);
+            state.writes.store(writes, Relaxed);
             Some(LocalEntry {
                 range,
                 entry,
-                continues,
+                continues: is_atomic_with_next,
             })
         });
         let ticket = match self.env.store.ranges().append_local(entries, submission) {
@@ -78,34 +78,38 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
     }
 
     /// Waits until appended entries are durable and applied.
-    pub(super) async fn finish(&self, ticket: Ticket, submission: &Submission<S, R>) -> Finished {
+    pub(super) async fn finish(
+        &self,
+        ticket: Ticket,
+        submission: &Submission<S, R>,
+    ) -> AppendOutcome {
         let (ranges, keeps_reserve) = (self.env.store.ranges(), self.env.keeps_reserve());
-        // What other tasks append meanwhile is written and applied in the same batch.
+        // Yield for group commit: entries that other tasks append meanwhile are written and applied together with these.
         self.env.runtime.let_others_go().await;
-        let finished = {
+        let result = {
             let mut finish = pin!(ranges.finish(ticket));
             let mut interruption = pin!(ranges.await_interruption(ticket));
             poll_fn(|context| match finish.as_mut().poll(context) {
-                Poll::Ready(finished) => Poll::Ready(Some(finished)),
+                Poll::Ready(result) => Poll::Ready(Some(result)),
                 Poll::Pending => interruption.as_mut().poll(context).map(|()| None),
             })
             .await
         };
-        let is_known = match finished {
-            Some(finished) => finished.map_err(|error| self.shards.fail(error)).is_ok(),
+        let is_known = match result {
+            Some(result) => result.map_err(|error| self.shards.fail(error)).is_ok(),
             None => {
                 self.finish_later(ticket);
                 keeps_reserve && Box::pin(ranges.await_outcome(ticket, submission)).await
             }
         };
         match is_known {
-            true if keeps_reserve && submission.is_void() => Finished::Void,
-            true => Finished::Applied,
-            false => Finished::Interrupted,
+            true if keeps_reserve && submission.is_void() => AppendOutcome::Discarded,
+            true => AppendOutcome::Applied,
+            false => AppendOutcome::Interrupted,
         }
     }
 
-    /// Applies entries in the background, once no task waits for them any more.
+    /// Applies entries in the background, after their task has stopped waiting for them.
     fn finish_later(&self, ticket: Ticket) {
         self.shards.check_store();
         let (env, shards) = (Arc::clone(&self.env), Arc::clone(&self.shards));
@@ -116,69 +120,75 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
         });
     }
 
-    pub async fn propose(&self, ops: &mut [Op<'_>], how: Consistency) {
+    pub async fn propose(&self, ops: &mut [Op<'_>], consistency: Consistency) {
         if self.env.is_delete_only() {
             Box::pin(self.probe_headroom(ops)).await;
         }
         let has_writes = ops.iter().any(|op| op.kind != Kind::Read);
-        let _passes = match has_writes {
-            true => Some(self.gate.pass().await),
+        let _gate_guard = match has_writes {
+            true => Some(self.gate.enter().await),
             false => None,
         };
         if self.env.is_delete_only() {
             self.reject_growth(ops);
         }
-        // One replica is too few if more are asked for, and writes here would overtake riders.
-        let may_append = has_writes && how.w <= 1 && !ops.iter().any(|op| op.rides);
+        // A direct append cannot satisfy W > 1, and would overtake piggybacked reads.
+        let may_append =
+            has_writes && consistency.w <= 1 && !ops.iter().any(|op| op.is_piggybacked);
         let appended = may_append.then(|| self.append_ops(ops));
-        let submitted = self.replicas.submit(ops, how).await;
+        let round = self.replicated.submit(ops, consistency).await;
         if let Some((ticket, submission, appended)) = appended.flatten() {
-            let finished = self.finish(ticket, &submission).await;
-            let mut answers = submission.take().requests.results.into_iter();
+            let outcome = self.finish(ticket, &submission).await;
+            let mut replies = submission.take().requests.results.into_iter();
             for (index, range) in appended {
-                ops[index].outcome = Some(match (finished, answers.next()) {
-                    (Finished::Applied, Some(PipelineResult::Reply(reply))) => done(reply, 0),
-                    (Finished::Applied, Some(PipelineResult::Empty)) => self.applied(range),
-                    (Finished::Void, _) => NOT_WRITTEN,
+                ops[index].outcome = Some(match (outcome, replies.next()) {
+                    (AppendOutcome::Applied, Some(PipelineResult::Reply(reply))) => done(reply, 0),
+                    (AppendOutcome::Applied, Some(PipelineResult::Empty)) => {
+                        self.read_at_applied(range)
+                    }
+                    (AppendOutcome::Discarded, _) => NOT_WRITTEN,
                     _ => Outcome::Unknown,
                 });
             }
         }
-        self.replicas.finish(submitted, ops).await;
+        self.replicated.finish(round, ops).await;
     }
 
     /// Appends the operations on owned ranges. Their outcome is unknown until they are finished.
-    fn append_ops(&self, ops: &mut [Op<'_>]) -> Option<Appended<S, R>> {
-        let is_read_only = self.env.is_read_only() && self.env.store.trouble().is_some();
-        let (mut owned, mut due) = (self.lock(), Vec::with_capacity(ops.len()));
+    fn append_ops(&self, ops: &mut [Op<'_>]) -> Option<PendingAppend<S, R>> {
+        let is_read_only = self.env.is_read_only() && self.env.store.transient_error().is_some();
+        let (mut owned, mut pending) = (self.lock(), Vec::with_capacity(ops.len()));
         for (index, op) in ops.iter().enumerate() {
-            if owned.is_ahead(op.range) {
+            if owned.is_clock_ahead(op.range) {
                 // The replicas hold these writes back until their clocks have stepped back.
                 return None;
             }
             if op.kind != Kind::Read && op.outcome.is_none() && owned.get(op.range).is_some() {
-                due.push((index, op.range));
+                pending.push((index, op.range));
             }
         }
-        let writes = due.iter().map(|&(index, range)| {
+        let writes = pending.iter().map(|&(index, range)| {
             let op = &mut ops[index];
             let content = match op.kind {
-                // It may be voided, and tried again.
+                // Keep the payload, because the entry may be discarded on a full storage and then retried.
                 Kind::Write if self.env.keeps_reserve() => Content::Command(op.payload.clone()),
                 Kind::Write => Content::Command(std::mem::take(&mut op.payload)),
-                Kind::Elapse | Kind::Read => Content::Empty,
+                Kind::AdvanceClock | Kind::Read => Content::Empty,
             };
-            (range, content, op.continues)
+            (range, content, op.is_atomic_with_next)
         });
-        let (ranges, submission) = (due.iter().map(|&(_, range)| range), Submission::default());
-        let ticket = (!due.is_empty() && !is_read_only)
+        let (ranges, submission) = (
+            pending.iter().map(|&(_, range)| range),
+            Submission::default(),
+        );
+        let ticket = (!pending.is_empty() && !is_read_only)
             .then(|| self.append(owned, writes, ranges, &submission));
-        // Rejected writes must not go to their replicas. Those would first reclaim the ranges, which waits for entries
-        // that cannot be applied.
+        // Rejected writes must not fall back to their replicas, which would first reclaim the ranges, and so wait for
+        // entries that cannot be applied.
         let ticket = ticket.and_then(Result::ok);
-        for &(index, _) in &due {
+        for &(index, _) in &pending {
             ops[index].outcome = Some(ticket.map_or(NOT_WRITTEN, |_| Outcome::Unknown));
         }
-        Some((ticket?, submission, due))
+        Some((ticket?, submission, pending))
     }
 }

@@ -1,48 +1,48 @@
 //! Commits effects to several owned ranges at once.
 //!
-//! A range's log is independent of the others. So the effects become one entry for each range, and all of them are
-//! appended in one WAL record, which a crash cannot split.
+//! The logs of ranges are independent, so the effects become one entry per range. All entries are appended in one WAL
+//! record, which a crash cannot split.
 
 use bytes::Bytes;
 
-use super::Solo;
-use super::append::Finished;
-use super::gate::Closed;
+use super::SoloLog;
+use super::append::AppendOutcome;
+use super::gate::ClosedGate;
 use crate::ring::driver::log::{Effects, ReadPoint};
-use crate::ring::driver::response::{ATOMIC_LIMIT, Abort, MAX_ATOMIC_BYTES, RETRY};
+use crate::ring::driver::response::{ATOMIC_LIMIT, JobError, MAX_ATOMIC_BYTES, RETRY};
 use crate::ring::effect::Outcome;
 use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
 use crate::ring::store::{Submission, Ticket};
 use trilith_store::{Runtime, Storage};
 
-impl<S: Storage, R: Runtime> Solo<S, R> {
-    pub async fn close_gate(&self) -> Closed<'_> {
+impl<S: Storage, R: Runtime> SoloLog<S, R> {
+    pub async fn close_gate(&self) -> ClosedGate<'_> {
         self.gate.close().await
     }
 
-    pub async fn read_point(&self, ranges: &[RangeId]) -> Result<ReadPoint, Abort> {
+    pub async fn read_point(&self, ranges: &[RangeId]) -> Result<ReadPoint, JobError> {
         let store = &self.env.store;
-        if let Some((mut point, ticket)) = self.position(ranges) {
-            let finished = match ticket {
+        if let Some((mut point, ticket)) = self.log_tail(ranges) {
+            let result = match ticket {
                 Some(ticket) => store.unless_unwritable(store.ranges().finish(ticket)).await,
                 None => Ok(Ok(())),
             };
-            if let Ok(finished) = finished {
-                finished?;
+            if let Ok(result) = result {
+                result?;
                 point.is_delete_only = self.env.is_delete_only();
                 return Ok(point);
             }
         }
-        // Entries that are stuck were not acknowledged, so reads need not see them. On a healthy store, some range is
+        // Stuck entries were never acknowledged, so reads need not see them. If the store is healthy, retry: some range is
         // not owned yet, or another node has joined.
-        store.trouble().ok_or(RETRY)?;
-        Ok(ReadPoint::at(self.replicas.clocks.latest_time()))
+        store.transient_error().ok_or(RETRY)?;
+        Ok(ReadPoint::at(self.replicated.clocks.latest_time()))
     }
 
-    /// Moves the clocks of ranges to one time. Returns where their logs end, and the ticket of their last append. `None`
-    /// unless all of them can be written to.
-    fn position(&self, ranges: &[RangeId]) -> Option<(ReadPoint, Option<Ticket>)> {
+    /// Advances the clocks of `ranges` to a common time. Returns the ends of their logs, and the ticket of their last
+    /// append, or `None` unless all of them are writable.
+    fn log_tail(&self, ranges: &[RangeId]) -> Option<(ReadPoint, Option<Ticket>)> {
         let (mut owned, mut last) = (self.lock(), Vec::with_capacity(ranges.len()));
         let (mut point, mut ticket) = (ReadPoint::at(owned.now.wall_ms), None);
         for &range in ranges {
@@ -54,16 +54,16 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
         for &range in ranges {
             owned.advance_clock(range, point.time_ms);
         }
-        point.last = Some(last);
+        point.last_entries = Some(last);
         Some((point, ticket))
     }
 
     pub async fn commit(
         &self,
-        gate: Closed<'_>,
+        gate: ClosedGate<'_>,
         point: &ReadPoint,
         effects: &mut Effects,
-    ) -> Result<(), Abort> {
+    ) -> Result<(), JobError> {
         let payloads = std::mem::take(&mut effects.payloads);
         if payloads.is_empty() {
             return Ok(());
@@ -77,7 +77,8 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
             // A range may have been reclaimed meanwhile, for example because a node has joined.
             let mut owned = self.lock();
             let mut last = |range| Some(owned.get(range)?.ownership.last());
-            if !(point.last.iter().flatten()).all(|&(range, at)| last(range) == Some(at))
+            if !(point.last_entries.iter().flatten())
+                .all(|&(range, log_id)| last(range) == Some(log_id))
                 || !ranges.iter().all(|&range| last(range).is_some())
             {
                 return Err(RETRY);
@@ -88,36 +89,37 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
         };
         drop(gate);
         match self.finish(ticket, &submission).await {
-            Finished::Applied => Ok(()),
-            Finished::Void => Err(RETRY),
-            Finished::Interrupted => Err(Abort::Outcome(Outcome::Unknown)),
+            AppendOutcome::Applied => Ok(()),
+            AppendOutcome::Discarded => Err(RETRY),
+            AppendOutcome::Interrupted => Err(JobError::Outcome(Outcome::Unknown)),
         }
     }
 
-    /// Checks that the store takes effects of this size, which were computed from `point`.
-    async fn admit(&self, bytes: usize, point: &ReadPoint) -> Result<(), Abort> {
+    /// Checks that the store accepts `bytes` of effects that were computed at `point`.
+    async fn admit(&self, bytes: usize, point: &ReadPoint) -> Result<(), JobError> {
         let (env, store) = (&self.env, &self.env.store);
-        if point.last.is_none() {
-            // With a reserve the effects only remove data, and the log is about to have space for that.
-            let error = store.trouble().filter(|_| !env.lacked_space());
-            return Err(error.map_or(RETRY, Abort::from));
+        if point.last_entries.is_none() {
+            // If the store keeps a reserve, the effects only remove data, and the log will soon have space for them, so
+            // retry.
+            let error = store.transient_error().filter(|_| !env.lacked_space());
+            return Err(error.map_or(RETRY, JobError::from));
         }
         if bytes > MAX_ATOMIC_BYTES {
             return Err(ATOMIC_LIMIT.into());
         }
         if env.is_read_only()
             && !env.is_delete_only()
-            && let Some(error) = store.trouble()
+            && let Some(error) = store.transient_error()
         {
             return Err(error.into());
         }
         store.admit(bytes).await?;
         if env.is_delete_only() {
             Box::pin(store.ranges().probe_headroom()).await;
-            // Only a run that knew of the full storage has certainly added no data.
+            // Only a run that started in delete-only mode is guaranteed to have added no data.
             if !point.is_delete_only
                 || store.ranges().overdraft().is_some()
-                || store.trouble().is_some()
+                || store.transient_error().is_some()
             {
                 return Err(RETRY);
             }

@@ -1,7 +1,8 @@
 //! The log of ranges that have no other replica, and that the driver therefore [owns](super::ownership).
 //!
-//! Writes are appended to the WAL as they come. The tasks that wait for them make them durable and apply them, as in a
-//! store without a cluster. What cannot be appended here, as while a range is not owned, goes to the range's replica.
+//! Writes are appended to the WAL in arrival order. The tasks that wait for them make them durable and apply them, as in an
+//! embedded store. An operation that cannot be appended directly, for example while its range is not owned, is passed to
+//! the range's replica.
 
 mod append;
 mod exclusive;
@@ -14,68 +15,68 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::op::{Kind, Op};
-use super::ownership::{Locked, Owned, OwnedRanges};
-use super::replicated::Replicated;
+use super::ownership::{OwnedRange, OwnedRanges, OwnedRangesGuard};
+use super::replicated::ReplicatedLog;
 use crate::ring::driver::response::RETRY_TIMEOUT_MS;
 use crate::ring::driver::{Env, Shard, Shards};
 use crate::ring::effect::Now;
 use crate::ring::ids::{LogId, RangeId};
-use crate::ring::node::NodeInput;
+use crate::ring::mux::MuxInput;
 use gate::Gate;
 use trilith_store::{Runtime, Storage};
 
-/// See [`RangeLog::Solo`](super::RangeLog::Solo).
-pub struct Solo<S: Storage, R: Runtime> {
+/// The log of single-replica ranges, which appends directly to the WAL and bypasses the replicas' state machines.
+pub struct SoloLog<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     shards: Arc<Shards<S, R>>,
     owned: Arc<OwnedRanges>,
     gate: Gate,
-    /// Takes the operations on ranges that are not owned.
-    replicas: Replicated<S, R>,
+    /// The fallback for operations on ranges that are not owned.
+    replicated: ReplicatedLog<S, R>,
 }
 
-impl<S: Storage, R: Runtime> Solo<S, R> {
-    pub(super) fn new(replicas: Replicated<S, R>) -> Self {
+impl<S: Storage, R: Runtime> SoloLog<S, R> {
+    pub(super) fn new(replicated: ReplicatedLog<S, R>) -> Self {
         Self {
-            env: Arc::clone(&replicas.env),
-            shards: Arc::clone(&replicas.shards),
-            owned: Arc::clone(&replicas.clocks.owned),
+            env: Arc::clone(&replicated.env),
+            shards: Arc::clone(&replicated.shards),
+            owned: Arc::clone(&replicated.clocks.owned),
             gate: Gate::default(),
-            replicas,
+            replicated,
         }
     }
 
     #[inline]
-    fn lock(&self) -> Locked<'_> {
+    fn lock(&self) -> OwnedRangesGuard<'_> {
         self.owned.lock(|| self.env.now())
     }
 
     /// Whether a range is owned at this moment.
     #[inline]
     pub fn owns(&self, range: RangeId) -> bool {
-        (self.owned.slot(range)).is_some_and(|slot| slot.epoch().is_some())
+        (self.owned.atomics_of(range)).is_some_and(|state| state.epoch().is_some())
     }
 
     /// Takes ownership of every range of a shard whose replica grants it.
     pub fn acquire(&self, shard: &mut Shard<S, R>, now: Now) {
-        for (&range, _) in shard.lanes.iter().filter(|(_, lane)| lane.is_clear()) {
-            if let Some(ownership) = shard.node.grant(now, range) {
+        for (&range, _) in shard.queues.iter().filter(|(_, queue)| queue.is_idle()) {
+            if let Some(ownership) = shard.mux.grant(now, range) {
                 self.owned.lock(|| now).insert(range, ownership);
             }
         }
     }
 
-    /// Takes the ranges that are granted, and ticks all replicas.
+    /// Takes ownership of the ranges whose replicas grant it, and ticks all replicas.
     pub fn tick_ranges(&self) {
         self.shards.step_each(|shard, now| {
             self.acquire(shard, now);
-            shard.step(now, NodeInput::Tick);
+            shard.step(now, MuxInput::Tick);
         });
     }
 
     /// Returns a range to its replica, once everything that was logged is applied.
     pub fn release(&self, range: RangeId) {
-        let Some(Owned { ownership, ticket }) = self.lock().remove(range) else {
+        let Some(OwnedRange { ownership, ticket }) = self.lock().remove(range) else {
             return;
         };
         let (env, shards) = (Arc::clone(&self.env), Arc::clone(&self.shards));
@@ -86,44 +87,47 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
                 return shards.fail(error);
             }
             shards.step(shards.shard_of(range), |shard, now| {
-                (shard.node).reclaim(now, range, &ownership, &mut shard.effects);
+                (shard.mux).reclaim(now, range, &ownership, &mut shard.effects);
             });
         });
     }
 
-    /// The last entry of an owned range.
-    pub fn last(&self, range: RangeId) -> Option<LogId> {
+    /// The ID of an owned range's last entry.
+    pub fn last_log_id(&self, range: RangeId) -> Option<LogId> {
         Some(self.lock().get(range)?.ownership.last())
     }
 
-    /// The numbers of clients' writes and reads of a range while it was owned.
+    /// The number of client writes and reads that a range served while it was owned.
     pub fn traffic(&self, range: RangeId) -> (u64, u64) {
-        self.owned.slot(range).map_or((0, 0), |slot| {
-            (slot.writes.load(Relaxed), slot.reads.load(Relaxed))
+        self.owned.atomics_of(range).map_or((0, 0), |state| {
+            (state.writes.load(Relaxed), state.reads.load(Relaxed))
         })
     }
 
-    /// Moves all clocks forward to the host's. Returns the ranges whose clocks have to step back.
+    /// Advances the clocks of all owned ranges to the host's wall clock. Returns the ranges whose clocks must step back.
     pub fn advance_clocks(&self) -> Vec<RangeId> {
         let mut owned = self.lock();
         let is_ahead = |&range: &RangeId| {
             owned.advance_clock(range, owned.now.wall_ms);
-            owned.is_ahead(range)
+            owned.is_clock_ahead(range)
         };
         self.env.mode.ranges().filter(is_ahead).collect()
     }
 
-    /// Waits until writes that have to take effect together can. For a step back of the clock their ranges return to
+    /// Waits until no range of an atomic group of writes is stepping its clock back. For such a step, the ranges return to
     /// their replicas, and are then granted again one by one.
     pub async fn await_clocks(&self, ops: &[Op<'_>]) {
         let deadline_ms = self.env.now_ms() + RETRY_TIMEOUT_MS;
-        let steps_back = || {
+        let is_stepping_back = || {
             let mut owned = self.lock();
             ops.iter().filter(|op| op.kind == Kind::Write).any(|op| {
-                owned.is_ahead(op.range) || owned.slots[op.range as usize].steps_back.load(Relaxed)
+                owned.is_clock_ahead(op.range)
+                    || owned.atomics[op.range as usize]
+                        .is_stepping_back
+                        .load(Relaxed)
             })
         };
-        let is_pending = || steps_back() && self.env.store.trouble().is_none();
+        let is_pending = || is_stepping_back() && self.env.store.transient_error().is_none();
         self.env.wait_while(deadline_ms, is_pending).await;
     }
 }

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use super::Solo;
-use super::append::Finished;
+use super::SoloLog;
+use super::append::AppendOutcome;
 use crate::ring::driver::Consistency;
-use crate::ring::driver::env::memory::COMMAND_BYTES;
-use crate::ring::driver::log::ownership::Locked;
-use crate::ring::driver::log::payloads::small_bytes;
+use crate::ring::driver::env::memory::COMMAND_OVERHEAD_BYTES;
+use crate::ring::driver::log::ownership::OwnedRangesGuard;
+use crate::ring::driver::log::payloads::packable_bytes;
 use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
 use crate::ring::store::{Submission, Ticket};
@@ -23,13 +23,13 @@ use trilith_store::{Runtime, Storage};
 enum Payload {
     /// The command is a read.
     None,
-    /// Where it lies in [`Plan::shared`].
+    /// The payload's byte range in [`PipelinePlan::shared`].
     Shared(Range<usize>),
-    Own(Bytes),
+    Separate(Bytes),
 }
 
-/// A pipeline that is ready to be logged.
-pub struct Plan {
+/// An encoded pipeline that is ready to be logged.
+pub struct PipelinePlan {
     commands: Vec<(RangeId, Payload)>,
     /// The small payloads, which share an allocation.
     shared: Bytes,
@@ -37,23 +37,23 @@ pub struct Plan {
     has_reads: bool,
 }
 
-/// The answers to the commands of a pipeline, the states that they refer to, and the time of its reads. If the outcome of
-/// the writes is unknown, there are no answers, and at most one state: from before all of them.
-type Answers<S, R> = (Vec<PipelineResult>, Vec<Pin<S, R>>, u64);
+/// The results of a pipeline's commands, the pinned states that they refer to, and the time of its reads. If the outcome of
+/// the writes is unknown, there are no results, and at most one state, which precedes all of the writes.
+type PipelineOutput<S, R> = (Vec<PipelineResult>, Vec<Pin<S, R>>, u64);
 
-impl<S: Storage, R: Runtime> Solo<S, R> {
-    /// Encodes the writes among commands for these ranges. `None` if a command cannot be logged as it is.
+impl<S: Storage, R: Runtime> SoloLog<S, R> {
+    /// Encodes the writes among `commands`, which go to `ranges`. Returns `None` if a command cannot be logged directly.
     pub fn plan(
         &self,
         commands: &[Command],
         ranges: impl Iterator<Item = RangeId>,
         bounds: Bounds,
-    ) -> Option<Plan> {
+    ) -> Option<PipelinePlan> {
         let (store, bounds) = (&self.env.store, Some(bounds));
-        let capacity = small_bytes(&commands[0]).unwrap_or(0) * commands.len().min(64);
+        let capacity = packable_bytes(&commands[0]).unwrap_or(0) * commands.len().min(64);
         let mut shared = Vec::with_capacity(capacity);
         let mut planned = Vec::with_capacity(commands.len());
-        let (mut own_bytes, mut has_reads) = (0, false);
+        let (mut separate_bytes, mut has_reads) = (0, false);
         for (command, range) in commands.iter().zip(ranges) {
             let payload = if !command.is_write() {
                 if command.needs_entry() {
@@ -61,86 +61,93 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
                 }
                 has_reads = true;
                 Payload::None
-            } else if small_bytes(command).is_some() {
+            } else if packable_bytes(command).is_some() {
                 let start = shared.len();
                 put_payload(&mut shared, command, bounds);
-                store.check_needs(command, &shared[start..], bounds).ok()?;
+                store
+                    .check_entry_size(command, &shared[start..], bounds)
+                    .ok()?;
                 Payload::Shared(start..shared.len())
             } else {
                 let payload = bounded_payload(command, bounds);
-                store.check_needs(command, &payload, bounds).ok()?;
-                own_bytes += payload.len();
-                Payload::Own(payload)
+                store.check_entry_size(command, &payload, bounds).ok()?;
+                separate_bytes += payload.len();
+                Payload::Separate(payload)
             };
             planned.push((range, payload));
         }
-        Some(Plan {
+        Some(PipelinePlan {
             commands: planned,
-            payload_bytes: shared.len() + own_bytes,
+            payload_bytes: shared.len() + separate_bytes,
             shared: shared.into(),
             has_reads,
         })
     }
 
-    /// Runs the planned commands, which are `run` of `commands`. `None` if nothing was done: whatever is unusual, a
-    /// rejection included, is left to [`Solo::propose`].
+    /// Runs the planned commands, `commands[run]`. Returns `None` if nothing took effect: all unusual cases, including
+    /// rejections, are left to [`SoloLog::propose`].
     pub async fn run_pipeline(
         &self,
-        plan: Plan,
+        plan: PipelinePlan,
         commands: &mut Vec<Command>,
         run: Range<usize>,
-        how: Consistency,
-    ) -> Option<Answers<S, R>> {
+        consistency: Consistency,
+    ) -> Option<PipelineOutput<S, R>> {
         let (env, store) = (&self.env, &self.env.store);
-        let bytes = plan.payload_bytes + run.len() * COMMAND_BYTES;
+        let bytes = plan.payload_bytes + run.len() * COMMAND_OVERHEAD_BYTES;
         let _memory = env.command_memory.try_reserve(bytes)?;
         store.admit(plan.payload_bytes).await.ok()?;
         if store.should_read_ahead(run.len()) {
             let now_ms = env.runtime.wall_ms();
-            let ahead = Vec::from_iter(commands[run.clone()].iter().map(|it| (it, now_ms, 0)));
+            let ahead = Vec::from_iter(
+                commands[run.clone()]
+                    .iter()
+                    .map(|command| (command, now_ms, 0)),
+            );
             Box::pin(store.read_ahead(&ahead)).await.ok()?;
         }
-        let _passes = self.gate.pass().await;
-        let (ticket, submission, time_ms) = self.append_pipeline(plan, commands, run, how)?;
-        let finished = self.finish(ticket, &submission).await;
-        // If no entry has run by the time that the answers are taken, this is a state before all of them.
-        let before = (finished == Finished::Interrupted).then(|| store.ranges().pin());
+        let _gate_guard = self.gate.enter().await;
+        let (ticket, submission, time_ms) =
+            self.append_pipeline(plan, commands, run, consistency)?;
+        let outcome = self.finish(ticket, &submission).await;
+        // If no entry has run by the time that the results are taken, this pinned state precedes all entries.
+        let before = (outcome == AppendOutcome::Interrupted).then(|| store.ranges().pin());
         let submitted = submission.take();
         let pipeline = submitted.requests;
         *commands = pipeline.commands;
-        let (answers, pins) = match finished {
-            Finished::Applied => {
-                (env.counters).note_reads(pipeline.reads.hits, pipeline.reads.misses);
+        let (results, pins) = match outcome {
+            AppendOutcome::Applied => {
+                (env.counters).record_reads(pipeline.reads.hits, pipeline.reads.misses);
                 (pipeline.results, submitted.pins)
             }
-            Finished::Void => return None,
-            Finished::Interrupted => {
+            AppendOutcome::Discarded => return None,
+            AppendOutcome::Interrupted => {
                 let before = before.filter(|_| pipeline.results.is_empty());
                 (Vec::new(), before.into_iter().collect())
             }
         };
-        Some((answers, pins, time_ms))
+        Some((results, pins, time_ms))
     }
 
-    /// Appends the writes, and lends the commands to the applier. Returns the time of the reads too.
+    /// Appends the writes, and lends the commands to the applier. Also returns the time of the reads.
     fn append_pipeline(
         &self,
-        plan: Plan,
+        plan: PipelinePlan,
         commands: &mut Vec<Command>,
         run: Range<usize>,
-        how: Consistency,
+        consistency: Consistency,
     ) -> Option<(Ticket, Submission<S, R>, u64)> {
         if self.env.is_read_only() || self.env.is_delete_only() {
             return None;
         }
         let seed = plan.has_reads.then(|| self.env.runtime.seed());
         let mut owned = self.lock();
-        let time_ms = time_of_reads(&mut owned, &plan)?;
+        let time_ms = advance_read_clocks(&mut owned, &plan)?;
         let options = ReadOptions {
             mode: self.env.mode,
             time_ms,
             seed: seed.unwrap_or(0),
-            can_stream: how.streams,
+            can_stream: consistency.accepts_streaming,
         };
         let submission = Submission::new(Pipeline::new(std::mem::take(commands), run, options));
         // A range that is only read must not be reclaimed before the pipeline has run either.
@@ -149,7 +156,7 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
             let payload = match payload {
                 Payload::None => return None,
                 Payload::Shared(span) => plan.shared.slice(span.clone()),
-                Payload::Own(payload) => payload.clone(),
+                Payload::Separate(payload) => payload.clone(),
             };
             Some((*range, Content::Command(payload), false))
         });
@@ -161,11 +168,12 @@ impl<S: Storage, R: Runtime> Solo<S, R> {
     }
 }
 
-/// Moves the clocks of the ranges that are read to one time, and returns it. `None` unless all ranges of the plan can be
-/// written to.
+/// Advances the clocks of the ranges that the plan reads to a common time, and returns that time, or `None` unless all
+/// ranges of the plan are writable.
 #[inline]
-fn time_of_reads(owned: &mut Locked<'_>, plan: &Plan) -> Option<u64> {
-    let ranges = (plan.commands.iter()).map(|(range, it)| (*range, matches!(it, Payload::None)));
+fn advance_read_clocks(owned: &mut OwnedRangesGuard<'_>, plan: &PipelinePlan) -> Option<u64> {
+    let ranges =
+        (plan.commands.iter()).map(|(range, payload)| (*range, matches!(payload, Payload::None)));
     let mut time_ms = owned.now.wall_ms;
     for (range, is_read) in ranges.clone() {
         let ownership = &owned.writable(range)?.ownership;
@@ -175,7 +183,7 @@ fn time_of_reads(owned: &mut Locked<'_>, plan: &Plan) -> Option<u64> {
     }
     for (range, _) in ranges.filter(|&(_, is_read)| is_read) {
         owned.advance_clock(range, time_ms);
-        owned.slots[range as usize].reads.fetch_add(1, Relaxed);
+        owned.atomics[range as usize].reads.fetch_add(1, Relaxed);
     }
     Some(time_ms)
 }

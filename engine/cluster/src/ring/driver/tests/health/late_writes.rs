@@ -17,95 +17,96 @@ impl Client for Connection {
 }
 
 impl Cluster {
-    /// Connects to a node, and sends a command that the node reads once it runs. Returns the connection and the replies.
-    fn connect(&self, place: usize, sent: Command) -> (Arc<Connection>, Arc<Mutex<Vec<Reply>>>) {
+    /// Connects to a node and sends a command, which a paused node reads on resuming. Returns the connection and the
+    /// replies.
+    fn connect(&self, index: usize, command: Command) -> (Arc<Connection>, Arc<Mutex<Vec<Reply>>>) {
         let (connection, replies) = (Arc::<Connection>::default(), Arc::default());
-        let node = self.node(place).clone();
+        let node = self.node(index).clone();
         let mut batch = node.new_batch();
-        batch.push(sent);
+        batch.push(command);
         let (client, shared) = (Arc::clone(&connection), Arc::<Mutex<_>>::clone(&replies));
-        self.machines[place].process.spawn(Work::Ring, async move {
-            let executing = node.execute_some(&mut batch, Consistency::default(), &*client);
-            let answered = executing.await;
-            *shared.lock() = answered;
+        self.machines[index].process.spawn(Work::Ring, async move {
+            let future = node.execute_some(&mut batch, Consistency::default(), &*client);
+            let batch_replies = future.await;
+            *shared.lock() = batch_replies;
         });
         (connection, replies)
     }
 
-    /// The ways of writing `paid` that take different routes through the driver.
-    fn late_writes(&self, place: usize) -> [Command; 3] {
+    /// Three commands that set `n` to `paid`, each with a different route through the driver.
+    fn late_writes(&self, index: usize) -> [Command; 3] {
         [
             command("SET n paid"),
             request("SET n paid; PERSIST n"),
-            self.script(place, "SET n paid"),
+            self.script(index, "SET n paid"),
         ]
     }
 
-    fn ship(&self, place: usize) {
-        self.await_that("a later write is acknowledged", |cluster| {
-            cluster.ask(place, "SET n shipped") == Reply::OK
+    fn write_newer_value(&self, index: usize) {
+        self.wait_until("a later write is acknowledged", |cluster| {
+            cluster.query(index, "SET n shipped") == Reply::OK
         });
     }
 
-    fn settled_value(&self, place: usize) -> Reply {
-        self.pass(6_000);
+    fn converged_value(&self, index: usize) -> Reply {
+        self.sleep_ms(6_000);
         self.await_all_ready();
-        self.ask(place, "GET n")
+        self.query(index, "GET n")
     }
 }
 
-/// A client sends a write to a frozen node, hangs up and writes elsewhere. Returns the values after the node has resumed.
-fn values_after_freezes(mode: Mode, mutation: Option<Mutation>) -> Vec<Reply> {
+/// Sends a write to a paused node, disconnects, and writes through another node. Returns the values after the node resumes.
+fn values_after_pauses(mode: Mode, mutation: Option<Mutation>) -> Vec<Reply> {
     let cluster = Cluster::ready(mode, 3, mutation);
     let mut values = Vec::new();
-    for (role, form) in [(1, 0), (1, 1), (1, 2), (0, 0), (0, 2)] {
-        let (frozen, other) = (cluster.roles()[role], cluster.roles()[2]);
-        let write = cluster.late_writes(frozen)[form].clone();
-        cluster.machines[frozen].process.pause();
-        let (connection, _) = cluster.connect(frozen, write);
-        cluster.pass(2_000);
+    for (role, variant) in [(1, 0), (1, 1), (1, 2), (0, 0), (0, 2)] {
+        let (paused, other) = (cluster.roles()[role], cluster.roles()[2]);
+        let write = cluster.late_writes(paused)[variant].clone();
+        cluster.machines[paused].process.pause();
+        let (connection, _) = cluster.connect(paused, write);
+        cluster.sleep_ms(2_000);
         connection.is_closed.store(true, SeqCst);
-        cluster.ship(other);
-        cluster.machines[frozen].process.resume();
-        values.push(cluster.settled_value(other));
+        cluster.write_newer_value(other);
+        cluster.machines[paused].process.resume();
+        values.push(cluster.converged_value(other));
     }
     values
 }
 
 #[test]
-fn a_node_that_resumes_drops_the_writes_of_clients_that_have_hung_up() {
+fn a_resumed_node_drops_the_writes_of_disconnected_clients() {
     for mode in MODES {
-        assert_eq!(values_after_freezes(mode, None), vec![bulk("shipped"); 5]);
+        assert_eq!(values_after_pauses(mode, None), vec![bulk("shipped"); 5]);
     }
-    let values = values_after_freezes(Mode::Standalone, Some(Mutation::IgnoreHangUp));
+    let values = values_after_pauses(Mode::Standalone, Some(Mutation::IgnoreHangUp));
     assert!(values.contains(&bulk("paid")), "{values:?}");
 }
 
 #[test]
-fn a_node_that_is_frozen_before_its_first_tick_drops_them_too() {
+fn a_node_paused_before_its_first_tick_drops_the_writes_of_disconnected_clients() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
     let [leader, follower, _] = cluster.roles();
     cluster.restart(follower);
     cluster.machines[follower].process.pause();
     let (connection, _) = cluster.connect(follower, command("SET n paid"));
-    cluster.pass(2_000);
+    cluster.sleep_ms(2_000);
     connection.is_closed.store(true, SeqCst);
-    cluster.ship(leader);
+    cluster.write_newer_value(leader);
     cluster.machines[follower].process.resume();
-    assert_eq!(cluster.settled_value(leader), bulk("shipped"));
+    assert_eq!(cluster.converged_value(leader), bulk("shipped"));
 }
 
 #[test]
-fn a_node_that_resumes_serves_the_clients_that_still_wait() {
+fn a_resumed_node_serves_clients_that_are_still_connected() {
     let cluster = Cluster::ready(Mode::Standalone, 3, None);
     for role in [1, 0] {
-        let frozen = cluster.roles()[role];
-        let writes = cluster.late_writes(frozen);
-        cluster.machines[frozen].process.pause();
-        let clients = writes.map(|write| cluster.connect(frozen, write));
-        cluster.pass(20_000);
-        cluster.machines[frozen].process.resume();
-        cluster.pass(6_000);
+        let paused = cluster.roles()[role];
+        let writes = cluster.late_writes(paused);
+        cluster.machines[paused].process.pause();
+        let clients = writes.map(|write| cluster.connect(paused, write));
+        cluster.sleep_ms(20_000);
+        cluster.machines[paused].process.resume();
+        cluster.sleep_ms(6_000);
         for (_, replies) in clients {
             let replies = replies.lock();
             let is_served = replies.len() == 1 && !matches!(replies[0], Reply::Error(_));
@@ -115,61 +116,61 @@ fn a_node_that_resumes_serves_the_clients_that_still_wait() {
 }
 
 #[test]
-fn a_healthy_node_serves_a_client_that_has_closed_its_side() {
+fn a_healthy_node_serves_a_half_closed_connection() {
     let cluster = Cluster::ready(Mode::Standalone, 3, None);
-    for place in 0..3 {
-        let (connection, replies) = cluster.connect(place, command("SET n v"));
+    for index in 0..3 {
+        let (connection, replies) = cluster.connect(index, command("SET n v"));
         connection.is_closed.store(true, SeqCst);
-        cluster.pass(500);
+        cluster.sleep_ms(500);
         assert_eq!(*replies.lock(), [Reply::OK]);
     }
 }
 
 #[test]
-fn a_write_that_waits_for_a_leader_is_dropped_if_its_client_hangs_up() {
+fn a_write_waiting_for_a_leader_is_dropped_if_its_client_disconnects() {
     let cluster = Cluster::ready(Mode::Standalone, 3, None);
     let [leader, follower, _] = cluster.roles();
     cluster.isolate(follower);
     cluster.await_condition(follower, Condition::NoMajority);
     let clients = (cluster.late_writes(follower)).map(|write| cluster.connect(follower, write));
-    cluster.pass(1_000);
+    cluster.sleep_ms(1_000);
     for (connection, _) in clients {
         connection.is_closed.store(true, SeqCst);
     }
-    cluster.ship(leader);
-    cluster.heal();
-    assert_eq!(cluster.settled_value(leader), bulk("shipped"));
+    cluster.write_newer_value(leader);
+    cluster.heal_network();
+    assert_eq!(cluster.converged_value(leader), bulk("shipped"));
 }
 
-/// Delays what a follower sends to the leader until its client has got an error and written again. Returns the value.
-fn value_after_delay(mode: Mode, form: usize, mutation: Option<Mutation>) -> Reply {
+/// Delays a follower's packets to the leader until its client has received an error and written again. Returns the value.
+fn value_after_delay(mode: Mode, variant: usize, mutation: Option<Mutation>) -> Reply {
     let cluster = Cluster::ready(mode, 3, mutation);
     let [leader, follower, _] = cluster.roles();
     let (from, to) = (cluster.node(follower).id(), cluster.node(leader).id());
     let delayed = Arc::<Mutex<Vec<Packet>>>::default();
     let queue = Arc::clone(&delayed);
-    cluster.wire.set_tap(move |packet| {
+    cluster.network.set_tap(move |packet| {
         if (packet.from, packet.to) == (from, to) {
             queue.lock().push(packet.clone());
-            packet.to = NOWHERE;
+            packet.to = BLACK_HOLE;
         }
     });
-    let reply = cluster.execute(follower, cluster.late_writes(follower)[form].clone());
+    let reply = cluster.execute(follower, cluster.late_writes(follower)[variant].clone());
     assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
-    cluster.ship(leader);
-    cluster.heal();
-    // One at a time, so that no later inquiry bars the request first.
+    cluster.write_newer_value(leader);
+    cluster.heal_network();
+    // Deliver the packets one at a time, so that a later inquiry about the outcome cannot invalidate the request first.
     for packet in std::mem::take(&mut *delayed.lock()) {
-        cluster.wire.send(packet);
-        cluster.pass(2);
+        cluster.network.send(packet);
+        cluster.sleep_ms(2);
     }
-    cluster.settled_value(leader)
+    cluster.converged_value(leader)
 }
 
 #[test]
 fn a_forwarded_write_that_arrives_after_its_client_got_an_error_is_rejected() {
-    for (mode, form) in MODES.into_iter().flat_map(|it| [(it, 0), (it, 2)]) {
-        assert_eq!(value_after_delay(mode, form, None), bulk("shipped"));
+    for (mode, variant) in MODES.into_iter().flat_map(|m| [(m, 0), (m, 2)]) {
+        assert_eq!(value_after_delay(mode, variant, None), bulk("shipped"));
     }
     let mutation = Some(Mutation::AppendLate);
     assert_eq!(

@@ -1,48 +1,51 @@
-//! A preferred leader that keeps failing has to earn its ranges back (rule 20).
+//! A preferred leader that keeps failing waits increasingly long to regain its ranges (rule 20).
 
 use super::*;
 
-/// Stops the preferred leader four times. Returns how many whole periods of 5 s pass each time until it leads again.
-fn waits(mutation: Option<Mutation>, stop: impl Fn(&mut Cluster, usize)) -> [u64; 4] {
+/// Stops the preferred leader four times. Returns the delay until it leads again each time, in whole periods of 5 s.
+fn probation_periods(mutation: Option<Mutation>, stop: impl Fn(&mut Cluster, usize)) -> [u64; 4] {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
     let [preferred, ..] = cluster.roles();
     if mutation.is_some() {
         cluster.mutation = mutation;
-        for place in [1, 2].map(|it| (preferred + it) % 3) {
-            cluster.restart(place);
+        for index in [1, 2].map(|offset| (preferred + offset) % 3) {
+            cluster.restart(index);
             cluster.await_all_ready();
         }
     }
     std::array::from_fn(|_| {
         stop(&mut cluster, preferred);
-        cluster.pass(3_000);
+        cluster.sleep_ms(3_000);
         cluster.restart(preferred);
         let mut waited_ms = 0;
         while !cluster.node(preferred).leads(0) {
-            cluster.pass(100);
+            cluster.sleep_ms(100);
             waited_ms += 100;
         }
-        cluster.pass(1_000);
+        cluster.sleep_ms(1_000);
         waited_ms / 5_000
     })
 }
 
 #[test]
-fn the_wait_of_a_crashing_leader_doubles_from_its_second_crash() {
-    assert_eq!(waits(None, Cluster::kill), [0, 1, 2, 4]);
-    assert_eq!(waits(Some(Mutation::SkipProbation), Cluster::kill), [0; 4]);
+fn probation_doubles_from_the_second_crash_of_a_leader() {
+    assert_eq!(probation_periods(None, Cluster::kill), [0, 1, 2, 4]);
+    assert_eq!(
+        probation_periods(Some(Mutation::SkipProbation), Cluster::kill),
+        [0; 4]
+    );
 }
 
 #[test]
-fn planned_stops_cause_no_wait() {
-    let shut_down = |cluster: &mut Cluster, place| {
+fn graceful_shutdowns_cause_no_probation() {
+    let shut_down = |cluster: &mut Cluster, index| {
         cluster
             .runtime
-            .block_on(cluster.node(place).close())
+            .block_on(cluster.node(index).close())
             .unwrap();
-        cluster.kill(place);
+        cluster.kill(index);
     };
-    assert_eq!(waits(None, shut_down), [0; 4]);
+    assert_eq!(probation_periods(None, shut_down), [0; 4]);
 }
 
 #[test]
@@ -51,7 +54,7 @@ fn a_node_on_probation_takes_over_if_no_other_can() {
     let [preferred, follower, _] = cluster.roles();
     for _ in 0..6 {
         cluster.kill(preferred);
-        cluster.pass(3_000);
+        cluster.sleep_ms(3_000);
         cluster.restart(preferred);
         cluster.await_all_ready();
     }
@@ -59,7 +62,7 @@ fn a_node_on_probation_takes_over_if_no_other_can() {
     assert!(cluster.node(follower).view().on_probation.contains(&id));
     let [leader, ..] = cluster.roles();
     cluster.kill(3 - leader - preferred);
-    let leaving = cluster.node(leader).step_down();
-    cluster.runtime.block_on(leaving);
+    let step_down = cluster.node(leader).step_down();
+    cluster.runtime.block_on(step_down);
     assert_eq!(cluster.roles()[0], preferred);
 }

@@ -1,20 +1,21 @@
-//! A node is ready only if it reaches the leaders, and has a part in the cluster (rule 16).
+//! A node is ready only if it reaches the leaders and has a role in the cluster (rule 16).
 
 use super::*;
 
-/// The conditions of the leader and its followers, a while after the first follower has lost these links.
-fn conditions_without(
+/// Cuts `links` between the leader and the first follower. Returns the conditions of the leader and both followers 10 s
+/// later.
+fn conditions_after_partition(
     links: impl Fn(usize, usize) -> Vec<(usize, usize)>,
     mutation: Option<Mutation>,
 ) -> [Condition; 3] {
     let cluster = Cluster::ready(Mode::Standalone, 3, mutation);
     let roles @ [leader, follower, _] = cluster.roles();
-    cluster.lose_packets(&links(leader, follower));
-    cluster.pass(3_000);
+    cluster.drop_packets(&links(leader, follower));
+    cluster.sleep_ms(3_000);
     assert_eq!(cluster.condition(follower), Condition::Ready);
-    cluster.pass(7_000);
-    let conditions = roles.map(|place| cluster.condition(place));
-    cluster.heal();
+    cluster.sleep_ms(7_000);
+    let conditions = roles.map(|index| cluster.condition(index));
+    cluster.heal_network();
     cluster.await_all_ready();
     conditions
 }
@@ -25,11 +26,20 @@ fn only_the_follower_that_is_cut_off_from_the_leader_is_not_ready() {
     let both = |leader, follower| vec![(leader, follower), (follower, leader)];
     let inbound = |leader, follower| vec![(leader, follower)];
     let outbound = |leader, follower| vec![(follower, leader)];
-    assert_eq!(conditions_without(both, None), [Ready, CutOff, Ready]);
-    assert_eq!(conditions_without(inbound, None), [Ready, CutOff, Ready]);
-    assert_eq!(conditions_without(outbound, None), [Ready, CutOff, Ready]);
+    assert_eq!(
+        conditions_after_partition(both, None),
+        [Ready, CutOff, Ready]
+    );
+    assert_eq!(
+        conditions_after_partition(inbound, None),
+        [Ready, CutOff, Ready]
+    );
+    assert_eq!(
+        conditions_after_partition(outbound, None),
+        [Ready, CutOff, Ready]
+    );
     let mutation = Some(Mutation::ReadyWhenCutOff);
-    assert_eq!(conditions_without(both, mutation), [Ready; 3]);
+    assert_eq!(conditions_after_partition(both, mutation), [Ready; 3]);
 }
 
 #[test]
@@ -39,8 +49,8 @@ fn an_election_makes_no_survivor_unready() {
         let [leader, survivors @ ..] = cluster.roles();
         cluster.kill(leader);
         for _ in 0..200 {
-            cluster.pass(50);
-            let conditions = survivors.map(|place| cluster.condition(place));
+            cluster.sleep_ms(50);
+            let conditions = survivors.map(|index| cluster.condition(index));
             assert_eq!(conditions, [Condition::Ready; 2], "{mode:?}");
         }
     }
@@ -52,9 +62,9 @@ fn an_isolated_node_is_not_ready_until_it_has_caught_up() {
     let [leader, follower, _] = cluster.roles();
     cluster.isolate(follower);
     cluster.await_condition(follower, Condition::NoMajority);
-    assert_eq!(cluster.ask(leader, "SET n missed"), Reply::OK);
-    cluster.pass(5_000);
-    cluster.heal();
+    assert_eq!(cluster.query(leader, "SET n missed"), Reply::OK);
+    cluster.sleep_ms(5_000);
+    cluster.heal_network();
     cluster.await_condition(follower, Condition::Ready);
     let weak = Consistency {
         weak: true,
@@ -65,19 +75,19 @@ fn an_isolated_node_is_not_ready_until_it_has_caught_up() {
 }
 
 #[test]
-fn drained_members_are_not_ready_and_not_missed() {
+fn drained_members_are_not_ready_and_their_loss_does_not_affect_readiness() {
     for mode in MODES {
         let mut cluster = Cluster::ready(mode, 6, None);
-        for place in 3..6 {
-            cluster.propose(Proposal::Drain(cluster.node(place).id()));
+        for index in 3..6 {
+            cluster.propose(Proposal::Drain(cluster.node(index).id()));
         }
-        (3..6).for_each(|place| cluster.await_condition(place, Condition::Drained));
-        cluster.await_that("they hold nothing", |cluster| {
-            (3..6).all(|place| cluster.node(place).ranges().is_empty())
+        (3..6).for_each(|index| cluster.await_condition(index, Condition::Drained));
+        cluster.wait_until("the drained nodes have no replicas", |cluster| {
+            (3..6).all(|index| cluster.node(index).ranges().is_empty())
         });
-        (3..6).for_each(|place| cluster.kill(place));
-        cluster.pass(10_000);
-        (0..3).for_each(|place| assert_eq!(cluster.condition(place), Condition::Ready));
+        (3..6).for_each(|index| cluster.kill(index));
+        cluster.sleep_ms(10_000);
+        (0..3).for_each(|index| assert_eq!(cluster.condition(index), Condition::Ready));
     }
 }
 
@@ -86,41 +96,44 @@ fn restarted_voters_become_ready_although_the_meta_range_has_no_majority() {
     let mut cluster = Cluster::ready(Mode::Standalone, 5, None);
     let voters = cluster.range(0, 0).unwrap().voters;
     let (voters, learners): (Vec<_>, Vec<_>) =
-        (0..5).partition(|&place| voters.contains(&cluster.node(place).id()));
-    for place in [voters[2], learners[0], learners[1]] {
-        cluster.kill(place);
+        (0..5).partition(|&index| voters.contains(&cluster.node(index).id()));
+    for index in [voters[2], learners[0], learners[1]] {
+        cluster.kill(index);
     }
     let map = cluster.node(voters[0]).view().map.clone().unwrap();
-    for place in [voters[0], voters[1]] {
-        cluster.restart(place);
-        // As the server does, from its file.
-        cluster.node(place).parts.admin.learn_map(&map);
+    for index in [voters[0], voters[1]] {
+        cluster.restart(index);
+        // Supply the cluster map, which the server would load from its file.
+        cluster.node(index).parts.admin.learn_map(&map);
     }
     cluster.await_all_ready();
-    assert_eq!(cluster.insist(voters[0], "SET n written"), Reply::OK);
+    assert_eq!(
+        cluster.query_with_retry(voters[0], "SET n written"),
+        Reply::OK
+    );
 }
 
 #[test]
 fn restarted_nodes_become_ready_although_some_ranges_have_no_majority() {
     let mut cluster = Cluster::ready(Mode::Cluster, 5, None);
-    (3..5).for_each(|place| cluster.kill(place));
-    (0..3).for_each(|place| cluster.restart(place));
-    // The other two may only be slow to start.
-    cluster.pass(8_000);
-    (0..3).for_each(|place| assert_eq!(cluster.condition(place), Condition::CatchingUp));
+    (3..5).for_each(|index| cluster.kill(index));
+    (0..3).for_each(|index| cluster.restart(index));
+    // The other two nodes might just be slow to start.
+    cluster.sleep_ms(8_000);
+    (0..3).for_each(|index| assert_eq!(cluster.condition(index), Condition::CatchingUp));
     cluster.await_all_ready();
 }
 
 #[test]
-fn a_restarted_node_does_not_give_up_on_voters_that_the_others_reach() {
+fn a_restarted_node_is_not_ready_while_cut_off_from_voters_that_others_reach() {
     let mut cluster = Cluster::ready(Mode::Cluster, 5, None);
-    cluster.lose_packets(&[(0, 3), (3, 0), (0, 4), (4, 0)]);
+    cluster.drop_packets(&[(0, 3), (3, 0), (0, 4), (4, 0)]);
     cluster.restart(0);
     for _ in 0..600 {
-        cluster.pass(50);
+        cluster.sleep_ms(50);
         assert_ne!(cluster.condition(0), Condition::Ready);
     }
-    cluster.heal();
+    cluster.heal_network();
     cluster.await_all_ready();
 }
 
@@ -129,8 +142,8 @@ fn a_restarted_node_becomes_ready_although_a_stalled_voter_prevents_some_electio
     let mut cluster = Cluster::ready(Mode::Cluster, 5, None);
     cluster.kill(4);
     cluster.hang_disk(3, When::any());
-    (0..3).for_each(|place| cluster.restart(place));
-    (0..3).for_each(|place| cluster.await_condition(place, Condition::Ready));
+    (0..3).for_each(|index| cluster.restart(index));
+    (0..3).for_each(|index| cluster.await_condition(index, Condition::Ready));
 }
 
 #[test]
@@ -143,6 +156,6 @@ fn a_restarted_node_is_not_ready_while_no_key_is_served() {
     cluster.restart(restarted);
     cluster.node(restarted).parts.admin.learn_map(&map);
     cluster.condition(restarted);
-    cluster.pass(40_000);
+    cluster.sleep_ms(40_000);
     assert_eq!(cluster.condition(restarted), Condition::CatchingUp);
 }

@@ -1,48 +1,48 @@
-//! Dead members are replaced without an operator, but never rashly (rule 19).
+//! Dead members are replaced automatically, but only when that is safe (rule 19).
 
 use super::*;
 use crate::ring::META;
 use crate::ring::driver::{Cause, Predecessor};
 use crate::ring::lineage::Verdict;
-use crate::ring::node::Said;
+use crate::ring::mux::PeerMessage;
 
 impl Cluster {
-    /// Starts an empty node at a machine's address. Returns the id of the node that was there.
-    fn wipe(&mut self, place: usize) -> NodeId {
-        let dead = self.node(place).id();
-        self.kill(place);
-        self.machines[place].storage = FaultyStorage::new();
+    /// Starts an empty node at a machine's address. Returns the id of the previous node.
+    fn wipe(&mut self, index: usize) -> NodeId {
+        let dead = self.node(index).id();
+        self.kill(index);
+        self.machines[index].storage = FaultyStorage::new();
         let contacts = self.nodes().map(Node::id).collect();
-        self.boot(place, Start::Join { contacts });
+        self.boot(index, StartMode::Join { contacts });
         dead
     }
 
-    fn map(&self, place: usize) -> Map {
-        Map::clone(self.node(place).view().map.as_ref().unwrap())
+    fn map(&self, index: usize) -> ClusterMap {
+        ClusterMap::clone(self.node(index).view().map.as_ref().unwrap())
     }
 
-    fn await_map(&self, what: &str, holds: impl Fn(&Map) -> bool) {
-        self.await_that(what, |cluster| {
-            (cluster.nodes()).all(|node| node.view().map.as_ref().is_some_and(&holds))
+    fn await_map(&self, description: &str, predicate: impl Fn(&ClusterMap) -> bool) {
+        self.wait_until(description, |cluster| {
+            (cluster.nodes()).all(|node| node.view().map.as_ref().is_some_and(&predicate))
         });
     }
 }
 
-/// Replaces each node in turn as soon as the last is ready, as an orchestrator would. Returns whether writes go on.
+/// Replaces each node as soon as the previous one is ready, as an orchestrator would. Returns whether writes continue.
 fn survives_replacing_all(mode: Mode, mutation: Option<Mutation>) -> bool {
     let mut cluster = Cluster::ready(mode, 3, mutation);
-    cluster.replaces = true;
-    assert_eq!(cluster.ask(0, "SET kept v"), Reply::OK);
-    let survives = (0..3).all(|place| {
-        cluster.wipe(place);
-        let goes_on = cluster.writes_within((place + 1) % 3, 8_000);
-        if goes_on {
-            cluster.await_condition(place, Condition::Ready);
-            assert_eq!(cluster.map(place).members.len(), 3);
+    cluster.replaces_members = true;
+    assert_eq!(cluster.query(0, "SET kept v"), Reply::OK);
+    let survives = (0..3).all(|index| {
+        cluster.wipe(index);
+        let is_writable = cluster.writes_within((index + 1) % 3, 8_000);
+        if is_writable {
+            cluster.await_condition(index, Condition::Ready);
+            assert_eq!(cluster.map(index).members.len(), 3);
         }
-        goes_on
+        is_writable
     });
-    survives && cluster.ask(0, "GET kept") == bulk("v")
+    survives && cluster.query(0, "GET kept") == bulk("v")
 }
 
 #[test]
@@ -52,11 +52,11 @@ fn all_nodes_can_be_replaced_in_turn_by_waiting_for_readiness() {
     }
 }
 
-/// The condition of an empty node at a dead member's address, which may not replace it.
-fn condition_of_newcomer(mutation: Option<Mutation>) -> Condition {
+/// Returns the condition of an empty node at a dead member's address, with automatic replacement disabled.
+fn condition_of_new_node(mutation: Option<Mutation>) -> Condition {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, mutation);
     let dead = cluster.wipe(2);
-    cluster.pass(30_000);
+    cluster.sleep_ms(30_000);
     let diagnosis = cluster.node(2).check_health();
     if let Cause::Predecessor(predecessor) = diagnosis.cause {
         assert_eq!(predecessor, Predecessor::NeedsRemoval(dead));
@@ -69,45 +69,47 @@ fn condition_of_newcomer(mutation: Option<Mutation>) -> Condition {
 }
 
 #[test]
-fn a_new_node_is_not_ready_while_its_predecessor_has_the_vote() {
-    assert_eq!(condition_of_newcomer(None), Condition::Replacing);
+fn a_new_node_is_not_ready_while_its_predecessor_is_a_voter() {
+    assert_eq!(condition_of_new_node(None), Condition::Replacing);
     let mutation = Some(Mutation::ReadyBeforeVoting);
-    assert_eq!(condition_of_newcomer(mutation), Condition::Ready);
+    assert_eq!(condition_of_new_node(mutation), Condition::Ready);
 }
 
 #[test]
-fn a_new_node_is_not_ready_while_the_predecessor_of_its_predecessor_has_the_vote() {
+fn a_new_node_is_not_ready_while_an_earlier_predecessor_is_a_voter() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
-    cluster.replaces = true;
-    let moving = cluster.map(0).moving;
+    cluster.replaces_members = true;
+    let rebalancing = cluster.map(0).moving;
     let paused = true;
-    cluster.propose(Proposal::Moving(crate::ring::meta::Moving {
+    cluster.propose(Proposal::MoveSettings(crate::ring::meta::MoveSettings {
         paused,
-        ..moving
+        ..rebalancing
     }));
     let [first, _] = [(); 2].map(|()| {
         let dead = cluster.wipe(2);
-        cluster.await_map("it is replaced", |map| map.removed.contains(&dead));
+        cluster.await_map("the dead node is replaced", |map| {
+            map.removed.contains(&dead)
+        });
         dead
     });
-    cluster.pass(5_000);
+    cluster.sleep_ms(5_000);
     assert!(cluster.range(0, 0).unwrap().voters.contains(&first));
     assert_eq!(cluster.condition(2), Condition::Replacing);
-    cluster.propose(Proposal::Moving(moving));
+    cluster.propose(Proposal::MoveSettings(rebalancing));
     cluster.await_all_ready();
     cluster.kill(0);
     assert!(cluster.writes_within(1, 8_000));
 }
 
 #[test]
-fn a_replacement_needs_ten_seconds_of_silence_and_a_majority() {
+fn a_replacement_needs_ten_seconds_of_unreachability_and_a_majority() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
-    cluster.replaces = true;
+    cluster.replaces_members = true;
     let dead = cluster.wipe(2);
-    cluster.pass(9_000);
+    cluster.sleep_ms(9_000);
     assert!(cluster.map(0).members.contains_key(&dead));
     cluster.kill(1);
-    cluster.pass(40_000);
+    cluster.sleep_ms(40_000);
     assert!(cluster.map(0).members.contains_key(&dead));
     assert_ne!(cluster.condition(2), Condition::Ready);
     cluster.restart(1);
@@ -118,48 +120,48 @@ fn a_replacement_needs_ten_seconds_of_silence_and_a_majority() {
 #[test]
 fn a_new_node_is_not_ready_while_its_predecessor_votes_in_a_leaderless_meta_range() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
-    cluster.replaces = true;
+    cluster.replaces_members = true;
     cluster.wipe(2);
-    let new = cluster.node(2).id();
-    cluster.wire.set_tap(move |packet| {
-        let is_for_meta = |said: &Said| matches!(said, Said::Replica(it) if it.range == META);
-        if packet.to == new {
-            packet.said.retain(|said| !is_for_meta(said));
+    let new_id = cluster.node(2).id();
+    cluster.network.set_tap(move |packet| {
+        let is_for_meta = |message: &PeerMessage| matches!(message, PeerMessage::Replica(envelope) if envelope.range == META);
+        if packet.to == new_id {
+            packet.messages.retain(|message| !is_for_meta(message));
         }
     });
-    cluster.await_that("it votes in the data range", |cluster| {
-        (cluster.range(2, 0)).is_some_and(|range| range.voters.contains(&new))
+    cluster.wait_until("the new node is a voter of the data range", |cluster| {
+        (cluster.range(2, 0)).is_some_and(|range| range.voters.contains(&new_id))
     });
-    cluster.pass(1_000);
+    cluster.sleep_ms(1_000);
     cluster.kill(cluster.leader_of(META));
-    cluster.pass(10_000);
+    cluster.sleep_ms(10_000);
     assert_eq!(cluster.condition(2), Condition::Replacing);
 }
 
 #[test]
 fn a_replaced_node_is_not_admitted_again() {
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
-    cluster.replaces = true;
+    cluster.replaces_members = true;
     let claim = cluster.node(2).claim();
     let dead = cluster.wipe(2);
     cluster.await_all_ready();
     for node in cluster.nodes() {
-        let verdict = node.judge(dead, "127.0.0.1:7002", &claim);
+        let verdict = node.verify_peer(dead, "127.0.0.1:7002", &claim);
         assert_eq!(verdict, Verdict::Replaced);
     }
 }
 
 #[test]
-fn a_node_that_was_replaced_while_it_was_frozen_stops() {
+fn a_node_that_was_replaced_while_paused_stops() {
     let cluster = Cluster::ready(Mode::Standalone, 4, None);
     cluster.propose(Proposal::ReplaceAfter(10_000));
     cluster.machines[3].process.pause();
-    cluster.pass(20_000);
+    cluster.sleep_ms(20_000);
     cluster.machines[3].process.resume();
-    cluster.await_that("it is expelled", |cluster| {
+    cluster.wait_until("the node is expelled", |cluster| {
         cluster.node(3).expulsion() == Some(&Verdict::Replaced)
     });
-    (0..3).for_each(|place| assert_eq!(cluster.condition(place), Condition::Ready));
+    (0..3).for_each(|index| assert_eq!(cluster.condition(index), Condition::Ready));
 }
 
 #[test]
@@ -167,42 +169,48 @@ fn a_cluster_of_four_heals_and_survives_a_second_failure() {
     for mode in MODES {
         let mut cluster = Cluster::ready(mode, 4, None);
         cluster.propose(Proposal::ReplaceAfter(20_000));
-        assert_eq!(cluster.ask(0, "SET kept v"), Reply::OK);
-        let first = cluster.leader_of(cluster.range_of_key());
+        assert_eq!(cluster.query(0, "SET kept v"), Reply::OK);
+        let first = cluster.leader_of(cluster.test_key_range());
         let dead = cluster.node(first).id();
         cluster.kill(first);
-        cluster.pass(19_000);
+        cluster.sleep_ms(19_000);
         assert!(cluster.map((first + 1) % 4).members.contains_key(&dead));
-        cluster.await_that("it has healed", |cluster| cluster.are_in_place(3));
+        cluster.wait_until("the ranges are re-replicated", |cluster| {
+            cluster.has_converged(3)
+        });
 
-        let second = cluster.leader_of(cluster.range_of_key());
+        let second = cluster.leader_of(cluster.test_key_range());
         cluster.kill(second);
-        let survivor = (0..4).find(|it| ![first, second].contains(it)).unwrap();
+        let survivor = (0..4)
+            .find(|index| ![first, second].contains(index))
+            .unwrap();
         assert!(cluster.writes_within(survivor, 8_000), "{mode:?}");
-        assert_eq!(cluster.ask(survivor, "GET kept"), bulk("v"));
-        // The last two could not hold N replicas.
-        cluster.pass(30_000);
+        assert_eq!(cluster.query(survivor, "GET kept"), bulk("v"));
+        // No second replacement: the last two nodes could not hold N replicas.
+        cluster.sleep_ms(30_000);
         assert_eq!(cluster.map(survivor).members.len(), 3);
     }
 }
 
-/// The number of members that is left a while after two of six have died.
+/// Kills two of six nodes, and returns the number of members 40 s later.
 fn members_after_two_failures(mutation: Option<Mutation>) -> usize {
     let mut cluster = Cluster::ready(Mode::Standalone, 6, mutation);
     cluster.propose(Proposal::ReplaceAfter(10_000));
-    let is_learner = |place: &usize| {
-        let voters = cluster.range(*place, 0).unwrap().voters;
-        !voters.contains(&cluster.node(*place).id())
+    let is_learner = |index: &usize| {
+        let voters = cluster.range(*index, 0).unwrap().voters;
+        !voters.contains(&cluster.node(*index).id())
     };
     let dead: Vec<_> = (1..6).filter(is_learner).take(2).collect();
-    dead.iter().for_each(|&place| cluster.kill(place));
-    cluster.pass(40_000);
-    let left = cluster.map(0).members.len();
-    if left == 6 {
+    dead.iter().for_each(|&index| cluster.kill(index));
+    cluster.sleep_ms(40_000);
+    let member_count = cluster.map(0).members.len();
+    if member_count == 6 {
         cluster.restart(dead[0]);
-        cluster.await_map("the other is replaced", |map| map.members.len() == 5);
+        cluster.await_map("the second dead node is replaced", |map| {
+            map.members.len() == 5
+        });
     }
-    left
+    member_count
 }
 
 #[test]
@@ -215,9 +223,9 @@ fn no_member_is_replaced_while_a_second_one_is_missing() {
 fn a_member_that_some_node_reaches_is_not_replaced() {
     let cluster = Cluster::ready(Mode::Standalone, 4, None);
     cluster.propose(Proposal::ReplaceAfter(10_000));
-    let judge = cluster.leader_of(META);
-    let suspect = (judge + 1) % 4;
-    cluster.lose_packets(&[(judge, suspect), (suspect, judge)]);
-    cluster.pass(40_000);
-    assert_eq!(cluster.map(judge).members.len(), 4);
+    let meta_leader = cluster.leader_of(META);
+    let suspect = (meta_leader + 1) % 4;
+    cluster.drop_packets(&[(meta_leader, suspect), (suspect, meta_leader)]);
+    cluster.sleep_ms(40_000);
+    assert_eq!(cluster.map(meta_leader).members.len(), 4);
 }

@@ -1,4 +1,4 @@
-//! A stalled disk is a failed disk (rule 16).
+//! A stalled disk is treated as failed (rule 16).
 
 use super::*;
 use trilith_store::storage::faulty::OpKind;
@@ -6,26 +6,26 @@ use trilith_store::storage::faulty::OpKind;
 const STALL_TIMEOUT_MS: u64 = 5_000;
 
 impl Cluster {
-    fn led_ranges(&self, place: usize) -> usize {
-        self.node(place).view().progress.led
+    fn led_ranges(&self, index: usize) -> usize {
+        self.node(index).view().progress.led
     }
 }
 
-/// Hangs the reads of the leader, whose log goes on. Returns whether another node runs a script within 10 s.
+/// Stalls the leader's disk reads while its WAL keeps working. Returns whether another node runs a script within 10 s.
 fn survives_hung_reads(mode: Mode, mutation: Option<Mutation>) -> bool {
     let mut cluster = Cluster::ready(mode, 3, mutation);
     cluster.store_cold_key(0);
     cluster.await_all_ready();
-    cluster.pass(3_000);
+    cluster.sleep_ms(3_000);
     let [leader, follower, _] = cluster.roles();
-    cluster.hold_reads(leader);
+    cluster.stall_reads(leader);
     cluster.client(leader, vec![vec![command("APPEND {n}cold !")]]);
-    cluster.pass(100);
+    cluster.sleep_ms(100);
     assert!(!cluster.machines[leader].storage.held().is_empty());
-    // A plain write would be answered by its receipt, but a script needs the leader's state.
+    // A plain write would be acknowledged through its receipt, but a script needs the leader's state.
     let script = cluster.script(follower, "SET n written");
     let replies = cluster.client(follower, vec![vec![script]; 3]);
-    cluster.pass(10_000);
+    cluster.sleep_ms(10_000);
     replies
         .lock()
         .iter()
@@ -43,24 +43,26 @@ fn a_leader_whose_reads_hang_is_replaced() {
 
 #[test]
 fn a_leader_whose_disk_hangs_gives_up_all_ranges_and_recovers_by_itself() {
-    let hangs = [When::kind(OpKind::SettleSynced), When::any()];
-    for (mode, hang) in MODES
+    let triggers = [When::kind(OpKind::SettleSynced), When::any()];
+    for (mode, trigger) in MODES
         .into_iter()
-        .flat_map(|it| hangs.clone().map(|hang| (it, hang)))
+        .flat_map(|m| triggers.clone().map(|trigger| (m, trigger)))
     {
         let cluster = Cluster::ready(mode, 3, None);
         let [leader, follower, _] = cluster.roles();
-        cluster.hang_disk(leader, hang);
+        cluster.hang_disk(leader, trigger);
         cluster.client(leader, vec![vec![command("SET n first")]]);
         cluster.await_condition(leader, Condition::Stalled);
         assert!(cluster.writes_within(follower, 4_000), "{mode:?}");
-        cluster.await_that("it leads nothing", |it| it.led_ranges(leader) == 0);
+        cluster.wait_until("the stalled node leads no range", |c| {
+            c.led_ranges(leader) == 0
+        });
         assert_eq!(cluster.condition(follower), Condition::Ready);
 
         cluster.release_disk(leader);
         cluster.await_all_ready();
-        cluster.await_that("it leads again", |it| it.roles()[0] == leader);
-        assert_eq!(cluster.ask(leader, "GET n"), bulk("written"));
+        cluster.wait_until("the old leader leads again", |c| c.roles()[0] == leader);
+        assert_eq!(cluster.query(leader, "GET n"), bulk("written"));
     }
 }
 
@@ -71,29 +73,29 @@ fn a_follower_whose_disk_hangs_is_not_ready_and_disturbs_no_leader() {
     let term = || cluster.range(leader, 0).unwrap().term;
     let before = term();
     cluster.hang_disk(follower, When::any());
-    assert_eq!(cluster.ask(other, "SET n v"), Reply::OK);
+    assert_eq!(cluster.query(other, "SET n v"), Reply::OK);
     cluster.await_condition(follower, Condition::Stalled);
-    cluster.pass(30_000);
+    cluster.sleep_ms(30_000);
     let id = cluster.node(follower).id();
-    let seen = cluster.node(leader).view().conditions.get(&id).copied();
-    assert_eq!(seen, Some(Condition::Stalled));
-    assert_eq!(cluster.ask(follower, "GET n"), bulk("v"));
+    let reported = cluster.node(leader).view().conditions.get(&id).copied();
+    assert_eq!(reported, Some(Condition::Stalled));
+    assert_eq!(cluster.query(follower, "GET n"), bulk("v"));
     cluster.release_disk(follower);
     cluster.await_all_ready();
     assert_eq!(term(), before);
 }
 
 #[test]
-fn a_leader_stays_if_every_disk_has_stalled() {
+fn a_leader_keeps_leading_if_every_disk_has_stalled() {
     let cluster = Cluster::ready(Mode::Standalone, 3, None);
     let [leader, follower, _] = cluster.roles();
-    (0..3).for_each(|place| cluster.hang_disk(place, When::kind(OpKind::SettleSynced)));
-    assert_eq!(cluster.ask(follower, "SET n v"), Reply::OK);
-    (0..3).for_each(|place| cluster.await_condition(place, Condition::Stalled));
-    cluster.pass(2_000);
+    (0..3).for_each(|index| cluster.hang_disk(index, When::kind(OpKind::SettleSynced)));
+    assert_eq!(cluster.query(follower, "SET n v"), Reply::OK);
+    (0..3).for_each(|index| cluster.await_condition(index, Condition::Stalled));
+    cluster.sleep_ms(2_000);
     assert_eq!(cluster.roles()[0], leader);
-    assert_eq!(cluster.ask(follower, "GET n"), bulk("v"));
-    (0..3).for_each(|place| cluster.release_disk(place));
+    assert_eq!(cluster.query(follower, "GET n"), bulk("v"));
+    (0..3).for_each(|index| cluster.release_disk(index));
     cluster.await_all_ready();
 }
 
@@ -102,24 +104,24 @@ fn a_single_node_reports_a_stall_and_completes_its_writes_afterwards() {
     let cluster = Cluster::ready(Mode::Standalone, 1, None);
     cluster.hang_disk(0, When::any());
     let replies = cluster.client(0, vec![vec![command("SET n v")]]);
-    cluster.pass(STALL_TIMEOUT_MS - 500);
+    cluster.sleep_ms(STALL_TIMEOUT_MS - 500);
     assert_eq!(cluster.condition(0), Condition::Ready);
-    cluster.pass(30_000);
+    cluster.sleep_ms(30_000);
     assert_eq!(cluster.condition(0), Condition::Stalled);
     cluster.release_disk(0);
     cluster.await_all_ready();
-    cluster.pass(100);
+    cluster.sleep_ms(100);
     assert_eq!(*replies.lock(), [Reply::OK]);
 }
 
 #[test]
-fn slow_syncs_change_no_leader() {
+fn slow_fsyncs_cause_no_leader_change() {
     for mode in MODES {
         let cluster = Cluster::ready(mode, 3, None);
         let [leader, follower, _] = cluster.roles();
         let term = || {
             cluster
-                .range(follower, cluster.range_of_key())
+                .range(follower, cluster.test_key_range())
                 .unwrap()
                 .term
         };
@@ -129,7 +131,7 @@ fn slow_syncs_change_no_leader() {
         let write = command(&format!("SET n {}", "v".repeat(100 << 10)));
         let replies = cluster.client(follower, vec![vec![write]; 6]);
         for _ in 0..12 {
-            cluster.pass(3_000);
+            cluster.sleep_ms(3_000);
             assert_eq!(cluster.condition(leader), Condition::Ready);
             cluster.machines[leader].storage.release_all();
         }
@@ -139,15 +141,15 @@ fn slow_syncs_change_no_leader() {
 }
 
 #[test]
-fn a_suspended_process_does_not_blame_its_disk() {
+fn a_process_pause_is_not_reported_as_a_disk_stall() {
     let cluster = Cluster::ready(Mode::Standalone, 1, None);
     cluster.hang_disk(0, When::any());
     cluster.client(0, vec![vec![command("SET n v")]]);
-    cluster.pass(500);
+    cluster.sleep_ms(500);
     cluster.machines[0].process.pause();
-    cluster.pass(4 * STALL_TIMEOUT_MS);
+    cluster.sleep_ms(4 * STALL_TIMEOUT_MS);
     cluster.machines[0].process.resume();
-    cluster.pass(500);
+    cluster.sleep_ms(500);
     assert_eq!(cluster.condition(0), Condition::Ready);
 }
 
@@ -156,32 +158,34 @@ fn a_new_replica_logs_its_terms_in_order_if_the_leader_changes_while_it_is_creat
     let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
     let [_, successor, _] = cluster.roles();
     let contacts = vec![cluster.node(0).id()];
-    cluster.add(Start::Join { contacts });
+    cluster.add(StartMode::Join { contacts });
     cluster.hang_disk(3, When::any());
-    cluster.await_that("it has a replica", |cluster| cluster.range(3, 0).is_some());
+    cluster.wait_until("the new node has a replica", |cluster| {
+        cluster.range(3, 0).is_some()
+    });
 
-    let (learner, held) = (cluster.node(3).id(), Arc::new(Mutex::new(Vec::new())));
-    let packets = Arc::clone(&held);
-    cluster.wire.set_tap(move |packet| {
+    let (learner, delayed) = (cluster.node(3).id(), Arc::new(Mutex::new(Vec::new())));
+    let packets = Arc::clone(&delayed);
+    cluster.network.set_tap(move |packet| {
         if packet.to == learner {
             packets.lock().push(packet.clone());
-            packet.to = NOWHERE;
+            packet.to = BLACK_HOLE;
         }
     });
     let preferred = cluster.node(successor).id();
-    cluster.propose(Proposal::Prefer(preferred));
-    cluster.await_that("the leader has changed", |cluster| {
+    cluster.propose(Proposal::PreferLeader(preferred));
+    cluster.wait_until("the leader has changed", |cluster| {
         cluster.range(successor, 0).unwrap().leader == Some(preferred)
     });
-    // The disk responds after the step into the new term, and before the effects of that step are carried out.
-    let packets = std::mem::take(&mut *held.lock());
+    // The disk responds after the replica has moved to the new term, but before the resulting effects are executed.
+    let packets = std::mem::take(&mut *delayed.lock());
     (packets.into_iter()).for_each(|packet| cluster.node(3).parts.receive(packet));
     cluster.release_disk(3);
     cluster.runtime.run_until_idle();
 
-    cluster.heal();
-    cluster.await_that("it has caught up", |cluster| {
-        let last = |place| cluster.range(place, 0).unwrap().last;
-        last(3) == last(successor)
+    cluster.heal_network();
+    cluster.wait_until("the new replica has caught up", |cluster| {
+        let last_index = |index| cluster.range(index, 0).unwrap().last;
+        last_index(3) == last_index(successor)
     });
 }

@@ -1,28 +1,31 @@
-//! What a full node accepts, and how it recovers.
+//! The writes that a full node accepts, and recovery through deletes.
 
 use super::*;
 use crate::ring::driver::response::Failure;
 
-/// Fills a node with `form`, and runs `removal` once, or for each write if it has a `#`.
-fn assert_frees_space(form: &str, len: usize, removal: &str) {
-    // The second one has the memory of a browser, and reopens the node.
+/// Fills a node using `template`, runs `removal` (once per write if it contains `#`), and checks that space was freed.
+fn assert_frees_space(template: &str, len: usize, removal: &str) {
+    // Seed 7 selects a browser's memory budget, and reopens the node.
     for seed in [0, 7] {
-        let mut site = Site::new(seed);
-        let count = site.fill(form, len);
-        assert!(count * len as u64 > CAPACITY / 4, "only {count} writes");
+        let mut fixture = Fixture::new(seed);
+        let count = fixture.fill(template, len);
+        assert!(
+            count * len as u64 > CAPACITY_BYTES / 4,
+            "only {count} writes"
+        );
         if seed % 3 == 1 {
-            site.reopen();
+            fixture.reopen();
         }
         for number in 0..if removal.contains('#') { count } else { 1 } {
-            site.accept(&line(removal, number, 0));
+            fixture.run_ok(&expand(removal, number, 0));
         }
-        site.pass(2_000);
-        site.await_writable();
-        let again = site.fill("SET again# $", len);
+        fixture.sleep_ms(2_000);
+        fixture.await_writable();
+        let refill_count = fixture.fill("SET again# $", len);
         assert!(
-            again * 2 > count,
-            "{count} writes, then {again}: {:?}",
-            site.storage.objects()
+            refill_count * 2 > count,
+            "{count} writes, then {refill_count}: {:?}",
+            fixture.storage.objects()
         );
     }
 }
@@ -48,7 +51,7 @@ fn expiry_frees_space() {
 }
 
 #[test]
-fn unlink_frees_the_nodes_of_a_collection() {
+fn unlink_frees_the_chunks_of_a_collection() {
     assert_frees_space("HSET h # $", 3_000, "UNLINK h");
 }
 
@@ -69,13 +72,14 @@ fn hdel_in_scripts_frees_space() {
 
 #[test]
 fn full_node_rejects_only_writes_that_add_data() {
-    let site = Site::new(0);
-    site.accept(&line("MSET k0 $ k1 $", 0, 6_000));
+    let fixture = Fixture::new(0);
+    fixture.run_ok(&expand("MSET k0 $ k1 $", 0, 6_000));
     // The reserve cannot be refilled, whatever is deleted.
-    let pieces = When::kind(OpKind::Create).of(Object::Archive("reserve/2".into()));
-    site.storage
-        .set_plan(Plan::new().always(pieces, Fault::Full));
-    site.fill("SET filler# $", 6_000);
+    let reserve_writes = When::kind(OpKind::Create).of(Object::Archive("reserve/2".into()));
+    fixture
+        .storage
+        .set_plan(Plan::new().always(reserve_writes, Fault::Full));
+    fixture.fill("SET filler# $", 6_000);
     for text in [
         "SET a 1",
         "RENAME k0 a",
@@ -84,10 +88,10 @@ fn full_node_rejects_only_writes_that_add_data() {
         "EVAL DEL k0; SADD a 1",
         "EVAL SLOW; FLUSHALL; SADD a 1",
     ] {
-        assert_eq!(site.ask(text), STORAGE_FULL, "{text}");
+        assert_eq!(fixture.query(text), STORAGE_FULL, "{text}");
     }
     assert_eq!(
-        site.run(&[
+        fixture.run(&[
             "SET a 1",
             "DEL k1",
             "SET k1 1",
@@ -110,43 +114,46 @@ fn full_node_rejects_only_writes_that_add_data() {
 
 #[test]
 fn deleting_a_third_of_the_large_values_frees_their_space() {
-    let site = Site::new(0);
-    site.storage.set_capacity(Some(8 << 20));
-    let count = site.fill("SET k# $", 20_000);
+    let fixture = Fixture::new(0);
+    fixture.storage.set_capacity(Some(8 << 20));
+    let count = fixture.fill("SET k# $", 20_000);
     for number in (0..count).step_by(3) {
-        site.accept(&line("DEL k#", number, 0));
+        fixture.run_ok(&expand("DEL k#", number, 0));
     }
-    site.pass(2_000);
-    site.await_writable();
-    let again = site.fill("SET again# $", 20_000);
-    assert!(again * 4 > count, "{count} writes, then {again}");
+    fixture.sleep_ms(2_000);
+    fixture.await_writable();
+    let refill_count = fixture.fill("SET again# $", 20_000);
+    assert!(
+        refill_count * 4 > count,
+        "{count} writes, then {refill_count}"
+    );
 }
 
 #[test]
 fn write_larger_than_the_storage_is_rejected() {
-    let parts = |form| {
+    let parts = |template| {
         (0..40)
-            .map(|number| line(form, number, 100_000))
+            .map(|number| expand(template, number, 100_000))
             .collect::<Vec<_>>()
     };
     let writes = [
-        line("SET k0 $", 0, 4 << 20),
+        expand("SET k0 $", 0, 4 << 20),
         format!("MSET {}", parts("k# $").join(" ")),
         format!("RPUSH k0 {}", parts("$").join(" ")),
         format!("EVAL {}", parts("SET k# $").join("; ")),
     ];
     for seed in 0..4 {
-        let mut site = Site::new(seed * 4 + 3);
-        site.accept("SET first 1");
-        // The range is not under exclusive ownership yet.
-        site.reopen();
-        assert_eq!(site.ask(&writes[seed as usize % 4]), STORAGE_FULL);
-        site.pass(2_000);
-        site.await_writable();
-        site.accept("SET second 2");
-        site.reopen();
+        let mut fixture = Fixture::new(seed * 4 + 3);
+        fixture.run_ok("SET first 1");
+        // After reopening, the driver does not own the range yet.
+        fixture.reopen();
+        assert_eq!(fixture.query(&writes[seed as usize % 4]), STORAGE_FULL);
+        fixture.sleep_ms(2_000);
+        fixture.await_writable();
+        fixture.run_ok("SET second 2");
+        fixture.reopen();
         assert_eq!(
-            site.run(&["EXISTS k0", "DBSIZE"]),
+            fixture.run(&["EXISTS k0", "DBSIZE"]),
             [Reply::Int(0), Reply::Int(2)]
         );
     }
@@ -154,81 +161,90 @@ fn write_larger_than_the_storage_is_rejected() {
 
 #[test]
 fn delete_is_retried_when_the_log_has_no_space() {
-    let site = Site::new(0);
-    site.accept("RPUSH l a b c");
+    let fixture = Fixture::new(0);
+    fixture.run_ok("RPUSH l a b c");
     for (text, popped) in [("LPOP l", "a"), ("EVAL LPOP l", "b")] {
-        site.await_writable();
-        site.storage.set_plan(
+        fixture.await_writable();
+        fixture.storage.set_plan(
             Plan::new()
-                .once(log_writes(), Fault::Full)
-                .once(log_writes().after(2), Fault::Full),
+                .once(wal_writes(), Fault::Full)
+                .once(wal_writes().after(2), Fault::Full),
         );
-        assert_eq!(site.ask(text), bulk(popped));
+        assert_eq!(fixture.query(text), bulk(popped));
     }
-    assert_eq!(site.ask("LLEN l"), Reply::Int(1));
+    assert_eq!(fixture.query("LLEN l"), Reply::Int(1));
 }
 
 #[test]
 fn delete_gets_the_space_of_the_reserve_before_it_is_refilled() {
-    let site = Site::new(0);
-    site.accept("SET a 1");
-    site.pass(100);
-    site.storage.set_capacity(Some(site.used_bytes() + 20_000));
-    assert_eq!(site.ask(&line("DEL a $ $ $ $", 0, 10_000)), Reply::Int(1));
+    let fixture = Fixture::new(0);
+    fixture.run_ok("SET a 1");
+    fixture.sleep_ms(100);
+    fixture
+        .storage
+        .set_capacity(Some(fixture.used_bytes() + 20_000));
+    assert_eq!(
+        fixture.query(&expand("DEL a $ $ $ $", 0, 10_000)),
+        Reply::Int(1)
+    );
 }
 
 #[test]
 fn removals_that_free_nothing_leave_space_to_reopen_and_delete() {
-    for (removal, last) in [("HDEL h $", "DEL h"), ("DEL $", "FLUSHALL")] {
-        let mut site = Site::new(0);
-        site.storage.set_capacity(Some(2 << 20));
-        let plan = || Plan::new().always(new_tables(), Fault::Full);
-        site.storage.set_plan(plan());
-        site.fill("HSET h # $", 20_000);
+    for (removal, final_removal) in [("HDEL h $", "DEL h"), ("DEL $", "FLUSHALL")] {
+        let mut fixture = Fixture::new(0);
+        fixture.storage.set_capacity(Some(2 << 20));
+        let plan = || Plan::new().always(table_creations(), Fault::Full);
+        fixture.storage.set_plan(plan());
+        fixture.fill("HSET h # $", 20_000);
         for len in [8_000, 400, 8] {
-            while site.run(&[&line(removal, 0, len)]) != [STORAGE_FULL] {}
+            while fixture.run(&[&expand(removal, 0, len)]) != [STORAGE_FULL] {}
         }
-        assert_eq!(site.run(&["EVAL HDEL h 0"]), [STORAGE_FULL]);
-        site.close();
-        site.open_with(plan()).unwrap();
-        site.accept(last);
-        site.storage.set_plan(Plan::new());
-        site.await_writable();
+        assert_eq!(fixture.run(&["EVAL HDEL h 0"]), [STORAGE_FULL]);
+        fixture.close();
+        fixture.open_with(plan()).unwrap();
+        fixture.run_ok(final_removal);
+        fixture.storage.set_plan(Plan::new());
+        fixture.await_writable();
     }
 }
 
 #[test]
-fn outcome_is_unknown_while_the_log_cannot_be_cut() {
-    let mut site = Site::new(0);
-    site.accept("SET a 1");
-    site.storage
-        .set_plan(Plan::new().always(log_writes().or_kind(OpKind::Resume), Fault::Full));
-    assert_eq!(site.run(&["SET b 1"]), [Failure::Unknown.into()]);
-    assert_eq!(site.ask("SET c 1"), STORAGE_FULL);
-    assert_eq!(site.ask("GET a"), bulk("1"));
-    assert_eq!(site.run(&["DEL a"]), [STORAGE_FULL]);
-    site.reopen();
-    assert_eq!(site.ask("DEL a c"), Reply::Int(1));
+fn outcome_is_unknown_while_the_wal_cannot_be_truncated() {
+    let mut fixture = Fixture::new(0);
+    fixture.run_ok("SET a 1");
+    fixture
+        .storage
+        .set_plan(Plan::new().always(wal_writes().or_kind(OpKind::Resume), Fault::Full));
+    assert_eq!(fixture.run(&["SET b 1"]), [Failure::Unknown.into()]);
+    assert_eq!(fixture.query("SET c 1"), STORAGE_FULL);
+    assert_eq!(fixture.query("GET a"), bulk("1"));
+    assert_eq!(fixture.run(&["DEL a"]), [STORAGE_FULL]);
+    fixture.reopen();
+    assert_eq!(fixture.query("DEL a c"), Reply::Int(1));
 }
 
 #[test]
 fn new_library_is_rejected_while_full() {
     use crate::ring::meta::{LibraryChange, Proposal};
 
-    let site = Site::new(0);
+    let fixture = Fixture::new(0);
     let load = || {
         let library = LibraryChange {
             name: "library".into(),
             before: None,
             after: Some(value(0, 10_000).into()),
         };
-        (site.runtime).block_on(site.node().propose(Proposal::Libraries(vec![library])))
+        (fixture.runtime).block_on(fixture.node().propose(Proposal::Libraries(vec![library])))
     };
-    site.fill("SET key:# $", 10_000);
+    fixture.fill("SET key:# $", 10_000);
     // Writes resume whenever the reserve fits again.
-    assert_eq!(site.ask(&line("SET large $", 0, 200_000)), STORAGE_FULL);
+    assert_eq!(
+        fixture.query(&expand("SET large $", 0, 200_000)),
+        STORAGE_FULL
+    );
     assert_eq!(load().unwrap_err().kind(), ErrorKind::Full);
-    site.accept("FLUSHALL");
-    site.await_writable();
+    fixture.run_ok("FLUSHALL");
+    fixture.await_writable();
     load().unwrap();
 }

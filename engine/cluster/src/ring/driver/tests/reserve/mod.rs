@@ -1,4 +1,4 @@
-//! A single node on a storage that keeps a reserve, as in a browser: only its own deletes free space.
+//! A single node on storage with a space reserve, as in a browser, where only the node's own deletes free space.
 
 mod crashes;
 mod deletes;
@@ -14,9 +14,10 @@ use trilith_store::{ErrorKind, Object, Result};
 use super::script_host::script;
 use super::*;
 
-const CAPACITY: u64 = 3 << 20;
+const CAPACITY_BYTES: u64 = 3 << 20;
 
-struct Site {
+/// A single node on storage with limited capacity and a space reserve.
+struct Fixture {
     seed: u64,
     runtime: TestRuntime,
     process: TestRuntime,
@@ -24,40 +25,41 @@ struct Site {
     node: Option<Node>,
 }
 
-/// Text that does not compress.
+/// Returns incompressible text that is derived from `number`.
 fn value(number: u64, len: usize) -> String {
-    let mut random = Random::new(number);
-    let word = || (random.next() & 0x1f1f_1f1f_1f1f_1f1f | 0x4040_4040_4040_4040).to_le_bytes();
+    let mut rng = Random::new(number);
+    let word = || (rng.next() & 0x1f1f_1f1f_1f1f_1f1f | 0x4040_4040_4040_4040).to_le_bytes();
     let words: Vec<_> = std::iter::repeat_with(word).take(len / 8).collect();
     String::from_utf8(words.into_flattened()).unwrap()
 }
 
-/// `form` with a number for `#`, and its value for `$`.
-fn line(form: &str, number: u64, len: usize) -> String {
-    form.replace('#', &number.to_string())
+/// Expands `template`, replacing `#` with the number and `$` with the value for that number.
+fn expand(template: &str, number: u64, len: usize) -> String {
+    template
+        .replace('#', &number.to_string())
         .replace('$', &value(number, len))
 }
 
-/// A command, a transaction, or after `EVAL` a script.
+/// Parses a command, a transaction, or a script prefixed with `EVAL`.
 fn parse_line(text: &str, process: &TestRuntime) -> Command {
     text.strip_prefix("EVAL ")
         .map_or_else(|| request(text), |text| script(text, process))
 }
 
-fn new_tables() -> When {
+fn table_creations() -> When {
     When::kind(OpKind::Create).matching(|op| matches!(op.objects[..], [Object::Table(_)]))
 }
 
-fn log_writes() -> When {
+fn wal_writes() -> When {
     let writes = When::kind(OpKind::SettleWritten).or_kind(OpKind::SettleSynced);
     writes.matching(|op: &Op| matches!(op.objects[..], [Object::Segment(_)]))
 }
 
-impl Site {
+impl Fixture {
     fn new(seed: u64) -> Self {
-        let mut site = Self::unopened(seed);
-        site.open().unwrap();
-        site
+        let mut fixture = Self::unopened(seed);
+        fixture.open().unwrap();
+        fixture
     }
 
     fn unopened(seed: u64) -> Self {
@@ -65,7 +67,7 @@ impl Site {
         let (runtime, storage) = (TestRuntime::new(seed), FaultyStorage::new());
         runtime.set_time_limit(Duration::from_secs(600));
         storage.set_reserve(true);
-        storage.set_capacity(Some(CAPACITY + Random::new(seed).below(500_000)));
+        storage.set_capacity(Some(CAPACITY_BYTES + Random::new(seed).below(500_000)));
         let process = runtime.process();
         Self {
             seed,
@@ -85,8 +87,8 @@ impl Site {
     }
 
     fn open_with(&mut self, plan: Plan) -> Result<()> {
-        let start = Start::Found {
-            quorum: Quorum::ALONE,
+        let start = StartMode::Bootstrap {
+            quorum: Quorum::SINGLE,
         };
         let mut options = DriverOptions::new("127.0.0.1:7000".to_owned(), start);
         (options.mode, options.shards) = (Mode::Standalone, 1);
@@ -99,11 +101,11 @@ impl Site {
         options.store.sync = [db::Sync::Always, db::Sync::EverySecond][self.seed as usize % 2];
         options.store.archive.aof = false;
         self.storage.set_plan(plan);
-        let wire = Arc::new(Wire::default());
+        let wire = Arc::new(TestNetwork::default());
         let opening = Driver::open(self.storage.clone(), self.process.clone(), wire, options);
         self.node = Some(self.runtime.block_on(opening)?);
         while self.node().view().map.is_none() {
-            self.pass(1);
+            self.sleep_ms(1);
         }
         Ok(())
     }
@@ -129,9 +131,9 @@ impl Site {
         self.node.as_ref().unwrap()
     }
 
-    fn pass(&self, time_ms: u64) {
+    fn sleep_ms(&self, duration_ms: u64) {
         self.runtime
-            .block_on(self.runtime.sleep(Duration::from_millis(time_ms)));
+            .block_on(self.runtime.sleep(Duration::from_millis(duration_ms)));
     }
 
     fn run(&self, lines: &[&str]) -> Vec<Reply> {
@@ -143,32 +145,32 @@ impl Site {
             .block_on(self.node().execute(batch, Consistency::default()))
     }
 
-    /// Also checks that the reply is prompt.
-    fn ask(&self, text: &str) -> Reply {
+    /// Runs one request, and checks that the reply takes less than two seconds.
+    fn query(&self, text: &str) -> Reply {
         let before = self.runtime.monotonic();
         let reply = self.run(&[text]).remove(0);
-        let time = self.runtime.monotonic() - before;
+        let elapsed = self.runtime.monotonic() - before;
         assert!(
-            time < Duration::from_secs(2),
-            "{text:.40} took {time:?}: {reply:?}"
+            elapsed < Duration::from_secs(2),
+            "{text:.40} took {elapsed:?}: {reply:?}"
         );
         reply
     }
 
-    fn accept(&self, text: &str) {
-        let reply = self.ask(text);
+    fn run_ok(&self, text: &str) {
+        let reply = self.query(text);
         assert!(!reply.is_error(), "{text:.40}: {reply:?}");
     }
 
-    /// Writes until writes do not resume, and returns how many were accepted.
-    fn fill(&self, form: &str, len: usize) -> u64 {
+    /// Writes until three consecutive attempts are rejected, and returns the number of accepted writes.
+    fn fill(&self, template: &str, len: usize) -> u64 {
         let (mut count, mut rejections) = (0, 0);
         while rejections < 3 {
-            let reply = self.ask(&line(form, count, len));
+            let reply = self.query(&expand(template, count, len));
             if reply.is_error() {
-                assert_eq!(reply, STORAGE_FULL, "{form}");
+                assert_eq!(reply, STORAGE_FULL, "{template}");
                 rejections += 1;
-                self.pass(1_500);
+                self.sleep_ms(1_500);
             } else {
                 (count, rejections) = (count + 1, 0);
             }
@@ -189,13 +191,13 @@ impl Site {
             if self.access() == Access::ReadWrite {
                 return;
             }
-            self.pass(100);
+            self.sleep_ms(100);
         }
         panic!("{:?}: {:?}", self.access(), self.storage.objects());
     }
 }
 
-impl Drop for Site {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.node = None;
         self.runtime.kill_all();

@@ -2,32 +2,32 @@
 
 use super::*;
 
-/// Runs a pipeline for which the log has no space. Returns its replies, and then those of `reads`, which must be the
-/// same after a crash.
+/// Runs a pipeline for which the WAL has no space. Returns its replies and the replies to `reads`, which must be the same
+/// after a crash.
 fn run_voided(pipeline: &[&str], reads: &[&str]) -> (Vec<Reply>, Vec<Reply>) {
-    let mut site = Site::new(0);
-    site.accept("MSET n 0 m 0");
-    site.accept("RPUSH l a b c d");
-    site.pass(100);
-    assert_eq!(site.access(), Access::ReadWrite);
+    let mut fixture = Fixture::new(0);
+    fixture.run_ok("MSET n 0 m 0");
+    fixture.run_ok("RPUSH l a b c d");
+    fixture.sleep_ms(100);
+    assert_eq!(fixture.access(), Access::ReadWrite);
     // An injected fault could hit an earlier sync that writes nothing, and the pipeline would never be logged.
-    site.storage.set_capacity(Some(site.used_bytes()));
-    let began = site.runtime.monotonic();
-    let replies = site.run(pipeline);
-    // Only a write that was logged waits for the log's repair.
+    fixture.storage.set_capacity(Some(fixture.used_bytes()));
+    let start = fixture.runtime.monotonic();
+    let replies = fixture.run(pipeline);
+    // Only a write that was logged waits for the WAL repair, so elapsed time shows that it was logged.
     assert!(
-        site.runtime.monotonic() > began,
+        fixture.runtime.monotonic() > start,
         "{pipeline:?}: {replies:?}"
     );
-    let state = site.run(reads);
+    let state = fixture.run(reads);
 
-    site.storage.set_capacity(Some(CAPACITY));
-    site.await_writable();
-    site.accept("SET later 1");
-    site.kill(CrashMode::PowerLoss);
-    site.open().unwrap();
-    assert_eq!(site.run(reads), state, "{pipeline:?}");
-    assert_eq!(site.ask("GET later"), bulk("1"));
+    fixture.storage.set_capacity(Some(CAPACITY_BYTES));
+    fixture.await_writable();
+    fixture.run_ok("SET later 1");
+    fixture.kill(CrashMode::PowerLoss);
+    fixture.open().unwrap();
+    assert_eq!(fixture.run(reads), state, "{pipeline:?}");
+    assert_eq!(fixture.query("GET later"), bulk("1"));
     (replies, state)
 }
 

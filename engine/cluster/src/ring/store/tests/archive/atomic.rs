@@ -1,10 +1,10 @@
-//! Wherever the AOF ends, and whichever second is asked for, a transaction is loaded completely or not at all.
+//! A transaction is loaded completely or not at all, wherever the AOF ends and whichever second is the recovery target.
 
 use futures_lite::future::block_on;
 
-use super::lists::Recovered;
+use super::lists::LoadedKeyspace;
 use super::*;
-use crate::restore::{self, Depth, Log, Recovery};
+use crate::restore::{self, AofDir, Recovery, ScanDepth};
 use trilith_redis::archive::aof::{Manifest, names};
 use trilith_redis::command::Transaction;
 
@@ -18,32 +18,32 @@ fn reads() -> impl Iterator<Item = Command> {
     keys.map(Command::Get)
 }
 
-fn state_of(mut loaded: Recovered) -> State {
+fn state_of(mut loaded: LoadedKeyspace) -> State {
     reads().map(|read| loaded.0.run(&read, 0)).collect()
 }
 
-/// What `--recover-from-archive` loads.
+/// Returns the state that `--recover-from-archive` loads.
 fn recovered(storage: &FaultyStorage) -> State {
-    let mut loaded = Recovered::default();
+    let mut loaded = LoadedKeyspace::default();
     block_on(async {
-        let recovery = Recovery::look(storage.clone(), |_| {}).await?.unwrap();
+        let recovery = Recovery::inspect(storage.clone(), |_| {}).await?.unwrap();
         recovery.load(Default::default(), &mut loaded, |_| {}).await
     })
     .unwrap();
     state_of(loaded)
 }
 
-/// What `restore` loads.
-fn restored(storage: &FaultyStorage, to: Option<u64>) -> State {
-    let mut loaded = Recovered::default();
+/// Returns the state that `restore` loads.
+fn restored(storage: &FaultyStorage, until: Option<u64>) -> State {
+    let mut loaded = LoadedKeyspace::default();
     block_on(async {
-        let log = Log::open(storage.clone(), names::manifest()).await?;
-        let survey = log.survey(Depth::Times, to, |_| {}).await?;
+        let log = AofDir::open(storage.clone(), names::manifest()).await?;
+        let summary = log.scan(ScanDepth::Times, until, |_| {}).await?;
         let options = restore::Options {
-            to,
+            until,
             ..Default::default()
         };
-        log.load(&survey, options, &mut loaded, |_| {}).await
+        log.load(&summary, options, &mut loaded, |_| {}).await
     })
     .unwrap();
     state_of(loaded)
@@ -51,13 +51,13 @@ fn restored(storage: &FaultyStorage, to: Option<u64>) -> State {
 
 /// A store, and every state that it has had.
 struct History {
-    store: Archiving,
+    store: ArchivedStore,
     states: Vec<State>,
 }
 
 impl History {
     fn new() -> Self {
-        let mut store = Archiving::new();
+        let mut store = ArchivedStore::new();
         // Keeps the store from becoming empty, which would be archived as one FLUSHALL.
         store.run(0, &set(RANGES[0], 9, b"stays").in_database(1));
         Self {
@@ -66,17 +66,17 @@ impl History {
         }
     }
 
-    /// Sets both keys of each range in one atomic batch, whose entries are `apart_ms` apart.
-    fn write(&mut self, value: &[u8], flushes: bool, apart_ms: u64) {
+    /// Sets both keys of each range in one atomic batch, whose entries' timestamps are `spacing_ms` apart.
+    fn write(&mut self, value: &[u8], flushes: bool, spacing_ms: u64) {
         let store = &mut self.store;
         let mut entries = Vec::new();
         for (nth, range) in RANGES.into_iter().enumerate() {
             let mut commands = Vec::from_iter(flushes.then_some(Command::FlushDb));
             commands.extend([0, 1].map(|n| set(range, n, value)));
-            store.index[nth] += 1;
+            store.last_index[nth] += 1;
             let transaction = Command::Exec(Transaction::new(Vec::new(), commands).into());
             let mut entry = store.entry(nth, &transaction);
-            entry.entry.time_ms += nth as u64 * apart_ms;
+            entry.entry.time_ms += nth as u64 * spacing_ms;
             entry.continues = true;
             entries.push(entry);
         }
@@ -84,31 +84,31 @@ impl History {
         let appended = (process.store)
             .ranges()
             .append_local(entries.into_iter(), &Submission::default());
-        let finished = process.do_(process.store.ranges().finish(appended.unwrap()));
+        let finished = process.block_on(process.store.ranges().finish(appended.unwrap()));
         finished.unwrap();
         let value = Reply::Bulk(value.to_vec().into());
         self.states.push(vec![value; 6]);
     }
 
-    fn survivor(&self) -> FaultyStorage {
+    fn crash_image(&self) -> FaultyStorage {
         let storage = &self.store.process.storage;
         storage.survivor(CrashMode::ProcessKilled)
     }
 
-    /// Cuts the newest incremental file before each command and annotation, and loads what is left.
+    /// Truncates the newest incremental file before each command and annotation in turn, and loads the rest.
     fn assert_never_torn(&self) {
-        self.store.settle();
-        assert!(Some(&recovered(&self.survivor())) == self.states.last());
-        let storage = self.survivor();
+        self.store.await_sync();
+        assert!(Some(&recovered(&self.crash_image())) == self.states.last());
+        let storage = self.crash_image();
         let manifest = Manifest::decode(&storage.bytes_of(&names::manifest()).unwrap()).unwrap();
         for file in manifest.incrementals.iter().rev() {
             let object = names::in_directory(&file.name);
             let bytes = storage.bytes_of(&object).unwrap();
             let is_start = |&at: &usize| bytes[at - 1] == b'\n' && b"*#".contains(&bytes[at]);
-            for cut in (1..bytes.len()).rev().filter(is_start) {
-                storage.tamper(&object, |bytes| bytes.truncate(cut));
+            for len in (1..bytes.len()).rev().filter(is_start) {
+                storage.tamper(&object, |bytes| bytes.truncate(len));
                 for state in [recovered(&storage), restored(&storage, None)] {
-                    assert!(self.states.contains(&state), "{object} cut at {cut}");
+                    assert!(self.states.contains(&state), "{object} cut at {len}");
                 }
             }
             // The file before it becomes the newest.
@@ -118,14 +118,14 @@ impl History {
         }
     }
 
-    fn assert_no_second_is_torn(&self) {
-        self.store.settle();
-        let storage = self.survivor();
-        let survey = block_on(async {
-            let log = Log::open(storage.clone(), names::manifest()).await?;
-            log.survey(Depth::Times, None, |_| {}).await
+    fn assert_atomic_at_every_second(&self) {
+        self.store.await_sync();
+        let storage = self.crash_image();
+        let summary = block_on(async {
+            let log = AofDir::open(storage.clone(), names::manifest()).await?;
+            log.scan(ScanDepth::Times, None, |_| {}).await
         });
-        let covered = survey.unwrap().covered()[0];
+        let covered = summary.unwrap().covered()[0];
         assert!(covered.from < covered.to);
         for second in covered.from..=covered.to {
             let state = restored(&storage, Some(second));
@@ -151,7 +151,7 @@ fn a_transaction_that_flushes_a_database_is_not_torn() {
         history.store.sleep(Duration::from_millis(700));
     }
     history.assert_never_torn();
-    history.assert_no_second_is_torn();
+    history.assert_atomic_at_every_second();
 }
 
 #[test]
@@ -163,25 +163,25 @@ fn a_transaction_that_is_written_in_parts_is_not_torn() {
 }
 
 #[test]
-fn no_second_ends_within_a_transaction() {
+fn a_point_in_time_restore_never_splits_a_transaction() {
     let mut history = History::new();
     for value in [b"1", b"2", b"3"] {
         history.write(value, false, 1_000);
         history.store.sleep(Duration::from_secs(3));
     }
-    history.assert_no_second_is_torn();
+    history.assert_atomic_at_every_second();
 }
 
 #[test]
 fn a_transaction_that_is_archived_by_replay_is_not_torn() {
     let mut history = History::new();
     history.write(b"1", false, 0);
-    history.store.settle();
+    history.store.await_sync();
     history.write(b"2", false, 1_000);
-    assert!(recovered(&history.survivor()) == history.states[1]);
+    assert!(recovered(&history.crash_image()) == history.states[1]);
     history.store = history.store.restart(CrashMode::ProcessKilled);
     history.assert_never_torn();
-    history.assert_no_second_is_torn();
+    history.assert_atomic_at_every_second();
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn a_store_opens_only_when_its_last_transaction_is_replayed_completely() {
     history.write(&value, false, 0);
     let options = Options {
         memtable_bytes: Some(256 << 10),
-        ..archived(Sync::EverySecond)
+        ..archive_options(Sync::EverySecond)
     };
     let process = history.store.process;
     let process = process.restart_with(CrashMode::ProcessKilled, options);

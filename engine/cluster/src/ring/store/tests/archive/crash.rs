@@ -1,8 +1,8 @@
-//! Crashes at every operation of the storage: while commands are appended, files are begun, the AOF is rewritten and
-//! snapshots are written, and while what they leave is opened.
+//! Crashes at every storage operation: during appends, file creation, AOF rewrites and snapshots, and during recovery from
+//! an earlier crash.
 //!
-//! The archive alone comes to a state that the store had, and not to one that it had more than a second before. Once
-//! the store is open again it comes to what the store has.
+//! The archive alone must yield a state that the store had at most a second before the crash. Once the store is reopened,
+//! the archive must match it.
 
 use std::cell::RefCell;
 
@@ -10,22 +10,21 @@ use super::*;
 use trilith_store::random::Random;
 use trilith_store::storage::faulty::{Fault, Moment, When};
 
-/// What the workload has done, and when.
+/// A record of the workload's changes and their times.
 #[derive(Default)]
-struct Notes {
-    /// What the store held after each change, and nothing before the first; the last may not have come about.
+struct History {
+    /// The empty state, and the state after each change. The last change may not have taken effect.
     states: Vec<Model>,
-    /// When each of them was there, but for the first.
-    at: Vec<Duration>,
-    /// The archive has everything from then on.
-    has_begun: bool,
-    /// A snapshot is complete that has everything up to this state.
+    /// The time at which each change completed.
+    completed_at: Vec<Duration>,
+    /// Whether the AOF has its first base, and so covers all data.
+    has_base: bool,
+    /// The position in `states` that the latest complete snapshot covers.
     saved: Option<usize>,
-    /// When it was over.
-    ended: Duration,
+    ended_at: Duration,
 }
 
-impl Notes {
+impl History {
     fn new() -> RefCell<Self> {
         RefCell::new(Self {
             states: vec![Model::default()],
@@ -38,9 +37,9 @@ struct Workload<'a> {
     storage: &'a FaultyStorage,
     store: &'a RangeStore<FaultyStorage, TestRuntime>,
     runtime: &'a TestRuntime,
-    notes: &'a RefCell<Notes>,
-    index: [u64; 3],
-    number: u64,
+    history: &'a RefCell<History>,
+    last_index: [u64; 3],
+    writes: u64,
 }
 
 type Store = RangeStore<FaultyStorage, TestRuntime>;
@@ -50,9 +49,9 @@ impl Workload<'_> {
         self.store.archiver()
     }
 
-    fn next(&mut self, nth: usize, command: &Command) -> LocalEntry {
-        self.index[nth] += 1;
-        let index = self.index[nth];
+    fn next_entry(&mut self, nth: usize, command: &Command) -> LocalEntry {
+        self.last_index[nth] += 1;
+        let index = self.last_index[nth];
         let entry = Entry {
             term: 1,
             index,
@@ -72,65 +71,71 @@ impl Workload<'_> {
         self.store.ranges().finish(ticket).await
     }
 
-    fn begin(&self, change: impl FnOnce(&mut Model)) {
-        let mut notes = self.notes.borrow_mut();
-        let mut next = notes.states[notes.states.len() - 1].clone();
+    fn begin_change(&self, change: impl FnOnce(&mut Model)) {
+        let mut history = self.history.borrow_mut();
+        let mut next = history.states[history.states.len() - 1].clone();
         change(&mut next);
-        notes.states.push(next);
+        history.states.push(next);
     }
 
-    fn done(&self) {
-        self.notes.borrow_mut().at.push(self.runtime.monotonic());
+    fn end_change(&self) {
+        self.history
+            .borrow_mut()
+            .completed_at
+            .push(self.runtime.monotonic());
     }
 
-    /// Each value is of its own.
+    /// Sets a key to a unique value.
     async fn set(&mut self, nth: usize, n: u64, bytes: usize) -> Result<()> {
-        self.number += 1;
-        let mut value = format!("{} ", self.number).into_bytes();
+        self.writes += 1;
+        let mut value = format!("{} ", self.writes).into_bytes();
         value.resize(bytes.max(value.len()), b'.');
-        let entry = self.next(nth, &set(RANGES[nth], n, &value));
-        self.begin(|model| {
+        let entry = self.next_entry(nth, &set(RANGES[nth], n, &value));
+        self.begin_change(|model| {
             model.insert(key(RANGES[nth], n).to_vec(), (value, 0));
         });
         self.append_local(vec![entry]).await?;
-        self.done();
+        self.end_change();
         Ok(())
     }
 
     async fn del(&mut self, nth: usize, n: u64) -> Result<()> {
         let key = key(RANGES[nth], n);
-        let entry = self.next(nth, &Command::Del(vec![key.clone()]));
-        self.begin(|model| {
+        let entry = self.next_entry(nth, &Command::Del(vec![key.clone()]));
+        self.begin_change(|model| {
             model.remove(&key[..]);
         });
         self.append_local(vec![entry]).await?;
-        self.done();
+        self.end_change();
         Ok(())
     }
 
     async fn flush_all(&mut self) -> Result<()> {
         let entries = (0..3)
-            .map(|nth| self.next(nth, &Command::FlushAll))
+            .map(|nth| self.next_entry(nth, &Command::FlushAll))
             .collect();
-        self.begin(Model::clear);
+        self.begin_change(Model::clear);
         self.append_local(entries).await?;
-        self.done();
+        self.end_change();
         Ok(())
     }
 
-    async fn until(&self, holds: impl Fn(&ArchiveStats) -> bool) -> Result<()> {
+    async fn wait_until(&self, condition: impl Fn(&ArchiveStats) -> bool) -> Result<()> {
         for _ in 0..2_000 {
-            if holds(&self.archiver().stats()) {
+            if condition(&self.archiver().stats()) {
                 return Ok(());
             }
             self.sleep(Duration::from_millis(10)).await?;
         }
-        panic!("it never came to that: {:?}", self.archiver().stats());
+        panic!(
+            "timed out waiting for the archive: {:?}",
+            self.archiver().stats()
+        );
     }
 
     /// Sleeps, but not beyond the crash.
-    async fn sleep(&self, time: Duration) -> Result<()> {
-        let end = self.runtime.monotonic() + time;
+    async fn sleep(&self, duration: Duration) -> Result<()> {
+        let end = self.runtime.monotonic() + duration;
         while self.runtime.monotonic() < end {
             if self.storage.is_crashed() {
                 let detail = "the storage has crashed";
@@ -147,31 +152,33 @@ impl Workload<'_> {
 
     async fn rewrite(&mut self) -> Result<()> {
         let before = self.archiver().stats().aof.rewrites.successes;
-        self.until(|stats| stats.aof.rewrites.running_ms.is_none())
+        self.wait_until(|stats| stats.aof.rewrites.running_ms.is_none())
             .await?;
         self.archiver().rewrite_aof().unwrap();
         for n in 0..6 {
             self.set(n as usize % 3, n, 100).await?;
         }
-        self.until(|stats| stats.aof.rewrites.successes > before)
+        self.wait_until(|stats| stats.aof.rewrites.successes > before)
             .await
     }
 
     async fn save(&mut self) -> Result<()> {
-        self.until(|stats| stats.aof.rewrites.running_ms.is_none())
+        self.wait_until(|stats| stats.aof.rewrites.running_ms.is_none())
             .await?;
-        let state = self.notes.borrow().states.len() - 1;
+        let state = self.history.borrow().states.len() - 1;
         self.archiver().save().await.unwrap()?;
-        self.notes.borrow_mut().saved = Some(state);
+        self.history.borrow_mut().saved = Some(state);
         Ok(())
     }
 
     async fn run(&mut self) -> Result<()> {
         let second = Duration::from_millis(1_050);
-        self.store.found_all(&RANGES, founder(), &alone()).await?;
+        self.store
+            .create_replicas(&RANGES, initial_member(), &single_voter())
+            .await?;
         self.set(0, 1, 10).await?;
-        self.until(|stats| stats.aof.base_bytes > 0).await?;
-        self.notes.borrow_mut().has_begun = true;
+        self.wait_until(|stats| stats.aof.base_bytes > 0).await?;
+        self.history.borrow_mut().has_base = true;
         for n in 0..8 {
             self.set(n as usize % 3, n, 700).await?;
         }
@@ -201,144 +208,162 @@ impl Workload<'_> {
     }
 }
 
-fn run(storage: &FaultyStorage, sync: Sync, notes: &RefCell<Notes>) -> Result<()> {
+fn run(storage: &FaultyStorage, sync: Sync, history: &RefCell<History>) -> Result<()> {
     let runtime = TestRuntime::new(4);
-    let done = runtime.block_on(async {
-        let opened = Store::open(storage.clone(), runtime.clone(), archived(sync)).await;
+    let result = runtime.block_on(async {
+        let opened = Store::open(storage.clone(), runtime.clone(), archive_options(sync)).await;
         let (store, _) = opened?;
         let mut workload = Workload {
             storage,
             store: &store,
             runtime: &runtime,
-            notes,
-            index: [0; 3],
-            number: 0,
+            history,
+            last_index: [0; 3],
+            writes: 0,
         };
         workload.run().await
     });
-    notes.borrow_mut().ended = runtime.monotonic();
+    history.borrow_mut().ended_at = runtime.monotonic();
     runtime.kill_all();
-    done
+    result
 }
 
-/// What is in the files comes to a state that the store had, and not long before the crash.
-fn check_alone(storage: &FaultyStorage, notes: &Notes, loses_power: bool, is_torn: bool) {
-    let found = files::read_torn(storage);
-    if let Some(saved) = notes.saved {
+/// Checks that the archive's files alone yield a state that the store had shortly before the crash.
+fn check_files(storage: &FaultyStorage, history: &History, loses_power: bool, is_torn: bool) {
+    let archive = files::read_torn(storage);
+    if let Some(saved) = history.saved {
         let dump = files::snapshot(storage, &Object::Archive("dump.rdb".into()));
-        let place = notes.states.iter().rposition(|state| *state == dump);
-        assert!(place.is_some_and(|place| place >= saved), "an old snapshot");
+        let position = history.states.iter().rposition(|state| *state == dump);
+        assert!(
+            position.is_some_and(|position| position >= saved),
+            "the snapshot is stale"
+        );
     }
-    if !notes.has_begun {
+    if !history.has_base {
         return;
     }
-    assert!(!found.is_missing, "there is no AOF");
-    // What a power loss has made of what was not synced is not to be believed; it is cut off below.
+    assert!(!archive.is_missing, "there is no AOF");
+    // Unsynced data is unreliable after a power loss. Reopening the store truncates it.
     if loses_power && is_torn {
         return;
     }
-    let place = notes.states.iter().rposition(|state| *state == found.model);
-    let Some(place) = place else {
-        panic!("no state of the store: {:?}", found.commands.last());
+    let position = history
+        .states
+        .iter()
+        .rposition(|state| *state == archive.model);
+    let Some(position) = position else {
+        panic!(
+            "the archive matches no state of the store: {:?}",
+            archive.commands.last()
+        );
     };
-    let a_second_ago = notes.ended.saturating_sub(Duration::from_millis(1_100));
-    let old = notes.at.iter().filter(|&&at| at < a_second_ago).count();
+    let a_second_ago = history
+        .ended_at
+        .saturating_sub(Duration::from_millis(1_100));
+    let min_position = history
+        .completed_at
+        .iter()
+        .filter(|&&at| at < a_second_ago)
+        .count();
     assert!(
-        place >= old,
-        "state {place} of {old} that were there a second ago"
+        position >= min_position,
+        "state {position} of {min_position} that were complete a second before the crash"
     );
 }
 
-fn check(storage: &FaultyStorage, sync: Sync, notes: &Notes, loses_power: bool, is_torn: bool) {
-    check_alone(storage, notes, loses_power, is_torn);
-    let process = Process::start_with(storage, archived(sync)).unwrap();
+fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bool, is_torn: bool) {
+    check_files(storage, history, loses_power, is_torn);
+    let process = Process::start_with(storage, archive_options(sync)).unwrap();
     replay(&process);
-    process.do_(process.runtime.sleep(Duration::from_millis(2_200)));
+    process.block_on(process.runtime.sleep(Duration::from_millis(2_200)));
     let stats = process.store.archiver().stats();
     assert_eq!(stats.aof.gap_s, None, "{stats:?}");
     assert!(stats.aof.write_error.is_none(), "{stats:?}");
-    let found = files::read(storage);
-    assert_eq!(found.model, contents(&process));
-    assert!(!found.has_gap);
-    if notes.has_begun && !loses_power {
-        assert_eq!(stats.aof.rewrites.successes, 0, "it could be gone on with");
+    let archive = files::read(storage);
+    assert_eq!(archive.model, contents(&process));
+    assert!(!archive.has_gap);
+    if history.has_base && !loses_power {
+        assert_eq!(
+            stats.aof.rewrites.successes, 0,
+            "the AOF should have been resumed"
+        );
     }
-    let mut sets: Vec<_> = found
+    let mut sets: Vec<_> = archive
         .commands
         .iter()
-        .filter(|words| words[0] == b"SET")
+        .filter(|args| args[0] == b"SET")
         .collect();
-    let all = sets.len();
+    let total = sets.len();
     sets.sort();
     sets.dedup();
-    assert_eq!(sets.len(), all, "a command is there twice");
+    assert_eq!(sets.len(), total, "a command was archived twice");
     let orphans = storage.objects().into_iter();
     let orphans = orphans.filter(|(object, _)| object.to_string().ends_with(".draft"));
     assert_eq!(orphans.count(), 0);
     process.runtime.kill_all();
 }
 
-fn check_modes(storage: &FaultyStorage, sync: Sync, notes: &Notes, dice: &mut Random) {
-    for mode in modes_to_check(dice) {
+fn check_modes(storage: &FaultyStorage, sync: Sync, history: &History, rng: &mut Random) {
+    for mode in modes_to_check(rng) {
         eprintln!("{mode:?}, {sync:?}");
         let survivor = storage.restart(mode);
-        check(&survivor, sync, notes, mode.loses_power(), mode.is_torn());
+        check(&survivor, sync, history, mode.loses_power(), mode.is_torn());
     }
 }
 
-/// Crashes where `every` says, of each three.
-fn every_crash(sync: Sync, slow: Option<u64>, every: usize) {
-    let plan = || slow.map_or_else(Plan::new, |seed| Plan::slow(seed, 4));
-    let calm = FaultyStorage::with_plan(plan());
-    let notes = Notes::new();
-    run(&calm, sync, &notes).unwrap();
+/// Crashes at one in every `stride` crash points, or at all of them if `TRILITH_LONG` is set.
+fn check_crash_points(sync: Sync, latency_seed: Option<u64>, stride: usize) {
+    let plan = || latency_seed.map_or_else(Plan::new, |seed| Plan::slow(seed, 4));
+    let baseline = FaultyStorage::with_plan(plan());
+    let history = History::new();
+    run(&baseline, sync, &history).unwrap();
     let long = std::env::var("TRILITH_LONG").is_ok();
-    let mut dice = Random::new(slow.unwrap_or(97));
-    let first = dice.index(every);
-    for (number, point) in Plan::every_crash(calm.operations()).enumerate() {
-        if number % every != first && !long {
+    let mut rng = Random::new(latency_seed.unwrap_or(97));
+    let first = rng.index(stride);
+    for (number, point) in Plan::every_crash(baseline.operations()).enumerate() {
+        if number % stride != first && !long {
             continue;
         }
         let crash = Fault::Crash(point.moment);
         let storage = FaultyStorage::with_plan(plan().once(When::index(point.index), crash));
-        let notes = Notes::new();
-        let _crashed = run(&storage, sync, &notes);
-        eprintln!("{point:?} of {}, {slow:?}", calm.operations());
-        check_modes(&storage, sync, &notes.into_inner(), &mut dice);
+        let history = History::new();
+        let _crashed = run(&storage, sync, &history);
+        eprintln!("{point:?} of {}, {latency_seed:?}", baseline.operations());
+        check_modes(&storage, sync, &history.into_inner(), &mut rng);
     }
 }
 
 #[test]
-fn a_crash_at_any_operation_leaves_a_state_in_the_archive() {
-    every_crash(Sync::EverySecond, None, 1);
+fn a_crash_at_any_operation_leaves_a_valid_archive() {
+    check_crash_points(Sync::EverySecond, None, 1);
 }
 
 #[test]
-fn a_crash_amid_other_work_leaves_one_too() {
+fn a_crash_during_concurrent_io_leaves_a_valid_archive() {
     for seed in 0..3 {
-        every_crash(Sync::Always, Some(seed), 5);
+        check_crash_points(Sync::Always, Some(seed), 5);
     }
-    every_crash(Sync::No, Some(3), 5);
+    check_crash_points(Sync::No, Some(3), 5);
 }
 
-/// What a crash leaves is opened, and that is crashed as well.
+/// Crashes a second time while recovering from a crash.
 #[test]
-fn a_crash_while_the_archive_is_opened_leaves_one_as_well() {
-    let calm = FaultyStorage::new();
-    run(&calm, Sync::EverySecond, &Notes::new()).unwrap();
-    let mut dice = Random::new(5);
-    for index in (10..calm.operations()).step_by(23) {
+fn a_crash_during_recovery_leaves_a_valid_archive() {
+    let baseline = FaultyStorage::new();
+    run(&baseline, Sync::EverySecond, &History::new()).unwrap();
+    let mut rng = Random::new(5);
+    for index in (10..baseline.operations()).step_by(23) {
         let crash = Fault::Crash(Moment::During);
         let storage = FaultyStorage::with_plan(Plan::new().once(When::index(index), crash));
-        let notes = Notes::new();
-        let _crashed = run(&storage, Sync::EverySecond, &notes);
-        let notes = notes.into_inner();
+        let history = History::new();
+        let _crashed = run(&storage, Sync::EverySecond, &history);
+        let history = history.into_inner();
         let modes: Vec<CrashMode> = CrashMode::all(0..4).collect();
-        let mode = modes[dice.index(modes.len())];
+        let mode = modes[rng.index(modes.len())];
         let open = |storage: &FaultyStorage| {
             let runtime = TestRuntime::new(9);
             runtime.block_on(async {
-                let options = archived(Sync::EverySecond);
+                let options = archive_options(Sync::EverySecond);
                 let opened = Store::open(storage.clone(), runtime.clone(), options).await;
                 if opened.is_ok() {
                     runtime.sleep(Duration::from_millis(1_500)).await;
@@ -346,23 +371,23 @@ fn a_crash_while_the_archive_is_opened_leaves_one_as_well() {
             });
             runtime.kill_all();
         };
-        let calm = storage.restart(mode);
-        open(&calm);
-        for point in Plan::every_crash(calm.operations()).step_by(4) {
-            let again = storage.restart(mode);
-            again.set_plan(point.plan());
-            open(&again);
+        let baseline = storage.restart(mode);
+        open(&baseline);
+        for point in Plan::every_crash(baseline.operations()).step_by(4) {
+            let first_restart = storage.restart(mode);
+            first_restart.set_plan(point.plan());
+            open(&first_restart);
             eprintln!("operation {index}, {mode:?}, then {point:?}");
-            let twice = again.restart(CrashMode::PowerLoss);
+            let second_restart = first_restart.restart(CrashMode::PowerLoss);
             let is_torn = mode.loses_power() && mode.is_torn();
-            // It may have lost more than the first crash had.
-            let notes = Notes {
-                has_begun: notes.has_begun,
-                states: notes.states.clone(),
-                saved: notes.saved,
-                ..Notes::default()
+            // The second crash may lose more than the first.
+            let history = History {
+                has_base: history.has_base,
+                states: history.states.clone(),
+                saved: history.saved,
+                ..History::default()
             };
-            check(&twice, Sync::EverySecond, &notes, true, is_torn);
+            check(&second_restart, Sync::EverySecond, &history, true, is_torn);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Files of the archive that cannot be written or read: the store goes on, says so, and begins them anew when it can.
+//! Archive files that cannot be written or read. The store continues, reports the error, and rewrites them when it can.
 
 use super::*;
 use trilith_redis::archive::aof::{AnnotationKind, Item, Kind, Reader, names};
@@ -6,31 +6,31 @@ use trilith_store::Storage;
 use trilith_store::storage::Reader as _;
 use trilith_store::storage::faulty::{Fault, Op, OpKind, When};
 
-pub(super) fn is_of_archive(op: &Op) -> bool {
+pub(super) fn is_archive_op(op: &Op) -> bool {
     op.objects
         .iter()
         .any(|object| matches!(object, Object::Archive(_)))
 }
 
-pub(super) fn is_of_increment(op: &Op) -> bool {
+pub(super) fn is_incr_file_op(op: &Op) -> bool {
     op.objects
         .iter()
         .any(|object| object.to_string().ends_with(".incr.aof"))
 }
 
-/// It has been healed, and has everything.
+/// Waits until the archive has recovered, and asserts that it is complete.
 #[track_caller]
-pub(super) fn check_healed(store: &Archiving) {
-    store.until(|stats| stats.aof.write_error.is_none() && stats.aof.gap_s.is_none());
+pub(super) fn check_recovered(store: &ArchivedStore) {
+    store.wait_until(|stats| stats.aof.write_error.is_none() && stats.aof.gap_s.is_none());
     store.check();
     assert!(!store.files().has_gap);
 }
 
 #[test]
-fn without_room_for_the_archive_the_store_goes_on_and_the_archive_comes_back() {
-    let mut store = Archiving::new();
+fn the_store_continues_while_the_archive_is_full_and_the_archive_recovers() {
+    let mut store = ArchivedStore::new();
     store.set(0, 1, b"before");
-    store.settle();
+    store.await_sync();
     let last = store
         .files()
         .manifest
@@ -39,23 +39,23 @@ fn without_room_for_the_archive_the_store_goes_on_and_the_archive_comes_back() {
         .unwrap()
         .name
         .clone();
-    let full = Plan::new().always(When::any().matching(is_of_archive), Fault::Full);
+    let full = Plan::new().always(When::any().matching(is_archive_op), Fault::Full);
     store.process.storage.set_plan(full);
     store.set(0, 2, b"without room");
-    store.until(|stats| stats.aof.write_error.is_some());
+    store.wait_until(|stats| stats.aof.write_error.is_some());
     for n in 0..50 {
         store.set(n as usize % 3, n, &[7; 900]);
     }
-    // Nor is a flush held up.
+    // Flushes are not blocked either.
     store.process.flush();
     assert_eq!(store.stats().aof.waiting_bytes, 0);
     assert!(store.stats().aof.rewrites.failures > 0);
     store.process.storage.set_plan(Plan::new());
-    check_healed(&store);
-    let ended = Object::Archive(format!("{}/{last}", names::DIRECTORY).into());
+    check_recovered(&store);
+    let last_file = Object::Archive(format!("{}/{last}", names::DIRECTORY).into());
     assert!(
-        ends_with_gap(&store.process.storage, &ended),
-        "what the files before cover ends there"
+        ends_with_gap(&store.process.storage, &last_file),
+        "the old chain must end with a gap annotation"
     );
     let manifest = store.files().manifest;
     assert!(
@@ -65,7 +65,7 @@ fn without_room_for_the_archive_the_store_goes_on_and_the_archive_comes_back() {
             .any(|file| file.name == last && file.kind == Kind::History)
     );
     let store = store.restart(CrashMode::PowerLoss);
-    store.settle();
+    store.await_sync();
     assert_eq!(store.files().model, contents(&store.process));
 }
 
@@ -91,22 +91,22 @@ pub(super) fn ends_with_gap(storage: &FaultyStorage, object: &Object) -> bool {
 }
 
 #[test]
-fn a_file_whose_sync_has_failed_is_left_and_another_chain_begun() {
-    let mut store = Archiving::new();
+fn a_failed_sync_abandons_the_file_and_starts_a_new_chain() {
+    let mut store = ArchivedStore::new();
     store.set(0, 1, b"before");
-    store.settle();
+    store.await_sync();
     let base = store.files().manifest.base.unwrap();
-    let failing = When::kind(OpKind::SettleSynced).matching(is_of_increment);
+    let failing = When::kind(OpKind::SettleSynced).matching(is_incr_file_op);
     store
         .process
         .storage
         .set_plan(Plan::new().once(failing, Fault::Fail));
     store.set(0, 2, b"not synced");
-    store.until(|stats| stats.aof.rewrites.successes == 2);
+    store.wait_until(|stats| stats.aof.rewrites.successes == 2);
     store.set(1, 3, b"meanwhile");
-    check_healed(&store);
+    check_recovered(&store);
     let chains = store.files().manifest.chains().unwrap();
-    // What comes since does not go on from it.
+    // No chain continues from the old base.
     assert!(
         chains
             .iter()
@@ -115,12 +115,12 @@ fn a_file_whose_sync_has_failed_is_left_and_another_chain_begun() {
 }
 
 #[test]
-fn a_failure_of_any_operation_on_the_archive_harms_the_store_in_nothing() {
+fn no_failed_archive_operation_affects_the_store() {
     for fault in [Fault::Fail, Fault::Full] {
         let mut nth = 0;
         loop {
-            let mut store = Archiving::new();
-            let failing = When::any().matching(is_of_archive).after(nth);
+            let mut store = ArchivedStore::new();
+            let failing = When::any().matching(is_archive_op).after(nth);
             store
                 .process
                 .storage
@@ -133,8 +133,10 @@ fn a_failure_of_any_operation_on_the_archive_harms_the_store_in_nothing() {
             store.set(1, 2, b"beside");
             store.process.flush();
             store.clear(2);
-            store.until(|stats| stats.aof.rewrites.running_ms.is_none());
-            let _failed = store.process.do_(store.process.store.archiver().save());
+            store.wait_until(|stats| stats.aof.rewrites.running_ms.is_none());
+            let _failed = store
+                .process
+                .block_on(store.process.store.archiver().save());
             let has_failed = store
                 .process
                 .storage
@@ -142,10 +144,10 @@ fn a_failure_of_any_operation_on_the_archive_harms_the_store_in_nothing() {
                 .iter()
                 .any(|op| op.failed.is_some());
             eprintln!("{fault:?}, {nth}: {:?}", store.stats().aof.write_error);
-            check_healed(&store);
+            check_recovered(&store);
             let store = store.restart(CrashMode::PowerLoss);
-            store.until(|stats| stats.aof.gap_s.is_none() && stats.aof.write_error.is_none());
-            store.settle();
+            store.wait_until(|stats| stats.aof.gap_s.is_none() && stats.aof.write_error.is_none());
+            store.await_sync();
             assert_eq!(store.files().model, contents(&store.process));
             if !has_failed {
                 break;
@@ -157,15 +159,15 @@ fn a_failure_of_any_operation_on_the_archive_harms_the_store_in_nothing() {
 }
 
 #[test]
-fn a_disk_that_is_full_for_all_is_waited_for() {
-    let mut store = Archiving::new();
+fn the_archive_recovers_after_the_whole_disk_was_full() {
+    let mut store = ArchivedStore::new();
     for n in 0..10 {
         store.set(0, n, &[1; 500]);
     }
     store.process.storage.set_full(true);
     store.sleep(Duration::from_secs(5));
     let replies = Submission::default();
-    store.index[0] += 1;
+    store.last_index[0] += 1;
     let entry = store.entry(0, &set(RANGES[0], 50, b"waits"));
     let _ticket = store
         .process
@@ -180,13 +182,13 @@ fn a_disk_that_is_full_for_all_is_waited_for() {
         .model
         .insert(key(RANGES[0], 50).to_vec(), (b"waits".to_vec(), 0));
     store.set(1, 1, b"after");
-    check_healed(&store);
+    check_recovered(&store);
 }
 
 #[test]
-fn what_cannot_be_read_is_laid_aside_and_begun_anew() {
-    type Harm = fn(&FaultyStorage, &trilith_redis::archive::aof::Manifest);
-    let harms: [Harm; 4] = [
+fn an_unreadable_aof_is_set_aside_and_rewritten() {
+    type Corruption = fn(&FaultyStorage, &trilith_redis::archive::aof::Manifest);
+    let corruptions: [Corruption; 4] = [
         |storage, _| {
             storage.tamper(&names::manifest(), |bytes| bytes.truncate(7));
         },
@@ -204,22 +206,22 @@ fn what_cannot_be_read_is_laid_aside_and_begun_anew() {
             storage.tamper(&object, Vec::clear);
         },
     ];
-    for (number, harm) in harms.into_iter().enumerate() {
-        let mut store = Archiving::new();
+    for (number, corrupt) in corruptions.into_iter().enumerate() {
+        let mut store = ArchivedStore::new();
         for n in 0..9 {
             store.set(n as usize % 3, n, b"v");
         }
         store.process.flush();
-        store.process.do_(store.process.store.close()).unwrap();
+        store.process.block_on(store.process.store.close()).unwrap();
         let manifest = store.files().manifest;
         let before = store.process.storage.objects().len();
-        harm(&store.process.storage, &manifest);
+        corrupt(&store.process.storage, &manifest);
         let mut store = store.restart(CrashMode::ProcessKilled);
         store.set(0, 70, b"goes on");
         eprintln!("{number}");
-        check_healed(&store);
+        check_recovered(&store);
         assert!(store.process.storage.objects().len() > before - 2);
-        // And again, as a store that never had any trouble.
+        // A second restart needs no rewrite.
         let store = store.restart(CrashMode::ProcessKilled);
         store.check();
         assert_eq!(store.stats().aof.rewrites.successes, 0);
@@ -227,14 +229,14 @@ fn what_cannot_be_read_is_laid_aside_and_begun_anew() {
 }
 
 #[test]
-fn damage_behind_which_more_follows_is_cut_off_with_it() {
-    let mut store = Archiving::new();
+fn the_aof_is_truncated_at_corruption_in_mid_file() {
+    let mut store = ArchivedStore::new();
     for n in 0..4 {
         store.set(0, n, b"some value");
         store.sleep(Duration::from_millis(1_100));
     }
     let object = names::in_directory(&store.files().manifest.incrementals[0].name);
-    // A bit of a value, which nothing but a checksum tells.
+    // Flip a bit in a value, which only a checksum can detect.
     let text = store.process.storage.bytes_of(&object).unwrap();
     let at = text
         .windows(10)
@@ -247,12 +249,12 @@ fn damage_behind_which_more_follows_is_cut_off_with_it() {
 }
 
 #[test]
-fn a_snapshot_that_fails_leaves_the_one_before() {
-    let mut store = Archiving::new();
+fn a_failed_snapshot_keeps_the_previous_one() {
+    let mut store = ArchivedStore::new();
     store.set(0, 1, b"v");
     store
         .process
-        .do_(store.process.store.archiver().save())
+        .block_on(store.process.store.archiver().save())
         .unwrap()
         .unwrap();
     let before = store.model.clone();
@@ -266,12 +268,12 @@ fn a_snapshot_that_fails_leaves_the_one_before() {
     store.process.storage.set_plan(full);
     let failed = store
         .process
-        .do_(store.process.store.archiver().save())
+        .block_on(store.process.store.archiver().save())
         .unwrap();
     assert_eq!(failed.unwrap_err().kind(), ErrorKind::Full);
     assert!(store.stats().rdb.saves.error.is_some());
     assert_eq!(store.stats().rdb.changes, 1);
-    let saved = |store: &Archiving| {
+    let saved = |store: &ArchivedStore| {
         files::snapshot(
             &store.process.storage.survivor(CrashMode::ProcessKilled),
             &Object::Archive("dump.rdb".into()),
@@ -279,17 +281,17 @@ fn a_snapshot_that_fails_leaves_the_one_before() {
     };
     assert_eq!(saved(&store), before);
     store.process.storage.set_plan(Plan::new());
-    // It is tried again by itself.
-    store.until(|stats| stats.rdb.saves.error.is_none());
+    // The snapshot is retried automatically.
+    store.wait_until(|stats| stats.rdb.saves.error.is_none());
     assert_eq!(saved(&store), store.model);
 }
 
 #[test]
-fn a_snapshot_is_not_begun_where_it_would_take_the_room_that_writes_need() {
-    let mut store = Archiving::new();
-    let mut random = trilith_store::random::Random::new(1);
+fn a_snapshot_does_not_start_if_it_would_leave_no_space_for_writes() {
+    let mut store = ArchivedStore::new();
+    let mut rng = trilith_store::random::Random::new(1);
     for n in 0..40 {
-        let value: Vec<u8> = (0..4000).map(|_| random.next() as u8).collect();
+        let value: Vec<u8> = (0..4000).map(|_| rng.next() as u8).collect();
         store.set(0, n, &value);
     }
     store.process.flush();
@@ -303,14 +305,14 @@ fn a_snapshot_is_not_begun_where_it_would_take_the_room_that_writes_need() {
     store.process.storage.set_capacity(Some(used + (300 << 10)));
     let failed = store
         .process
-        .do_(store.process.store.archiver().save())
+        .block_on(store.process.store.archiver().save())
         .unwrap();
     assert_eq!(failed.unwrap_err().kind(), ErrorKind::Full);
     store.set(0, 50, b"there is room for this");
     store.process.storage.set_capacity(None);
     store
         .process
-        .do_(store.process.store.archiver().save())
+        .block_on(store.process.store.archiver().save())
         .unwrap()
         .unwrap();
     store.check();
@@ -323,33 +325,36 @@ fn a_shutdown_while_the_aof_is_created_keeps_its_writes() {
     for seed in 0..8 {
         let (storage, runtime) = (FaultyStorage::new(), TestRuntime::new(seed));
         runtime.starve(Work::Ring);
-        let opening = RangeStore::open(storage.clone(), runtime.clone(), archived(Sync::No));
-        let (store, found) = runtime.block_on(opening).unwrap();
+        let opening = RangeStore::open(storage.clone(), runtime.clone(), archive_options(Sync::No));
+        let (store, recovered) = runtime.block_on(opening).unwrap();
         // The feed starts, and the task that would create its file does not run.
         runtime.block_on(runtime.sleep(Duration::from_millis(10)));
         runtime.starve(Work::Archive);
         runtime.unstarve(Work::Ring);
         runtime.block_on(runtime.sleep(Duration::from_millis(10)));
         runtime
-            .block_on(store.found_all(&RANGES, founder(), &alone()))
+            .block_on(store.create_replicas(&RANGES, initial_member(), &single_voter()))
             .unwrap();
         let process = Process {
             storage,
             runtime: runtime.clone(),
             store,
-            found,
+            recovered,
         };
-        let mut store = Archiving {
+        let mut store = ArchivedStore {
             process,
             model: Model::default(),
-            index: [0; 3],
+            last_index: [0; 3],
         };
         store.set(0, 1, b"v");
         runtime.clone().spawn(Work::Ring, async move {
             runtime.sleep(Duration::from_secs(1)).await;
             runtime.unstarve(Work::Archive);
         });
-        store.process.do_(store.process.store.db().close()).unwrap();
+        store
+            .process
+            .block_on(store.process.store.db().close())
+            .unwrap();
         assert_eq!(store.files().model, store.model);
     }
 }

@@ -1,4 +1,4 @@
-//! What the files of an archive say, read without the store.
+//! Reads an archive's files without the store.
 
 use std::collections::BTreeMap;
 
@@ -9,60 +9,60 @@ use trilith_redis::archive::rdb;
 use trilith_store::storage::faulty::CrashMode;
 use trilith_store::{FaultyStorage, Object, Storage};
 
-/// Keys, their values and deadlines.
+/// The value and deadline of each key.
 pub type Model = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 
-/// What was read.
+/// The parsed contents of an AOF.
 #[derive(Debug, Default)]
-pub struct Archived {
-    /// What it comes to.
+pub struct AofContents {
+    /// The state that results from loading the files.
     pub model: Model,
     /// The commands of the incremental files.
     pub commands: Vec<Vec<Vec<u8>>>,
-    /// The seconds that the files tell, in order.
+    /// The timestamp annotations, in seconds and in file order.
     pub times: Vec<u64>,
-    /// The files say that something is missing.
+    /// Whether the files contain a gap annotation.
     pub has_gap: bool,
-    /// There was no manifest.
+    /// Whether the manifest is missing.
     pub is_missing: bool,
     pub manifest: Manifest,
 }
 
-/// Reads the AOF that is there now, all of it sound but for the end of the last file.
-pub fn read(storage: &FaultyStorage) -> Archived {
+/// Reads the current AOF, and asserts that it is intact.
+pub fn read(storage: &FaultyStorage) -> AofContents {
     read_files(storage, false)
 }
 
-/// Reads the AOF that is there now, as far as there are commands.
-pub fn read_torn(storage: &FaultyStorage) -> Archived {
+/// Reads the current AOF, whose last file may end in a torn or corrupt tail.
+pub fn read_torn(storage: &FaultyStorage) -> AofContents {
     read_files(storage, true)
 }
 
-fn read_files(storage: &FaultyStorage, may_be_torn: bool) -> Archived {
-    // What a process that is killed now would leave; reading it does not disturb the process.
+fn read_files(storage: &FaultyStorage, may_be_torn: bool) -> AofContents {
+    // Read a copy, as a process crash would leave it, so that the running process is not disturbed.
     let storage = storage.survivor(CrashMode::ProcessKilled);
     let Some(text) = storage.bytes_of(&names::manifest()) else {
-        return Archived {
+        return AofContents {
             is_missing: true,
-            ..Archived::default()
+            ..AofContents::default()
         };
     };
     let manifest = Manifest::decode(&text).unwrap();
-    let mut archived = Archived::default();
+    let mut contents = AofContents::default();
     if let Some(base) = &manifest.base {
-        archived.model = snapshot(&storage, &names::in_directory(&base.name));
+        contents.model = snapshot(&storage, &names::in_directory(&base.name));
     }
     let last = manifest.incrementals.last().map(|file| file.seq);
     for file in &manifest.incrementals {
         let is_last = Some(file.seq) == last;
         let may_be_torn = may_be_torn && is_last;
-        archived.read_commands(&storage, &names::in_directory(&file.name), may_be_torn);
+        contents.read_commands(&storage, &names::in_directory(&file.name), may_be_torn);
     }
-    archived.manifest = manifest;
-    archived
+    contents.manifest = manifest;
+    contents
 }
 
-/// What a snapshot holds.
+/// Reads the keys of an RDB snapshot.
 pub fn snapshot(storage: &FaultyStorage, object: &Object) -> Model {
     block_on(async {
         let reader = storage.open(object.clone()).await.unwrap();
@@ -77,14 +77,14 @@ pub fn snapshot(storage: &FaultyStorage, object: &Object) -> Model {
             } = item
             {
                 let before = model.insert(key.to_vec(), (value.to_vec(), deadline_ms));
-                assert_eq!(before, None, "a key twice");
+                assert_eq!(before, None, "duplicate key");
             }
         }
         model
     })
 }
 
-impl Archived {
+impl AofContents {
     fn read_commands(&mut self, storage: &FaultyStorage, object: &Object, may_be_torn: bool) {
         let reader = block_on(storage.open(object.clone())).unwrap();
         let mut reader = Reader::new(reader, object.clone());
@@ -97,10 +97,10 @@ impl Archived {
             };
             match item {
                 Item::Command(command) => {
-                    let words = command.args.iter().map(|word| word.to_vec()).collect();
-                    self.run(words);
+                    let args = command.args.iter().map(|arg| arg.to_vec()).collect();
+                    self.run(args);
                 }
-                Item::Annotation { kind: line, .. } => match line {
+                Item::Annotation { kind, .. } => match kind {
                     AnnotationKind::Timestamp(second) => self.times.push(second),
                     AnnotationKind::Gap(_) => self.has_gap = true,
                     _ => {}
@@ -111,13 +111,13 @@ impl Archived {
         assert!(may_be_torn || !is_torn, "{object} is torn");
     }
 
-    fn run(&mut self, words: Vec<Vec<u8>>) {
-        let text = |word: &[u8]| String::from_utf8(word.to_vec()).unwrap();
-        match (&words[0][..], &words[1..]) {
+    fn run(&mut self, args: Vec<Vec<u8>>) {
+        let text = |arg: &[u8]| String::from_utf8(arg.to_vec()).unwrap();
+        match (&args[0][..], &args[1..]) {
             (b"SET", [key, value]) => {
                 self.model.insert(key.clone(), (value.clone(), 0));
             }
-            (b"SET", [key, value, word, deadline_ms]) if word == b"PXAT" => {
+            (b"SET", [key, value, option, deadline_ms]) if option == b"PXAT" => {
                 let deadline_ms = text(deadline_ms).parse().unwrap();
                 self.model.insert(key.clone(), (value.clone(), deadline_ms));
             }
@@ -128,8 +128,8 @@ impl Archived {
                 self.model.remove(key);
             }
             (b"FLUSHALL", []) => self.model.clear(),
-            _ => panic!("{words:?}"),
+            _ => panic!("{args:?}"),
         }
-        self.commands.push(words);
+        self.commands.push(args);
     }
 }

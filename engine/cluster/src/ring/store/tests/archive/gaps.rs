@@ -2,28 +2,28 @@
 
 use super::*;
 
-fn destroy(store: &mut Archiving, range: u32) {
+fn destroy(store: &mut ArchivedStore, range: u32) {
     let process = &store.process;
-    process.do_(process.store.destroy(range)).unwrap();
+    process.block_on(process.store.destroy(range)).unwrap();
     store
         .model
         .retain(|key, _| u32::from(range_of_slot(slot_of(key))) != range);
 }
 
 #[test]
-fn ranges_that_come_and_go_leave_a_gap_until_the_aof_is_rewritten() {
-    let mut store = Archiving::new();
+fn a_destroyed_range_leaves_a_gap_until_the_aof_is_rewritten() {
+    let mut store = ArchivedStore::new();
     for n in 0..20 {
         store.set(n as usize % 3, n, b"v");
     }
-    store.settle();
+    store.await_sync();
     destroy(&mut store, RANGES[1]);
     let durable = store.process.storage.survivor(CrashMode::PowerLoss);
     assert!(
         files::read(&durable).has_gap,
-        "it is known before the range is gone"
+        "the gap must be durable before the range is destroyed"
     );
-    store.until(|stats| stats.aof.gap_s.is_none());
+    store.wait_until(|stats| stats.aof.gap_s.is_none());
     store.check();
     assert!(!store.files().has_gap);
 }
@@ -31,22 +31,22 @@ fn ranges_that_come_and_go_leave_a_gap_until_the_aof_is_rewritten() {
 #[test]
 fn the_rewrite_for_a_second_gap_waits_longer_the_larger_the_base() {
     for (mebibytes, delay_s) in [(0, 2.0), (8, 8.0)] {
-        let mut store = Archiving::new();
-        let mut random = Random::new(1);
+        let mut store = ArchivedStore::new();
+        let mut rng = Random::new(1);
         for n in 0..mebibytes * 16 {
-            let value: Vec<u8> = (0..1 << 16).map(|_| random.below(256) as u8).collect();
+            let value: Vec<u8> = (0..1 << 16).map(|_| rng.below(256) as u8).collect();
             store.set(0, n, &value);
         }
         store.set(1, 0, b"v");
         store.set(2, 0, b"v");
         destroy(&mut store, RANGES[1]);
-        store.until(|stats| stats.aof.gap_s.is_some());
-        store.until(|stats| stats.aof.gap_s.is_none());
+        store.wait_until(|stats| stats.aof.gap_s.is_some());
+        store.wait_until(|stats| stats.aof.gap_s.is_none());
 
         let rewritten_at = store.process.runtime.monotonic();
         destroy(&mut store, RANGES[2]);
-        store.until(|stats| stats.aof.gap_s.is_some());
-        store.until(|stats| stats.aof.gap_s.is_none());
+        store.wait_until(|stats| stats.aof.gap_s.is_some());
+        store.wait_until(|stats| stats.aof.gap_s.is_none());
         let waited_s = (store.process.runtime.monotonic() - rewritten_at).as_secs_f64();
         assert!(
             (delay_s - 0.1..delay_s + 1.5).contains(&waited_s),
@@ -58,41 +58,47 @@ fn the_rewrite_for_a_second_gap_waits_longer_the_larger_the_base() {
 
 #[test]
 fn an_installed_range_is_archived_with_the_next_base() {
-    let mut store = Archiving::new();
+    let mut store = ArchivedStore::new();
     for n in 0..9 {
         store.set(n as usize % 3, n, b"v");
     }
     let process = &store.process;
-    let snapshot = process.do_(process.store.snapshot_open(RANGES[0])).unwrap();
+    let snapshot = process
+        .block_on(process.store.open_snapshot(RANGES[0]))
+        .unwrap();
     let (part, last) = process
-        .do_(process.store.snapshot_read(&snapshot, 0, 1 << 20))
+        .block_on(process.store.read_snapshot_part(&snapshot, 0, 1 << 20))
         .unwrap();
     assert!(last);
-    // Places come without their range.
+    // A snapshot's keys have no range prefix, so it can be installed into another range.
     store.clear(0);
     let process = &store.process;
     process
-        .do_(process.store.chunk_store(RANGES[1], (5, 0), part, true))
+        .block_on(
+            process
+                .store
+                .store_snapshot_part(RANGES[1], (5, 0), part, true),
+        )
         .unwrap();
     let head = SnapshotHead {
         id: 5,
         at: LogId { term: 8, index: 50 },
         time_ms: NOW_MS,
-        configuration: alone(),
+        configuration: single_voter(),
         configured_at: 0,
     };
     process
-        .do_(
+        .block_on(
             process
                 .store
-                .snapshot_install(RANGES[1], &head, state(9, None)),
+                .install_snapshot(RANGES[1], &head, state(9, None)),
         )
         .unwrap();
-    store.until(|stats| stats.aof.gap_s.is_none());
-    store.settle();
+    store.wait_until(|stats| stats.aof.gap_s.is_none());
+    store.await_sync();
     assert_eq!(store.files().model, contents(&store.process));
     let store = store.restart(CrashMode::ProcessKilled);
     assert!(!store.files().has_gap);
-    store.settle();
+    store.await_sync();
     assert_eq!(store.files().model, contents(&store.process));
 }

@@ -1,4 +1,4 @@
-//! What the archive holds while the store works, and when it is opened again.
+//! The archive's contents during normal operation and after a restart.
 
 use super::*;
 use crate::ring::store::SweepCursor;
@@ -7,25 +7,25 @@ use trilith_redis::archive::{JobConflict, JobStart};
 use trilith_store::storage::faulty::{Fault, OpKind, When};
 
 #[test]
-fn the_archive_has_what_the_store_has() {
-    let mut store = Archiving::new();
+fn the_archive_matches_the_store() {
+    let mut store = ArchivedStore::new();
     for n in 0..50 {
         store.set(n as usize % 3, n, &[n as u8; 30]);
     }
     store.del(0, 3);
     store.del(1, 777);
-    store.set_until(2, 5, b"for a while", NOW_MS * 2);
+    store.set_with_deadline(2, 5, b"for a while", NOW_MS * 2);
     store.set(0, 6, b"again");
     store.check();
     let files = store.files();
     assert_eq!(files.model, contents(&store.process));
-    // What changed nothing stands in no file.
+    // The DEL of a missing key is not archived.
     assert_eq!(files.commands.len(), 53);
 }
 
 #[test]
 fn values_of_any_length_and_any_bytes_are_archived() {
-    let mut store = Archiving::new();
+    let mut store = ArchivedStore::new();
     for (n, len) in [0, 1, 4095, 4096, 5000, 100_000, 400_000]
         .into_iter()
         .enumerate()
@@ -41,13 +41,13 @@ fn values_of_any_length_and_any_bytes_are_archived() {
 }
 
 #[test]
-fn times_only_grow_and_are_those_of_the_entries() {
-    let mut store = Archiving::new();
+fn timestamps_are_monotonic_and_follow_the_entries() {
+    let mut store = ArchivedStore::new();
     for n in 0..10 {
         store.set(0, n, b"v");
         store.sleep(Duration::from_millis(700));
     }
-    store.settle();
+    store.await_sync();
     let times = store.files().times;
     assert!(times.is_sorted_by(|a, b| a <= b), "{times:?}");
     assert!(times.len() >= 7, "{times:?}");
@@ -55,10 +55,10 @@ fn times_only_grow_and_are_those_of_the_entries() {
 }
 
 #[test]
-fn a_base_after_a_step_back_is_not_older_than_the_files_before_it() {
-    let mut store = Archiving::new();
+fn a_base_after_a_backward_clock_step_is_not_older_than_earlier_files() {
+    let mut store = ArchivedStore::new();
     store.set(0, 1, b"before");
-    store.settle();
+    store.await_sync();
     let newest_s = store.process.runtime.wall_ms() / 1000 - 3;
     store.process.runtime.skew_wall(-3_600_000);
     store.set(0, 2, b"after");
@@ -71,8 +71,8 @@ fn a_base_after_a_step_back_is_not_older_than_the_files_before_it() {
 }
 
 #[test]
-fn commands_that_compute_are_archived_as_what_they_came_to() {
-    let mut store = Archiving::new();
+fn read_modify_write_commands_are_archived_by_their_effects() {
+    let mut store = ArchivedStore::new();
     let counter = key(RANGES[0], 1);
     for by in [5, -2] {
         store.run(
@@ -93,19 +93,19 @@ fn commands_that_compute_are_archived_as_what_they_came_to() {
 
 #[test]
 fn expired_keys_are_deleted_in_the_archive() {
-    let mut store = Archiving::new();
-    let soon_ms = store.process.runtime.wall_ms() + 500;
-    store.set_until(0, 1, b"soon gone", soon_ms);
+    let mut store = ArchivedStore::new();
+    let deadline_ms = store.process.runtime.wall_ms() + 500;
+    store.set_with_deadline(0, 1, b"soon gone", deadline_ms);
     store.set(0, 2, b"stays");
     store.sleep(Duration::from_millis(600));
     let now_ms = store.process.runtime.wall_ms();
-    let due = store.process.do_(store.process.store.due(
+    let removals = store.process.block_on(store.process.store.next_removals(
         RANGES[0],
         &mut SweepCursor::default(),
         now_ms,
     ));
-    let (payload, _) = due.unwrap();
-    store.index[0] += 1;
+    let (payload, _) = removals.unwrap();
+    store.last_index[0] += 1;
     let mut expiry = store.entry(0, &Command::DbSize);
     expiry.entry.content = Content::Command(payload[0].clone());
     let replies = Submission::default();
@@ -118,7 +118,7 @@ fn expired_keys_are_deleted_in_the_archive() {
         .unwrap();
     store
         .process
-        .do_(store.process.store.ranges().finish(ticket))
+        .block_on(store.process.store.ranges().finish(ticket))
         .unwrap();
     store.model.remove(&key(RANGES[0], 1)[..]);
     store.check();
@@ -127,16 +127,16 @@ fn expired_keys_are_deleted_in_the_archive() {
 }
 
 #[test]
-fn where_no_key_is_left_a_flush_is_one_command() {
-    let mut store = Archiving::new();
+fn clearing_all_keys_is_archived_as_one_flushall() {
+    let mut store = ArchivedStore::new();
     for n in 0..30 {
         store.set(n as usize % 3, n, b"v");
     }
-    // Entries of one batch, as a client's FLUSHALL makes them.
+    // One batch of entries, as a client's FLUSHALL produces.
     let replies = Submission::default();
     let mut entries = Vec::new();
     for nth in 0..3 {
-        store.index[nth] += 1;
+        store.last_index[nth] += 1;
         entries.push(store.entry(nth, &Command::FlushAll));
     }
     let ticket = store
@@ -147,7 +147,7 @@ fn where_no_key_is_left_a_flush_is_one_command() {
         .unwrap();
     store
         .process
-        .do_(store.process.store.ranges().finish(ticket))
+        .block_on(store.process.store.ranges().finish(ticket))
         .unwrap();
     store.model.clear();
     store.set(1, 5, b"after");
@@ -160,29 +160,29 @@ fn where_no_key_is_left_a_flush_is_one_command() {
 }
 
 #[test]
-fn a_range_that_is_cleared_alone_loses_its_keys_one_by_one() {
-    let mut store = Archiving::new();
+fn clearing_one_range_is_archived_as_individual_deletes() {
+    let mut store = ArchivedStore::new();
     for n in 0..1000 {
         store.set(n as usize % 2, n, b"v");
     }
     store.clear(0);
-    // It waits until it is known which keys these were.
+    // This write is archived only after the cleared keys have been listed.
     store.set(0, 4, b"after");
     store.set(1, 7, b"beside");
     store.clear(2);
     store.check();
     let commands = store.files().commands;
-    let deletes = commands.iter().filter(|words| words[0] == b"DEL").count();
+    let deletes = commands.iter().filter(|args| args[0] == b"DEL").count();
     assert_eq!(deletes, 500);
-    assert!(commands.iter().all(|words| words[0] != b"FLUSHALL"));
+    assert!(commands.iter().all(|args| args[0] != b"FLUSHALL"));
 }
 
 #[test]
-fn a_cleared_range_is_in_the_archive_before_its_log_may_go() {
-    let mut store = Archiving::new();
+fn a_clear_is_archived_before_its_wal_is_released() {
+    let mut store = ArchivedStore::new();
     store.set(0, 1, b"gone");
     store.set(1, 2, b"stays");
-    store.settle();
+    store.await_sync();
     store.clear(0);
     store.process.flush();
     let (files, model) = (store.files().model, store.model.clone());
@@ -193,8 +193,8 @@ fn a_cleared_range_is_in_the_archive_before_its_log_may_go() {
 }
 
 #[test]
-fn what_is_flushed_is_synced_in_the_archive() {
-    let mut store = Archiving::new();
+fn a_flush_syncs_the_archive() {
+    let mut store = ArchivedStore::new();
     for n in 0..20 {
         store.set(n as usize % 3, n, b"flushed at once");
     }
@@ -204,12 +204,12 @@ fn what_is_flushed_is_synced_in_the_archive() {
 }
 
 #[test]
-fn what_the_log_has_and_the_archive_has_not_is_added_when_the_store_is_opened() {
-    let mut store = Archiving::new();
+fn wal_entries_missing_from_the_archive_are_added_on_open() {
+    let mut store = ArchivedStore::new();
     for n in 0..10 {
         store.set(0, n, b"before");
     }
-    store.settle();
+    store.await_sync();
     let before = store.files().commands;
     for n in 10..20 {
         store.set(n as usize % 3, n, b"behind");
@@ -221,19 +221,19 @@ fn what_the_log_has_and_the_archive_has_not_is_added_when_the_store_is_opened() 
     assert_eq!(
         files.commands.len(),
         20,
-        "none is missing and none is there twice"
+        "each command must be archived exactly once"
     );
     assert!(!files.has_gap);
     assert_eq!(store.stats().aof.rewrites.successes, 0);
 }
 
 #[test]
-fn a_torn_tail_is_cut_and_written_again() {
-    let mut store = Archiving::new();
+fn a_torn_tail_is_truncated_and_rewritten() {
+    let mut store = ArchivedStore::new();
     for n in 0..10 {
         store.set(0, n, b"whole");
     }
-    store.settle();
+    store.await_sync();
     store.set(0, 77, b"torn");
     store.set(1, 78, b"torn as well");
     store.sleep(Duration::from_millis(1_100));
@@ -257,19 +257,19 @@ fn a_torn_tail_is_cut_and_written_again() {
 }
 
 #[test]
-fn a_store_that_stops_in_good_order_has_everything_in_the_archive() {
-    let mut store = Archiving::new();
+fn a_clean_shutdown_archives_everything() {
+    let mut store = ArchivedStore::new();
     for n in 0..10 {
         store.set(n as usize % 3, n, b"v");
     }
-    store.process.do_(store.process.store.close()).unwrap();
+    store.process.block_on(store.process.store.close()).unwrap();
     let durable = store.process.storage.survivor(CrashMode::PowerLoss);
     assert_eq!(files::read(&durable).model, store.model);
 }
 
 #[test]
 fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
-    let mut store = Archiving::new();
+    let mut store = ArchivedStore::new();
     for round in 0..3 {
         for n in 0..40 {
             store.set(n as usize % 3, n, &[round; 100]);
@@ -279,11 +279,11 @@ fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
     }
     store.check();
     let manifest = store.files().manifest;
-    let history = |file: &&trilith_redis::archive::aof::File| file.kind == Kind::History;
+    let is_history = |file: &&trilith_redis::archive::aof::File| file.kind == Kind::History;
     assert_eq!(
         manifest
             .files()
-            .filter(history)
+            .filter(is_history)
             .filter(|file| file.is_base())
             .count(),
         3
@@ -298,12 +298,12 @@ fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
 }
 
 #[test]
-fn a_rewrite_goes_on_beside_writes() {
-    let mut store = Archiving::new();
+fn a_rewrite_runs_concurrently_with_writes() {
+    let mut store = ArchivedStore::new();
     for n in 0..900 {
         store.set(n as usize % 3, n, &[1; 200]);
     }
-    // Every operation takes its time, so that they overlap. Creating the files takes long in any schedule.
+    // Delay every operation, so that they overlap. Creating the files is slow under any schedule.
     let (polls, seed) = (200..=200, 0);
     let plan = Plan::slow(7, 4).always(When::kind(OpKind::Create), Fault::Delay { polls, seed });
     store.process.storage.set_plan(plan);
@@ -319,42 +319,48 @@ fn a_rewrite_goes_on_beside_writes() {
 }
 
 #[test]
-fn history_goes_when_it_is_old_or_too_much() {
-    let mut options = archived(Sync::EverySecond);
+fn history_is_removed_by_age_and_by_size() {
+    let mut options = archive_options(Sync::EverySecond);
     options.archive.retain = Duration::from_secs(100);
     options.archive.retain_bytes = 20 << 10;
-    let mut store = Archiving::with(options);
-    let bytes = |store: &Archiving| store.stats().aof.history_bytes;
+    let mut store = ArchivedStore::with_options(options);
+    let bytes = |store: &ArchivedStore| store.stats().aof.history_bytes;
     for round in 0..6 {
         for n in 0..40 {
             store.set(0, n, &[round; 100]);
         }
         store.rewrite();
-        store.settle();
+        store.await_sync();
         assert!(
             bytes(&store) > 0 && bytes(&store) <= 20 << 10,
             "{}",
             bytes(&store)
         );
     }
-    let here = |store: &Archiving| {
+    let file_count = |store: &ArchivedStore| {
         let objects = store.process.storage.objects().into_iter();
         objects
             .filter(|(object, _)| matches!(object, Object::Archive(_)))
             .count()
     };
-    assert_eq!(here(&store), store.files().manifest.files().count() + 1);
+    assert_eq!(
+        file_count(&store),
+        store.files().manifest.files().count() + 1
+    );
     store.sleep(Duration::from_secs(102));
     assert_eq!(bytes(&store), 0);
-    assert_eq!(here(&store), store.files().manifest.files().count() + 1);
+    assert_eq!(
+        file_count(&store),
+        store.files().manifest.files().count() + 1
+    );
     store.check();
 }
 
 #[test]
 fn the_aof_is_rewritten_when_it_has_grown() {
-    let mut options = archived(Sync::EverySecond);
+    let mut options = archive_options(Sync::EverySecond);
     options.archive.rewrite_least_bytes = 20 << 10;
-    let mut store = Archiving::with(options);
+    let mut store = ArchivedStore::with_options(options);
     let mut rewrites = Vec::new();
     for n in 0..400 {
         store.set(0, n % 20, &[n as u8; 400]);
@@ -366,8 +372,8 @@ fn the_aof_is_rewritten_when_it_has_grown() {
 }
 
 #[test]
-fn a_snapshot_has_the_state_of_one_moment() {
-    let mut store = Archiving::new();
+fn a_snapshot_is_a_point_in_time_view() {
+    let mut store = ArchivedStore::new();
     for n in 0..50 {
         store.set(n as usize % 3, n, &[n as u8; 5000]);
     }
@@ -385,7 +391,7 @@ fn a_snapshot_has_the_state_of_one_moment() {
     assert_eq!(
         store
             .process
-            .do_(store.process.store.archiver().save())
+            .block_on(store.process.store.archiver().save())
             .unwrap_err(),
         JobConflict::Saving
     );
@@ -393,16 +399,16 @@ fn a_snapshot_has_the_state_of_one_moment() {
         store.process.store.archiver().rewrite_aof(),
         Ok(JobStart::Later)
     );
-    // The moment is when it gets the right to apply.
+    // The snapshot captures the state at the time it acquires the right to apply.
     store.sleep(Duration::from_millis(1));
     store.set(0, 3, b"later");
-    store.until(|stats| stats.rdb.saves.successes == 1);
+    store.wait_until(|stats| stats.rdb.saves.successes == 1);
     let saved = files::snapshot(&store.process.storage, &Object::Archive("dump.rdb".into()));
     assert!(saved == model || saved == store.model);
-    store.until(|stats| stats.aof.rewrites.successes == 2);
+    store.wait_until(|stats| stats.aof.rewrites.successes == 2);
     store
         .process
-        .do_(store.process.store.archiver().save())
+        .block_on(store.process.store.archiver().save())
         .unwrap()
         .unwrap();
     let saved = files::snapshot(&store.process.storage, &Object::Archive("dump.rdb".into()));
@@ -411,29 +417,29 @@ fn a_snapshot_has_the_state_of_one_moment() {
 }
 
 #[test]
-fn a_snapshot_that_is_asked_for_waits_until_the_aof_has_been_rewritten() {
-    let mut store = Archiving::new();
+fn a_requested_snapshot_waits_for_a_running_rewrite() {
+    let mut store = ArchivedStore::new();
     for n in 0..50 {
         store.set(n as usize % 3, n, &[n as u8; 5000]);
     }
-    store.until(|stats| stats.aof.rewrites.successes == 1);
+    store.wait_until(|stats| stats.aof.rewrites.successes == 1);
     store.process.storage.set_plan(Plan::slow(3, 4));
     let archiver = store.process.store.archiver();
     assert_eq!(archiver.rewrite_aof(), Ok(JobStart::Now));
-    store.process.do_(archiver.save()).unwrap().unwrap();
+    store.process.block_on(archiver.save()).unwrap().unwrap();
     assert_eq!(store.stats().aof.rewrites.successes, 2);
     let saved = files::snapshot(&store.process.storage, &Object::Archive("dump.rdb".into()));
     assert_eq!(saved, store.model);
 }
 
 #[test]
-fn an_opened_store_knows_whether_its_snapshot_is_out_of_date() {
-    let mut store = Archiving::new();
+fn unsaved_changes_are_detected_after_a_restart() {
+    let mut store = ArchivedStore::new();
     store.set(0, 1, b"v");
-    store.settle();
+    store.await_sync();
     store
         .process
-        .do_(store.process.store.archiver().save())
+        .block_on(store.process.store.archiver().save())
         .unwrap()
         .unwrap();
     let mut store = store.restart(CrashMode::ProcessKilled);
@@ -444,17 +450,21 @@ fn an_opened_store_knows_whether_its_snapshot_is_out_of_date() {
 }
 
 #[test]
-fn an_aof_that_is_switched_on_later_begins_with_what_is_there() {
-    let mut off = archived(Sync::EverySecond);
-    off.archive.aof = false;
-    let process = Process::start_with(&FaultyStorage::new(), off.clone()).unwrap();
+fn an_aof_enabled_later_starts_with_the_existing_data() {
+    let mut aof_disabled = archive_options(Sync::EverySecond);
+    aof_disabled.archive.aof = false;
+    let process = Process::start_with(&FaultyStorage::new(), aof_disabled.clone()).unwrap();
     process
-        .do_(process.store.found_all(&RANGES, founder(), &alone()))
+        .block_on(
+            process
+                .store
+                .create_replicas(&RANGES, initial_member(), &single_voter()),
+        )
         .unwrap();
-    let mut store = Archiving {
+    let mut store = ArchivedStore {
         process,
         model: Model::default(),
-        index: [0; 3],
+        last_index: [0; 3],
     };
     for n in 0..20 {
         store.set(n as usize % 3, n, b"v");
@@ -463,30 +473,30 @@ fn an_aof_that_is_switched_on_later_begins_with_what_is_there() {
     store.set(0, 100, b"in the log");
     assert!(store.files().is_missing);
     let mut store = store.restart(CrashMode::ProcessKilled);
-    store.until(|stats| stats.aof.base_bytes > 0);
+    store.wait_until(|stats| stats.aof.base_bytes > 0);
     store.check();
-    // Off and on again: what came in between is missing, and a new base has it.
+    // Disable and enable the AOF again. A new base covers the writes in between.
     store.set(1, 50, b"v");
-    store.settle();
+    store.await_sync();
     let process = store
         .process
-        .restart_with(CrashMode::ProcessKilled, off)
+        .restart_with(CrashMode::ProcessKilled, aof_disabled)
         .unwrap();
-    store.index = replay(&process);
+    store.last_index = replay(&process);
     store.process = process;
     store.set(1, 51, b"without the AOF");
     store.process.flush();
     let store = store.restart(CrashMode::ProcessKilled);
-    store.until(|stats| stats.aof.rewrites.successes > 0);
+    store.wait_until(|stats| stats.aof.rewrites.successes > 0);
     store.check();
     assert!(!store.files().has_gap);
 }
 
 #[test]
-fn always_means_at_once() {
-    let mut options = archived(Sync::Always);
+fn fsync_always_syncs_the_aof_immediately() {
+    let mut options = archive_options(Sync::Always);
     options.archive.fsync = Fsync::Always;
-    let mut store = Archiving::with(options);
+    let mut store = ArchivedStore::with_options(options);
     store.sleep(Duration::from_millis(100));
     for n in 0..5 {
         store.set(0, n, b"v");
@@ -497,24 +507,24 @@ fn always_means_at_once() {
 }
 
 #[test]
-fn a_rewrite_waits_until_the_log_has_been_applied_again() {
-    let mut store = Archiving::new();
+fn a_rewrite_waits_for_wal_replay() {
+    let mut store = ArchivedStore::new();
     for n in 0..20 {
         store.set(n as usize % 3, n, b"in the files, and in the log");
     }
-    store.settle();
+    store.await_sync();
     let process = store
         .process
-        .restart_with(CrashMode::ProcessKilled, archived(Sync::EverySecond))
+        .restart_with(CrashMode::ProcessKilled, archive_options(Sync::EverySecond))
         .unwrap();
     process.store.archiver().rewrite_aof().unwrap();
-    process.do_(process.runtime.sleep(Duration::from_millis(500)));
-    let index = replay(&process);
-    let store = Archiving {
+    process.block_on(process.runtime.sleep(Duration::from_millis(500)));
+    let last_index = replay(&process);
+    let store = ArchivedStore {
         process,
-        index,
+        last_index,
         ..store
     };
-    store.until(|stats| stats.aof.rewrites.successes > 0);
+    store.wait_until(|stats| stats.aof.rewrites.successes > 0);
     store.check();
 }

@@ -1,6 +1,6 @@
-//! The archive of a store: what it holds while the store works, when it is opened again, and when its files fail.
+//! Tests of a store's archive: during normal operation, after a restart, and when its files fail.
 //!
-//! What it says is found out without the store, from its files alone, by carrying out on a map what stands in them.
+//! The archive's contents are determined from its files alone, by replaying their commands on a map.
 
 mod atomic;
 mod crash;
@@ -15,7 +15,7 @@ mod stalls;
 
 use std::time::Duration;
 
-use files::{Archived, Model};
+use files::{AofContents, Model};
 
 use super::*;
 use crate::ring::entry::{Content, Entry};
@@ -27,7 +27,7 @@ use trilith_store::Runtime;
 /// The ranges that are written to.
 const RANGES: [RangeId; 3] = [3, 4, 200];
 
-fn archived(sync: Sync) -> Options {
+fn archive_options(sync: Sync) -> Options {
     Options {
         archive: ArchiveOptions {
             aof: true,
@@ -38,61 +38,65 @@ fn archived(sync: Sync) -> Options {
     }
 }
 
-/// A process whose store is archived, and what it is to hold.
-struct Archiving {
+/// A process with an archived store, and a model of the store's expected contents.
+struct ArchivedStore {
     process: Process,
     model: Model,
-    /// Entries so far.
-    index: [u64; 3],
+    /// The last index of each range in `RANGES`.
+    last_index: [u64; 3],
 }
 
-impl Archiving {
-    /// A new store, whose archive has begun.
+impl ArchivedStore {
+    /// Creates a store, and waits until its AOF has a base.
     fn new() -> Self {
-        Self::with(archived(Sync::EverySecond))
+        Self::with_options(archive_options(Sync::EverySecond))
     }
 
-    fn with(options: Options) -> Self {
+    fn with_options(options: Options) -> Self {
         let process = Process::start_with(&FaultyStorage::new(), options).unwrap();
         process
-            .do_(process.store.found_all(&RANGES, founder(), &alone()))
+            .block_on(
+                process
+                    .store
+                    .create_replicas(&RANGES, initial_member(), &single_voter()),
+            )
             .unwrap();
-        let this = Self {
+        let store = Self {
             process,
             model: Model::default(),
-            index: [0; 3],
+            last_index: [0; 3],
         };
-        this.until(|stats| stats.aof.base_bytes > 0);
-        this
+        store.wait_until(|stats| stats.aof.base_bytes > 0);
+        store
     }
 
     fn stats(&self) -> ArchiveStats {
         self.process.store.archiver().stats()
     }
 
-    fn sleep(&self, time: Duration) {
-        self.process.do_(self.process.runtime.sleep(time));
+    fn sleep(&self, duration: Duration) {
+        self.process.block_on(self.process.runtime.sleep(duration));
     }
 
-    /// Waits until the archive stands so.
-    fn until(&self, holds: impl Fn(&ArchiveStats) -> bool) {
+    /// Waits until the archive's statistics satisfy `condition`.
+    fn wait_until(&self, condition: impl Fn(&ArchiveStats) -> bool) {
         for _ in 0..40_000 {
-            if holds(&self.stats()) {
+            if condition(&self.stats()) {
                 return;
             }
             self.sleep(Duration::from_millis(10));
         }
-        panic!("it never came to that: {:?}", self.stats());
+        panic!("timed out waiting for the archive: {:?}", self.stats());
     }
 
-    /// Waits until everything so far is in files that are synced.
-    fn settle(&self) {
+    /// Waits until all writes so far are archived and synced.
+    fn await_sync(&self) {
         self.sleep(Duration::from_millis(2_100));
     }
 
     /// Logs and applies a command of the `nth` range on the local path.
     fn run(&mut self, nth: usize, command: &Command) -> Reply {
-        self.index[nth] += 1;
+        self.last_index[nth] += 1;
         let replies = Submission::default();
         let entry = self.entry(nth, command);
         let ticket = self
@@ -101,7 +105,7 @@ impl Archiving {
             .ranges()
             .append_local([entry].into_iter(), &replies);
         self.process
-            .do_(self.process.store.ranges().finish(ticket.unwrap()))
+            .block_on(self.process.store.ranges().finish(ticket.unwrap()))
             .unwrap();
         match replies.take().requests.results.pop() {
             Some(trilith_redis::command::PipelineResult::Reply(reply)) => reply,
@@ -110,7 +114,7 @@ impl Archiving {
     }
 
     fn entry(&self, nth: usize, command: &Command) -> LocalEntry {
-        let index = self.index[nth];
+        let index = self.last_index[nth];
         let entry = Entry {
             term: 1,
             index,
@@ -127,9 +131,9 @@ impl Archiving {
         self.model.insert(key, (value.to_vec(), 0));
     }
 
-    fn set_until(&mut self, nth: usize, n: u64, value: &[u8], deadline_ms: u64) {
+    fn set_with_deadline(&mut self, nth: usize, n: u64, value: &[u8], deadline_ms: u64) {
         let expiry = Expiry::Set(Deadline::At(deadline_ms as i64));
-        self.run(nth, &set_for(RANGES[nth], n, value, expiry));
+        self.run(nth, &set_with_expiry(RANGES[nth], n, value, expiry));
         let key = key(RANGES[nth], n).to_vec();
         self.model.insert(key, (value.to_vec(), deadline_ms));
     }
@@ -148,65 +152,69 @@ impl Archiving {
             .retain(|key, _| u32::from(range_of_slot(slot_of(key))) != range);
     }
 
-    fn files(&self) -> Archived {
+    fn files(&self) -> AofContents {
         files::read(&self.process.storage)
     }
 
-    /// The archive has exactly what the store is to hold.
+    /// Asserts that the archive's contents equal the model.
     #[track_caller]
     fn check(&self) {
-        self.settle();
+        self.await_sync();
         assert_eq!(self.files().model, self.model);
     }
 
     fn rewrite(&self) {
         let before = self.stats().aof.rewrites.successes;
         self.process.store.archiver().rewrite_aof().unwrap();
-        self.until(|stats| stats.aof.rewrites.successes > before);
+        self.wait_until(|stats| stats.aof.rewrites.successes > before);
     }
 
-    /// Ends the process, opens what a crash leaves and goes on with it, as a node that holds its ranges alone does.
+    /// Crashes and reopens the store, and replays its log as a single node does.
     fn restart(self, mode: CrashMode) -> Self {
         let process = self
             .process
-            .restart_with(mode, archived(Sync::EverySecond))
+            .restart_with(mode, archive_options(Sync::EverySecond))
             .unwrap();
-        let index = replay(&process);
+        let last_index = replay(&process);
         Self {
             process,
             model: self.model,
-            index,
+            last_index,
         }
     }
 }
 
-/// Applies what the log holds; the last entry of each range.
+/// Applies the recovered entries. Returns the last index of each range.
 fn replay(process: &Process) -> [u64; 3] {
     RANGES.map(|range| {
-        let Some(found) = process.found.iter().find(|found| found.range == range) else {
+        let Some(recovered) = process
+            .recovered
+            .iter()
+            .find(|recovered| recovered.range == range)
+        else {
             return 0;
         };
         process
-            .do_(process.store.apply(range, &found.entries))
+            .block_on(process.store.apply(range, &recovered.entries))
             .unwrap();
-        found.applied.index + found.entries.len() as u64
+        recovered.applied.index + recovered.entries.len() as u64
     })
 }
 
-/// What the store holds of the ranges that are written to.
+/// Returns the store's keys, with their values and deadlines.
 fn contents(process: &Process) -> Model {
     let db = process.store.db();
     let scan = async {
         let mut model = Model::default();
         let mut scan = db.scan(trilith_store::Range::all()).unwrap();
-        while let Some((place, value, deadline_ms)) = scan.next_until().await.unwrap() {
-            if trilith_redis::command::internal_key_kind(place)
+        while let Some((key, value, deadline_ms)) = scan.next_until().await.unwrap() {
+            if trilith_redis::command::internal_key_kind(key)
                 == Some(trilith_redis::command::InternalKeyKind::Key)
             {
-                model.insert(place[3..].to_vec(), (value.to_vec(), deadline_ms));
+                model.insert(key[3..].to_vec(), (value.to_vec(), deadline_ms));
             }
         }
         model
     };
-    process.do_(scan)
+    process.block_on(scan)
 }

@@ -1,4 +1,4 @@
-//! When snapshots are written without being asked for.
+//! Automatic RDB snapshots.
 
 use super::*;
 use crate::restore::Recovery;
@@ -8,7 +8,7 @@ use trilith_store::Storage;
 
 #[test]
 fn snapshots_are_written_every_five_minutes_if_something_has_changed() {
-    let mut store = Archiving::new();
+    let mut store = ArchivedStore::new();
     store.sleep(Duration::from_secs(400));
     assert_eq!(store.stats().rdb.saves.successes, 0);
     store.set(0, 1, b"v");
@@ -16,10 +16,10 @@ fn snapshots_are_written_every_five_minutes_if_something_has_changed() {
     assert_eq!(
         store.stats().rdb.saves.successes,
         1,
-        "the time had come before"
+        "the interval had already elapsed"
     );
     store.set(0, 1, b"w");
-    // Each store writes them up to a quarter sooner, so that not all do it at once.
+    // Each store shortens the interval by up to a quarter, so that they do not all save at once.
     store.sleep(Duration::from_secs(220));
     assert_eq!(store.stats().rdb.saves.successes, 1);
     store.sleep(Duration::from_secs(85));
@@ -29,16 +29,16 @@ fn snapshots_are_written_every_five_minutes_if_something_has_changed() {
 }
 
 #[test]
-fn a_snapshot_is_written_at_whichever_point_is_reached_first() {
-    let mut store = Archiving::new();
+fn a_snapshot_is_written_at_the_first_save_point_reached() {
+    let mut store = ArchivedStore::new();
     let point = |seconds, changes| SavePoint {
         after: Duration::from_secs(seconds),
         changes,
     };
     let points = vec![point(3600, 1), point(60, 10)];
     assert!(store.process.store.archiver().set_save_points(points, true));
-    let change = |store: &mut Archiving, times: u64| {
-        (0..times).for_each(|n| store.set(0, n, b"v"));
+    let change = |store: &mut ArchivedStore, count: u64| {
+        (0..count).for_each(|n| store.set(0, n, b"v"));
     };
     change(&mut store, 9);
     store.sleep(Duration::from_secs(100));
@@ -69,9 +69,11 @@ fn a_snapshot_is_written_at_whichever_point_is_reached_first() {
 #[test]
 fn recovery_has_the_writes_after_a_snapshot_whose_clock_was_ahead() {
     for restarts in [false, true] {
-        let mut store = Archiving::new();
+        let mut store = ArchivedStore::new();
         store.process.runtime.skew_wall(3_600_000);
-        let saved = store.process.do_(store.process.store.archiver().save());
+        let saved = store
+            .process
+            .block_on(store.process.store.archiver().save());
         saved.unwrap().unwrap();
         store.process.runtime.skew_wall(-3_600_000);
         if restarts {
@@ -79,15 +81,15 @@ fn recovery_has_the_writes_after_a_snapshot_whose_clock_was_ahead() {
         }
         store.set(0, 1, b"v");
         store.rewrite();
-        store.settle();
+        store.await_sync();
         let disk = store.process.storage.survivor(CrashMode::ProcessKilled);
-        // Without the first file, no commands continue the snapshot.
+        // With the first incremental file emptied, no commands follow on from the snapshot.
         let first = names::in_directory(&names::incremental(1));
         assert!(disk.tamper(&first, Vec::clear));
-        store.process.do_(disk.load()).unwrap();
-        let recovery = store.process.do_(Recovery::look(disk, |_| {}));
+        store.process.block_on(disk.load()).unwrap();
+        let recovery = store.process.block_on(Recovery::inspect(disk, |_| {}));
         assert!(
-            recovery.unwrap().unwrap().is_whole(),
+            recovery.unwrap().unwrap().is_complete(),
             "restarts: {restarts}"
         );
     }

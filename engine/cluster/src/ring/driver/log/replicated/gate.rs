@@ -1,0 +1,145 @@
+//! Commits effects on the leader of a replicated range, while its replica's write gate is closed (rule 14).
+
+use super::{ReplicatedLog, piggyback};
+use crate::ring::driver::Consistency;
+use crate::ring::driver::log::{Effects, ReadPoint};
+use crate::ring::driver::response::{ATOMIC_LIMIT, JobError, MAX_ATOMIC_BYTES, RETRY};
+use crate::ring::effect::{Input, Outcome, Rejection};
+use crate::ring::ids::{RangeId, Term};
+use crate::ring::replica::Replica;
+use trilith_redis::command::{no_effects_payload, with_receipts};
+use trilith_store::{Runtime, Storage};
+
+/// Keeps a replica's write gate closed. Dropping the guard opens the gate, so that a cancelled task blocks no writes.
+pub struct WriteGateGuard<'a, S: Storage, R: Runtime> {
+    log: &'a ReplicatedLog<S, R>,
+    range: RangeId,
+    term: Term,
+    is_closed: bool,
+}
+
+impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
+    pub async fn close_gate(
+        &self,
+        range: RangeId,
+    ) -> Result<(WriteGateGuard<'_, S, R>, ReadPoint), JobError> {
+        // An owned range returns to its replica only once the store has applied its entries.
+        if self.env.is_read_only() && self.shards.lock(range).mux.is_granted(range) {
+            return Err(JobError::Outcome(Outcome::Rejected(Rejection::ReadOnly)));
+        }
+        let mut guard = WriteGateGuard {
+            log: self,
+            range,
+            term: 0,
+            is_closed: true,
+        };
+        let close = |request| Input::CloseGate { request };
+        match (self.shards.request(range, Outcome::NotLeader(None), close)).await {
+            Outcome::Done { at, .. } => guard.term = at.term,
+            outcome => return Err(JobError::Outcome(outcome)),
+        }
+        let point = self.current_point(range, guard.term);
+        Ok((guard, point))
+    }
+
+    pub async fn read_point(
+        &self,
+        range: RangeId,
+        consistency: Consistency,
+    ) -> Result<ReadPoint, JobError> {
+        let term = self.shards.term_as_leader(range).ok_or(RETRY)?;
+        self.confirm_term(range, term, consistency).await?;
+        // A weak read does not wait for the entries of earlier leaders.
+        match self.shards.replica_matches(range, Replica::is_taking_over)
+            || self.shards.is_clock_uncertain(range)
+        {
+            true => Err(RETRY),
+            false => Ok(self.current_point(range, term)),
+        }
+    }
+
+    fn current_point(&self, range: RangeId, term: Term) -> ReadPoint {
+        ReadPoint {
+            term: Some(term),
+            ..ReadPoint::at(self.clocks.time_of(range))
+        }
+    }
+
+    async fn confirm_term(
+        &self,
+        range: RangeId,
+        term: Term,
+        consistency: Consistency,
+    ) -> Result<(), JobError> {
+        match self
+            .shards
+            .read_index(range, consistency.read_level())
+            .await
+        {
+            Outcome::Read { .. } if self.shards.term_as_leader(range) == Some(term) => Ok(()),
+            outcome @ Outcome::Rejected(_) => Err(JobError::Outcome(outcome)),
+            _ => Err(RETRY),
+        }
+    }
+}
+
+impl<S: Storage, R: Runtime> WriteGateGuard<'_, S, R> {
+    /// Logs the effects or, if there are none, confirms that the run has read the newest state.
+    pub async fn commit(
+        mut self,
+        effects: &mut Effects,
+        consistency: Consistency,
+        deadline_ms: u64,
+    ) -> Result<(), JobError> {
+        let (log, range, term) = (self.log, self.range, self.term);
+        // A key that has expired by the clock must also be expired in log time, or the next leader could resurrect it (rule
+        // 11).
+        let advances_clock = !effects.expired_in.is_empty() && !log.env.is_read_only();
+        let payload = effects.payloads.remove(&range);
+        let Some(mut payload) = payload.or_else(|| advances_clock.then(no_effects_payload)) else {
+            drop(self);
+            if effects.has_read {
+                log.confirm_term(range, term, consistency).await?;
+            }
+            return Ok(());
+        };
+        let commit_confirms = |replica: &Replica| {
+            replica.is_leader()
+                && piggyback::commit_confirms_leader(replica.configuration(), consistency)
+        };
+        if !log.shards.replica_matches(range, commit_confirms) {
+            log.confirm_term(range, term, consistency).await?;
+        }
+        if !effects.receipts.is_empty() {
+            payload = with_receipts(&effects.receipts, &payload);
+        }
+        if payload.len() > MAX_ATOMIC_BYTES {
+            return Err(ATOMIC_LIMIT.into());
+        }
+        // On a full disk, leave the decision to the replica, because another replica may be able to take over.
+        if !log.env.is_read_only() {
+            log.env.store.admit(payload.len()).await?;
+        }
+        let _announcement = log.cluster.announce_write(payload.len()).await;
+        let commit = |request| Input::CommitExclusive {
+            request,
+            payload,
+            min_replicas: consistency.w,
+            deadline_ms,
+        };
+        // The commit input opens the write gate, and reaches the replica before the next await point.
+        self.is_closed = false;
+        match log.shards.request(range, Outcome::Unknown, commit).await {
+            Outcome::Done { .. } => Ok(()),
+            outcome => Err(JobError::Outcome(outcome)),
+        }
+    }
+}
+
+impl<S: Storage, R: Runtime> Drop for WriteGateGuard<'_, S, R> {
+    fn drop(&mut self) {
+        if self.is_closed {
+            self.log.shards.input(self.range, Input::OpenGate);
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Resolves the outcome of each operation into a response or a retry.
+
+use super::Rounds;
+use super::backlog::Backlog;
+use super::read::ReadResult;
+use crate::ring::driver::response::from_entry;
+use crate::ring::driver::{Consistency, Failure, Kind, Op, Response};
+use crate::ring::effect::{Outcome, Rejection};
+use crate::ring::ids::RangeId;
+use trilith_redis::command::{Paging, Reply};
+use trilith_store::sorted::SortedSet;
+use trilith_store::{ErrorKind, Runtime, Storage};
+
+/// The resolution of one attempt at an operation.
+enum Resolution<'a> {
+    Respond(Response),
+    RetryAfterBackoff(Op<'a>),
+    RetryNow(Op<'a>),
+}
+
+/// The operations of a round that must be retried, and whether to back off first.
+#[derive(Default)]
+pub(super) struct RoundResult<'a> {
+    pub retries: Vec<Op<'a>>,
+    pub must_back_off: bool,
+    /// Whether any operation completed.
+    pub has_progressed: bool,
+}
+
+/// Resolves the outcomes of the rounds of one run.
+pub(super) struct Resolver<'r, S: Storage, R: Runtime> {
+    pub rounds: &'r Rounds<S, R>,
+    pub consistency: Consistency,
+    /// When the run began, or last made progress.
+    pub start_ms: u64,
+}
+
+impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
+    /// Stores the responses of a round in the backlog, and returns the operations to retry.
+    pub async fn resolve_round<'a>(
+        &self,
+        resolve_round: Vec<Op<'a>>,
+        backlog: &mut Backlog,
+    ) -> RoundResult<'a> {
+        let (mut result, max_bytes) = (
+            RoundResult::default(),
+            self.rounds.env.store.max_command_bytes(),
+        );
+        // A retried read may see a newer state, so the later reads of its range are retried too.
+        let mut retried_ranges: SortedSet<RangeId> = SortedSet::new();
+        for mut op in resolve_round {
+            let (index, range, is_read) = (
+                op.index,
+                op.range,
+                op.kind != Kind::Write && !op.is_piggybacked,
+            );
+            let outcome = op.outcome.take();
+            let is_completed = matches!(outcome, Some(Outcome::Done { .. } | Outcome::Read { .. }));
+            let is_stale = |at| is_read && self.rounds.is_stale(range, at, self.consistency);
+            let resolution = match outcome.filter(|_| !is_read || !retried_ranges.contains(&range))
+            {
+                None => Resolution::RetryNow(op),
+                Some(_) if is_read && backlog.ends_before(index) => continue,
+                Some(Outcome::Done { at, .. }) if is_stale(at) => {
+                    self.retry_read(Op { hint: None, ..op })
+                }
+                Some(Outcome::Done { reply, .. }) if op.is_piggybacked => {
+                    Resolution::Respond(Ok(reply))
+                }
+                Some(Outcome::Done { reply, .. }) => {
+                    backlog.set(index, from_entry(reply));
+                    result.has_progressed = true;
+                    continue;
+                }
+                Some(Outcome::Read {
+                    index: at,
+                    behind_ms,
+                }) => match self.get_now(&op, at) {
+                    Some(reply) => Resolution::Respond(Ok(reply)),
+                    None => self.read(op, behind_ms.is_none().then_some(at)).await,
+                },
+                Some(outcome) => self.resolve_failure(op, outcome),
+            };
+            result.must_back_off |= matches!(resolution, Resolution::RetryAfterBackoff(_));
+            match resolution {
+                Resolution::Respond(response) => {
+                    let response = response.map(|reply| backlog.charge(index, reply, max_bytes));
+                    backlog.set(index, response);
+                    result.has_progressed |= is_completed;
+                }
+                Resolution::RetryAfterBackoff(op) | Resolution::RetryNow(op) => {
+                    retried_ranges.insert(range);
+                    result.retries.push(op);
+                }
+            }
+        }
+        result
+    }
+
+    /// The fast path for a GET that has its read index. Returns `None` unless it can be served from memory.
+    #[inline]
+    fn get_now(&self, op: &Op<'_>, index: u64) -> Option<Reply> {
+        let Rounds { env, logs, .. } = self.rounds;
+        let reply = (env.store).try_get(op.range, op.command?, index, || logs.time_of(op.range))?;
+        let is_hit = !matches!(reply, Reply::Null);
+        env.counters.record_reads(is_hit.into(), (!is_hit).into());
+        Some(reply)
+    }
+
+    /// Runs a read that has its read index.
+    async fn read<'a>(&self, mut op: Op<'a>, read_index: Option<u64>) -> Resolution<'a> {
+        let Rounds { env, shards, .. } = self.rounds;
+        let Some(command) = op.command else {
+            return Resolution::Respond(Err(Failure::Unknown));
+        };
+        let paging = Paging::direct(self.consistency.accepts_streaming);
+        let read =
+            (self.rounds).read_state(op.range, command, read_index, op.has_advanced_clock, paging);
+        match read.await {
+            Ok(ReadResult::Reply(reply)) => Resolution::Respond(Ok(reply)),
+            Ok(ReadResult::NeedsClockAdvance) => match shards.leader_of(op.range) {
+                Some(leader) if leader == env.id => {
+                    (op.kind, op.has_advanced_clock) = (Kind::AdvanceClock, true);
+                    Resolution::RetryNow(op)
+                }
+                None => self.retry_read(op),
+                hint => Resolution::RetryNow(Op { hint, ..op }.retried()),
+            },
+            Ok(ReadResult::Retry) => self.retry_read(op),
+            // The local replica has just been destroyed.
+            Err(error) if error.kind() == ErrorKind::Invalid && !shards.has_replica(op.range) => {
+                self.retry_read(op)
+            }
+            Err(error) => Resolution::Respond(Ok(error.into())),
+        }
+    }
+
+    /// Resolves an operation that failed, or whose outcome is unknown.
+    fn resolve_failure<'a>(&self, mut op: Op<'a>, outcome: Outcome) -> Resolution<'a> {
+        let (rounds, start_ms) = (self.rounds, self.start_ms);
+        let is_read_only = outcome == Outcome::Rejected(Rejection::ReadOnly);
+        if is_read_only && rounds.logs.solo.waits_for_space(&op, start_ms) {
+            return Resolution::RetryAfterBackoff(op);
+        } else if op.is_piggybacked && outcome == Outcome::Unknown {
+            return Resolution::Respond(Err(Failure::Overtaken));
+        } else if op.kind == Kind::Write {
+            let response = rounds.resolve_write(&outcome, &mut op.no_quorum_since_ms, start_ms);
+            return response.map_or(
+                Resolution::RetryAfterBackoff(op.retried()),
+                Resolution::Respond,
+            );
+        } else if let Some(reply) = rounds.final_rejection(&outcome) {
+            return Resolution::Respond(Ok(reply));
+        }
+        // Reads alternate between this node and others.
+        let was_local = op.hint.is_none() && rounds.shards.has_replica(op.range);
+        op.hint = match outcome {
+            Outcome::NotLeader(Some(node)) if node != rounds.env.id => Some(node),
+            _ if was_local => rounds.cluster.next_candidate(op.range, op.tries),
+            _ => None,
+        };
+        self.retry_read(op)
+    }
+
+    /// Retries a read after a backoff, unless it has timed out.
+    fn retry_read<'a>(&self, op: Op<'a>) -> Resolution<'a> {
+        match self.rounds.has_timed_out(self.start_ms) {
+            true => Resolution::Respond(Err(Failure::NoLeader)),
+            false => Resolution::RetryAfterBackoff(op.retried()),
+        }
+    }
+}

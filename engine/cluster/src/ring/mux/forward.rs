@@ -1,0 +1,444 @@
+//! Forwards clients' requests to the leaders of their ranges (rule 6).
+//!
+//! A batch of writes is one request, which preserves its order. A request is retried only if it certainly had no effect.
+//! Each attempt has a unique id, so the leader can detect duplicates, and a response from before a restart matches nothing.
+//! Without a response, the local replica's log may reveal the outcome (`receipts`); otherwise the outcome is unknown, which
+//! is reported only once the leader can no longer append the request (rule 17).
+
+use bytes::Bytes;
+
+use super::deadline::Deadline;
+use super::packet::{ForwardedRequest, Inquiry, PeerMessage, RequestKind, RequestStatus};
+use super::receipts::{Receipts, RequestTracker};
+use super::{MuxEffect, ReplicaMux};
+use crate::ring::effect::{Input, Now, Outcome, ReadLevel, Rejection};
+use crate::ring::ids::{META, NodeId, RangeId, RequestId, Term};
+use trilith_redis::command::{Receipt, with_receipts};
+use trilith_store::sorted::{Queue, SortedMap};
+
+/// The time after which a forwarded request's outcome is reported as unknown.
+const TIMEOUT_MS: u64 = 5_000;
+/// The shorter timeout for when the target node is unreachable and the local log cannot reveal the outcome.
+const UNREACHABLE_TIMEOUT_MS: u64 = 2_000;
+/// The interval between status inquiries about a request without a response.
+const INQUIRY_INTERVAL_MS: u64 = 1_000;
+/// The maximum number of nodes to which one request is forwarded in turn.
+const MAX_ATTEMPTS: usize = 6;
+
+/// The requests that this node has forwarded.
+#[derive(Debug, Default)]
+pub(super) struct OutboundRequests {
+    /// The requests that await a response, by the id of their current attempt.
+    pub(super) pending: Queue<OutboundRequest>,
+    pub(super) receipts: Receipts,
+    next_attempt_id: RequestId,
+    /// The increment between attempt ids.
+    stride: RequestId,
+}
+
+/// A client's request for the leader of a range.
+#[derive(Debug)]
+pub(super) struct OutboundRequest {
+    pub(super) request: RequestId,
+    pub(super) range: RangeId,
+    kind: RequestKind,
+    pub(super) payloads: Vec<Bytes>,
+    pub(super) min_replicas: u8,
+    pub(super) has_piggybacked_reads: bool,
+    /// The leader's response, held until the local replica has applied the writes or resolved their outcome.
+    early_response: Option<Outcome>,
+    /// The client's deadline. Each attempt may have an earlier one.
+    deadline_ms: u64,
+    /// The time until which the current target may append the request.
+    valid_until_ms: u64,
+    since_ms: u64,
+    last_inquiry_ms: u64,
+    /// The nodes that the request was sent to, in order.
+    targets: Vec<NodeId>,
+    pub(super) tracker: Option<RequestTracker>,
+}
+
+impl OutboundRequests {
+    /// `salt` makes this process's attempt ids differ from those of earlier processes.
+    pub(super) fn new(salt: u64) -> Self {
+        Self {
+            next_attempt_id: salt >> 2,
+            stride: 1,
+            ..Self::default()
+        }
+    }
+
+    /// Makes future attempt ids congruent to `index` modulo `count`.
+    pub(super) fn set_shard(&mut self, index: u64, count: u64) {
+        self.next_attempt_id = self.next_attempt_id - self.next_attempt_id % count + index;
+        self.stride = count;
+    }
+}
+
+impl OutboundRequest {
+    pub(super) fn new(
+        now: Now,
+        kind: RequestKind,
+        (request, range): (RequestId, RangeId),
+        payloads: Vec<Bytes>,
+        min_replicas: u8,
+        deadline_ms: u64,
+    ) -> Self {
+        Self {
+            request,
+            range,
+            kind,
+            payloads,
+            min_replicas,
+            has_piggybacked_reads: false,
+            early_response: None,
+            deadline_ms,
+            valid_until_ms: 0,
+            since_ms: now.monotonic_ms,
+            last_inquiry_ms: now.monotonic_ms,
+            targets: Vec::new(),
+            tracker: None,
+        }
+    }
+
+    pub(super) fn reply(&self, outcome: Outcome) -> MuxEffect {
+        let request = self.request;
+        MuxEffect::Reply { request, outcome }
+    }
+
+    /// Replies with the results known so far. `rest` is the outcome of the writes without a reply.
+    pub(super) fn finish(mut self, rest: Outcome) -> MuxEffect {
+        let replies = self.tracker.take().and_then(|tracker| tracker.replies);
+        let outcome = match (self.early_response.take(), replies) {
+            (Some(response), _) if rest == Outcome::Unknown && !response.has_unknown() => response,
+            (_, Some(replies)) => replies.finish(rest),
+            (_, None) => rest,
+        };
+        self.reply(outcome)
+    }
+}
+
+impl ReplicaMux {
+    /// Submits a request to the leader of its range, which may be this node.
+    pub(super) fn submit(&mut self, now: Now, pending: OutboundRequest, out: &mut Vec<MuxEffect>) {
+        match self.leader_of(pending.range) {
+            Some(leader) if leader == self.id => self.submit_locally(now, pending, out),
+            leader => {
+                let announced_leader = || Some(self.peers.leaders.get(&pending.range)?.1);
+                let leader = leader.or_else(announced_leader);
+                self.forward(pending, leader, out);
+            }
+        }
+    }
+
+    fn submit_locally(&mut self, now: Now, pending: OutboundRequest, out: &mut Vec<MuxEffect>) {
+        // The driver runs local calls without the multiplexer.
+        if pending.kind == RequestKind::Call || !self.replicas.contains_key(&pending.range) {
+            return out.push(pending.reply(Outcome::NotLeader(None)));
+        }
+        let input = Input::Propose {
+            request: pending.request,
+            payloads: pending.payloads,
+            min_replicas: pending.min_replicas,
+            deadline_ms: pending.deadline_ms,
+        };
+        self.step_range(now, pending.range, input, out);
+    }
+
+    /// Forwards a request to the leader, if known, or else to the range's nodes in the cluster map, each at most once.
+    /// Unreachable nodes are skipped, since the outcome could only be unknown.
+    fn forward(
+        &mut self,
+        mut pending: OutboundRequest,
+        leader: Option<NodeId>,
+        out: &mut Vec<MuxEffect>,
+    ) {
+        let is_candidate = |node: &NodeId| {
+            *node != self.id
+                && !pending.targets.contains(node)
+                && !self.peers.unreachable.contains(node)
+        };
+        let holder = || {
+            self.remote_holders(pending.range)
+                .into_iter()
+                .find(is_candidate)
+        };
+        let next = leader.filter(is_candidate).or_else(holder);
+        let Some(next) = next.filter(|_| pending.targets.len() < MAX_ATTEMPTS) else {
+            return out.push(pending.reply(Outcome::NotLeader(None)));
+        };
+        pending.tracker = self.track(pending.range);
+        let clock = self.peers.clocks.get(&next);
+        // A joining node sends its request before it has received any health report.
+        let awaits_clock = clock.is_none() && self.has_deadlines() && pending.range != META;
+        if awaits_clock || (pending.has_piggybacked_reads && !self.can_resolve_locally(&pending)) {
+            return out.push(pending.reply(Outcome::NotLeader(None)));
+        }
+        pending.valid_until_ms = self.attempt_deadline_ms(&pending);
+        let deadline = clock.map(|clock| clock.deadline(pending.valid_until_ms));
+        if !self.is_upgraded() {
+            // Earlier versions do not support batches. The driver resubmits the rest.
+            pending.payloads.truncate(1);
+        }
+        let attempt_id = self.outbound.next_attempt_id;
+        self.outbound.next_attempt_id += self.outbound.stride;
+        self.outbox
+            .add(next, self.message_for(&pending, attempt_id, deadline));
+        pending.targets.push(next);
+        self.outbound.pending.insert(attempt_id, pending);
+    }
+
+    /// Returns the deadline of an attempt: the client's deadline or the local timeout, whichever is earlier.
+    fn attempt_deadline_ms(&self, pending: &OutboundRequest) -> u64 {
+        let timeout_ms =
+            match pending.kind == RequestKind::Call || self.can_resolve_locally(pending) {
+                true => TIMEOUT_MS,
+                false => UNREACHABLE_TIMEOUT_MS,
+            };
+        // The peers' slack does not include this request yet.
+        let bytes = pending
+            .payloads
+            .iter()
+            .map(|payload| payload.len() as u64)
+            .sum();
+        let slack_ms = self.peers.slack_ms.max(self.options.transfer_ms(bytes));
+        pending
+            .deadline_ms
+            .min(pending.since_ms + timeout_ms + slack_ms)
+    }
+
+    /// Starts to track a request, if a local replica's log can reveal its outcome.
+    fn track(&self, range: RangeId) -> Option<RequestTracker> {
+        let replica = self.replicas.get(&range)?;
+        // If acknowledged writes may be lost, so may a committed entry, and a replaced entry may still be committed.
+        let is_reliable = replica.configuration().writes_survive();
+        // A replica that is being removed does not learn of new terms.
+        let announced_term = self.peers.leaders.get(&range).map_or(0, |&(term, _)| term);
+        let term = replica.term().max(announced_term);
+        (self.is_upgraded() && is_reliable && range != META && term > 0)
+            .then(|| RequestTracker::new(term, replica.applied().index))
+    }
+
+    fn message_for(
+        &self,
+        pending: &OutboundRequest,
+        attempt_id: RequestId,
+        deadline: Option<Deadline>,
+    ) -> PeerMessage {
+        let (first, more_writes) = (&pending.payloads[0], pending.payloads[1..].to_vec());
+        let payload = match (pending.kind, &pending.tracker) {
+            (RequestKind::Write, Some(_)) => {
+                let mut receipts = Vec::with_capacity(24);
+                let receipt = Receipt {
+                    origin: self.id.0,
+                    request: attempt_id,
+                    result: &[],
+                };
+                receipt.encode(&mut receipts);
+                with_receipts(&receipts, first)
+            }
+            _ => first.clone(),
+        };
+        let forwarded = ForwardedRequest {
+            request: attempt_id,
+            range: pending.range,
+            payload,
+            min_replicas: pending.min_replicas,
+        };
+        match (
+            pending.kind,
+            pending.tracker.as_ref().map(RequestTracker::term),
+            deadline,
+        ) {
+            (kind, term, Some(deadline)) => PeerMessage::RequestWithDeadline {
+                forwarded,
+                more_writes,
+                kind,
+                term,
+                deadline,
+            },
+            (RequestKind::Write, None, None) if more_writes.is_empty() => {
+                PeerMessage::Request(forwarded)
+            }
+            (kind, term, None) => PeerMessage::RequestInTerm {
+                forwarded,
+                more_writes,
+                kind,
+                term,
+            },
+        }
+    }
+
+    /// Handles the leader's response. The request is retried on another node only if it certainly had no effect.
+    pub(super) fn handle_response(
+        &mut self,
+        now: Now,
+        attempt_id: RequestId,
+        outcome: Outcome,
+        out: &mut Vec<MuxEffect>,
+    ) {
+        let can_resolve = |pending: &OutboundRequest| self.can_resolve_locally(pending);
+        if self
+            .outbound
+            .pending
+            .get(attempt_id)
+            .is_some_and(can_resolve)
+            && let Some(pending) = self.outbound.pending.get_mut(attempt_id)
+        {
+            let is_done = matches!(outcome, Outcome::Done { .. } | Outcome::Batch { .. });
+            if outcome.has_unknown() || (is_done && pending.has_piggybacked_reads) {
+                pending.early_response = Some(outcome);
+                return;
+            }
+        }
+        let Some(pending) = self.outbound.pending.remove(attempt_id) else {
+            return;
+        };
+        match outcome {
+            // This node may lead the range now.
+            Outcome::NotLeader(Some(leader)) if leader == self.id => {
+                self.submit_locally(now, pending, out)
+            }
+            Outcome::NotLeader(leader) => self.forward(pending, leader, out),
+            Outcome::Rejected(Rejection::Void) => self.forward(pending, None, out),
+            outcome => out.push(pending.reply(outcome)),
+        }
+    }
+
+    /// Handles the leader's response to an inquiry.
+    pub(super) fn handle_status(&mut self, now: Now, attempt_id: RequestId, status: RequestStatus) {
+        let Some(pending) = self.outbound.pending.get_mut(attempt_id) else {
+            return;
+        };
+        match (status, &mut pending.tracker) {
+            // A script may run for as long as its time limit allows.
+            (RequestStatus::InProgress, _) if pending.kind == RequestKind::Call => {
+                pending.since_ms = now.monotonic_ms;
+                self.extend_deadline(attempt_id);
+            }
+            (RequestStatus::Ended { last }, Some(tracker)) => tracker.set_upper_bound(last),
+            _ => {}
+        }
+    }
+
+    /// Extends the deadline of a call in progress, up to the client's deadline.
+    fn extend_deadline(&mut self, request: RequestId) -> Option<()> {
+        let until_ms = self.attempt_deadline_ms(self.outbound.pending.get(request)?);
+        let pending = (self.outbound.pending.get_mut(request))
+            .filter(|call| call.valid_until_ms < until_ms)?;
+        let (to, range) = (*pending.targets.last()?, pending.range);
+        let deadline = self.peers.clocks.get(&to)?.deadline(until_ms);
+        pending.valid_until_ms = until_ms;
+        let extension = PeerMessage::ExtendDeadline {
+            request,
+            range,
+            deadline,
+        };
+        self.outbox.add(to, extension);
+        Some(())
+    }
+
+    /// Completes the requests that provably had no effect or have timed out, and inquires about overdue ones.
+    pub(super) fn tick_outbound(&mut self, now: Now, out: &mut Vec<MuxEffect>) {
+        let all = self.outbound.pending.iter();
+        let ended = all.filter_map(|(attempt_id, pending)| {
+            Some((attempt_id, self.final_outcome(now, pending)?))
+        });
+        for (attempt_id, outcome) in ended.collect::<Vec<_>>() {
+            let pending = self.outbound.pending.remove(attempt_id);
+            out.extend(pending.map(|pending| pending.finish(outcome)));
+        }
+        let mut overdue: SortedMap<(NodeId, RangeId, Option<Term>), Vec<RequestId>> =
+            SortedMap::new();
+        for (attempt_id, pending) in self.outbound.pending.iter_mut() {
+            let term = pending.tracker.as_ref().map(RequestTracker::term);
+            let is_due = pending.last_inquiry_ms + INQUIRY_INTERVAL_MS <= now.monotonic_ms;
+            let is_useful = term.is_some() || pending.kind == RequestKind::Call;
+            if let Some(&to) = pending.targets.last().filter(|_| is_due && is_useful) {
+                pending.last_inquiry_ms = now.monotonic_ms;
+                overdue
+                    .entry((to, pending.range, term))
+                    .or_default()
+                    .push(attempt_id);
+            }
+        }
+        for ((to, range, term), requests) in overdue {
+            let inquiry = Inquiry {
+                range,
+                term,
+                requests,
+            };
+            self.outbox.add(to, PeerMessage::Inquiry(inquiry));
+        }
+    }
+
+    /// Returns the outcome of a request if its response should no longer be awaited.
+    fn final_outcome(&self, now: Now, pending: &OutboundRequest) -> Option<Outcome> {
+        if self.is_ruled_out(pending) || self.is_misdirected(pending) {
+            return Some(Outcome::NotLeader(None));
+        }
+        if let Some(response) = &pending.early_response
+            && (!self.can_resolve_locally(pending)
+                || (!response.has_unknown() && self.may_have_skipped(pending)))
+        {
+            // The local replica was removed, or may never apply the entry. The leader's response is final.
+            return Some(Outcome::Unknown);
+        }
+        let is_unreachable = |node| self.peers.unreachable.contains(node);
+        let timeout_ms = match pending.targets.last().is_some_and(is_unreachable) {
+            true if !self.can_resolve_locally(pending) => UNREACHABLE_TIMEOUT_MS,
+            _ => TIMEOUT_MS + self.peers.slack_ms,
+        };
+        let cutoff_ms = self.pauses.expiry_cutoff_ms(now.monotonic_ms);
+        let is_expired = pending.valid_until_ms <= now.monotonic_ms;
+        (is_expired && pending.since_ms + timeout_ms <= cutoff_ms).then_some(Outcome::Unknown)
+    }
+
+    /// Whether a node other than the target leads the only term in which the request is valid. The target, chosen during
+    /// the election, then cannot accept the request, and may have failed without responding.
+    fn is_misdirected(&self, pending: &OutboundRequest) -> bool {
+        let (Some(tracker), Some(replica)) = (&pending.tracker, self.replicas.get(&pending.range))
+        else {
+            return false;
+        };
+        let is_other = |leader| pending.targets.last() != Some(&leader);
+        replica.term() == tracker.term()
+            && replica.leader().is_some_and(is_other)
+            && replica.configuration().writes_survive()
+    }
+
+    /// The latest time at which a leader may still append a pending forwarded request.
+    pub fn forwarded_until_ms(&self) -> u64 {
+        let all = self.outbound.pending.iter();
+        all.map(|(_, pending)| pending.valid_until_ms)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Returns another node that should hold the range, as a redirection hint.
+    pub(super) fn redirect_hint(&self, range: RangeId) -> Option<NodeId> {
+        self.remote_holders(range).first().copied()
+    }
+
+    pub(super) fn read(
+        &mut self,
+        now: Now,
+        request: RequestId,
+        range: RangeId,
+        level: ReadLevel,
+        out: &mut Vec<MuxEffect>,
+    ) {
+        if self.replicas.contains_key(&range) {
+            return self.step_range(now, range, Input::Read { request, level }, out);
+        }
+        out.push(MuxEffect::Reply {
+            request,
+            outcome: Outcome::NotLeader(self.redirect_hint(range)),
+        });
+    }
+
+    /// The leader of a range, according to the local replica.
+    pub fn leader_of(&self, range: RangeId) -> Option<NodeId> {
+        self.replicas.get(&range)?.leader()
+    }
+}

@@ -1,0 +1,120 @@
+//! The multiplexer's inputs, and the effects that it returns to the driver.
+
+use bytes::Bytes;
+
+use super::deadline::PeerClock;
+use super::packet::{ForwardedRequest, Packet};
+use super::serve::Call;
+use crate::ring::effect::{Effect, Input, Outcome, ReadLevel};
+use crate::ring::ids::{LogId, NodeId, RangeId, RequestId, Term};
+use crate::ring::membership::Member;
+use crate::ring::replica::Eligibility;
+use trilith_store::sorted::{SortedMap, SortedSet};
+
+/// An input to the multiplexer.
+#[derive(Clone, Debug)]
+pub enum MuxInput {
+    /// Time has passed.
+    Tick,
+    /// A packet from another node.
+    Packet(Packet),
+    /// An input for one replica, such as a storage completion or an operator's request.
+    Range(RangeId, Input),
+    /// The store has become read-only (`true`), or writable again.
+    ReadOnly(bool),
+    /// The disk has stalled (`true`), or has recovered.
+    Stalled(bool),
+    /// The data directory was rolled back to an older state.
+    RolledBack,
+    /// The node is shutting down, and must decline leadership transfers.
+    Stopping,
+    /// A client's writes, for the range's local or remote leader. A prefix of them takes effect, in order.
+    Write {
+        /// The request's id, unique among pending requests.
+        request: RequestId,
+        /// The range that holds the keys.
+        range: RangeId,
+        /// The commands, at least one.
+        payloads: Vec<Bytes>,
+        /// The number of replicas that must store the writes; never fewer than W.
+        min_replicas: u8,
+        /// Whether the entries must be [reported](MuxEffect::Appended), and applied locally before the reply.
+        has_piggybacked_reads: bool,
+        /// The local monotonic time from which no leader may append the writes.
+        deadline_ms: u64,
+    },
+    /// A call for the driver of a remote leader, with the deadline for its effects.
+    Call(ForwardedRequest, u64),
+    /// The driver has run another node's [`Call`].
+    CallFinished {
+        /// The call's local id.
+        request: RequestId,
+        /// The result to return to the caller.
+        outcome: Outcome,
+    },
+    /// A client's read, which is served if the range has a local replica.
+    Read {
+        /// The request's id.
+        request: RequestId,
+        /// The range that holds the keys.
+        range: RangeId,
+        /// The required read consistency.
+        level: ReadLevel,
+    },
+}
+
+/// An action for the driver to execute.
+#[derive(Clone, Debug)]
+pub enum MuxEffect {
+    /// Send a packet to another node.
+    Packet(Packet),
+    /// Execute a replica's effect. Effects of different ranges are independent; those of one range are ordered. Never
+    /// `Send` or `Reply`.
+    Range(RangeId, Effect),
+    /// Create an empty replica. Precedes all other effects of that replica.
+    CreateReplica {
+        /// The replica's range.
+        range: RangeId,
+        /// The replica's node and incarnation.
+        me: Member,
+    },
+    /// A request's writes were appended as consecutive entries. Precedes the effect that applies them locally.
+    Appended {
+        /// The request's id.
+        request: RequestId,
+        /// The range that was written to.
+        range: RangeId,
+        /// The first entry.
+        first: LogId,
+    },
+    /// Return the exclusive ownership of a range.
+    Reclaim(RangeId),
+    /// Run another node's call.
+    Call(Call),
+    /// Reply to a client.
+    Reply {
+        /// The request's id.
+        request: RequestId,
+        /// The request's result.
+        outcome: Outcome,
+    },
+}
+
+/// The driver's view of the other nodes, beyond what replica messages reveal.
+#[derive(Clone, Debug, Default)]
+pub struct PeerView {
+    /// The term and leader of each range, as announced by that leader.
+    pub leaders: SortedMap<RangeId, (Term, NodeId)>,
+    /// The members from which messages have stopped arriving.
+    pub unreachable: SortedSet<NodeId>,
+    /// The number of ranges that this node's other shards are moving.
+    pub other_shard_moves: usize,
+    /// Extra time that peers are allowed for responses, because a large value is in transit.
+    pub slack_ms: u64,
+    /// The part of `slack_ms` that followers grant to each member as leader. Omits unreachable members.
+    pub leader_slack_ms: SortedMap<NodeId, u64>,
+    /// The members that are not fit to lead.
+    pub eligibility: SortedMap<NodeId, Eligibility>,
+    /// The monotonic clocks of the members that report them.
+    pub clocks: SortedMap<NodeId, PeerClock>,
+}

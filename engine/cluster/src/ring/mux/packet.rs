@@ -1,0 +1,292 @@
+//! Packets between nodes. One packet carries the messages, such as heartbeats, of all ranges that two nodes share.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::deadline::Deadline;
+use crate::ring::effect::{Outcome, ReadLevel};
+use crate::ring::entry::EntryExt as _;
+use crate::ring::health::HealthReport;
+use crate::ring::ids::{Index, NodeId, RangeId, RequestId, Term};
+use crate::ring::membership::Member;
+use crate::ring::message::{Body, Message};
+use crate::ring::meta::ClusterMap;
+use trilith_redis::command::Source;
+use trilith_store::sorted::SortedMap;
+
+/// A batch of messages from one node to another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Packet {
+    /// The sender.
+    pub from: NodeId,
+    /// The receiver.
+    pub to: NodeId,
+    /// The version of the sender's cluster map; 0 if it has none.
+    pub map_version: u64,
+    /// The messages, in order.
+    pub messages: Vec<PeerMessage>,
+}
+
+/// A message between two nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PeerMessage {
+    /// A message between two replicas of a range.
+    Replica(Message),
+    /// The sender's cluster map, for a receiver with an older version.
+    Map(Box<ClusterMap>),
+    /// Announces the sender's map version, so that the receiver resends a newer cluster map that was lost.
+    MapGossip,
+    /// Queries whether the sender's leaderless replica is still a member of its range.
+    Probe(RangeId, Member),
+    /// A client's write, forwarded to the leader of its range.
+    Request(ForwardedRequest),
+    /// The response to a forwarded write or call.
+    Response {
+        /// The id that the requesting node assigned.
+        request: RequestId,
+        /// The result to return to the client.
+        outcome: Outcome,
+    },
+    /// All ranges that the sender leads, with their terms. Handled by the driver.
+    LedRanges(Vec<(RangeId, Term)>),
+    /// A client's read, forwarded to a node with a replica of the range. Handled by the driver.
+    ReadRequest(ForwardedRead),
+    /// The response to a forwarded read: `Done`, or the reason for its failure. Handled by the driver.
+    ReadResponse {
+        /// The id that the requesting node assigned.
+        request: RequestId,
+        /// The result to return to the client.
+        outcome: Outcome,
+    },
+    /// The sender's memory quota per command, in bytes. Handled by the driver; needs semantics 4.
+    Quota(u64),
+    /// The sender's blocked clients that other nodes' clients should not overtake. Replaces the previous list. Handled by
+    /// the driver, in standalone mode.
+    Waiters(Vec<OldestWaiter>),
+    /// A batch of writes or a call, forwarded to the leader. This and later variants need semantics 4.
+    RequestInTerm {
+        /// The call, or the first write.
+        forwarded: ForwardedRequest,
+        /// The remaining writes of the batch.
+        more_writes: Vec<Bytes>,
+        /// Whether the payload is a write or a call.
+        kind: RequestKind,
+        /// The only term in which the request may take effect, if the sender tracks it by a receipt.
+        term: Option<Term>,
+    },
+    /// Queries the status of requests that have had no response.
+    Inquiry(Inquiry),
+    /// The response to an inquiry, for one request.
+    Status {
+        /// The id that the requesting node assigned.
+        request: RequestId,
+        /// The request's status on the leader.
+        status: RequestStatus,
+    },
+    /// Renews or releases the sender's `WATCH` registrations. Handled by the driver.
+    Watches {
+        /// The ids of the registrations that have ended.
+        ended: Vec<u64>,
+        /// The ids of the registrations whose leases are renewed.
+        renewed: Vec<u64>,
+    },
+    /// A request between hosts. Its response is a `ReadResponse`.
+    HostRequest {
+        /// The id that the requesting node assigned.
+        request: RequestId,
+        /// The request, in the hosts' encoding.
+        payload: Bytes,
+    },
+    /// Announces a transfer of this many bytes, which will delay heartbeats. Handled by the driver.
+    LargeTransfer(u64),
+    /// Acquires or renews a hold on keys, which blocks writes to them. Handled by the driver.
+    Hold {
+        /// Identifies the hold.
+        owner: u64,
+        /// The hashes of the keys. An empty list releases the hold.
+        keys: Vec<u64>,
+    },
+    /// Like `ReadRequest`, but the receiver may retain a long reply, to be fetched in pages. Handled by the driver.
+    PagedReadRequest(ForwardedRead),
+    /// Fetches, renews or closes a paged reply. Handled by the driver.
+    Pages(PageRequest),
+    /// The sender's health report. Handled by the driver. This and later variants need semantics 5.
+    Health(Box<HealthReport>),
+    /// Like `RequestInTerm`, with a deadline.
+    RequestWithDeadline {
+        /// The call, or the first write.
+        forwarded: ForwardedRequest,
+        /// The remaining writes of the batch.
+        more_writes: Vec<Bytes>,
+        /// Whether the payload is a write or a call.
+        kind: RequestKind,
+        /// The only term in which the request may take effect, if the sender tracks it by a receipt.
+        term: Option<Term>,
+        /// The time from which the request must not take effect.
+        deadline: Deadline,
+    },
+    /// Extends the deadline of a slow script in progress.
+    ExtendDeadline {
+        /// The id that the requesting node assigned.
+        request: RequestId,
+        /// The range on which the script runs.
+        range: RangeId,
+        /// The new deadline.
+        deadline: Deadline,
+    },
+}
+
+/// An operation on a long reply that the receiver retains for paging.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PageRequest {
+    /// Fetches one page. The response is a `ReadResponse`.
+    Fetch {
+        /// The id that the requesting node assigned.
+        request: RequestId,
+        /// The id of the retained reply.
+        id: u64,
+        /// The zero-based page number.
+        number: u64,
+    },
+    /// Renews the lease of the reply with this id.
+    Renew(u64),
+    /// Releases the reply with this id.
+    Close(u64),
+}
+
+impl PeerMessage {
+    /// The size of the entries, snapshot chunk or replies in the message.
+    pub fn data_bytes(&self) -> usize {
+        match self {
+            Self::Replica(message) => match &message.body {
+                Body::Append(append) => append.entries.iter().map(|entry| entry.bytes()).sum(),
+                Body::SnapshotPart(chunk) => chunk.bytes.len(),
+                _ => 0,
+            },
+            Self::Response { outcome, .. } | Self::ReadResponse { outcome, .. } => {
+                outcome.reply_bytes() as usize
+            }
+            _ => 0,
+        }
+    }
+
+    /// The number of forwarded client commands in the message.
+    pub fn forwarded_count(&self) -> u64 {
+        match self {
+            Self::RequestInTerm { more_writes, .. }
+            | Self::RequestWithDeadline { more_writes, .. } => 1 + more_writes.len() as u64,
+            Self::Request(_) | Self::ReadRequest(_) | Self::PagedReadRequest(_) => 1,
+            _ => 0,
+        }
+    }
+
+    /// The forwarded write or call in the message, if any.
+    pub fn forwarded(&self) -> Option<&ForwardedRequest> {
+        match self {
+            Self::Request(forwarded)
+            | Self::RequestInTerm { forwarded, .. }
+            | Self::RequestWithDeadline { forwarded, .. } => Some(forwarded),
+            _ => None,
+        }
+    }
+}
+
+/// The kind of a request that is forwarded to a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RequestKind {
+    /// A write, which the leader appends to its log.
+    Write,
+    /// A script or `WATCH`, which the leader's driver runs.
+    Call,
+}
+
+/// A query for the status of forwarded requests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inquiry {
+    /// The range that the requests were sent to.
+    pub range: RangeId,
+    /// The term in which the requests are valid.
+    pub term: Option<Term>,
+    /// The ids that the requesting node assigned.
+    pub requests: Vec<RequestId>,
+}
+
+/// The status of a forwarded request on the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RequestStatus {
+    /// A response will follow.
+    InProgress,
+    /// The response was sent, or the request has not arrived and will be ignored if it does.
+    Ended {
+        /// An upper bound on the index of the request's entry, if it has one.
+        last: Index,
+    },
+}
+
+/// A client's read, forwarded to a node with a replica of the range.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardedRead {
+    /// The id that the requesting node assigned.
+    pub request: RequestId,
+    /// The range that holds the keys.
+    pub range: RangeId,
+    /// The required read consistency.
+    pub level: ReadLevel,
+    /// The encoded command.
+    pub payload: Bytes,
+}
+
+/// A client's write or call, forwarded to the leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardedRequest {
+    /// The id that the requesting node assigned.
+    pub request: RequestId,
+    /// The range that holds the keys.
+    pub range: RangeId,
+    /// The encoded command or call.
+    pub payload: Bytes,
+    /// The number of replicas that must store the write; never fewer than W.
+    pub min_replicas: u8,
+}
+
+/// Outgoing messages, queued by destination.
+#[derive(Debug, Default)]
+pub(super) struct PacketQueue {
+    queued: SortedMap<NodeId, Vec<PeerMessage>>,
+}
+
+impl PacketQueue {
+    pub(super) fn add(&mut self, to: NodeId, message: PeerMessage) {
+        self.queued.entry(to).or_default().push(message);
+    }
+
+    /// Drains the queues into one packet per destination.
+    pub(super) fn take(
+        &mut self,
+        from: NodeId,
+        map_version: u64,
+    ) -> impl Iterator<Item = Packet> + use<> {
+        let queued = std::mem::take(&mut self.queued);
+        queued.into_iter().map(move |(to, messages)| Packet {
+            from,
+            to,
+            map_version,
+            messages,
+        })
+    }
+}
+
+/// A node's longest-blocked client on a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldestWaiter {
+    /// The key's database.
+    pub database: u8,
+    /// The key on which the client is blocked.
+    pub key: Bytes,
+    /// The kind of element that the client waits for.
+    pub source: Source,
+    /// The client's id on its node.
+    pub client: u64,
+    /// The time for which the client has been blocked.
+    pub waited_ms: u64,
+}

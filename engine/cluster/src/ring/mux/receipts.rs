@@ -1,0 +1,206 @@
+//! Resolves the outcome of forwarded requests from the local replica's log when the leader does not respond (rule 6).
+//!
+//! A tracked request is valid in one term only, and its first entry carries a receipt. Once the receipt is committed, the
+//! request's writes take effect for as long as their entries follow in that term. Once the replica applies an entry of a
+//! later term, the remaining writes never will.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::forward::OutboundRequest;
+use super::{MuxEffect, ReplicaMux};
+use crate::ring::effect::{BatchReplies, Outcome};
+use crate::ring::entry::{Entry, EntryExt as _};
+use crate::ring::ids::{Index, LogId, RangeId, RequestId, Term};
+use crate::ring::replica::{Mutation, Replica};
+use trilith_redis::command::{Reply, receipts_in};
+use trilith_store::sorted::SortedMap;
+
+/// Tracks the log positions at which a forwarded request's entries can appear.
+#[derive(Debug)]
+pub(super) struct RequestTracker {
+    term: Term,
+    /// The exclusive lower bound on the first entry's index.
+    after: Index,
+    /// The inclusive upper bound on the entries' indexes, as reported by the leader.
+    last: Index,
+    /// The request's last entry that is known to be committed.
+    committed: Option<LogId>,
+    /// The replies to the request's applied entries. Set once the receipt is found.
+    pub(super) replies: Option<BatchReplies>,
+}
+
+/// The progress of the search for receipts in each range's committed entries.
+#[derive(Debug, Default)]
+pub(super) struct Receipts(SortedMap<RangeId, ReceiptScan>);
+
+#[derive(Debug, Default)]
+struct ReceiptScan {
+    /// The entries in `(after, last]` have been scanned. A snapshot leaves a gap, and restarts the interval.
+    after: Index,
+    last: Index,
+    /// The unapplied entries of this node's requests, in log order, with the results from their receipts.
+    found: VecDeque<(LogId, RequestId, Bytes)>,
+    /// The request whose batch is being scanned, and the id that its last entry would have.
+    batch: Option<(RequestId, LogId)>,
+}
+
+impl RequestTracker {
+    pub(super) fn new(term: Term, after: Index) -> Self {
+        Self {
+            term,
+            after,
+            last: Index::MAX,
+            committed: None,
+            replies: None,
+        }
+    }
+
+    pub(super) fn term(&self) -> Term {
+        self.term
+    }
+
+    pub(super) fn set_upper_bound(&mut self, last: Index) {
+        self.last = last;
+    }
+}
+
+impl ReplicaMux {
+    /// Scans entries that are about to be applied for this node's receipts.
+    pub(super) fn scan_receipts(
+        &mut self,
+        range: RangeId,
+        entries: &[Arc<Entry>],
+        out: &mut Vec<MuxEffect>,
+    ) {
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
+            return;
+        };
+        let scan = self.outbound.receipts.0.entry(range).or_default();
+        if first.index != scan.last + 1 {
+            scan.after = first.index - 1;
+            scan.found.clear();
+            scan.batch = None;
+        }
+        scan.last = last.index;
+        let ignores_receipts = self.options.has_mutation(Mutation::IgnoreReceipts);
+        if self.outbound.pending.is_empty() || ignores_receipts {
+            return;
+        }
+        for entry in entries {
+            let (entry_id, payload) = (entry.id(), entry.payload());
+            let continued = (scan.batch)
+                .filter(|(_, last)| entry_id.term == last.term && entry_id.index <= last.index);
+            let continued = continued.map(|(attempt_id, _)| (attempt_id, Bytes::new()));
+            let receipts = receipts_in(payload).filter(|receipt| receipt.origin == self.id.0);
+            let started =
+                receipts.map(|receipt| (receipt.request, payload.slice_ref(receipt.result)));
+            for (attempt_id, result) in continued.into_iter().chain(started) {
+                let Some(pending) = self.outbound.pending.get_mut(attempt_id) else {
+                    continue;
+                };
+                let Some(tracker) = &mut pending.tracker else {
+                    continue;
+                };
+                if tracker.committed.replace(entry_id).is_none() {
+                    let (request, count) = (pending.request, pending.payloads.len());
+                    tracker.replies = Some(BatchReplies::new(entry_id, count));
+                    scan.batch = Some((attempt_id, entry_id.plus(count as u64 - 1)));
+                    if pending.has_piggybacked_reads {
+                        out.push(MuxEffect::Appended {
+                            request,
+                            range,
+                            first: entry_id,
+                        });
+                    }
+                }
+                scan.found.push_back((entry_id, attempt_id, result));
+            }
+        }
+    }
+
+    /// Replies to the requests whose entries were just applied, unless the leader has already responded.
+    pub(super) fn complete_from_receipts(
+        &mut self,
+        range: RangeId,
+        upto: Index,
+        replies: &[(Index, Reply)],
+        out: &mut Vec<MuxEffect>,
+    ) {
+        while let Some(scan) = self.outbound.receipts.0.get_mut(&range)
+            && scan
+                .found
+                .front()
+                .is_some_and(|(entry_id, ..)| entry_id.index <= upto)
+            && let Some((entry_id, attempt_id, result)) = scan.found.pop_front()
+        {
+            let pending = self.outbound.pending.get(attempt_id);
+            if !pending.is_some_and(|pending| self.can_resolve_locally(pending)) {
+                continue;
+            }
+            let position = replies.binary_search_by_key(&entry_id.index, |&(index, _)| index);
+            let pending = self.outbound.pending.get_mut(attempt_id);
+            let collected = pending.and_then(|pending| pending.tracker.as_mut()?.replies.as_mut());
+            let rest = match (position, collected) {
+                _ if !result.is_empty() => Outcome::Returned(result),
+                (Ok(position), Some(collected)) if collected.next() == entry_id => {
+                    collected.push(replies[position].1.clone());
+                    if !collected.is_complete() {
+                        continue;
+                    }
+                    Outcome::Unknown
+                }
+                _ => Outcome::Unknown,
+            };
+            let pending = self.outbound.pending.remove(attempt_id);
+            out.extend(pending.map(|pending| pending.finish(rest)));
+        }
+    }
+
+    /// Whether applying a request locally proves that it is acknowledged. Only a leader can count more replicas than a
+    /// commit needs.
+    pub(super) fn can_resolve_locally(&self, pending: &OutboundRequest) -> bool {
+        let replica = (self.replicas.get(&pending.range)).filter(|_| pending.tracker.is_some());
+        replica.is_some_and(|replica| {
+            let configuration = replica.configuration();
+            configuration.writes_survive() && configuration.commit_implies_ack(pending.min_replicas)
+        })
+    }
+
+    /// Returns a tracked request's tracker, and its range's replica and receipt scan.
+    fn tracking_state<'a>(
+        &'a self,
+        pending: &'a OutboundRequest,
+    ) -> Option<(&'a RequestTracker, &'a Replica, &'a ReceiptScan)> {
+        let scan = self.outbound.receipts.0.get(&pending.range)?;
+        Some((
+            pending.tracker.as_ref()?,
+            self.replicas.get(&pending.range)?,
+            scan,
+        ))
+    }
+
+    /// Whether a snapshot has skipped entries that could belong to the request.
+    pub(super) fn may_have_skipped(&self, pending: &OutboundRequest) -> bool {
+        let Some((tracker, replica, scan)) = self.tracking_state(pending) else {
+            return false;
+        };
+        scan.after > tracker.after || replica.applied().index > scan.last.max(tracker.after)
+    }
+
+    /// Whether the replica has applied every entry that could belong to the request, which proves that its writes without a
+    /// reply had no effect.
+    pub(super) fn is_ruled_out(&self, pending: &OutboundRequest) -> bool {
+        let Some((tracker, replica, scan)) = self.tracking_state(pending) else {
+            return false;
+        };
+        let applied = replica.applied();
+        let has_seen_all = scan.after <= tracker.after && scan.last >= applied.index;
+        let is_past = applied.term > tracker.term || applied.index >= tracker.last;
+        let next = tracker.replies.as_ref().map(BatchReplies::next);
+        let has_replies = tracker.committed.is_none_or(|last| next > Some(last));
+        has_replies && has_seen_all && is_past && replica.configuration().writes_survive()
+    }
+}

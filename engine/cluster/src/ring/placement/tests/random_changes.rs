@@ -1,0 +1,209 @@
+//! Property tests that check the table's invariants after each of a random sequence of membership changes.
+
+use proptest::prelude::*;
+
+use super::optimum::{fewest_leader_changes, fewest_moves};
+use super::*;
+
+#[derive(Clone, Debug)]
+enum Event {
+    Join { zone: u64, weight: u32 },
+    Leave(usize),
+    Drain(usize),
+    Reactivate(usize),
+    SetZone(usize, u64),
+    SetWeight(usize, u32),
+    SetReplicaCount(usize),
+}
+
+/// Generates a membership change, with weights up to `max_weight`.
+fn event(max_weight: u32) -> impl Strategy<Value = Event> {
+    let index = 0..16_usize;
+    prop_oneof![
+        4 => (0..4_u64, 1..=max_weight).prop_map(|(zone, weight)| Event::Join { zone, weight }),
+        2 => index.clone().prop_map(Event::Leave),
+        1 => index.clone().prop_map(Event::Drain),
+        1 => index.clone().prop_map(Event::Reactivate),
+        1 => (index.clone(), 0..4_u64).prop_map(|(index, zone)| Event::SetZone(index, zone)),
+        1 => (index, 1..=max_weight).prop_map(|(index, weight)| Event::SetWeight(index, weight)),
+        1 => (1..5_usize).prop_map(Event::SetReplicaCount),
+    ]
+}
+
+struct Cluster {
+    members: Vec<Member>,
+    replica_count: usize,
+    table: Table,
+    last_id: u64,
+}
+
+impl Cluster {
+    fn new(ranges: u16) -> Self {
+        Self {
+            members: cluster(1, 1),
+            replica_count: 3,
+            table: single_node_table(ranges),
+            last_id: 1,
+        }
+    }
+
+    fn apply(&mut self, event: &Event) {
+        let len = self.members.len();
+        match *event {
+            Event::Join { zone, weight } => {
+                self.last_id += 1;
+                self.members.push(member(self.last_id, zone, weight));
+            }
+            Event::Leave(index) if len > 1 => drop(self.members.remove(index % len)),
+            Event::Leave(_) => {}
+            Event::Drain(index) => self.members[index % len].state = State::Draining,
+            Event::Reactivate(index) => self.members[index % len].state = State::Active,
+            Event::SetZone(index, zone) => self.members[index % len].zone = format!("zone {zone}"),
+            Event::SetWeight(index, weight) => self.members[index % len].weight = weight,
+            Event::SetReplicaCount(replica_count) => self.replica_count = replica_count,
+        }
+    }
+
+    fn active(&self) -> Vec<&Member> {
+        self.members
+            .iter()
+            .filter(|member| member.state == State::Active)
+            .collect()
+    }
+
+    /// Computes the next table, and asserts the invariants that hold after any change.
+    fn place(&mut self) {
+        let new = place(&self.table, &self.members, self.replica_count);
+        new.check().unwrap();
+        assert_eq!(new.range_count(), self.table.range_count());
+        let backwards: Vec<Member> = self.members.iter().rev().cloned().collect();
+        assert_eq!(
+            place(&self.table, &backwards, self.replica_count),
+            new,
+            "the order of members is irrelevant"
+        );
+        assert_eq!(
+            place(&new, &self.members, self.replica_count),
+            new,
+            "placement is idempotent"
+        );
+        if self.active().is_empty() {
+            assert_eq!(new, self.table);
+        } else {
+            assert_eq!(new.copies(), self.replica_count.min(self.active().len()));
+            self.assert_shares(&new);
+            self.assert_spread(&new);
+            let added = moves(&self.table, &new).added.len();
+            let fewest = fewest_moves(&self.table, &new, &self.members);
+            assert_eq!(added, fewest, "replica moves are minimal");
+            let changed = moves(&self.table, &new).masters.len();
+            let fewest = fewest_leader_changes(&self.table, &new);
+            assert_eq!(changed, fewest, "leader changes are minimal");
+        }
+        self.table = new;
+    }
+
+    /// Asserts that each member holds the floor or the ceiling of its weighted share of replicas, capped at one per range,
+    /// and that its leader count is within two of its share.
+    fn assert_shares(&self, table: &Table) {
+        let ranges = f64::from(table.range_count());
+        let (replicas, leaders) = (replica_counts(table), leader_counts(table));
+        assert!(
+            replicas
+                .keys()
+                .all(|id| self.active().iter().any(|member| member.id == *id))
+        );
+        let weights: f64 = self
+            .active()
+            .iter()
+            .map(|member| f64::from(member.weight))
+            .sum();
+        let per_weight = self.replicas_per_weight(table.copies());
+        for member in self.active() {
+            let weight = f64::from(member.weight);
+            let ideal = ranges * (per_weight * weight).min(1.0);
+            let actual = replicas.get(&member.id).copied().unwrap_or(0) as f64;
+            assert!(
+                (ideal - 1e-6).floor() <= actual && actual <= (ideal + 1e-6).ceil(),
+                "{actual} of {ideal}"
+            );
+            let ideal = ranges * weight / weights;
+            let leads = leaders.get(&member.id).copied().unwrap_or(0) as f64;
+            assert!((leads - ideal).abs() < 2.0, "leads {leads}, not {ideal}");
+        }
+    }
+
+    /// The replicas of a range per unit of weight, found by bisection.
+    fn replicas_per_weight(&self, replica_count: usize) -> f64 {
+        let total_replicas = |per_weight: f64| -> f64 {
+            self.active()
+                .iter()
+                .map(|member| (per_weight * f64::from(member.weight)).min(1.0))
+                .sum()
+        };
+        let (mut low, mut high) = (0.0, 1.0);
+        for _ in 0..60 {
+            let middle = (low + high) / 2.0;
+            if total_replicas(middle) < replica_count as f64 - 1e-12 {
+                low = middle
+            } else {
+                high = middle
+            }
+        }
+        high
+    }
+
+    /// Asserts that each zone's replicas are spread evenly over the ranges, so that ranges span as many zones as possible.
+    fn assert_spread(&self, table: &Table) {
+        let ranges = usize::from(table.range_count());
+        let zones: BTreeMap<NodeId, &str> = self
+            .members
+            .iter()
+            .map(|member| (member.id, &*member.zone))
+            .collect();
+        let mut max_spread = 0;
+        for zone in zones.values().collect::<BTreeSet<_>>() {
+            let in_zone = |row: &[NodeId]| row.iter().filter(|id| zones[id] == *zone).count();
+            let counts: Vec<usize> = table.rows().map(in_zone).collect();
+            let total: usize = counts.iter().sum();
+            assert!(
+                counts
+                    .iter()
+                    .all(|&count| (total / ranges..=total.div_ceil(ranges)).contains(&count))
+            );
+            max_spread += total.min(ranges);
+        }
+        assert_eq!(
+            zones_of_ranges(table, &self.members).iter().sum::<usize>(),
+            max_spread
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn equal_weights_stay_balanced(events in proptest::collection::vec(event(1), 1..16)) {
+        let mut cluster = Cluster::new(32);
+        for event in &events {
+            cluster.apply(event);
+            cluster.place();
+            if cluster.active().is_empty() {
+                continue;
+            }
+            let nodes = cluster.active().len();
+            assert_even(&replica_counts(&cluster.table), nodes, 32 * cluster.table.copies());
+            assert_even(&leader_counts(&cluster.table), nodes, 32);
+        }
+    }
+
+    #[test]
+    fn unequal_weights_stay_balanced_by_weight(events in proptest::collection::vec(event(9), 1..16)) {
+        let mut cluster = Cluster::new(32);
+        for event in &events {
+            cluster.apply(event);
+            cluster.place();
+        }
+    }
+}

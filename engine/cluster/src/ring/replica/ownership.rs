@@ -1,0 +1,114 @@
+//! Exclusive ownership of a range with a single replica: the fast path for writes.
+//!
+//! With a single replica, an entry is committed as soon as it is durable. The driver may therefore take ownership of an
+//! idle range, and log and apply entries itself, using the next index, the current term, and the range's clock and random
+//! numbers. The log and its order are unchanged. Before the replica handles anything else, the driver applies all logged
+//! entries and returns the ownership.
+
+use super::clock::{ClockReading, is_ahead};
+use super::{Replica, Role};
+use crate::ring::effect::Now;
+use crate::ring::entry::{Content, Entry};
+use crate::ring::ids::LogId;
+use trilith_store::random::Random;
+
+/// Exclusive ownership of a range: the state needed to continue its log.
+#[derive(Clone, Debug)]
+pub struct Ownership {
+    last: LogId,
+    last_time_ms: u64,
+    /// The range's clock: the highest wall clock time observed.
+    clock: ClockReading,
+    rng: Random,
+}
+
+impl Ownership {
+    /// The last entry.
+    pub fn last(&self) -> LogId {
+        self.last
+    }
+
+    /// The range's time when its clock was last read, in milliseconds since the Unix epoch.
+    pub fn time_ms(&self) -> u64 {
+        self.clock.time_ms
+    }
+
+    /// Advances the range's clock to `time_ms`, unless it is already later, and returns its time.
+    pub fn advance_clock(&mut self, time_ms: u64, now: Now) -> u64 {
+        self.clock = ClockReading::new(self.clock.time_ms.max(time_ms), now);
+        self.clock.time_ms
+    }
+
+    /// Whether the host's wall clock has stepped back. The range's clock must then step back before any write, which only
+    /// the replica can do.
+    pub fn is_ahead(&self, now: Now) -> bool {
+        is_ahead(self.clock.time_ms, now.wall_ms)
+    }
+
+    /// Creates the next entry. Entries must be logged in the order of their creation.
+    pub fn next_entry(&mut self, now: Now, content: Content) -> Entry {
+        self.last.index += 1;
+        self.last_time_ms = self.advance_clock(now.wall_ms, now);
+        Entry {
+            term: self.last.term,
+            index: self.last.index,
+            time_ms: self.last_time_ms,
+            seed: self.rng.next(),
+            content,
+        }
+    }
+}
+
+impl Replica {
+    /// Grants exclusive ownership if the replica is the only member and is idle. Until the ownership is
+    /// [reclaimed](Self::reclaim), the replica must receive only ticks, reads, flushes and changes of the storage's state.
+    pub fn grant(&mut self, now: Now) -> Option<Ownership> {
+        self.checked(|replica| replica.try_grant(now))
+    }
+
+    fn try_grant(&mut self, now: Now) -> Option<Ownership> {
+        if !self.may_read_unconfirmed() || !self.log.configuration().learners.is_empty() {
+            return None;
+        }
+        let Role::Leader(leadership) = &self.role else {
+            return None;
+        };
+        let is_stable =
+            leadership.handover.is_none() && leadership.change.is_none() && !self.is_read_only;
+        let last = self.log.last();
+        // The owner's writes would bypass a closed write gate.
+        let is_idle = self.records.is_empty()
+            && leadership.gate.is_none()
+            && self.undecided.is_empty()
+            && self.applied == last
+            && self.commit == last.index
+            && self.appends.stored() == last.index
+            && self.appends.outstanding_since_ms().is_none();
+        (is_stable && is_idle && !self.is_clock_ahead(now)).then(|| Ownership {
+            last,
+            last_time_ms: self.log.last_time_ms(),
+            clock: ClockReading::new(self.entry_time_ms(), self.now),
+            rng: Random::new(self.rng.next()),
+        })
+    }
+
+    /// Takes back the ownership. All of its entries must have been applied.
+    pub fn reclaim(&mut self, ownership: &Ownership) {
+        self.checked(|replica| replica.continue_after(ownership));
+    }
+
+    fn continue_after(&mut self, ownership: &Ownership) {
+        // Reads may have advanced the replica's own clock in the meantime.
+        let later = (self.clock).filter(|clock| clock.time_ms > ownership.clock.time_ms);
+        self.clock = later.or(Some(ownership.clock));
+        if ownership.last == self.applied {
+            return;
+        }
+        self.log.reset_to(ownership.last, ownership.last_time_ms);
+        self.appends.reset(ownership.last.index);
+        self.raise_commit(ownership.last.index);
+        self.applying = ownership.last.index;
+        self.applied = ownership.last;
+        self.applied_time_ms = ownership.last_time_ms;
+    }
+}

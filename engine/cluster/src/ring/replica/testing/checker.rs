@@ -1,0 +1,491 @@
+//! Safety properties that must hold after every step, under any schedule.
+//!
+//! Each violation message starts with the name of its check. Checks that rely on an acknowledged write surviving its leader
+//! run only with quorums that guarantee it, and not after an election by flagged replicas (rule 9).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::machine::{State, WriteId, fingerprint, write_of};
+use crate::ring::effect::HardState;
+use crate::ring::entry::{Entry, EntryExt as _};
+use crate::ring::ids::{Index, LogId, NodeId, Term};
+use crate::ring::membership::{Configuration, Member};
+use crate::ring::quorum::Quorum;
+use trilith_redis::command::Reply;
+
+/// A map that iterates in the same order in every run.
+type HashMap<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
+
+/// The checker's model of one replica's log, built from the records that the replica passes to storage.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ShadowLog {
+    /// The entry that precedes `entries`.
+    base: LogId,
+    entries: Vec<(LogId, u64)>,
+    /// The highest commit index checked so far.
+    commit: Index,
+    leader_term: Option<Term>,
+    state: HardState,
+}
+
+impl ShadowLog {
+    pub(super) fn recovered(
+        base: LogId,
+        entries: impl Iterator<Item = (LogId, u64)>,
+        commit: Index,
+        state: HardState,
+    ) -> Self {
+        Self {
+            base,
+            entries: entries.collect(),
+            commit,
+            leader_term: None,
+            state,
+        }
+    }
+
+    fn position(&self, index: Index) -> Option<usize> {
+        Some(index.checked_sub(self.base.index + 1)? as usize)
+    }
+
+    pub(super) fn id_at(&self, index: Index) -> Option<LogId> {
+        if index == self.base.index {
+            return Some(self.base);
+        }
+        Some(self.entries.get(self.position(index)?)?.0)
+    }
+
+    fn time_at(&self, index: Index) -> Option<u64> {
+        Some(self.entries.get(self.position(index)?)?.1)
+    }
+
+    pub(super) fn truncate(&mut self, from: Index) {
+        let len = from.saturating_sub(self.base.index + 1) as usize;
+        self.entries.truncate(len);
+    }
+
+    pub(super) fn begin_install(&mut self, at: LogId, state: HardState) {
+        self.base = at;
+        self.entries.clear();
+        self.state = state;
+        // The replica reports its old commit index until the installation completes.
+        self.commit = Index::MAX;
+    }
+
+    pub(super) fn finish_install(&mut self) {
+        self.commit = self.base.index;
+    }
+}
+
+/// A committed entry, and the lowest term in which a replica considered it committed.
+#[derive(Clone, Copy, Debug)]
+struct CommittedEntry {
+    id: LogId,
+    commit_term: Term,
+}
+
+/// Checks safety properties across all replicas of a run, and collects the violations.
+#[derive(Debug, Default)]
+pub(in crate::ring::replica) struct Checker {
+    pub(super) step: u64,
+    /// Whether acknowledged writes must survive a change of leader.
+    pub(super) writes_survive: bool,
+    /// Whether reads are strong by default.
+    pub(super) reads_are_strong: bool,
+    violations: Vec<String>,
+    leaders: BTreeMap<Term, Member>,
+    votes: BTreeMap<(Member, Term), NodeId>,
+    /// The fingerprint and predecessor of every entry ever appended.
+    entries: HashMap<LogId, (u64, LogId)>,
+    /// The state digest and the reply after every entry ever applied.
+    states: HashMap<LogId, (u64, Option<Reply>)>,
+    committed: Vec<CommittedEntry>,
+    /// Every configuration ever appended, by the id of its entry.
+    configurations: BTreeMap<LogId, Configuration>,
+    rejected: BTreeSet<WriteId>,
+    lost: BTreeSet<WriteId>,
+    /// Entries that a replica held when it was destroyed.
+    destroyed: BTreeSet<LogId>,
+    writes: HashMap<WriteId, LogId>,
+    acknowledged: BTreeMap<LogId, WriteId>,
+    /// The lowest index that a strong read starting now must observe.
+    min_read_index: Index,
+    /// Entries of earlier terms may have been lost in an election by flagged replicas.
+    min_checked_term: Term,
+}
+
+impl Checker {
+    pub(super) fn new(quorum: Quorum) -> Self {
+        Self {
+            writes_survive: quorum.writes_survive(),
+            reads_are_strong: quorum.reads_are_strong(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn violations(&self) -> &[String] {
+        &self.violations
+    }
+
+    pub(super) fn add_violation(&mut self, name: &str, detail: impl std::fmt::Display) {
+        if self.violations.len() < 32 {
+            self.violations
+                .push(format!("{name}: {detail} (step {})", self.step));
+        }
+    }
+
+    fn expect(&mut self, condition: bool, name: &str, detail: impl FnOnce() -> String) {
+        if !condition {
+            self.add_violation(name, detail());
+        }
+    }
+
+    /// The lowest index that a strong read starting now must observe.
+    pub(super) fn min_read_index(&self) -> Index {
+        if self.writes_survive {
+            self.min_read_index
+        } else {
+            0
+        }
+    }
+
+    pub(super) fn acknowledged(&self) -> impl Iterator<Item = (LogId, WriteId)> {
+        self.acknowledged.iter().map(|(&at, &write)| (at, write))
+    }
+
+    /// Returns the ids of `last` and its predecessors with an index above `after`.
+    pub(super) fn history(&self, last: LogId, after: Index) -> BTreeSet<LogId> {
+        let mut ids = BTreeSet::new();
+        let mut id = last;
+        while id.index > after && ids.insert(id) {
+            id = self
+                .entries
+                .get(&id)
+                .map_or(LogId::default(), |(_, previous)| *previous);
+        }
+        ids
+    }
+
+    /// Whether a write is in a lost-writes file, or was in a replica that was destroyed on purpose.
+    pub(super) fn is_loss_accounted_for(&self, at: LogId, write: WriteId) -> bool {
+        self.lost.contains(&write) || self.destroyed.contains(&at)
+    }
+
+    pub(super) fn on_lost(&mut self, entries: &[std::sync::Arc<Entry>]) {
+        self.lost
+            .extend(entries.iter().filter_map(|entry| write_of(entry)));
+    }
+
+    pub(super) fn on_append(&mut self, node: NodeId, shadow: &mut ShadowLog, entry: &Entry) {
+        let id = entry.id();
+        shadow.truncate(id.index);
+        let last = shadow.base.index + shadow.entries.len() as u64;
+        self.expect(last + 1 == id.index, "log matching", || {
+            format!("{node} appends {id} after index {last}")
+        });
+        let Some(previous) = shadow.id_at(id.index - 1) else {
+            return;
+        };
+        self.expect(previous.term <= id.term, "log matching", || {
+            format!("{node} appends {id} after {previous}")
+        });
+        if let Some(time_ms) = shadow.time_at(previous.index) {
+            self.expect(time_ms <= entry.time_ms, "time", || {
+                format!(
+                    "{node}: {id} is {} ms before {previous}",
+                    time_ms - entry.time_ms
+                )
+            });
+        }
+        shadow.entries.push((id, entry.time_ms));
+        let hash = fingerprint(entry);
+        let recorded = *self.entries.entry(id).or_insert((hash, previous));
+        self.expect(recorded == (hash, previous), "log matching", || {
+            format!(
+                "{node} has a different {id}, or has it after {previous} and not {}",
+                recorded.1
+            )
+        });
+        if let Some(configuration) = entry.configuration() {
+            self.configurations.insert(id, configuration);
+        }
+        if let Some(write) = write_of(entry) {
+            let at = *self.writes.entry(write).or_insert(id);
+            self.expect(at == id, "exactly once", || {
+                format!("write {write} is at {at} and at {id}")
+            });
+        }
+    }
+
+    pub(super) fn on_hard_state(&mut self, node: NodeId, shadow: &mut ShadowLog, state: HardState) {
+        let old = shadow.state;
+        let is_valid = state.term > old.term
+            || state.term == old.term && (old.vote.is_none() || old.vote == state.vote);
+        self.expect(is_valid, "hard state", || {
+            format!("{node} goes from {old:?} to {state:?}")
+        });
+        shadow.state = state;
+    }
+
+    pub(super) fn on_vote(
+        &mut self,
+        voter: Member,
+        term: Term,
+        candidate: NodeId,
+        is_synced: bool,
+    ) {
+        let first = *self.votes.entry((voter, term)).or_insert(candidate);
+        self.expect(first == candidate, "one vote", || {
+            format!(
+                "{} votes for {first} and for {candidate} in term {term}",
+                voter.node
+            )
+        });
+        self.expect(is_synced, "synced first", || {
+            format!(
+                "the vote of {} for {candidate} in term {term} was sent before it was synced",
+                voter.node
+            )
+        });
+    }
+
+    pub(super) fn on_report(&mut self, sender: Member, stored: Index, is_stored: bool) {
+        self.expect(is_stored, "stored first", || {
+            format!("{} reports {stored} before it has stored it", sender.node)
+        });
+    }
+
+    /// Checks a replica's leadership and commit index after a step.
+    pub(super) fn on_step(
+        &mut self,
+        me: Member,
+        shadow: &mut ShadowLog,
+        leader_term: Option<Term>,
+        commit: Index,
+        term: Term,
+    ) {
+        if let Some(term) = leader_term
+            && shadow.leader_term != leader_term
+        {
+            let first = *self.leaders.entry(term).or_insert(me);
+            self.expect(first == me, "election safety", || {
+                format!("{} and {} are leaders of term {term}", first.node, me.node)
+            });
+            self.check_leader_completeness(me, shadow, term);
+        }
+        shadow.leader_term = leader_term;
+        while shadow.commit < commit {
+            shadow.commit += 1;
+            match shadow.id_at(shadow.commit) {
+                Some(id) => self.on_commit(me.node, id, term),
+                None => self.add_violation(
+                    "commit",
+                    format!(
+                        "{} commits {}, which is not in its log",
+                        me.node, shadow.commit
+                    ),
+                ),
+            }
+        }
+    }
+
+    fn check_leader_completeness(&mut self, me: Member, shadow: &ShadowLog, term: Term) {
+        if !self.writes_survive {
+            return;
+        }
+        let latest = self
+            .committed
+            .iter()
+            .rev()
+            .find(|committed| committed.commit_term < term);
+        if let Some(&CommittedEntry { id, commit_term }) = latest {
+            let has_entry = shadow.base.index >= id.index || shadow.id_at(id.index) == Some(id);
+            self.expect(has_entry, "leader completeness", || {
+                format!(
+                    "{} is leader of term {term} without {id}, committed in {commit_term}",
+                    me.node
+                )
+            });
+        }
+    }
+
+    fn on_commit(&mut self, node: NodeId, id: LogId, commit_term: Term) {
+        if !self.writes_survive || id.term < self.min_checked_term {
+            return;
+        }
+        let position = id.index as usize - 1;
+        if position >= self.committed.len() {
+            let ids = self.history(id, self.committed.len() as Index);
+            self.committed
+                .extend(ids.into_iter().map(|id| CommittedEntry { id, commit_term }));
+        } else if let Some(existing) = self.committed.get_mut(position) {
+            existing.commit_term = existing.commit_term.min(commit_term);
+            let existing = existing.id;
+            self.expect(existing == id, "state machine safety", || {
+                format!("{node} commits {id}, where {existing} is committed")
+            });
+        }
+    }
+
+    /// Handles an election by flagged replicas, which may have lost entries after the new leader's last one.
+    pub(super) fn on_flagged_election(&mut self, term: Term, shadow: &ShadowLog) {
+        self.min_checked_term = term;
+        let common_prefix = self.committed.iter().take_while(|committed| {
+            let index = committed.id.index;
+            index <= shadow.base.index || shadow.id_at(index) == Some(committed.id)
+        });
+        let common_len = common_prefix.count();
+        self.committed.truncate(common_len);
+        self.min_read_index = self.min_read_index.min(common_len as u64);
+        self.acknowledged
+            .retain(|at, _| at.index <= common_len as u64);
+        // Entries that lost entries had overwritten may now be committed after all.
+        self.rejected
+            .retain(|write| !self.writes.contains_key(write));
+    }
+
+    pub(super) fn on_apply(
+        &mut self,
+        node: NodeId,
+        entry: &Entry,
+        state: &State,
+        reply: Option<&Reply>,
+        commit_term: Term,
+    ) {
+        let (id, digest) = (entry.id(), state.digest());
+        let expected = self
+            .states
+            .entry(id)
+            .or_insert_with(|| (digest, reply.cloned()));
+        if expected.0 != digest || expected.1.as_ref() != reply {
+            self.add_violation(
+                "equal state",
+                format!("{node} has a different state at {id}"),
+            );
+        }
+        self.on_commit(node, id, commit_term);
+        if let Some(write) = write_of(entry) {
+            let was_accepted = !self.rejected.contains(&write);
+            self.expect(was_accepted, "not written", || {
+                format!("write {write} was rejected and is applied as {id}")
+            });
+        }
+    }
+
+    /// Checks a replica's state after a snapshot has replaced it.
+    pub(super) fn on_install(&mut self, node: NodeId, state: &State) {
+        let digest = state.digest();
+        if let Some((expected, _)) = self.states.get(&state.at)
+            && *expected != digest
+        {
+            self.add_violation(
+                "equal state",
+                format!(
+                    "{node} has a different state at {} after a snapshot",
+                    state.at
+                ),
+            );
+        }
+    }
+
+    pub(super) fn on_acknowledge(&mut self, write: WriteId, reply: &Reply, at: LogId) {
+        let appended_at = self.writes.get(&write).copied();
+        self.expect(appended_at == Some(at), "acknowledged", || {
+            format!("write {write} is at {appended_at:?}, not at {at}")
+        });
+        let expected = self
+            .states
+            .get(&at)
+            .and_then(|(_, expected)| expected.as_ref());
+        let is_valid = expected == Some(reply);
+        self.expect(is_valid, "acknowledged", || {
+            format!("write {write} at {at} got the reply {reply:?}")
+        });
+        if self.writes_survive && at.term >= self.min_checked_term {
+            let committed = self
+                .committed
+                .get(at.index as usize - 1)
+                .map(|entry| entry.id);
+            self.expect(committed == Some(at), "acknowledged", || {
+                format!("write {write} at {at} is acknowledged; committed is {committed:?}")
+            });
+            self.min_read_index = self.min_read_index.max(at.index);
+        }
+        self.acknowledged.insert(at, write);
+    }
+
+    pub(super) fn on_reject(&mut self, write: WriteId) {
+        self.rejected.insert(write);
+        let at = self.writes.get(&write).copied();
+        let is_valid = at.is_none_or(|at| self.is_superseded(at));
+        self.expect(is_valid, "not written", || {
+            format!("write {write} was rejected and is at {at:?}")
+        });
+    }
+
+    /// Whether an entry can never be committed, because a committed entry of a newer term does not descend from it.
+    fn is_superseded(&self, at: LogId) -> bool {
+        let committed = self.committed.get(at.index as usize - 1);
+        let newest = self.committed.last();
+        committed.is_none_or(|committed| committed.id != at)
+            && newest.is_some_and(|newest| newest.id.term > at.term)
+    }
+
+    /// Checks a completed read, which had to observe at least `min_read_index`.
+    pub(super) fn on_read(
+        &mut self,
+        node: NodeId,
+        min_read_index: Index,
+        index: Index,
+        state: &State,
+        is_strong: bool,
+    ) {
+        let at = state.at;
+        self.expect(at.index >= index, "read", || {
+            format!("{node} reads at {index} and has applied {at}")
+        });
+        if !is_strong || !self.writes_survive {
+            return;
+        }
+        let min_read_index = min_read_index.min(self.min_read_index);
+        self.expect(at.index >= min_read_index, "stale read", || {
+            format!("{node} reads {at}; acknowledged is {min_read_index}")
+        });
+        if at.index > 0 && at.term >= self.min_checked_term {
+            let committed = self
+                .committed
+                .get(at.index as usize - 1)
+                .map(|entry| entry.id);
+            self.expect(committed == Some(at), "dirty read", || {
+                format!("{node} reads {at}; committed is {committed:?}")
+            });
+        }
+        self.min_read_index = self.min_read_index.max(at.index);
+    }
+
+    /// Checks that a destroyed replica was removed by a configuration, or that the entry that added it was overwritten.
+    pub(super) fn on_destroy(&mut self, me: Member, shadow: &ShadowLog) {
+        self.destroyed
+            .extend(shadow.entries.iter().map(|(id, _)| *id));
+        let was_removed = self.configurations.iter().any(|(id, configuration)| {
+            *id > me.incarnation && !configuration.members().contains(&me)
+        });
+        let is_member = self
+            .configurations
+            .values()
+            .next_back()
+            .is_some_and(|newest| newest.members().contains(&me));
+        let added_position = me.incarnation.index.checked_sub(1);
+        let is_added = added_position.is_none_or(|at| {
+            let entry = self.committed.get(at as usize);
+            entry.is_some_and(|entry| entry.id == me.incarnation)
+        });
+        let is_later = |entry: &CommittedEntry| entry.id > me.incarnation;
+        let was_overwritten = !is_added && self.committed.last().is_some_and(is_later);
+        self.expect(
+            was_overwritten || was_removed && !is_member,
+            "destroyed",
+            || format!("{me:?} was destroyed, but no configuration removed it"),
+        );
+    }
+}

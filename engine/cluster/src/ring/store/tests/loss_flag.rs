@@ -1,0 +1,144 @@
+//! When recovery flags a replica as having possibly lost entries (rule 9).
+
+use super::*;
+use trilith_store::storage::faulty::{Fault, OpKind, When};
+
+/// Returns a store with a hard state and an entry that other nodes may rely on.
+fn with_entry(sync: Sync) -> Process {
+    let process = Process::start_with(&FaultyStorage::new(), options(sync)).unwrap();
+    process
+        .block_on(
+            process
+                .store
+                .create_replica(5, initial_member(), &replicated()),
+        )
+        .unwrap();
+    process.log(5, &[Record::HardState(state(4, Some(7)))]);
+    process.log(5, &as_records(&[put(5, 4, 1, b"x")]));
+    process
+}
+
+fn is_flagged(process: &Process) -> bool {
+    process.range(5).state.flagged
+}
+
+#[test]
+fn a_process_crash_does_not_set_the_flag() {
+    for sync in [Sync::Always, Sync::EverySecond, Sync::No] {
+        let process = with_entry(sync)
+            .restart_with(CrashMode::ProcessKilled, options(sync))
+            .unwrap();
+        assert!(!is_flagged(&process));
+        assert_eq!(process.entry_ids(5), [(4, 1)]);
+    }
+}
+
+#[test]
+fn a_power_loss_sets_the_flag_unless_every_write_is_synced() {
+    for (sync, may_lose) in [
+        (Sync::Always, false),
+        (Sync::EverySecond, true),
+        (Sync::No, true),
+    ] {
+        let process = with_entry(sync)
+            .restart_with(CrashMode::PowerLoss, options(Sync::Always))
+            .unwrap();
+        assert_eq!(is_flagged(&process), may_lose, "{sync:?}");
+        if !may_lose {
+            assert_eq!(process.entry_ids(5), [(4, 1)]);
+        }
+    }
+}
+
+#[test]
+fn setting_and_clearing_the_flag_both_survive_restarts() {
+    let process = with_entry(Sync::No).restart(CrashMode::PowerLoss);
+    assert!(is_flagged(&process));
+    let process = process.kill().restart(CrashMode::PowerLoss).kill();
+    assert!(is_flagged(&process));
+    let cleared = [Record::HardState(state(4, None))];
+    process.log_until(5, &cleared, Durability::Synced).unwrap();
+    let process = process.kill();
+    assert!(!is_flagged(&process));
+    assert_eq!(process.range(5).state, state(4, None));
+    // Another power loss sets the flag again, overriding the record that cleared it.
+    assert!(is_flagged(&process.restart(CrashMode::PowerLoss)));
+}
+
+#[test]
+fn a_power_loss_after_a_clean_shutdown_does_not_set_the_flag() {
+    let process = with_entry(Sync::No);
+    process.block_on(process.store.close()).unwrap();
+    let process = process.restart(CrashMode::PowerLoss);
+    assert!(!is_flagged(&process));
+    assert_eq!(process.entry_ids(5), [(4, 1)]);
+    // The second run does not shut down cleanly.
+    assert!(is_flagged(&process.restart(CrashMode::PowerLoss)));
+}
+
+#[test]
+fn a_torn_wal_tail_sets_the_flag() {
+    let process = with_entry(Sync::Always);
+    let runtime = process.runtime.clone();
+    runtime.kill_all();
+    let storage = process.storage.restart(CrashMode::ProcessKilled);
+    let segment = storage
+        .objects()
+        .into_iter()
+        .find_map(|(object, _)| match object {
+            Object::Segment(_) => Some(object),
+            _ => None,
+        });
+    // Append garbage, as a torn write would, and leave the synced bytes intact.
+    storage.tamper(&segment.unwrap(), |bytes| bytes.extend_from_slice(&[9; 20]));
+    let process = Process::start_with(&storage, options(Sync::Always)).unwrap();
+    assert!(is_flagged(&process));
+    assert_eq!(process.entry_ids(5), [(4, 1)]);
+    let process = process.restart_with(CrashMode::ProcessKilled, options(Sync::Always));
+    assert!(is_flagged(&process.unwrap()));
+}
+
+#[test]
+fn unsynced_records_are_synced_when_reopening_with_sync_always() {
+    let process = with_entry(Sync::No).kill();
+    // The next run syncs the existing WAL before it records the stricter sync policy.
+    let process = process
+        .restart_with(CrashMode::ProcessKilled, options(Sync::Always))
+        .unwrap();
+    assert!(!is_flagged(&process));
+    let process = process
+        .restart_with(CrashMode::PowerLoss, options(Sync::Always))
+        .unwrap();
+    assert!(!is_flagged(&process));
+    assert_eq!(process.entry_ids(5), [(4, 1)]);
+}
+
+#[test]
+fn a_failed_wal_repair_stops_writes_and_sets_the_flag() {
+    for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
+        let process = with_entry(Sync::Always);
+        let failing = When::kind(OpKind::SettleSynced);
+        process
+            .storage
+            .set_plan(Plan::new().always(failing, Fault::Fail));
+        let records = as_records(&[put(5, 4, 2, b"y")]);
+        let failed = process.log_until(5, &records, Durability::Synced);
+        assert_eq!(failed.unwrap_err().kind(), ErrorKind::Unknown);
+        assert!(process.store.append(5, LogId::default(), &records).is_err());
+        // The applied state is still readable.
+        assert_eq!(process.get(5, 1), None);
+        process.storage.set_plan(Plan::new());
+        let process = process.restart_with(mode, options(Sync::Always)).unwrap();
+        assert!(is_flagged(&process), "{mode:?}");
+        assert!(process.entry_ids(5).starts_with(&[(4, 1)]), "{mode:?}");
+        // The WAL is usable again.
+        let next = process.entry_ids(5).len() as u64 + 1;
+        process
+            .log_until(5, &as_records(&[put(5, 5, next, b"z")]), Durability::Synced)
+            .unwrap();
+        let process = process
+            .restart_with(CrashMode::PowerLoss, options(Sync::Always))
+            .unwrap();
+        assert_eq!(process.entry_ids(5).len() as u64, next, "{mode:?}");
+    }
+}
