@@ -40,7 +40,7 @@ fn build_native() {
 
 fn build_wasm() {
     println!("cargo::rerun-if-changed=src/wasm");
-    // It pins the compiler.
+    // The lock file pins the compiler's version.
     println!("cargo::rerun-if-changed=../../web/package-lock.json");
     let out = cargo_variable("OUT_DIR");
     let status = Command::new("node")
@@ -73,7 +73,8 @@ fn source_directory(out: &Path) -> PathBuf {
         .into()
 }
 
-/// Passes the probes of the compiler, and fails at Lua's first file to end that build.
+/// Acts as the C compiler: passes the probes, then records the directory of Lua's first file and fails, to abort that
+/// build.
 fn record_source_directory(record: &Path) -> ExitCode {
     let first = env::args().find_map(|argument| Some(argument.strip_suffix("lapi.c")?.to_owned()));
     let Some(directory) = first else {

@@ -42,8 +42,8 @@ pub enum Broadcast {
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Announcement")]
 struct AnnouncementFields {
-    number: u64,
-    restates: bool,
+    sequence: u64,
+    starts_snapshot: bool,
     counts: [Vec<(Bytes, usize)>; 3],
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures_lite::future::zip;
 use trilith_redis::command::{Reply, pattern, subcommand};
-use trilith_session::Cause;
+use trilith_session::Precheck;
 use trilith_session::access::{Identity, UserEdit};
 use trilith_store::sorted::sort_cold;
 
@@ -260,7 +260,7 @@ pub fn apply_settings<H: Host>(shared: &Shared<H>) {
     H::apply_settings(shared);
     drop(copying);
     let notes_all = shared.live.get(Setting::SlowLogLogSlowerThan) == 0;
-    shared.hub.attention.set(Cause::SlowLog, notes_all);
+    shared.hub.prechecks.set(Precheck::SlowLog, notes_all);
 }
 
 /// Changes the memory budget at run time. Resizing the hash table, or growing memtables beyond their startup size,

@@ -25,8 +25,8 @@ use trilith_cluster::ring::driver::{CommandBatch, View};
 use trilith_redis::command::table::find;
 use trilith_redis::command::{Command, Flag, Protocol, Reply};
 use trilith_redis::resp::{ProtocolError, RequestLimits, RequestReader, Requests};
-use trilith_session::clients::{Entry, REST_AFTER_S};
-use trilith_session::{Cause, Client, CommandId};
+use trilith_session::clients::{BUFFER_RELEASE_IDLE_S, ClientEntry};
+use trilith_session::{Client, CommandId, Precheck};
 use trilith_store::Runtime as _;
 
 use super::fence::FENCED;
@@ -113,7 +113,12 @@ enum Slot<H: Host> {
 
 impl<H: Host> Connection<H> {
     /// For a client that has just connected.
-    pub fn new(stream: H::Stream, entry: Arc<Entry>, host: H, shared: Arc<Shared<H>>) -> Self {
+    pub fn new(
+        stream: H::Stream,
+        entry: Arc<ClientEntry>,
+        host: H,
+        shared: Arc<Shared<H>>,
+    ) -> Self {
         Self {
             client: Client::new(&shared.hub, Arc::clone(&entry), host.mode()),
             batch: host.new_batch(),
@@ -164,7 +169,7 @@ impl<H: Host> Connection<H> {
             while !self.closing && requests.next_into(&mut words) {
                 self.request = requests.consumed() - 1;
                 self.prefetch(&requests);
-                if self.shared.hub.attention.is_for(Cause::SlowLog) {
+                if self.shared.hub.prechecks.contains(Precheck::SlowLog) {
                     self.take_timed(&mut words).await?;
                 } else {
                     self.take(&mut words).await?;
@@ -182,7 +187,7 @@ impl<H: Host> Connection<H> {
             // Let go of the input, so that its room can be used again.
             requests.clear();
             self.close_on_protocol_error();
-            if !self.client.may_stay() {
+            if !self.client.may_stay_open() {
                 return Ok(());
             }
             self.client.deliver(&mut self.wire.out);
@@ -193,7 +198,7 @@ impl<H: Host> Connection<H> {
             }
             self.wire.send().await?;
             self.count(commands);
-            if self.client.entry.outbox.is_cut() || self.shared.is_stopping() {
+            if self.client.entry.outbox.is_closed() || self.shared.is_stopping() {
                 return Ok(());
             }
             if more || std::mem::take(&mut self.wire.unread) {
@@ -266,7 +271,7 @@ impl<H: Host> Connection<H> {
     async fn wait(&mut self) -> io::Result<()> {
         let wanted = self.reader.bytes_needed(self.wire.input.len());
         let idle_s = self.client.entry.idle_s(self.shared.hub.clients.now_s());
-        let rests = idle_s >= REST_AFTER_S && self.wire.input.is_empty();
+        let rests = idle_s >= BUFFER_RELEASE_IDLE_S && self.wire.input.is_empty();
         if rests {
             self.wire.rest();
         }
@@ -285,7 +290,7 @@ impl<H: Host> Connection<H> {
     }
 
     fn count(&mut self, commands: u64) {
-        (self.client.entry).count(commands, self.wire.bytes_in, self.wire.bytes_out);
+        (self.client.entry).add_to_totals(commands, self.wire.bytes_in, self.wire.bytes_out);
         let counters = &self.shared.counters;
         counters.commands.fetch_add(commands, Relaxed);
         let wire = &mut self.wire;

@@ -49,7 +49,7 @@ pub fn data_limit(bytes: u64, policy: EvictionPolicy, archive: &ArchiveOptions) 
 #[cold]
 pub fn adds_data(spec: &Spec, words: &[Bytes], client: &Client) -> bool {
     if spec.name == "exec" {
-        return client.has_queued_growth();
+        return client.has_queued_deny_oom();
     }
     spec.accepts(words.len())
         && subcommand(words)

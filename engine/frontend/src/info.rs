@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use trilith_cluster::ring::Mode;
-use trilith_session::pubsub::Topic;
+use trilith_session::pubsub::SubscriptionKind;
 
 use crate::Host;
 use crate::live::Setting;
@@ -296,9 +296,12 @@ fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> Lines {
         ("slowlog_commands_time_ms_sum", format!("{sum_ms:.2}")),
     ];
     lines.extend(numbers([
-        ("pubsub_channels", channels.count(Topic::Channel)),
-        ("pubsub_patterns", channels.count(Topic::Pattern)),
-        ("pubsubshard_channels", channels.count(Topic::ShardChannel)),
+        ("pubsub_channels", channels.count(SubscriptionKind::Channel)),
+        ("pubsub_patterns", channels.count(SubscriptionKind::Pattern)),
+        (
+            "pubsubshard_channels",
+            channels.count(SubscriptionKind::ShardChannel),
+        ),
         ("tracking_total_keys", tracked.keys()),
         ("tracking_total_items", tracked.items()),
         ("tracking_total_prefixes", tracked.prefixes()),

@@ -59,7 +59,9 @@ pub async fn follow<H: Host>(host: H, shared: Arc<Shared<H>>) {
 fn close_connections<H: Host>(shared: &Shared<H>) {
     let mut clients = shared.hub.clients.all();
     // Operators need this very node, to see what is wrong and to recover it.
-    clients.retain(|entry| !entry.command().starts_with("ring|") && !entry.outbox.is_cut());
+    clients.retain(|entry| {
+        !entry.last_command_name().starts_with("ring|") && !entry.outbox.is_closed()
+    });
     if !clients.is_empty() {
         tracing::warn!(
             clients = clients.len(),
@@ -67,6 +69,6 @@ fn close_connections<H: Host>(shared: &Shared<H>) {
         );
     }
     for entry in clients {
-        entry.outbox.cut();
+        entry.outbox.close();
     }
 }

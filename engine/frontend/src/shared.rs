@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use trilith_redis::command::Reply;
 use trilith_session::Hub;
-use trilith_session::clients::{Entry, Loss, Origin};
+use trilith_session::clients::{ClientEntry, MessageLoss, Origin};
 use trilith_session::pubsub::KeyEvents;
 use trilith_store::fifo_lock::FifoLock;
 
@@ -182,7 +182,7 @@ impl<H: Platform> Shared<H> {
         if !is_protected || address.to_canonical().is_loopback() {
             return None;
         }
-        match self.hub.access.are_known() {
+        match self.hub.access.is_loaded() {
             // A client that is let in now would stay when it turns out that there is no password.
             false => Some(STARTING),
             true => self.hub.access.is_open().then_some(DENIED),
@@ -194,9 +194,9 @@ impl<H: Platform> Shared<H> {
         let count = |loss| self.hub.clients.disconnections(loss);
         figures! {
             /// Clients disconnected because their unread output exceeded client-output-buffer-limit or pubsub-buffer-limit.
-            counter client_output_buffer_limit_disconnections = count(Loss::Overflow),
+            counter client_output_buffer_limit_disconnections = count(MessageLoss::Overflow),
             /// Subscribers disconnected because they would have missed messages from another node.
-            counter pubsub_gap_disconnections = count(Loss::Gap),
+            counter pubsub_gap_disconnections = count(MessageLoss::Gap),
         }
     }
 
@@ -270,7 +270,7 @@ impl<H: Platform> Shared<H> {
 #[derive(Debug)]
 pub struct Registration {
     /// The client.
-    pub entry: Arc<Entry>,
+    pub entry: Arc<ClientEntry>,
     hub: Arc<Hub>,
 }
 

@@ -3,44 +3,46 @@
 use super::stack::{Exit, Kind, Stack};
 
 impl Stack<'_> {
-    pub(super) fn bad_argument(&self, at: i32, why: &str) -> Exit {
+    pub(super) fn bad_argument(&self, index: i32, reason: &str) -> Exit {
         let (name, is_method) = self
             .frame(0)
             .map(|frame| (frame.name, frame.is_method))
             .unwrap_or_default();
         Exit::Message(format!(
-            "bad argument #{} to '{name}' ({why})",
-            at - i32::from(is_method)
+            "bad argument #{} to '{name}' ({reason})",
+            index - i32::from(is_method)
         ))
     }
 
-    pub(super) fn wrong_type(&self, at: i32, expected: &str) -> Exit {
+    pub(super) fn wrong_type(&self, index: i32, expected: &str) -> Exit {
         self.bad_argument(
-            at,
-            &format!("{expected} expected, got {}", self.type_name(at)),
+            index,
+            &format!("{expected} expected, got {}", self.type_name(index)),
         )
     }
 
-    pub(super) fn string_argument(&self, at: i32) -> Result<&[u8], Exit> {
-        self.bytes(at).ok_or_else(|| self.wrong_type(at, "string"))
+    pub(super) fn string_argument(&self, index: i32) -> Result<&[u8], Exit> {
+        self.bytes(index)
+            .ok_or_else(|| self.wrong_type(index, "string"))
     }
 
-    pub(super) fn number_argument(&self, at: i32) -> Result<f64, Exit> {
-        if self.kind(at) == Kind::String {
-            self.shared.work(self.length(at))?;
+    pub(super) fn number_argument(&self, index: i32) -> Result<f64, Exit> {
+        if self.kind(index) == Kind::String {
+            self.shared.charge_work(self.length(index))?;
         }
-        self.number(at).ok_or_else(|| self.wrong_type(at, "number"))
+        self.number(index)
+            .ok_or_else(|| self.wrong_type(index, "number"))
     }
 
-    /// An integer; the nearest one of 32 bits if it has more.
-    pub(super) fn integer_argument(&self, at: i32) -> Result<i32, Exit> {
-        Ok(self.number_argument(at)? as i32)
+    /// Reads an integer argument, saturating to 32 bits.
+    pub(super) fn integer_argument(&self, index: i32) -> Result<i32, Exit> {
+        Ok(self.number_argument(index)? as i32)
     }
 
-    pub(super) fn integer_or(&self, at: i32, default: i32) -> Result<i32, Exit> {
-        match self.kind(at) {
+    pub(super) fn integer_or(&self, index: i32, default: i32) -> Result<i32, Exit> {
+        match self.kind(index) {
             Kind::Nil => Ok(default),
-            _ => self.integer_argument(at),
+            _ => self.integer_argument(index),
         }
     }
 }

@@ -2,9 +2,10 @@
 
 use super::stack::{Exit, Stack};
 
-const GROWTH_BYTES_MIN: usize = 256;
+const MIN_GROWTH_BYTES: usize = 256;
 
-/// Its capacity counts against the run's memory limit until it is dropped, and appending checks the other limits.
+/// A string buffer whose capacity counts against the run's memory limit until it is dropped. Appending checks the other
+/// limits.
 pub(super) struct Buffer<'a> {
     stack: &'a Stack<'a>,
     bytes: Vec<u8>,
@@ -24,7 +25,7 @@ impl<'a> Buffer<'a> {
 
     pub(super) fn put(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), Exit> {
         let bytes = bytes.as_ref();
-        self.stack.shared.work(8 + bytes.len())?;
+        self.stack.shared.charge_work(8 + bytes.len())?;
         if self.bytes.capacity() - self.len() < bytes.len() {
             self.grow(bytes.len())?;
         }
@@ -35,14 +36,14 @@ impl<'a> Buffer<'a> {
     /// Grows by a quarter, because doubling would charge for much that is never used.
     fn grow(&mut self, needed: usize) -> Result<(), Exit> {
         let (budget, old) = (&self.stack.shared.budget, self.bytes.capacity());
-        let room = needed + GROWTH_BYTES_MIN.max(self.len() / 4);
-        budget.afford(self.len() + room - old)?;
-        self.bytes.reserve_exact(room);
-        budget.held(old, self.bytes.capacity());
+        let additional = needed + MIN_GROWTH_BYTES.max(self.len() / 4);
+        budget.check_memory(self.len() + additional - old)?;
+        self.bytes.reserve_exact(additional);
+        budget.record_resize(old, self.bytes.capacity());
         Ok(())
     }
 
-    /// Pushes the string.
+    /// Pushes the string onto the Lua stack.
     pub(super) fn finish(self) -> Result<(), Exit> {
         self.stack.push_string(&self.bytes)
     }
@@ -50,6 +51,9 @@ impl<'a> Buffer<'a> {
 
 impl Drop for Buffer<'_> {
     fn drop(&mut self) {
-        self.stack.shared.budget.held(self.bytes.capacity(), 0);
+        self.stack
+            .shared
+            .budget
+            .record_resize(self.bytes.capacity(), 0);
     }
 }

@@ -1,4 +1,4 @@
-//! The clocks that time limits and `os.clock` read.
+//! Clocks for the time limits and `os.clock`.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ pub fn set_clock(clock: fn() -> Duration) {
     HOST_CLOCK.get_or_init(|| clock);
 }
 
-/// The time since an arbitrary moment.
+/// Returns the monotonic time since an arbitrary epoch.
 #[cfg(target_os = "unknown")]
 pub(super) fn now() -> Duration {
     HOST_CLOCK.get().expect("the host has called `set_clock`")()
 }
 
-/// The time since an arbitrary moment.
+/// Returns the monotonic time since an arbitrary epoch.
 #[cfg(not(target_os = "unknown"))]
 pub(super) fn now() -> Duration {
     use std::{sync::LazyLock, time::Instant};
@@ -27,7 +27,7 @@ pub(super) fn now() -> Duration {
     FIRST_CALL.elapsed()
 }
 
-/// The processor time that this thread has used, where the system reports it.
+/// Returns the CPU time of the current thread, if the platform reports it.
 pub(super) fn thread_time() -> Option<Duration> {
     #[cfg(unix)]
     {

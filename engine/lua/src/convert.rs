@@ -1,22 +1,22 @@
-//! Replies as Lua values, and Lua values as replies, by the rules of Redis.
+//! Conversion between RESP replies and Lua values, following Redis's rules.
 
 use bytes::Bytes;
 use trilith_redis::command::{Protocol, Reply};
 use trilith_redis::double;
 
-use super::Stopped;
+use super::StopReason;
 use super::stack::{Exit, Kind, Stack, before_nul};
 
-/// The deepest nesting of a script's result. Replies are encoded and dropped recursively.
-const DEPTH_MAX: usize = 128;
-/// The slots that one level of nesting needs.
-const SLOTS: i32 = 8;
-/// The work of pushing one element of a reply, besides its bytes.
+/// Maximum nesting depth of a script's result, because replies are encoded and dropped recursively.
+const MAX_DEPTH: usize = 128;
+/// Lua stack slots needed for each level of nesting.
+const SLOTS_PER_LEVEL: i32 = 8;
+/// Work units charged for each element of a reply, in addition to its bytes.
 const ELEMENT_WORK: usize = 16;
-/// How many copies of a status or an error exist at a time while a reply is made of it.
+/// Peak number of copies of a status or error string during its conversion to a reply.
 const TEXT_COPIES: usize = 4;
 
-/// Pushes a list of strings. It is incomplete if they are over the limits, and the run then does not start.
+/// Pushes an array of strings. If a limit is exceeded, the array is left incomplete and the script does not start.
 pub(super) fn push_strings(stack: &Stack<'_>, strings: &[Bytes]) {
     stack.push_table(strings.len(), 0);
     for (index, string) in (1..).zip(strings) {
@@ -27,8 +27,8 @@ pub(super) fn push_strings(stack: &Stack<'_>, strings: &[Bytes]) {
     }
 }
 
-/// Replaces the top value by `{ [name] = value }`.
-pub(super) fn wrap(stack: &Stack<'_>, name: &str) {
+/// Replaces the value on top of the stack with `{ [name] = value }`.
+pub(super) fn wrap_in_table(stack: &Stack<'_>, name: &str) {
     stack.push_table(0, 1);
     stack.insert(-2);
     stack.set_field(-2, name);
@@ -37,13 +37,13 @@ pub(super) fn wrap(stack: &Stack<'_>, name: &str) {
 /// Pushes `{ [name] = text }`.
 pub(super) fn push_wrapped(stack: &Stack<'_>, name: &str, text: impl AsRef<[u8]>) {
     stack.push_bytes(text);
-    wrap(stack, name);
+    wrap_in_table(stack, name);
 }
 
-/// Pushes a reply as a client of `protocol` would get it.
+/// Converts a reply to a Lua value, as a client of `protocol` would receive it, and pushes the value.
 pub(super) fn push_reply(stack: &Stack<'_>, reply: &Reply, protocol: Protocol) -> Result<(), Exit> {
     use Protocol::{Resp2, Resp3};
-    stack.shared.work(ELEMENT_WORK)?;
+    stack.shared.charge_work(ELEMENT_WORK)?;
     let push = |reply: &Reply| push_reply(stack, reply, protocol);
     match (reply, protocol) {
         (Reply::Simple(text), _) => push_wrapped(stack, "ok", &**text),
@@ -59,7 +59,7 @@ pub(super) fn push_reply(stack: &Stack<'_>, reply: &Reply, protocol: Protocol) -
         (Reply::BigNumber(digits), Resp3) => push_wrapped(stack, "big_number", digits),
         (Reply::Double(text), Resp3) => {
             stack.push_number(double::parse(text).unwrap_or(f64::NAN));
-            wrap(stack, "double");
+            wrap_in_table(stack, "double");
         }
         (Reply::Verbatim(text), _) => push_verbatim(stack, b"txt", text.as_bytes(), protocol)?,
         (Reply::Formatted(text), _) => {
@@ -108,7 +108,7 @@ fn push_list<T>(
     push: impl Fn(T) -> Result<(), Exit>,
 ) -> Result<(), Exit> {
     let items = items.into_iter();
-    stack.reserve(SLOTS)?;
+    stack.reserve(SLOTS_PER_LEVEL)?;
     stack.push_table(items.size_hint().0, 0);
     for (index, item) in (1..).zip(items) {
         push(item)?;
@@ -122,14 +122,14 @@ fn push_map(
     name: &str,
     pairs: &mut dyn Iterator<Item = (&Reply, &Reply)>,
 ) -> Result<(), Exit> {
-    stack.reserve(SLOTS)?;
+    stack.reserve(SLOTS_PER_LEVEL)?;
     stack.push_table(0, 0);
     for (key, value) in pairs {
         push_reply(stack, key, Protocol::Resp3)?;
         push_reply(stack, value, Protocol::Resp3)?;
         stack.set(-3);
     }
-    wrap(stack, name);
+    wrap_in_table(stack, name);
     Ok(())
 }
 
@@ -141,42 +141,47 @@ fn push_verbatim(
 ) -> Result<(), Exit> {
     stack.push_string(text)?;
     if protocol == Protocol::Resp3 {
-        wrap(stack, "string");
+        wrap_in_table(stack, "string");
         stack.push_bytes(format);
         stack.set_field(-2, "format");
-        wrap(stack, "verbatim_string");
+        wrap_in_table(stack, "verbatim_string");
     }
     Ok(())
 }
 
-/// Checks that the run has room for `bytes` as UTF-8, in which an invalid byte takes three, besides `held_bytes`.
-pub(super) fn afford_text(
+/// Checks that `bytes`, converted to UTF-8, fit in the memory limit along with `extra_bytes`. An invalid byte expands to
+/// three.
+pub(super) fn check_text_memory(
     stack: &Stack<'_>,
     bytes: &[u8],
-    held_bytes: usize,
-) -> Result<(), Stopped> {
+    extra_bytes: usize,
+) -> Result<(), StopReason> {
     let invalid = bytes
         .utf8_chunks()
         .filter(|chunk| !chunk.invalid().is_empty());
-    let copies = (bytes.len() + 2 * invalid.count()).saturating_mul(TEXT_COPIES);
-    stack.shared.work(bytes.len())?;
+    let peak_bytes = (bytes.len() + 2 * invalid.count()).saturating_mul(TEXT_COPIES);
+    stack.shared.charge_work(bytes.len())?;
     stack
         .shared
         .budget
-        .afford(copies.saturating_add(held_bytes))
+        .check_memory(peak_bytes.saturating_add(extra_bytes))
 }
 
-/// The text of a status or an error, which ends at a NUL as it does in Redis. See [`afford_text`].
-pub(super) fn line(stack: &Stack<'_>, text: &[u8], held_bytes: usize) -> Result<String, Stopped> {
+/// Decodes a status or error string, truncating it at the first NUL as Redis does. See [`check_text_memory`].
+pub(super) fn status_text(
+    stack: &Stack<'_>,
+    text: &[u8],
+    extra_bytes: usize,
+) -> Result<String, StopReason> {
     let text = before_nul(text);
-    afford_text(stack, text, held_bytes)?;
+    check_text_memory(stack, text, extra_bytes)?;
     Ok(String::from_utf8_lossy(text).into_owned())
 }
 
-/// Pops a script's result. No metamethod runs.
+/// Pops a script's result and converts it to a reply, without invoking metamethods.
 pub(super) fn pop_reply(stack: &Stack<'_>) -> Result<Reply, Exit> {
     let protocol = stack.shared.session.borrow().protocol;
-    Reader {
+    ReplyBuilder {
         stack,
         protocol,
         bytes: 0,
@@ -184,29 +189,29 @@ pub(super) fn pop_reply(stack: &Stack<'_>) -> Result<Reply, Exit> {
     .pop(0)
 }
 
-struct Reader<'a> {
+struct ReplyBuilder<'a> {
     stack: &'a Stack<'a>,
     protocol: Protocol,
-    /// The size of the reply so far. A small value can refer to one table or string any number of times.
+    /// Size of the reply so far. It can far exceed the Lua value, which may refer to one table or string many times.
     bytes: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ReplyBuilder<'a> {
     fn charge(&mut self, bytes: usize) -> Result<(), Exit> {
         self.bytes += bytes;
-        self.stack.shared.work(bytes)?;
-        Ok(self.stack.shared.budget.afford(self.bytes)?)
+        self.stack.shared.charge_work(bytes)?;
+        Ok(self.stack.shared.budget.check_memory(self.bytes)?)
     }
 
-    fn string(&mut self, at: i32) -> Result<&'a [u8], Exit> {
+    fn read_string(&mut self, at: i32) -> Result<&'a [u8], Exit> {
         let string = self.stack.bytes(at).unwrap_or_default();
         self.charge(string.len()).map(|()| string)
     }
 
-    /// The string on top, as a [`line`].
-    fn line(&mut self) -> Result<String, Exit> {
+    /// Reads the string on top of the stack with [`status_text`].
+    fn read_status_text(&mut self) -> Result<String, Exit> {
         let text = self.stack.bytes(-1).unwrap_or_default();
-        let text = line(self.stack, text, self.bytes)?;
+        let text = status_text(self.stack, text, self.bytes)?;
         self.charge(text.capacity()).map(|()| text)
     }
 
@@ -214,16 +219,16 @@ impl<'a> Reader<'a> {
         let (stack, at) = (self.stack, self.stack.top());
         self.charge(2 * size_of::<Reply>())?;
         let reply = match stack.kind(at) {
-            Kind::String => Reply::Bulk(Bytes::copy_from_slice(self.string(at)?)),
+            Kind::String => Reply::Bulk(Bytes::copy_from_slice(self.read_string(at)?)),
             Kind::Number => Reply::Int(truncate(stack.number(at).unwrap_or_default())),
             Kind::Boolean if self.protocol == Protocol::Resp3 => Reply::Bool(stack.is_true(at)),
             Kind::Boolean if stack.is_true(at) => Reply::Int(1),
-            Kind::Table if depth == DEPTH_MAX => Reply::error("ERR reached lua stack limit"),
+            Kind::Table if depth == MAX_DEPTH => Reply::error("ERR reached lua stack limit"),
             Kind::Table => {
-                stack.reserve(SLOTS)?;
-                match self.scalar(at)? {
+                stack.reserve(SLOTS_PER_LEVEL)?;
+                match self.read_scalar(at)? {
                     Some(reply) => reply,
-                    None => self.aggregate(at, depth + 1)?,
+                    None => self.read_aggregate(at, depth + 1)?,
                 }
             }
             _ => Reply::Null,
@@ -232,45 +237,45 @@ impl<'a> Reader<'a> {
         Ok(reply)
     }
 
-    /// Whether `table` has a field of this type. Leaves the field just above the table.
-    fn has(&self, table: i32, name: &str, kind: Kind) -> bool {
+    /// Whether `table` has a field with this name and type. Leaves the field on the stack, just above the table.
+    fn has_field(&self, table: i32, name: &str, kind: Kind) -> bool {
         self.stack.set_top(table);
         self.stack.get_field(table, name) == kind
     }
 
-    /// The reply for a table that stands for a single value.
-    fn scalar(&mut self, table: i32) -> Result<Option<Reply>, Exit> {
+    /// Converts a table that wraps a single value, such as `{err = ...}`. Returns `None` for other tables.
+    fn read_scalar(&mut self, table: i32) -> Result<Option<Reply>, Exit> {
         let stack = self.stack;
-        Ok(Some(if self.has(table, "err", Kind::String) {
+        Ok(Some(if self.has_field(table, "err", Kind::String) {
             Reply::Error(
-                self.line()?
+                self.read_status_text()?
                     .trim_end_matches(['\r', '\n'])
                     .to_owned()
                     .into(),
             )
-        } else if self.has(table, "ok", Kind::String) {
-            Reply::Simple(self.line()?.into())
-        } else if self.has(table, "double", Kind::Number) {
+        } else if self.has_field(table, "ok", Kind::String) {
+            Reply::Simple(self.read_status_text()?.into())
+        } else if self.has_field(table, "double", Kind::Number) {
             Reply::Double(double::text(stack.number(-1).unwrap_or_default()))
-        } else if self.has(table, "big_number", Kind::String) {
-            Reply::BigNumber(self.line()?.replace(['\r', '\n'], " ").into())
-        } else if self.has(table, "verbatim_string", Kind::Table)
+        } else if self.has_field(table, "big_number", Kind::String) {
+            Reply::BigNumber(self.read_status_text()?.replace(['\r', '\n'], " ").into())
+        } else if self.has_field(table, "verbatim_string", Kind::Table)
             && stack.get_field(-1, "format") == Kind::String
             && stack.get_field(-2, "string") == Kind::String
         {
-            let format = before_nul(self.string(-2)?);
+            let format = before_nul(self.read_string(-2)?);
             let format = [&format[..format.len().min(3)], b"   "].concat();
-            Reply::Formatted([&format[..3], b":", self.string(-1)?].concat().into())
+            Reply::Formatted([&format[..3], b":", self.read_string(-1)?].concat().into())
         } else {
             return Ok(None);
         }))
     }
 
-    fn aggregate(&mut self, table: i32, depth: usize) -> Result<Reply, Exit> {
+    fn read_aggregate(&mut self, table: i32, depth: usize) -> Result<Reply, Exit> {
         let stack = self.stack;
-        // A vector begins with room for four items.
+        // A `Vec` first allocates capacity for four items.
         self.charge(4 * size_of::<(Reply, Reply)>())?;
-        if self.has(table, "map", Kind::Table) {
+        if self.has_field(table, "map", Kind::Table) {
             let mut pairs = Vec::new();
             stack.for_each(-1, || {
                 let value = self.pop(depth)?;
@@ -279,7 +284,7 @@ impl<'a> Reader<'a> {
             return Ok(Reply::Map(pairs));
         }
         let mut items = Vec::new();
-        if self.has(table, "set", Kind::Table) {
+        if self.has_field(table, "set", Kind::Table) {
             stack.for_each(-1, || {
                 stack.pop(1);
                 self.pop(depth).map(|key| items.push(key))
@@ -293,7 +298,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A number without its fraction. What does not fit is the lowest integer, as in Redis on x86-64.
+/// Truncates a number to an integer. Out-of-range values become `i64::MIN`, as in Redis on x86-64.
 fn truncate(number: f64) -> i64 {
     if number < i64::MAX as f64 {
         number as i64

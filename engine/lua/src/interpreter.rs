@@ -1,4 +1,4 @@
-//! Owns a Lua state, and ties it to the limits with an allocator and a hook.
+//! Owns a Lua state, and enforces the limits through a custom allocator and an instruction count hook.
 
 use std::alloc::{self, Layout};
 use std::cell::{Cell, RefCell};
@@ -12,24 +12,24 @@ use mlua_sys as ffi;
 use super::limits::Budget;
 use super::stack::Stack;
 use super::vm::Session;
-use super::{Host, Limits, Stopped};
+use super::{Host, Limits, StopReason};
 
-/// A stopped run is still given blocks of up to this size, and may double one. `coroutine.resume` grows the stack of a
-/// suspended coroutine that way, outside any protected call, where an error would end the process.
+/// A stopped script may still allocate blocks of up to this size, or double a block. `coroutine.resume` grows a suspended
+/// coroutine's stack outside any protected call, where an error would terminate the process.
 const GRACE_BYTES: usize = 256 << 10;
 
-/// Enough for every type that Lua stores.
+/// Sufficient for every type that Lua stores.
 const BLOCK_ALIGNMENT: usize = 8;
 
-/// What the allocator, the hook and native functions share. Lua holds it as its allocator's user data.
+/// State shared by the allocator, the hook and native functions. Lua stores it as the allocator's user data.
 pub(super) struct Shared {
     pub(super) budget: Budget,
     pub(super) session: RefCell<Session>,
     /// Whether Lua code is running, as opposed to a native function. Only then may an allocation fail.
     pub(super) is_in_lua: Cell<bool>,
-    /// The coroutine that is running, or the main thread. Null while the state is created.
+    /// The running coroutine, or the main thread. Null while the Lua state is being created.
     pub(super) thread: Cell<*mut ffi::lua_State>,
-    /// Both are set only within [`Interpreter::enter`], which borrows them.
+    /// `host` and `kill` are set only during [`Interpreter::enter`], which borrows them.
     host: Cell<Option<NonNull<dyn Host>>>,
     kill: Cell<Option<NonNull<AtomicBool>>>,
 }
@@ -42,18 +42,18 @@ impl Shared {
             .is_some_and(|flag| unsafe { flag.as_ref() }.load(Relaxed))
     }
 
-    /// `None` if the run has no host.
+    /// Calls `call` with the host and updates the host's memory usage. Returns `None` if the run has no host.
     pub(super) fn with_host<T>(&self, call: impl FnOnce(&mut dyn Host) -> T) -> Option<T> {
         let mut host = self.host.take()?;
         // SAFETY: the pointer is set only while `enter` borrows the host, and is out of its cell while it is used.
         let borrowed = unsafe { host.as_mut() };
         let result = call(borrowed);
-        self.budget.held_by_host(borrowed.held_bytes());
+        self.budget.set_host_bytes(borrowed.held_bytes());
         self.host.set(Some(host));
         Some(result)
     }
 
-    /// Sets when the running thread next calls the hook.
+    /// Installs the instruction count hook on the running Lua thread, with the current interval.
     pub(super) fn arm_hook(&self) {
         let (thread, count) = (self.thread.get(), self.budget.hook_instructions());
         if !thread.is_null() {
@@ -80,11 +80,11 @@ impl Interpreter {
             host: Cell::new(None),
             kill: Cell::new(None),
         });
-        // SAFETY: `drop` closes the state before `shared` goes. Outside a run no allocation fails, so the state exists
-        // and opening the libraries raises no error.
+        // SAFETY: `drop` closes the state before `shared` is dropped. Allocations cannot fail outside a run, so the state
+        // is non-null and opening the libraries raises no error.
         let main = unsafe {
             let main = ffi::lua_newstate(allocate, Rc::as_ptr(&shared).cast_mut().cast());
-            ffi::lua_atpanic(main, unprotected_error);
+            ffi::lua_atpanic(main, on_unprotected_error);
             for open in [
                 ffi::luaopen_base,
                 ffi::luaopen_string,
@@ -100,25 +100,25 @@ impl Interpreter {
         Self { shared, main }
     }
 
-    /// Runs `body` on the main thread within `limits`. Its result does not count if the run was stopped.
+    /// Runs `body` on the main Lua thread under `limits`. Its result is discarded if the run was stopped.
     pub(super) fn enter<T>(
         &mut self,
         host: Option<&mut dyn Host>,
         limits: &Limits<'_>,
         body: impl FnOnce(&Stack<'_>) -> T,
-    ) -> Result<T, Stopped> {
-        struct Leave<'a>(&'a Shared);
-        impl Drop for Leave<'_> {
+    ) -> Result<T, StopReason> {
+        struct ResetGuard<'a>(&'a Shared);
+        impl Drop for ResetGuard<'_> {
             fn drop(&mut self) {
                 self.0.host.set(None);
                 self.0.kill.set(None);
-                self.0.budget.held_by_host(0);
+                self.0.budget.set_host_bytes(0);
             }
         }
 
         let shared = &*self.shared;
-        let _leave = Leave(shared);
-        // SAFETY: this only erases the lifetime, and `Leave` removes the pointer before the borrow ends.
+        let _guard = ResetGuard(shared);
+        // SAFETY: this only erases the lifetime, and `ResetGuard` clears the pointer before the borrow ends.
         shared.host.set(
             host.map(|host| unsafe {
                 std::mem::transmute::<&mut dyn Host, NonNull<dyn Host>>(host)
@@ -127,8 +127,8 @@ impl Interpreter {
         shared.kill.set(limits.kill.map(NonNull::from));
         shared.budget.begin(limits);
         shared.arm_hook();
-        // SAFETY: the state is this interpreter's, and nothing runs on it.
-        let stack = unsafe { Stack::of(self.main) };
+        // SAFETY: this interpreter owns the state, and no code is running on it.
+        let stack = unsafe { Stack::from_raw(self.main) };
         let top = stack.top();
         let result = body(&stack);
         stack.set_top(top);
@@ -147,57 +147,58 @@ impl Drop for Interpreter {
 unsafe extern "C" fn allocate(
     data: *mut c_void,
     block: *mut c_void,
-    old: usize,
-    new: usize,
+    old_size: usize,
+    new_size: usize,
 ) -> *mut c_void {
     // SAFETY: `Interpreter::new` registered this function with a `Shared` that outlives the registration.
     let shared = unsafe { &*data.cast::<Shared>() };
     let budget = &shared.budget;
-    let is_largest = budget.record_block(new);
-    let has_stopped = new > old
+    let is_largest = budget.record_block(new_size);
+    let is_stopped = new_size > old_size
         && shared
-            .work(new - old)
-            .and(budget.afford(new - old))
+            .charge_work(new_size - old_size)
+            .and(budget.check_memory(new_size - old_size))
             .is_err();
-    if has_stopped || is_largest {
+    if is_stopped || is_largest {
         shared.arm_hook();
     }
-    if has_stopped && shared.is_in_lua.get() && new - old > old + GRACE_BYTES {
+    if is_stopped && shared.is_in_lua.get() && new_size - old_size > old_size + GRACE_BYTES {
         return ptr::null_mut();
     }
-    budget.held(old, new);
-    // SAFETY: Lua passes a block that it got here, with its size, or null and 0.
-    unsafe { resize(block.cast(), old, new).cast() }
+    budget.record_resize(old_size, new_size);
+    // SAFETY: Lua passes either a block from this allocator with its size, or null and 0.
+    unsafe { resize(block.cast(), old_size, new_size).cast() }
 }
 
-/// Allocates, resizes or frees a block. As elsewhere in Rust, the process aborts if the system has no memory.
+/// Allocates, resizes or frees a block. As elsewhere in Rust, the process aborts if the system is out of memory.
 ///
 /// # Safety
-/// `block` is null, or a block of `old` bytes from this function.
-unsafe fn resize(block: *mut u8, old: usize, new: usize) -> *mut u8 {
+/// `block` must be null, or a block of `old_size` bytes returned by this function.
+unsafe fn resize(block: *mut u8, old_size: usize, new_size: usize) -> *mut u8 {
     let layout = |bytes| {
-        Layout::from_size_align(bytes, BLOCK_ALIGNMENT).expect("the limits keep blocks far smaller")
+        Layout::from_size_align(bytes, BLOCK_ALIGNMENT)
+            .expect("the memory limit bounds the block size")
     };
-    // SAFETY: the caller's promise. No size that reaches the allocator is zero.
+    // SAFETY: guaranteed by the caller. The global allocator is never called with a size of zero.
     let resized = unsafe {
-        match (block.is_null(), new) {
+        match (block.is_null(), new_size) {
             (true, 0) => return ptr::null_mut(),
             (false, 0) => {
-                alloc::dealloc(block, layout(old));
+                alloc::dealloc(block, layout(old_size));
                 return ptr::null_mut();
             }
-            (true, _) => alloc::alloc(layout(new)),
-            (false, _) => alloc::realloc(block, layout(old), layout(new).size()),
+            (true, _) => alloc::alloc(layout(new_size)),
+            (false, _) => alloc::realloc(block, layout(old_size), layout(new_size).size()),
         }
     };
     if resized.is_null() {
-        alloc::handle_alloc_error(layout(new));
+        alloc::handle_alloc_error(layout(new_size));
     }
     resized
 }
 
-/// Lua would exit without a message.
-extern "C-unwind" fn unprotected_error(_: *mut ffi::lua_State) -> c_int {
+/// Lua's panic handler: logs and aborts. Without it, Lua would exit silently.
+extern "C-unwind" fn on_unprotected_error(_: *mut ffi::lua_State) -> c_int {
     tracing::error!(
         "aborting: Lua raised an error outside a protected call; please report this bug"
     );
@@ -205,10 +206,11 @@ extern "C-unwind" fn unprotected_error(_: *mut ffi::lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn hook(state: *mut ffi::lua_State, _: *mut ffi::lua_Debug) {
-    // SAFETY: only an interpreter's threads have this hook. A hook may raise errors, and this frame owns nothing.
+    // SAFETY: this hook is installed only on an interpreter's threads. Hooks may raise errors, and this frame has nothing
+    // to drop.
     unsafe {
-        let stack = Stack::of(state);
-        if stack.shared.check().is_err() {
+        let stack = Stack::from_raw(state);
+        if stack.shared.check_limits().is_err() {
             stack.shared.arm_hook();
             stack.push_nil();
             ffi::lua_error(state);

@@ -1,30 +1,31 @@
-//! A library of functions, as FUNCTION LOAD takes it.
+//! Function libraries, as loaded by `FUNCTION LOAD`.
 //!
-//! Each VM runs the library's code for itself. Its local variables therefore are not state that lasts between calls.
+//! Each VM runs the library's code separately, so the library's local variables cannot be relied on to persist between
+//! calls.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use trilith_redis::command::Reply;
 
-use super::convert::{afford_text, push_strings};
+use super::convert::{check_text_memory, push_strings};
 use super::redis::raise;
 use super::stack::{Exit, Kind, Stack, excerpt};
-use super::vm::{self, ChunkId, Kept};
-use super::{Flags, Host, Limits, Stopped, refusal, shebang};
+use super::vm::{self, ChunkId, RegistrySlot};
+use super::{Flags, Host, Limits, StopReason, error_reply, shebang};
 
-/// A function that a library has registered.
+/// A function registered by a library.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Function {
-    /// Its name for FCALL.
+    /// The name used in `FCALL`.
     pub name: String,
-    /// What FUNCTION LIST says about it.
+    /// The description shown by `FUNCTION LIST`.
     pub description: Option<Bytes>,
-    /// What it declares about itself.
+    /// The flags declared at registration.
     pub flags: Flags,
 }
 
-/// A library that loads.
+/// A function library that has loaded successfully.
 #[derive(Debug)]
 pub struct Library {
     id: ChunkId,
@@ -33,35 +34,35 @@ pub struct Library {
     functions: Vec<Function>,
 }
 
-/// What the library that is loading has registered so far.
+/// The functions registered so far by the library being loaded.
 #[derive(Default)]
 pub(super) struct Registrations {
-    /// What they count against the memory limit.
+    /// Bytes charged to the memory limit.
     bytes: usize,
     functions: Vec<Function>,
-    /// In lower case, as FCALL ignores case.
+    /// Function names in lower case, because `FCALL` is case-insensitive.
     names: BTreeSet<String>,
 }
 
 impl Library {
-    /// Runs a library's code to learn its functions. Takes up to half a second of processor time.
+    /// Runs a library's code to collect its functions. Uses up to half a second of CPU time.
     ///
     /// # Errors
-    /// The reply for a wrong shebang, an error in the code, or a library without functions.
+    /// Returns the error reply for an invalid shebang, an error in the code, or a library without functions.
     pub fn load(code: &[u8]) -> Result<Self, Reply> {
         let (id, name) = (ChunkId::new(), shebang::library_name(code)?);
         let mut functions = Vec::new();
-        let outcome = vm::enter(None, &Limits::loading(), |stack| {
+        let outcome = vm::enter(None, &Limits::for_loading(), |stack| {
             id.push(stack, || {
                 register_all(stack, code).map(|registered| functions = registered)
             })
         });
         outcome.map_err(|reason| match reason {
-            Stopped::Memory => refusal("Error registering functions: ERR not enough memory"),
-            _ => refusal("Error registering functions: ERR FUNCTION LOAD timeout"),
+            StopReason::Memory => error_reply("Error registering functions: ERR not enough memory"),
+            _ => error_reply("Error registering functions: ERR FUNCTION LOAD timeout"),
         })??;
         if functions.is_empty() {
-            return Err(refusal("No functions registered"));
+            return Err(error_reply("No functions registered"));
         }
         Ok(Self {
             id,
@@ -71,25 +72,25 @@ impl Library {
         })
     }
 
-    /// The name in its shebang.
+    /// The library name declared in the shebang.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its text.
+    /// The source code, including the shebang.
     pub fn code(&self) -> &Bytes {
         &self.code
     }
 
-    /// Its functions, in the order of their registration.
+    /// The library's functions, in registration order.
     pub fn functions(&self) -> &[Function] {
         &self.functions
     }
 
-    /// Runs the function with this index in [`Self::functions`], as [`Program::run`](super::Program::run).
+    /// Runs the function at this index of [`Self::functions`], like [`Program::run`](super::Program::run).
     ///
     /// # Errors
-    /// The host or a limit ended it.
+    /// Fails if the host or a limit stopped the function.
     pub fn run(
         &self,
         function: usize,
@@ -97,12 +98,12 @@ impl Library {
         arguments: &[Bytes],
         host: &mut dyn Host,
         limits: &Limits<'_>,
-    ) -> Result<Reply, Stopped> {
+    ) -> Result<Reply, StopReason> {
         let (Ok(reply) | Err(reply)) = vm::enter(Some(host), limits, |stack| {
             let name = &self
                 .functions
                 .get(function)
-                .ok_or_else(|| refusal("Function not found"))?
+                .ok_or_else(|| error_reply("Function not found"))?
                 .name;
             self.id
                 .push(stack, || register_all(stack, &self.code).map(drop))?;
@@ -115,35 +116,35 @@ impl Library {
     }
 }
 
-/// Runs a library's code, and leaves a table of its functions by name on top.
+/// Runs a library's code, and pushes a table that maps function names to callbacks.
 fn register_all(stack: &Stack<'_>, code: &[u8]) -> Result<Vec<Function>, Reply> {
-    let show = |globals: Kept| {
-        Kept::GlobalsMetatable.push(stack);
+    let set_globals = |globals: RegistrySlot| {
+        RegistrySlot::GlobalsMetatable.push(stack);
         globals.push(stack);
         stack.set_field(-2, "__index");
         stack.pop(1);
     };
     vm::compile(stack, shebang::source(code), "@user_function", "function")?;
     stack.push_table(0, 0);
-    Kept::Callbacks.replace(stack);
+    RegistrySlot::Callbacks.replace(stack);
     stack.shared.session.borrow_mut().registrations = Some(Registrations::default());
-    show(Kept::LoadingGlobals);
+    set_globals(RegistrySlot::LoadingGlobals);
     let outcome = stack.call(0, 0, 0);
-    show(Kept::Globals);
+    set_globals(RegistrySlot::Globals);
     let registrations = stack.shared.session.borrow_mut().registrations.take();
     let registrations = registrations.unwrap_or_default();
-    stack.shared.budget.held(registrations.bytes, 0);
+    stack.shared.budget.record_resize(registrations.bytes, 0);
     outcome.map_err(|exit| {
-        refusal(format!(
+        error_reply(format!(
             "Error registering functions: {}",
             vm::error_text(stack, exit)
         ))
     })?;
-    Kept::Callbacks.push(stack);
+    RegistrySlot::Callbacks.push(stack);
     Ok(registrations.functions)
 }
 
-/// `redis.register_function(name, callback)`, or with one table of named arguments.
+/// Implements `redis.register_function(name, callback)`, and its form with a table of named arguments.
 pub(super) fn register_function(stack: &Stack<'_>) -> Result<i32, Exit> {
     let fail = |text| Err(raise(stack, text));
     let mut session = stack.shared.session.borrow_mut();
@@ -151,7 +152,7 @@ pub(super) fn register_function(stack: &Stack<'_>) -> Result<i32, Exit> {
         return fail("redis.register_function can only be called on FUNCTION LOAD command");
     };
     let function = match (stack.top(), stack.bytes(1)) {
-        (1, _) if stack.kind(1) == Kind::Table => named_arguments(stack)?,
+        (1, _) if stack.kind(1) == Kind::Table => read_named_arguments(stack)?,
         (1, _) => {
             return fail(
                 "calling redis.register_function with a single argument is only applicable to Lua table \
@@ -160,7 +161,7 @@ pub(super) fn register_function(stack: &Stack<'_>) -> Result<i32, Exit> {
         }
         (2, None) => return fail("first argument to redis.register_function must be a string"),
         (2, Some(name)) if stack.kind(2) == Kind::Function => Function {
-            name: function_name(stack, name)?,
+            name: decode_function_name(stack, name)?,
             ..Function::default()
         },
         (2, _) => return fail("second argument to redis.register_function must be a function"),
@@ -173,45 +174,45 @@ pub(super) fn register_function(stack: &Stack<'_>) -> Result<i32, Exit> {
     {
         return fail("Function already exists in the library");
     }
-    // The list of functions and the set of names are at least half full.
+    // Charge double, because the function list and the name set may be only half full.
     let bytes = 2 * (size_of::<Function>() + size_of::<String>() + function.name.len())
         + function.description.as_ref().map_or(0, Bytes::len);
     registrations.bytes += bytes;
-    stack.shared.budget.held(0, bytes);
-    Kept::Callbacks.push(stack);
+    stack.shared.budget.record_resize(0, bytes);
+    RegistrySlot::Callbacks.push(stack);
     stack.push_copy(2);
     stack.set_field(-2, &function.name);
     registrations.functions.push(function);
     Ok(0)
 }
 
-fn function_name(stack: &Stack<'_>, name: &[u8]) -> Result<String, Exit> {
-    afford_text(stack, name, 0)?;
+fn decode_function_name(stack: &Stack<'_>, name: &[u8]) -> Result<String, Exit> {
+    check_text_memory(stack, name, 0)?;
     Ok(String::from_utf8_lossy(name).into_owned())
 }
 
-/// Reads the table at 1, and puts the callback at 2.
-fn named_arguments(stack: &Stack<'_>) -> Result<Function, Exit> {
-    let wrong = |name, kind| {
+/// Parses the table of named arguments at stack index 1, and stores the callback at index 2.
+fn read_named_arguments(stack: &Stack<'_>) -> Result<Function, Exit> {
+    let type_error = |name, kind| {
         raise(
             stack,
             &format!("{name} argument given to redis.register_function must be a {kind}"),
         )
     };
-    let string = |name| stack.bytes(-1).ok_or_else(|| wrong(name, "string"));
+    let string = |name| stack.bytes(-1).ok_or_else(|| type_error(name, "string"));
     let (mut name, mut description, mut flags) = (None, None, Flags::default());
     stack.set_top(2);
     stack.for_each(1, || {
         let field = excerpt(stack.bytes(-2).unwrap_or_default()).to_ascii_lowercase();
         match field.as_bytes() {
-            b"function_name" => name = Some(function_name(stack, string("function_name")?)?),
+            b"function_name" => name = Some(decode_function_name(stack, string("function_name")?)?),
             b"description" => {
                 let text = string("description")?;
-                stack.shared.budget.afford(text.len())?;
+                stack.shared.budget.check_memory(text.len())?;
                 description = Some(Bytes::copy_from_slice(text));
             }
             b"callback" if stack.kind(-1) == Kind::Function => stack.replace(2),
-            b"callback" => return Err(wrong("callback", "function")),
+            b"callback" => return Err(type_error("callback", "function")),
             b"flags" => flags = read_flags(stack).map_err(|text| raise(stack, text))?,
             _ => {
                 return Err(raise(

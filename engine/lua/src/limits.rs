@@ -1,7 +1,7 @@
-//! When a run has to stop.
+//! Time and memory limits of a script run.
 //!
-//! Three places ask: the interpreter's hook, its allocator, and every native function that loops. Once a run has
-//! stopped, every further instruction raises an error, so no `pcall` can keep it going.
+//! The limits are checked by the interpreter's hook, its allocator, and every native function that loops. Once a run is
+//! stopped, every further instruction raises an error, so `pcall` cannot keep it running.
 
 use std::cell::Cell;
 use std::sync::atomic::AtomicBool;
@@ -10,110 +10,107 @@ use std::time::Duration;
 use super::clock::{self, thread_time};
 use super::interpreter::Shared;
 
-/// The work between two looks at the clock, in bytes handled or steps taken.
+/// Work units (bytes processed or loop iterations) between two checks of the clock.
 const WORK_PER_CHECK: usize = 64 << 10;
 
-const HOOK_INSTRUCTIONS_MAX: u64 = 1000;
+const MAX_HOOK_INSTRUCTIONS: u64 = 1000;
 
-/// A block of this size stops the run under any limit. Lua raises an error when a table's hash part would outgrow
-/// 2^26 nodes, even in a native function; a table gets that far only after it has taken such a block.
-const BLOCK_BYTES_MAX: usize = 1 << 31;
+/// Allocating a block of this size stops the run, regardless of the limit. Lua raises an error, even in a native function,
+/// when a table's hash part would exceed 2^26 slots, and a table allocates such a block before that.
+const MAX_BLOCK_BYTES: usize = 1 << 31;
 
-/// Caps the memory limit where addresses have 32 bits: a stopped run may still double a block, which has to fit.
+/// Caps the memory limit on 32-bit targets: a stopped run may still double a block, which must fit in the address space.
 const MAX_RUN_BYTES: usize = usize::MAX / 8;
 
-/// Processor time does not pass while a run waits, for the disk or for a processor. So that one that mostly waits ends
-/// too, it is stopped after this multiple of its processor time, but not before [`ELAPSED_TIME_MIN`].
+/// CPU time does not advance while a run waits for the disk or the scheduler. To bound such runs too, elapsed time is
+/// limited to this multiple of the CPU time limit, but to no less than [`MIN_ELAPSED_TIME`].
 const ELAPSED_TIME_FACTOR: u32 = 20;
-const ELAPSED_TIME_MIN: Duration = Duration::from_secs(60);
+const MIN_ELAPSED_TIME: Duration = Duration::from_secs(60);
 
-/// What one run may use.
+/// Resource limits for one run of a script.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits<'a> {
-    /// How long it may take by the clock.
+    /// Maximum elapsed time.
     pub time: Duration,
-    /// How much processor time its thread may use, if that is limited separately.
-    pub processor_time: Option<Duration>,
-    /// How much memory it may allocate, uncollected garbage, its messages and its reply included.
+    /// Maximum CPU time of the thread, if limited separately.
+    pub cpu_time: Option<Duration>,
+    /// Maximum memory to allocate, including uncollected garbage, the script's messages and its reply.
     pub memory_bytes: usize,
-    /// Another thread sets this to end it.
+    /// A flag that another thread sets to kill the script.
     pub kill: Option<&'a AtomicBool>,
 }
 
 impl Limits<'_> {
-    /// For compiling a script or loading a library. The time is that of Redis's FUNCTION LOAD.
-    pub(super) fn loading() -> Self {
+    /// Limits for compiling a script or loading a library. The time limit matches Redis's `FUNCTION LOAD`.
+    pub(super) fn for_loading() -> Self {
         Self::new(Duration::from_millis(500), 256 << 20)
     }
 
-    /// Limits by processor time, which does not depend on how busy the host is.
-    /// A busy host must not make a script fail.
-    pub fn new(processor_time: Duration, memory_bytes: usize) -> Self {
+    /// Creates limits based on CPU time, so that load on the machine does not make a script fail.
+    pub fn new(cpu_time: Duration, memory_bytes: usize) -> Self {
         Self {
-            time: processor_time
+            time: cpu_time
                 .saturating_mul(ELAPSED_TIME_FACTOR)
-                .max(ELAPSED_TIME_MIN),
-            processor_time: Some(processor_time),
+                .max(MIN_ELAPSED_TIME),
+            cpu_time: Some(cpu_time),
             memory_bytes,
             kill: None,
         }
     }
 }
 
-/// Why a run was ended from outside. A script cannot catch this.
+/// The reason why a run was terminated. Scripts cannot catch this error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stopped {
-    /// The host ended it in a call.
+pub enum StopReason {
+    /// The host stopped the script during a command.
     Host,
     /// The kill flag was set.
     Killed,
-    /// It took too long.
+    /// The time limit was exceeded.
     Time,
-    /// It took too much memory.
+    /// The memory limit was exceeded.
     Memory,
 }
 
-/// What a VM uses, and what the current run may use.
+/// A VM's resource usage, and the limits of the current run.
 #[derive(Default)]
 pub(super) struct Budget {
-    /// The blocks of Lua, and what native functions and the host hold for the run.
+    /// Lua's allocations, plus the memory that native functions and the host hold for the run.
     used_bytes: Cell<usize>,
-    /// The host's part of that.
+    /// The host's share of `used_bytes`.
     host_bytes: Cell<usize>,
-    /// The size of the largest string or table that the VM has ever asked for.
+    /// Size of the largest allocation, for a string or table, that the VM has ever requested.
     largest_block: Cell<usize>,
-    bytes_max: Cell<Option<usize>>,
+    max_bytes: Cell<Option<usize>>,
     deadline: Cell<Option<Duration>>,
-    /// The reading of the thread's processor clock at which the run has to stop.
-    processor_deadline: Cell<Option<Duration>>,
-    /// The earliest moment at which a deadline can have passed. Reading the processor clock takes a system call.
-    next_reading: Cell<Option<Duration>>,
-    /// How late the run may notice that it has to stop.
+    /// The thread CPU time at which the run must stop.
+    cpu_deadline: Cell<Option<Duration>>,
+    /// The earliest time at which a deadline can expire. Defers reading the CPU clock, which takes a system call.
+    next_deadline_check: Cell<Option<Duration>>,
+    /// Acceptable delay in detecting that the run must stop.
     tolerance_ns: Cell<u64>,
-    work: Cell<usize>,
-    stopped: Cell<Option<Stopped>>,
+    work_since_check: Cell<usize>,
+    stop_reason: Cell<Option<StopReason>>,
 }
 
 impl Budget {
     pub(super) fn begin(&self, limits: &Limits<'_>) {
-        self.bytes_max.set(
+        self.max_bytes.set(
             self.used_bytes()
                 .checked_add(limits.memory_bytes.min(MAX_RUN_BYTES)),
         );
-        let time = limits
-            .time
-            .min(limits.processor_time.unwrap_or(Duration::MAX));
+        let time = limits.time.min(limits.cpu_time.unwrap_or(Duration::MAX));
         let now = clock::now();
         self.deadline.set(now.checked_add(limits.time));
-        self.processor_deadline.set(
+        self.cpu_deadline.set(
             limits
-                .processor_time
+                .cpu_time
                 .and_then(|time| thread_time()?.checked_add(time)),
         );
-        self.next_reading.set(now.checked_add(time));
+        self.next_deadline_check.set(now.checked_add(time));
         self.tolerance_ns
             .set(time.min(Duration::from_secs(1)).as_nanos() as u64);
-        self.stopped.set(None);
+        self.stop_reason.set(None);
     }
 
     pub(super) fn used_bytes(&self) -> usize {
@@ -124,101 +121,102 @@ impl Budget {
         self.largest_block.get()
     }
 
-    /// Records that the memory which something holds has changed its size.
+    /// Records that an allocation changed from `old` to `new` bytes.
     #[inline]
-    pub(super) fn held(&self, old: usize, new: usize) {
+    pub(super) fn record_resize(&self, old: usize, new: usize) {
         self.used_bytes
             .set(self.used_bytes().saturating_sub(old) + new);
     }
 
-    /// Records how much the host holds for the run.
-    pub(super) fn held_by_host(&self, bytes: usize) {
-        self.held(self.host_bytes.replace(bytes), bytes);
+    /// Records how much memory the host holds for the run.
+    pub(super) fn set_host_bytes(&self, bytes: usize) {
+        self.record_resize(self.host_bytes.replace(bytes), bytes);
     }
 
-    /// Records that Lua asks for a block. Returns whether it is the largest so far.
+    /// Records an allocation request from Lua. Returns whether it is the largest so far.
     #[inline]
     pub(super) fn record_block(&self, bytes: usize) -> bool {
         if bytes <= self.largest_block() {
             return false;
         }
         self.largest_block.set(bytes);
-        if bytes >= BLOCK_BYTES_MAX {
-            self.stop(Stopped::Memory);
+        if bytes >= MAX_BLOCK_BYTES {
+            self.stop(StopReason::Memory);
         }
         true
     }
 
     fn is_out_of_time(&self) -> bool {
         let now = clock::now();
-        if self.next_reading.get().is_none_or(|next| now < next) {
+        if self.next_deadline_check.get().is_none_or(|next| now < next) {
             return false;
         }
-        // Where the system has no processor clock for threads, the elapsed time stands in for it.
-        let processor_deadline = self.processor_deadline.get();
-        let left = processor_deadline.and_then(|end| end.checked_sub(thread_time()?));
-        let next = left.and_then(|left| now.checked_add(left));
+        // On platforms without a per-thread CPU clock, elapsed time is used instead.
+        let cpu_deadline = self.cpu_deadline.get();
+        let remaining = cpu_deadline.and_then(|end| end.checked_sub(thread_time()?));
+        let next = remaining.and_then(|remaining| now.checked_add(remaining));
         let next = next.map(|next| next.min(self.deadline.get().unwrap_or(next)));
-        self.next_reading.set(next.or(Some(now)));
+        self.next_deadline_check.set(next.or(Some(now)));
         next.is_none_or(|next| next <= now)
     }
 
-    /// The instructions between two calls of the hook. One instruction can take a nanosecond for each byte of a string
-    /// or table, so there are fewer once a large one exists.
+    /// Returns the number of instructions between hook calls. One instruction can take a nanosecond per byte of a string or
+    /// table, so the interval shrinks once a large one exists.
     pub(super) fn hook_instructions(&self) -> i32 {
         match self.status() {
             Ok(()) => (self.tolerance_ns.get() / self.largest_block().max(1) as u64)
-                .clamp(1, HOOK_INSTRUCTIONS_MAX) as i32,
+                .clamp(1, MAX_HOOK_INSTRUCTIONS) as i32,
             Err(_) => 1,
         }
     }
 
     #[inline]
-    pub(super) fn status(&self) -> Result<(), Stopped> {
-        self.stopped.get().map_or(Ok(()), Err)
+    pub(super) fn status(&self) -> Result<(), StopReason> {
+        self.stop_reason.get().map_or(Ok(()), Err)
     }
 
-    /// Stops the run. The first reason counts.
-    pub(super) fn stop(&self, reason: Stopped) {
-        self.stopped.set(self.stopped.get().or(Some(reason)));
+    /// Stops the run. Only the first reason is kept.
+    pub(super) fn stop(&self, reason: StopReason) {
+        self.stop_reason
+            .set(self.stop_reason.get().or(Some(reason)));
     }
 
-    /// Checks that there is room for `bytes` besides what is held already.
+    /// Checks that `bytes` more would fit in the memory limit, and stops the run if not.
     #[inline]
-    pub(super) fn afford(&self, bytes: usize) -> Result<(), Stopped> {
+    pub(super) fn check_memory(&self, bytes: usize) -> Result<(), StopReason> {
         if self
-            .bytes_max
+            .max_bytes
             .get()
-            .is_some_and(|most| self.used_bytes().saturating_add(bytes) > most)
+            .is_some_and(|limit| self.used_bytes().saturating_add(bytes) > limit)
         {
-            self.stop(Stopped::Memory);
+            self.stop(StopReason::Memory);
         }
         self.status()
     }
 }
 
 impl Shared {
-    /// Looks at the kill flag and the clock.
-    pub(super) fn check(&self) -> Result<(), Stopped> {
+    /// Checks the kill flag and the time limit.
+    pub(super) fn check_limits(&self) -> Result<(), StopReason> {
         let budget = &self.budget;
-        budget.work.set(0);
+        budget.work_since_check.set(0);
         if self.is_killed() {
-            budget.stop(Stopped::Killed);
+            budget.stop(StopReason::Killed);
         } else if budget.is_out_of_time() {
-            budget.stop(Stopped::Time);
+            budget.stop(StopReason::Time);
         }
         budget.status()
     }
 
-    /// Counts work that the hook does not see, and [checks](Self::check) now and then.
+    /// Charges work done outside Lua code, where the hook does not run, and periodically calls [`Self::check_limits`].
     #[inline]
-    pub(super) fn work(&self, amount: usize) -> Result<(), Stopped> {
-        let work = self.budget.work.get().saturating_add(amount);
-        self.budget.work.set(work);
+    pub(super) fn charge_work(&self, amount: usize) -> Result<(), StopReason> {
+        let work = self.budget.work_since_check.get().saturating_add(amount);
+        self.budget.work_since_check.set(work);
         if work < WORK_PER_CHECK {
             self.budget.status()
         } else {
-            self.check()
+            self.check_limits()
         }
     }
 }

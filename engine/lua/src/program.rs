@@ -1,4 +1,4 @@
-//! A script, as EVAL and SCRIPT LOAD take it.
+//! Scripts, as passed to `EVAL` and `SCRIPT LOAD`.
 
 use bytes::Bytes;
 use sha1::{Digest, Sha1};
@@ -6,10 +6,10 @@ use trilith_redis::command::Reply;
 
 use super::convert::push_strings;
 use super::stack::Stack;
-use super::vm::{self, ChunkId, Kept};
-use super::{Flags, Host, Limits, Stopped, refusal, shebang};
+use super::vm::{self, ChunkId, RegistrySlot};
+use super::{Flags, Host, Limits, StopReason, error_reply, shebang};
 
-/// The SHA-1 of `bytes` in lower-case hexadecimal: the name of a script.
+/// Returns the SHA-1 digest of `bytes` in lower-case hexadecimal, which identifies a script.
 pub fn sha1_hex(bytes: &[u8]) -> String {
     let digits = Sha1::digest(bytes)
         .into_iter()
@@ -19,7 +19,7 @@ pub fn sha1_hex(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// A script that compiles.
+/// A script that has compiled successfully.
 #[derive(Debug)]
 pub struct Program {
     id: ChunkId,
@@ -29,10 +29,10 @@ pub struct Program {
 }
 
 impl Program {
-    /// Checks a script. Takes up to half a second of processor time.
+    /// Compiles and validates a script. Uses up to half a second of CPU time.
     ///
     /// # Errors
-    /// The reply for a wrong shebang or a syntax error.
+    /// Returns the error reply for an invalid shebang or a syntax error.
     pub fn compile(body: &[u8]) -> Result<Self, Reply> {
         let program = Self {
             flags: shebang::script_flags(body)?,
@@ -40,40 +40,40 @@ impl Program {
             sha: sha1_hex(body),
             body: Bytes::copy_from_slice(body),
         };
-        vm::enter(None, &Limits::loading(), |stack| program.push(stack)).map_err(|_| {
-            refusal("Error compiling script (new function): time or memory limit exceeded")
+        vm::enter(None, &Limits::for_loading(), |stack| program.push(stack)).map_err(|_| {
+            error_reply("Error compiling script (new function): time or memory limit exceeded")
         })??;
         Ok(program)
     }
 
-    /// Its name for EVALSHA.
+    /// The SHA-1 digest used in `EVALSHA`.
     pub fn sha(&self) -> &str {
         &self.sha
     }
 
-    /// Its text.
+    /// The source code, including any shebang.
     pub fn body(&self) -> &Bytes {
         &self.body
     }
 
-    /// The flags of its shebang, if it has one.
+    /// The flags declared in the shebang, or `None` if the script has no shebang.
     pub fn flags(&self) -> Option<Flags> {
         self.flags
     }
 
-    /// Runs it on this thread. An error of the script itself is an error reply.
+    /// Runs the script on the current thread. An error raised by the script is returned as an error reply.
     ///
     /// # Errors
-    /// The host or a limit ended it.
+    /// Fails if the host or a limit stopped the script.
     pub fn run(
         &self,
         keys: &[Bytes],
         arguments: &[Bytes],
         host: &mut dyn Host,
         limits: &Limits<'_>,
-    ) -> Result<Reply, Stopped> {
+    ) -> Result<Reply, StopReason> {
         let (Ok(reply) | Err(reply)) = vm::enter(Some(host), limits, |stack| {
-            Kept::Globals.push(stack);
+            RegistrySlot::Globals.push(stack);
             let globals = stack.top();
             self.push(stack)?;
             let inputs = [("KEYS", keys), ("ARGV", arguments)];
@@ -83,7 +83,7 @@ impl Program {
             }
             let reply = vm::call(stack, 0, &self.sha);
             stack.set_top(globals);
-            // A function of another user may run next, with the same globals.
+            // Clear `KEYS` and `ARGV`, because another user's function may run next with the same globals.
             for (name, _) in inputs {
                 stack.push_nil();
                 stack.set_field(globals, name);

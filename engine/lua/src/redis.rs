@@ -1,20 +1,20 @@
-//! The `redis` table.
+//! The `redis` table of the scripting API.
 
 use trilith_redis::command::{Protocol, Reply};
 use trilith_redis::double;
 use trilith_redis::resp::REDIS_VERSION;
 
-use super::convert::{line, push_reply, push_wrapped, wrap};
+use super::convert::{push_reply, push_wrapped, status_text, wrap_in_table};
 use super::stack::{Exit, Kind, Stack};
 use super::vm::Session;
-use super::{Stopped, sha1_hex};
+use super::{StopReason, sha1_hex};
 
-/// The words of commands are cut from buffers of this size, so that most calls allocate nothing.
-const WORD_BUFFER_BYTES: usize = 1024;
+/// Command arguments are split off buffers of this size, so that most calls do not allocate.
+const ARG_BUFFER_BYTES: usize = 1024;
 
-const WRONG_ARGUMENTS: &str = "ERR wrong number or type of arguments";
+const INVALID_ARGS_ERROR: &str = "ERR wrong number or type of arguments";
 
-/// Pushes the table. `sandbox.lua` adds the constants.
+/// Pushes the `redis` table. `sandbox.lua` adds the constants.
 pub(super) fn push_table(stack: &Stack<'_>) {
     stack.push_table(0, 0);
     stack.define(&[
@@ -32,21 +32,21 @@ pub(super) fn push_table(stack: &Stack<'_>) {
     stack.set_field(-2, "REDIS_VERSION");
 }
 
-/// Raises an error reply, which has no position in its text.
+/// Raises an error reply, whose message is not prefixed with a source position.
 pub(super) fn raise(stack: &Stack<'_>, text: &str) -> Exit {
     push_wrapped(stack, "err", format!("ERR {text}"));
     Exit::Raise
 }
 
-/// Copies the arguments into `session.words`.
-fn read_words(stack: &Stack<'_>, session: &mut Session) -> Result<(), Exit> {
+/// Copies the Lua arguments into `session.args`.
+fn read_args(stack: &Stack<'_>, session: &mut Session) -> Result<(), Exit> {
     let Session {
-        words, word_bytes, ..
+        args, arg_buffer, ..
     } = session;
-    words.clear();
+    args.clear();
     let (mut digits, mut total) = (Vec::new(), 0);
     for at in 1..=stack.top() {
-        let word = match stack.kind(at) {
+        let arg = match stack.kind(at) {
             Kind::String => stack.bytes(at).unwrap_or_default(),
             Kind::Number => {
                 // Lua's own conversion keeps only 14 digits. Adding zero turns -0 into the integer 0.
@@ -61,15 +61,15 @@ fn read_words(stack: &Stack<'_>, session: &mut Session) -> Result<(), Exit> {
                 ));
             }
         };
-        total += word.len();
-        stack.shared.budget.afford(total)?;
-        if word_bytes.capacity() < word.len() {
-            *word_bytes = bytes::BytesMut::with_capacity(word.len().max(WORD_BUFFER_BYTES));
+        total += arg.len();
+        stack.shared.budget.check_memory(total)?;
+        if arg_buffer.capacity() < arg.len() {
+            *arg_buffer = bytes::BytesMut::with_capacity(arg.len().max(ARG_BUFFER_BYTES));
         }
-        word_bytes.extend_from_slice(word);
-        words.push(word_bytes.split().freeze());
+        arg_buffer.extend_from_slice(arg);
+        args.push(arg_buffer.split().freeze());
     }
-    if words.is_empty() {
+    if args.is_empty() {
         return Err(raise(
             stack,
             "Please specify at least one argument for this redis lib call",
@@ -78,44 +78,45 @@ fn read_words(stack: &Stack<'_>, session: &mut Session) -> Result<(), Exit> {
     Ok(())
 }
 
-fn call(stack: &Stack<'_>, raises: bool) -> Result<i32, Exit> {
+fn call(stack: &Stack<'_>, raises_errors: bool) -> Result<i32, Exit> {
     let (reply, protocol) = {
         let session = &mut *stack.shared.session.borrow_mut();
-        let reply = read_words(stack, session).and_then(|()| {
-            // One command can take any time, so the hook's count of instructions says nothing here.
-            stack.shared.check()?;
+        let reply = read_args(stack, session).and_then(|()| {
+            // A command can take arbitrarily long, so the hook's instruction count does not bound the time here.
+            stack.shared.check_limits()?;
             Ok(stack
                 .shared
-                .with_host(|host| host.call(&mut session.words))
-                .ok_or(Stopped::Host)??)
+                .with_host(|host| host.call(&mut session.args))
+                .ok_or(StopReason::Host)??)
         });
-        session.words.clear();
+        session.args.clear();
         (reply, session.protocol)
     };
     let reply = match reply {
-        Err(Exit::Raise) if !raises => return Ok(1),
+        Err(Exit::Raise) if !raises_errors => return Ok(1),
         reply => reply?,
     };
     stack.set_top(0);
     push_reply(stack, &reply, protocol)?;
     match reply {
-        Reply::Error(_) if raises => Err(Exit::Raise),
+        Reply::Error(_) if raises_errors => Err(Exit::Raise),
         _ => Ok(1),
     }
 }
 
 fn acl_check_cmd(stack: &Stack<'_>) -> Result<i32, Exit> {
     let session = &mut *stack.shared.session.borrow_mut();
-    stack.shared.check()?;
-    let read = read_words(stack, session);
-    let words = std::mem::take(&mut session.words);
-    read?;
-    let may = stack
+    stack.shared.check_limits()?;
+    let result = read_args(stack, session);
+    let args = std::mem::take(&mut session.args);
+    result?;
+    let is_allowed = stack
         .shared
-        .with_host(|host| host.may_call(&words))
+        .with_host(|host| host.may_call(&args))
         .flatten();
     stack.push_bool(
-        may.ok_or_else(|| raise(stack, "Invalid command passed to redis.acl_check_cmd()"))?,
+        is_allowed
+            .ok_or_else(|| raise(stack, "Invalid command passed to redis.acl_check_cmd()"))?,
     );
     Ok(1)
 }
@@ -124,11 +125,11 @@ fn has_one_string(stack: &Stack<'_>) -> bool {
     stack.top() == 1 && stack.kind(1) == Kind::String
 }
 
-/// The first word of the text is the error's code. A single word gets the code `ERR`.
+/// Implements `redis.error_reply`. The message's first word is the error code; a one-word message gets the code `ERR`.
 fn error_reply(stack: &Stack<'_>) -> Result<i32, Exit> {
     let text = match has_one_string(stack) {
-        true => line(stack, stack.bytes(1).unwrap_or_default(), 0)?,
-        false => WRONG_ARGUMENTS.to_owned(),
+        true => status_text(stack, stack.bytes(1).unwrap_or_default(), 0)?,
+        false => INVALID_ARGS_ERROR.to_owned(),
     };
     let text = text.strip_prefix('-').unwrap_or(&text);
     let (code, message) = text.split_once(' ').unwrap_or(("ERR", text));
@@ -142,8 +143,8 @@ fn error_reply(stack: &Stack<'_>) -> Result<i32, Exit> {
 
 fn status_reply(stack: &Stack<'_>) -> Result<i32, Exit> {
     match has_one_string(stack) {
-        true => wrap(stack, "ok"),
-        false => push_wrapped(stack, "err", WRONG_ARGUMENTS),
+        true => wrap_in_table(stack, "ok"),
+        false => push_wrapped(stack, "err", INVALID_ARGS_ERROR),
     }
     Ok(1)
 }
@@ -160,8 +161,8 @@ fn log(stack: &Stack<'_>) -> Result<i32, Exit> {
     let parts: Vec<_> = (2..=stack.top()).filter_map(|at| stack.bytes(at)).collect();
     let lengths = parts.iter().map(|part| part.len() + 1);
     let bytes = lengths.fold(0, usize::saturating_add);
-    stack.shared.budget.afford(bytes)?;
-    stack.shared.check()?;
+    stack.shared.budget.check_memory(bytes)?;
+    stack.shared.check_limits()?;
     stack
         .shared
         .with_host(|host| host.log(level, &parts.join(&b' ')));
@@ -181,7 +182,7 @@ fn setresp(stack: &Stack<'_>) -> Result<i32, Exit> {
     Ok(0)
 }
 
-/// Checks its argument and does nothing else: all replicas have to hold the same data.
+/// Validates its argument but has no effect, because all replicas must hold the same data.
 fn set_repl(stack: &Stack<'_>) -> Result<i32, Exit> {
     match stack.number(1).unwrap_or_default() as i64 {
         _ if stack.top() != 1 => Err(raise(stack, "redis.set_repl() requires one argument.")),

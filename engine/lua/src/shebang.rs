@@ -1,24 +1,24 @@
-//! The first line of a script or library: `#!lua`, and options.
+//! Parses the shebang of a script or library: a first line with `#!lua` and options.
 
 use trilith_redis::command::Reply;
 
-use super::refusal;
+use super::error_reply;
 
-/// A longer shebang is invalid. Its words take many times its size.
-const LINE_BYTES_MAX: usize = 1 << 20;
+/// Longer shebangs are rejected, because parsing takes many times the line's size in memory.
+const MAX_LINE_BYTES: usize = 1 << 20;
 
-/// What a script or function declares about itself.
+/// The flags declared by a script or function.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
-    /// It only reads.
+    /// The script is read-only.
     pub no_writes: bool,
-    /// It may run when memory is full.
+    /// The script may run when memory is full.
     pub allow_oom: bool,
-    /// It may run on a stale replica.
+    /// The script may run on a stale replica.
     pub allow_stale: bool,
-    /// It must not run in a cluster.
+    /// The script must not run in a cluster.
     pub no_cluster: bool,
-    /// It may use keys of several slots.
+    /// The script may access keys in several hash slots.
     pub allow_cross_slot_keys: bool,
 }
 
@@ -33,7 +33,7 @@ impl Flags {
         ]
     }
 
-    /// The names of those that are set.
+    /// Returns the names of the flags that are set.
     pub fn names(mut self) -> impl Iterator<Item = &'static str> {
         self.by_name()
             .map(|(name, is_set)| is_set.then_some(name))
@@ -41,7 +41,7 @@ impl Flags {
             .flatten()
     }
 
-    /// Sets a flag. `None` if there is none of this name.
+    /// Sets a flag by name. Returns `None` for an unknown name.
     pub(super) fn set(&mut self, name: &[u8]) -> Option<()> {
         let (_, flag) = self
             .by_name()
@@ -52,23 +52,23 @@ impl Flags {
     }
 }
 
-/// `code` without its shebang. The line's end stays, so that line numbers do too.
+/// Returns `code` without its shebang. The newline is kept to preserve line numbers.
 pub(super) fn source(code: &[u8]) -> &[u8] {
-    &code[line(code).map_or(0, <[u8]>::len)..]
+    &code[shebang_line(code).map_or(0, <[u8]>::len)..]
 }
 
-fn line(code: &[u8]) -> Option<&[u8]> {
+fn shebang_line(code: &[u8]) -> Option<&[u8]> {
     let len = code
         .strip_prefix(b"#!")?
         .iter()
-        .take(LINE_BYTES_MAX)
+        .take(MAX_LINE_BYTES)
         .position(|&byte| byte == b'\n')?;
     Some(&code[..2 + len])
 }
 
-/// The engine and the options of a shebang, without quotes. `None` if the line or a quote does not end.
-fn words(code: &[u8]) -> Option<(String, Vec<String>)> {
-    let line = String::from_utf8_lossy(line(code)?);
+/// Splits a shebang into its engine and options, removing quotes. Returns `None` if the line or a quote is unterminated.
+fn parse(code: &[u8]) -> Option<(String, Vec<String>)> {
+    let line = String::from_utf8_lossy(shebang_line(code)?);
     let quotes = ['"', '\''];
     if quotes
         .iter()
@@ -82,29 +82,29 @@ fn words(code: &[u8]) -> Option<(String, Vec<String>)> {
     Some((words.next()?.split_off(2), words.collect()))
 }
 
-/// The flags of a script; `None` if it has no shebang.
+/// Parses a script's flags. Returns `None` if the script has no shebang.
 ///
 /// # Errors
-/// The reply to an invalid shebang.
+/// Returns the error reply for an invalid shebang.
 pub fn script_flags(body: &[u8]) -> Result<Option<Flags>, Reply> {
     if !body.starts_with(b"#!") {
         return Ok(None);
     }
-    let (engine, options) = words(body).ok_or_else(|| refusal("Invalid script shebang"))?;
+    let (engine, options) = parse(body).ok_or_else(|| error_reply("Invalid script shebang"))?;
     if engine != "lua" {
-        return Err(refusal(format!(
+        return Err(error_reply(format!(
             "Unexpected engine in script shebang: #!{engine}"
         )));
     }
     let mut flags = Flags::default();
     for option in options {
         let Some(names) = option.strip_prefix("flags=") else {
-            return Err(refusal(format!("Unknown lua shebang option: {option}")));
+            return Err(error_reply(format!("Unknown lua shebang option: {option}")));
         };
         for name in names.split(',').filter(|_| !names.is_empty()) {
             flags
                 .set(name.as_bytes())
-                .ok_or_else(|| refusal(format!("Unexpected flag in script shebang: {name}")))?;
+                .ok_or_else(|| error_reply(format!("Unexpected flag in script shebang: {name}")))?;
         }
     }
     Ok(Some(flags))
@@ -112,32 +112,34 @@ pub fn script_flags(body: &[u8]) -> Result<Option<Flags>, Reply> {
 
 pub(super) fn library_name(code: &[u8]) -> Result<String, Reply> {
     if !code.starts_with(b"#!") {
-        return Err(refusal("Missing library metadata"));
+        return Err(error_reply("Missing library metadata"));
     }
-    let (engine, options) = words(code).ok_or_else(|| refusal("Invalid library metadata"))?;
+    let (engine, options) = parse(code).ok_or_else(|| error_reply("Invalid library metadata"))?;
     let mut name = None;
     for option in &options {
         let Some((_, value)) = option
             .split_once('=')
             .filter(|(key, _)| key.eq_ignore_ascii_case("name"))
         else {
-            return Err(refusal(format!("Invalid metadata value given: {option}")));
+            return Err(error_reply(format!(
+                "Invalid metadata value given: {option}"
+            )));
         };
         if name.replace(value).is_some() {
-            return Err(refusal(
+            return Err(error_reply(
                 "Invalid metadata value, name argument was given multiple times",
             ));
         }
     }
-    let name = name.ok_or_else(|| refusal("Library name was not given"))?;
-    check_name(name).map_err(refusal)?;
+    let name = name.ok_or_else(|| error_reply("Library name was not given"))?;
+    check_name(name).map_err(error_reply)?;
     if !engine.eq_ignore_ascii_case("lua") {
-        return Err(refusal(format!("Engine '{engine}' not found")));
+        return Err(error_reply(format!("Engine '{engine}' not found")));
     }
     Ok(name.to_owned())
 }
 
-/// Checks the name of a library or function. Redis has one text for both.
+/// Validates a library or function name. Redis uses the same error message for both.
 pub(super) fn check_name(name: &str) -> Result<(), &'static str> {
     if name.is_empty()
         || !name

@@ -1,4 +1,4 @@
-//! A thread's VM, and one run on it.
+//! The per-thread Lua VM, and running code on it.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -10,13 +10,13 @@ use trilith_redis::command::{Protocol, Reply};
 use super::interpreter::Interpreter;
 use super::library::Registrations;
 use super::stack::{Exit, Kind, REGISTRY, Stack};
-use super::{Host, Limits, Stopped, convert, libs, refusal, stdlib};
+use super::{Host, Limits, StopReason, convert, error_reply, libs, stdlib};
 
-/// A VM that has more than this after a run is dropped, with its garbage and the chunks of forgotten scripts.
-const IDLE_BYTES_MAX: usize = 16 << 20;
-/// So is one that has had a larger block than this, which makes its hook run often. That includes a block that
-/// was denied, after which a table may be half resized.
-const IDLE_BLOCK_BYTES_MAX: usize = 256 << 10;
+/// A VM larger than this after a run is dropped, which frees its garbage and the chunks of scripts no longer in use.
+const MAX_IDLE_BYTES: usize = 16 << 20;
+/// A VM that has requested a larger block than this is dropped after the run, because its hook would run too often. Denied
+/// requests count too, as they may leave a table half resized.
+const MAX_IDLE_BLOCK_BYTES: usize = 256 << 10;
 
 static GENERATION: AtomicU64 = AtomicU64::new(0);
 static MEMORY_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -25,7 +25,7 @@ thread_local! {
     static IDLE: Cell<Option<Box<Vm>>> = const { Cell::new(None) };
 }
 
-/// Has every thread drop its VM before its next run.
+/// Makes every thread drop its VM before its next run.
 pub fn flush() {
     GENERATION.fetch_add(1, Relaxed);
     drop_idle();
@@ -36,37 +36,37 @@ pub(super) fn drop_idle() {
     IDLE.take();
 }
 
-/// About how much memory all VMs had after their last runs.
+/// Returns the approximate total memory of all VMs, as of their last runs.
 pub fn memory_bytes() -> usize {
     MEMORY_BYTES.load(Relaxed)
 }
 
-/// The values that `sandbox.lua` returns, in its order. The registry keeps them.
+/// The Lua registry slots of the values that `sandbox.lua` returns, in the same order.
 #[derive(Clone, Copy)]
-pub(super) enum Kept {
-    /// The table behind the read-only globals.
+pub(super) enum RegistrySlot {
+    /// The backing table of the read-only globals.
     Globals,
-    /// What a library sees in their place while it loads.
+    /// The restricted globals that are visible while a library loads.
     LoadingGlobals,
-    /// The metatable whose `__index` is one of those two.
+    /// The metatable of the globals, whose `__index` is either `Globals` or `LoadingGlobals`.
     GlobalsMetatable,
-    /// By each read-only table, the table behind it.
-    Contents,
-    /// By [`ChunkId`], a script's function or the table of a library's functions.
+    /// Maps each read-only proxy to its backing table.
+    BackingTables,
+    /// Maps a [`ChunkId`] to a script's compiled function, or to a library's table of functions.
     Chunks,
-    /// The functions of the library that is loading.
+    /// The callbacks registered by the library being loaded.
     Callbacks,
     ErrorHandler,
-    /// `table[key]`, with metamethods.
+    /// A function that evaluates `table[key]`, including metamethods.
     Index,
-    /// Makes a Lua function of the comparison that `table.sort` was given.
-    Comparison,
-    /// Makes the iterator of `string.gmatch`.
-    Matches,
+    /// A function that wraps the comparator of `table.sort` in a Lua function.
+    WrapComparator,
+    /// A function that creates the iterator for `string.gmatch`.
+    GmatchIterator,
 }
 
-impl Kept {
-    pub(super) const COUNT: i32 = Self::Matches as i32 + 1;
+impl RegistrySlot {
+    pub(super) const COUNT: i32 = Self::GmatchIterator as i32 + 1;
 
     pub(super) fn push(self, stack: &Stack<'_>) {
         stack.get_element(REGISTRY, self as i32);
@@ -77,7 +77,7 @@ impl Kept {
     }
 }
 
-/// The identity of a script or library in the caches of all VMs.
+/// The key of a script or library in every VM's chunk cache.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ChunkId(u64);
 
@@ -87,17 +87,17 @@ impl ChunkId {
         Self(NEXT.fetch_add(1, Relaxed))
     }
 
-    /// Leaves the cached value on top. `make` leaves it there if this VM does not have it yet.
+    /// Pushes the cached value. On a miss, calls `load` to push the value, and caches it.
     pub(super) fn push(
         self,
         stack: &Stack<'_>,
-        make: impl FnOnce() -> Result<(), Reply>,
+        load: impl FnOnce() -> Result<(), Reply>,
     ) -> Result<(), Reply> {
-        Kept::Chunks.push(stack);
+        RegistrySlot::Chunks.push(stack);
         let chunks = stack.top();
         stack.push_number(self.0 as f64);
         if stack.get(chunks) == Kind::Nil {
-            make()?;
+            load()?;
             stack.push_number(self.0 as f64);
             stack.push_copy(-2);
             stack.set(chunks);
@@ -106,27 +106,27 @@ impl ChunkId {
     }
 }
 
-/// What native functions keep between calls.
+/// Per-VM state that native functions keep between calls.
 #[derive(Default)]
 pub(super) struct Session {
-    /// The protocol in which the script sees replies.
+    /// The RESP version that determines how replies are converted for the script.
     pub(super) protocol: Protocol,
-    /// The chunk and line at which the run failed.
-    pub(super) failed_at: Option<(String, i32)>,
+    /// The chunk name and line number at which the run failed.
+    pub(super) error_location: Option<(String, i32)>,
     /// Set while a library loads.
     pub(super) registrations: Option<Registrations>,
     /// The settings of the global `cjson`.
     pub(super) json: libs::JsonSettings,
     pub(super) random: stdlib::Rand48,
-    /// The words of a command, and the buffer that they are cut from. Both are kept for their allocations.
-    pub(super) words: Vec<Bytes>,
-    pub(super) word_bytes: BytesMut,
+    /// The current command's arguments, and the buffer that backs them. Both are reused to avoid allocations.
+    pub(super) args: Vec<Bytes>,
+    pub(super) arg_buffer: BytesMut,
 }
 
 struct Vm {
     interpreter: Interpreter,
     generation: u64,
-    /// Its share of [`MEMORY_BYTES`].
+    /// This VM's contribution to [`MEMORY_BYTES`].
     reported_bytes: usize,
 }
 
@@ -135,8 +135,8 @@ impl Vm {
         let mut interpreter = Interpreter::new();
         let limits = Limits {
             time: Duration::MAX,
-            processor_time: None,
-            ..Limits::loading()
+            cpu_time: None,
+            ..Limits::for_loading()
         };
         let install = |stack: &Stack<'_>| {
             libs::install(stack);
@@ -156,7 +156,7 @@ impl Vm {
     fn release(mut self: Box<Self>) {
         let budget = &self.interpreter.shared.budget;
         let bytes = budget.used_bytes();
-        if bytes > IDLE_BYTES_MAX || budget.largest_block() > IDLE_BLOCK_BYTES_MAX {
+        if bytes > MAX_IDLE_BYTES || budget.largest_block() > MAX_IDLE_BLOCK_BYTES {
             return;
         }
         // Threads would contend for the counter if every run changed it.
@@ -179,13 +179,13 @@ pub(super) fn enter<T>(
     host: Option<&mut dyn Host>,
     limits: &Limits<'_>,
     body: impl FnOnce(&Stack<'_>) -> Result<T, Reply>,
-) -> Result<Result<T, Reply>, Stopped> {
+) -> Result<Result<T, Reply>, StopReason> {
     let generation = GENERATION.load(Relaxed);
     let idle = IDLE.take().filter(|vm| vm.generation == generation);
     let mut vm = match idle.map_or_else(|| Vm::new(generation), Ok) {
         Ok(vm) => vm,
         Err(error) => {
-            return Ok(Err(refusal(format_args!(
+            return Ok(Err(error_reply(format_args!(
                 "cannot start the Lua interpreter: {error}"
             ))));
         }
@@ -199,39 +199,44 @@ pub(super) fn enter<T>(
     outcome
 }
 
-/// Calls the function below its `arguments`, and makes a reply of its result or its error. `name` is for the error.
-pub(super) fn call(stack: &Stack<'_>, arguments: i32, name: &str) -> Reply {
-    let handler = stack.top() - arguments;
-    Kept::ErrorHandler.push(stack);
+/// Calls the function below the top `arg_count` values, and converts its result or error to a reply. `name` identifies the
+/// script in error messages.
+pub(super) fn call(stack: &Stack<'_>, arg_count: i32, name: &str) -> Reply {
+    let handler = stack.top() - arg_count;
+    RegistrySlot::ErrorHandler.push(stack);
     stack.insert(handler);
     let outcome = stack
-        .call(arguments, 1, handler)
+        .call(arg_count, 1, handler)
         .and_then(|()| convert::pop_reply(stack));
     outcome.unwrap_or_else(|exit| {
         let text = error_text(stack, exit);
-        Reply::Error(match stack.shared.session.borrow_mut().failed_at.take() {
-            Some((source, line)) => format!("{text} script: {name}, on @{source}:{line}.").into(),
-            None => text.into(),
-        })
+        Reply::Error(
+            match stack.shared.session.borrow_mut().error_location.take() {
+                Some((source, line)) => {
+                    format!("{text} script: {name}, on @{source}:{line}.").into()
+                }
+                None => text.into(),
+            },
+        )
     })
 }
 
-/// The error handler of a run: notes the innermost line of the script while the call stack still exists.
-pub(super) fn note_failure(stack: &Stack<'_>) -> Result<i32, Exit> {
+/// The error handler of a run. Records the script's innermost source line before the call stack unwinds.
+pub(super) fn record_error_location(stack: &Stack<'_>) -> Result<i32, Exit> {
     let mut frames = (1..16)
         .map_while(|level| stack.frame(level))
-        .filter(|frame| frame.source != stdlib::CHUNK);
-    stack.shared.session.borrow_mut().failed_at =
+        .filter(|frame| frame.source != stdlib::SANDBOX_CHUNK_NAME);
+    stack.shared.session.borrow_mut().error_location =
         frames.find_map(|frame| Some((frame.source, frame.line?)));
     Ok(1)
 }
 
-/// The text of an error, with its code.
+/// Formats an error as a reply message, including the error code.
 pub(super) fn error_text(stack: &Stack<'_>, exit: Exit) -> String {
     match exit {
         Exit::Raise => {}
         Exit::Message(text) => return format!("ERR {text}"),
-        Exit::Stopped(_) | Exit::Original => return "ERR script was aborted".to_owned(),
+        Exit::Stopped(_) | Exit::CallOriginal => return "ERR script was aborted".to_owned(),
     }
     let code = if stack.kind(-1) == Kind::Table {
         ""
@@ -240,9 +245,9 @@ pub(super) fn error_text(stack: &Stack<'_>, exit: Exit) -> String {
     };
     stdlib::unwrap_error(stack);
     match (stack.bytes(-1), stack.kind(-1)) {
-        (Some(text), _) => match convert::line(stack, text, 0) {
+        (Some(text), _) => match convert::status_text(stack, text, 0) {
             Ok(text) => format!("{code}{text}"),
-            Err(stopped) => error_text(stack, stopped.into()),
+            Err(reason) => error_text(stack, reason.into()),
         },
         (_, Kind::Table) => "ERR unknown error".to_owned(),
         (_, Kind::Boolean) => format!("ERR {}", stack.is_true(-1)),
@@ -250,18 +255,20 @@ pub(super) fn error_text(stack: &Stack<'_>, exit: Exit) -> String {
     }
 }
 
-/// Compiles `source` and leaves the function on top. `what` names it in the error.
+/// Compiles `source` and pushes the function. `description` names the source in the error message.
 pub(super) fn compile(
     stack: &Stack<'_>,
     source: &[u8],
-    chunk: &str,
-    what: &str,
+    chunk_name: &str,
+    description: &str,
 ) -> Result<(), Reply> {
-    stack.compile(source, chunk.as_bytes()).map_err(|exit| {
-        let text = error_text(stack, exit);
-        refusal(format_args!(
-            "Error compiling {what}: {}",
-            text.trim_start_matches("ERR ")
-        ))
-    })
+    stack
+        .compile(source, chunk_name.as_bytes())
+        .map_err(|exit| {
+            let text = error_text(stack, exit);
+            error_reply(format_args!(
+                "Error compiling {description}: {}",
+                text.trim_start_matches("ERR ")
+            ))
+        })
 }

@@ -17,24 +17,24 @@ static SUBCOMMAND_ROWS: LazyLock<Box<[Range<usize>]>> = LazyLock::new(|| {
 });
 
 /// The error for an unknown subcommand, or one with the wrong number of arguments. Redis reports these before it checks
-/// permissions or pauses. To Redis, the first argument of DEBUG is no subcommand.
-pub(crate) fn subcommand_error(spec: &'static Spec, words: &[Bytes]) -> Option<Reply> {
+/// permissions or pauses, and does not treat DEBUG's first argument as a subcommand.
+pub(crate) fn subcommand_error(spec: &'static Spec, args: &[Bytes]) -> Option<Reply> {
     let has_subcommands = !SUBCOMMAND_ROWS[spec.index()].is_empty() && spec.name != "debug";
-    (has_subcommands && words.len() > 1).then(|| subcommand(words).err())?
+    (has_subcommands && args.len() > 1).then(|| subcommand(args).err())?
 }
 
-/// A command or a subcommand.
+/// The compact identifier of a command or subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandId(pub(crate) u16);
 
 impl CommandId {
-    /// Identifies the request `words`, whose command is `spec`.
+    /// Identifies the request in `args`, whose command is `spec`.
     #[inline]
-    pub fn new(spec: &'static Spec, words: &[Bytes]) -> Self {
+    pub fn new(spec: &'static Spec, args: &[Bytes]) -> Self {
         let index = spec.index();
         let subcommand = SUBCOMMAND_ROWS[index].clone().find(|&row| {
             let name = SUBCOMMANDS[row].name.as_bytes();
-            (words.get(1)).is_some_and(|word| word.eq_ignore_ascii_case(name))
+            (args.get(1)).is_some_and(|arg| arg.eq_ignore_ascii_case(name))
         });
         Self(subcommand.map_or(index, |row| TABLE.len() + row) as u16)
     }
@@ -50,7 +50,7 @@ impl CommandId {
         self.0.into()
     }
 
-    /// `get`, or `config|get`.
+    /// The full name, such as `get` or `config|get`.
     pub fn name(self) -> String {
         match TABLE.get(self.index()) {
             Some(spec) => spec.name.to_owned(),

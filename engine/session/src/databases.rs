@@ -8,22 +8,22 @@ const NOT_SUPPORTED: Reply = Reply::error(
     "ERR SWAPDB is not supported in cluster mode: use MOVE or RENAME on the keys instead",
 );
 
-/// The store's command for the words of SWAPDB. `None` if [`swap`] answers it instead.
-pub fn swap_command(words: &[Bytes], mode: Mode) -> Option<Command> {
+/// Converts SWAPDB's arguments to a store command. Returns `None` if [`swap`] provides the reply instead.
+pub fn swap_command(args: &[Bytes], mode: Mode) -> Option<Command> {
     let pair = [
-        parse_database(&words[1]).ok()?,
-        parse_database(&words[2]).ok()?,
+        parse_database(&args[1]).ok()?,
+        parse_database(&args[2]).ok()?,
     ];
     (mode == Mode::Standalone && pair[0] != pair[1]).then_some(Command::SwapDatabases(pair))
 }
 
 /// The reply to a SWAPDB that does not run. A database may be swapped with itself, which changes nothing.
 pub fn swap(first: &Bytes, second: &Bytes) -> Reply {
-    for (word, invalid) in [
+    for (arg, invalid) in [
         (first, "ERR invalid first DB index"),
         (second, "ERR invalid second DB index"),
     ] {
-        if parse_integer(word).is_none_or(|number| i32::try_from(number).is_err()) {
+        if parse_integer(arg).is_none_or(|number| i32::try_from(number).is_err()) {
             return Reply::error(invalid);
         }
     }
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wrong_numbers_are_told_before_the_refusal() {
+    fn invalid_indexes_are_reported_before_lack_of_support() {
         for (second, reply) in [
             ("0", Reply::OK),
             ("1", NOT_SUPPORTED),

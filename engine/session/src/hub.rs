@@ -8,15 +8,15 @@ use std::time::Duration;
 use trilith_redis::Mode;
 use trilith_redis::command::Reply;
 
-use crate::access::Access;
-use crate::clients::{Clients, Entry, Origin, Pauses};
+use crate::access::AccessControl;
+use crate::clients::{ClientEntry, Clients, Origin, Pauses};
 use crate::hash::Secret;
-use crate::pubsub::{Channels, Events};
-use crate::{Attention, Cause, TrackedKeys};
+use crate::pubsub::{Channels, EventClasses};
+use crate::{Precheck, Prechecks, TrackedKeys};
 
 /// Clocks and randomness. Ordinary commands do not use them.
 pub trait Host: fmt::Debug + Send + Sync {
-    /// Time since some fixed moment; never goes back.
+    /// The time since an arbitrary fixed point; never decreases.
     fn monotonic(&self) -> Duration;
 
     /// Time since the Unix epoch.
@@ -34,21 +34,21 @@ pub struct Settings {
     /// Maximum number of entries in ACL LOG.
     pub max_acl_log_len: usize,
     /// The keyspace events to publish.
-    pub keyspace_events: Events,
+    pub keyspace_events: EventClasses,
 }
 
 /// The state that all clients of a server share.
 #[derive(Debug)]
 pub struct Hub {
     /// Users and their permissions.
-    pub access: Access,
+    pub access: AccessControl,
     /// The checks that are needed before a command runs.
-    pub attention: Attention,
+    pub prechecks: Prechecks,
     /// The connected clients.
     pub clients: Clients,
-    /// Their subscriptions.
+    /// The clients' Pub/Sub subscriptions.
     pub channels: Channels,
-    /// The subscriptions of Sentinel's clients, to which no client can publish.
+    /// The subscriptions of Sentinel clients. No client can publish to these channels.
     pub(crate) sentinel_channels: Channels,
     /// The keys that tracking clients have read.
     pub tracked_keys: Arc<TrackedKeys>,
@@ -70,8 +70,8 @@ impl Hub {
             false => host.unix_time().as_nanos() as u64,
         });
         let hub = Self {
-            access: Access::new(default_rules),
-            attention: Attention::default(),
+            access: AccessControl::new(default_rules),
+            prechecks: Prechecks::default(),
             clients: Clients::default(),
             channels: Channels::default(),
             sentinel_channels: Channels::default(),
@@ -83,7 +83,7 @@ impl Hub {
             keyspace_events: AtomicI64::default(),
             publishes_events: AtomicBool::default(),
         };
-        hub.attention.set(Cause::Access, true);
+        hub.prechecks.set(Precheck::Access, true);
         hub.configure(settings);
         Arc::new(hub)
     }
@@ -94,7 +94,7 @@ impl Hub {
         self.max_push_bytes.store(settings.max_push_bytes, Relaxed);
         (self.max_acl_log_len).store(settings.max_acl_log_len, Relaxed);
         self.keyspace_events.store(events.bits(), Relaxed);
-        self.publishes_events.store(events.are_told(), Relaxed);
+        self.publishes_events.store(events.publishes_any(), Relaxed);
     }
 
     pub(crate) fn max_push_bytes(&self) -> usize {
@@ -102,19 +102,20 @@ impl Hub {
     }
 
     /// Registers a connection. `descriptor` is its file descriptor for CLIENT LIST, or -1.
-    pub fn connect(&self, origin: Origin, descriptor: i32) -> Arc<Entry> {
-        self.clients.add(origin, descriptor, crate::access::DEFAULT)
+    pub fn connect(&self, origin: Origin, descriptor: i32) -> Arc<ClientEntry> {
+        self.clients
+            .add(origin, descriptor, crate::access::DEFAULT_USER)
     }
 
     /// Unregisters a connection.
-    pub fn disconnect(&self, entry: &Entry) {
+    pub fn disconnect(&self, entry: &ClientEntry) {
         self.stop_monitoring(entry);
         self.clients.remove(entry);
     }
 
-    pub(crate) fn stop_monitoring(&self, entry: &Entry) {
-        if self.attention.is_for(Cause::Monitor) {
-            self.clients.stop_monitoring(entry, &self.attention);
+    pub(crate) fn stop_monitoring(&self, entry: &ClientEntry) {
+        if self.prechecks.contains(Precheck::Monitor) {
+            self.clients.stop_monitoring(entry, &self.prechecks);
         }
     }
 
@@ -123,7 +124,7 @@ impl Hub {
         (self.tracked_keys).invalidate_all(mode, range, self.max_push_bytes());
     }
 
-    /// Evicts some tracked keys if there are more than their limit. Call this periodically, and after lowering the limit.
+    /// Evicts some tracked keys if the table exceeds its limit. Call this periodically, and after lowering the limit.
     pub fn evict_tracked_keys(&self) {
         const MAX_EVICTIONS: usize = 10_000;
         self.tracked_keys

@@ -19,7 +19,7 @@ pub fn diagnose(member: &Member, shared: &Shared) -> Diagnosis {
     member.set_host_health(HostHealth {
         is_clock_skewed: shared.extension.is_clock_skewed.load(Relaxed),
         is_low_on_space: member.is_low_on_space(),
-        is_starting: !shared.hub.access.are_known(),
+        is_starting: !shared.hub.access.is_loaded(),
     });
     member.check_health()
 }

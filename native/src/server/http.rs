@@ -96,7 +96,10 @@ where
         if super::descriptors::is_reserved(&stream) {
             continue;
         }
-        let origin = Origin::Network { from, to };
+        let origin = Origin::Network {
+            peer: from,
+            local: to,
+        };
         // Beyond the limit a connection is closed at once.
         let Ok(place) = Arc::clone(&room).try_acquire_owned() else {
             continue;

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::net::{UnixListener, UnixStream};
 use trilith_frontend::Connection;
 use trilith_frontend::live::Setting;
-use trilith_session::clients::{Entry, Origin};
+use trilith_session::clients::{ClientEntry, Origin};
 
 use super::Member;
 use super::descriptors;
@@ -59,13 +59,25 @@ impl Entrance {
             Self::Plain(listener) => {
                 let (stream, from) = listener.accept().await?;
                 let to = stream.local_addr()?;
-                Ok((Arrival::Plain(stream), Origin::Network { from, to }))
+                Ok((
+                    Arrival::Plain(stream),
+                    Origin::Network {
+                        peer: from,
+                        local: to,
+                    },
+                ))
             }
             Self::Private(listener, tls) => {
                 let (stream, from) = listener.accept().await?;
                 let to = stream.local_addr()?;
                 let arrival = Arrival::Private(stream, Arc::clone(tls));
-                Ok((arrival, Origin::Network { from, to }))
+                Ok((
+                    arrival,
+                    Origin::Network {
+                        peer: from,
+                        local: to,
+                    },
+                ))
             }
             #[cfg(unix)]
             Self::Local(listener, path) => {
@@ -150,7 +162,7 @@ impl Arrival {
 }
 
 /// Makes the connection of a client that has come.
-pub type Connect = fn(Stream, Arc<Entry>, Member, Arc<Shared>) -> Connection<Member>;
+pub type Connect = fn(Stream, Arc<ClientEntry>, Member, Arc<Shared>) -> Connection<Member>;
 
 /// Takes clients, for ever.
 pub async fn accept(entrance: Entrance, connect: Connect, member: Member, shared: Arc<Shared>) {
@@ -180,7 +192,7 @@ pub async fn receive<F>(
     arrival: Arrival,
     origin: Origin,
     shared: Arc<Shared>,
-    serve: impl FnOnce(Stream, Arc<Entry>) -> F + Send + 'static,
+    serve: impl FnOnce(Stream, Arc<ClientEntry>) -> F + Send + 'static,
 ) where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {

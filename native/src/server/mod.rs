@@ -141,7 +141,10 @@ impl Server {
             entrances.push(local.map_err(|error| Failure::of_socket(&error, path))?);
         }
         let shared = Arc::new(shared::new_shared(config, port));
-        shared.hub.access.set_startup(Some(Box::new(users.clone())));
+        shared
+            .hub
+            .access
+            .set_initial_users(Some(Box::new(users.clone())));
         Ok(Self {
             entrances,
             sentinel,

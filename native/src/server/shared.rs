@@ -41,7 +41,7 @@ impl Extension {
     /// How a client has reached this node.
     pub fn reached(&self, origin: &Origin) -> Reached {
         let to = match origin {
-            Origin::Network { to, .. } => Some(*to),
+            Origin::Network { local: to, .. } => Some(*to),
             Origin::Local(_) => None,
         };
         Reached::new(to, self.config.membership.client_host.as_deref())

@@ -11,10 +11,10 @@ use trilith::command::{
 };
 use trilith::ring::Mode;
 use trilith_frontend::{Handshake, acknowledged_offset};
-use trilith_session::access::{Users, UsersStatus, rules_of_default};
+use trilith_session::access::{Users, UsersStatus, default_user_rules};
 use trilith_session::clients::Origin;
-use trilith_session::pubsub::Events;
-use trilith_session::{Answer, Client, Host, Hub, Settings};
+use trilith_session::pubsub::EventClasses;
+use trilith_session::{Client, Host, HostAction, Hub, Settings};
 
 use crate::keyspace::{KEYSPACES, NOW_MS, is_long_string, run_intact};
 
@@ -42,9 +42,9 @@ pub(crate) fn hub() -> Arc<Hub> {
     let settings = Settings {
         max_push_bytes: 1024,
         max_acl_log_len: 16,
-        keyspace_events: Events::NONE,
+        keyspace_events: EventClasses::NONE,
     };
-    let hub = Hub::new(Box::new(FixedHost), rules_of_default(b""), settings);
+    let hub = Hub::new(Box::new(FixedHost), default_user_rules(b""), settings);
     hub.set_users(UsersStatus::Current, 0, Users::new());
     hub
 }
@@ -85,8 +85,8 @@ fn answer(client: &mut Client, session: Session, words: &mut [Bytes]) -> bool {
         Session::Sentinel => subcommand(words).is_ok(),
         Session::Publish | Session::SPublish => PubSubMessage::parse(session, words).is_ok(),
         _ => !matches!(
-            client.answer(session, words),
-            Answer::Reply(Reply::Error(_))
+            client.handle(session, words),
+            HostAction::Reply(Reply::Error(_))
         ),
     }
 }

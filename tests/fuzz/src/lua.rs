@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use trilith::command::Reply;
-use trilith_server::script::{Host, Library, Limits, Program, Stopped};
+use trilith_server::script::{Host, Library, Limits, Program, StopReason};
 
 use crate::input::split_first_byte;
 
@@ -44,7 +44,7 @@ static PROGRAMS: LazyLock<[Program; 4]> =
 struct Echo;
 
 impl Host for Echo {
-    fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, Stopped> {
+    fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, StopReason> {
         Ok(Reply::Array(words.drain(..).map(Reply::Bulk).collect()))
     }
 

@@ -14,7 +14,7 @@ use trilith::ring::driver::fuzz::{self, round_trip};
 use trilith::ring::driver::{ImportResult, Service};
 use trilith_frontend::broadcast::Broadcast;
 use trilith_frontend::scripting;
-use trilith_session::pubsub::Events;
+use trilith_session::pubsub::EventClasses;
 
 /// Decodes exported scripts, and stands in for them. The `lua` target covers their code.
 #[derive(Debug)]
@@ -87,7 +87,7 @@ pub(crate) fn broadcasts(data: &[u8]) -> bool {
             channels.receive_announcement(node, process, announcement);
             channels.receivers(&published) > 0
         }
-        Broadcast::KeyspaceEvents(bits) => !Events::of_bits(bits).to_string().is_empty(),
+        Broadcast::KeyspaceEvents(bits) => !EventClasses::from_bits(bits).to_string().is_empty(),
         Broadcast::Host(request) => trilith_server::server::fuzz::sentinel_request(&request),
         _ => true,
     })

@@ -84,8 +84,8 @@ impl Server {
     ) -> Result<Pipe, JsError> {
         let origin = match from.zip(to) {
             Some((from, to)) => Origin::Network {
-                from: from.parse::<SocketAddr>()?,
-                to: to.parse()?,
+                peer: from.parse::<SocketAddr>()?,
+                local: to.parse()?,
             },
             None => Origin::Local("in-process".into()),
         };

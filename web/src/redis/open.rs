@@ -9,7 +9,7 @@ use trilith_frontend::access::take_users;
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live::{Live, OutputLimits, Setting};
 use trilith_frontend::{Shared, lifecycle};
-use trilith_session::access::{UsersStatus, rules_of_default};
+use trilith_session::access::{UsersStatus, default_user_rules};
 use wasm_bindgen::JsValue;
 
 use super::host::{Extension, WebHost};
@@ -63,7 +63,7 @@ fn new_shared(name: String, options: &trilith::Options) -> Shared<WebHost> {
     Shared::new(
         Box::new(ServerRuntime),
         live,
-        rules_of_default(b""),
+        default_user_rules(b""),
         extension,
     )
 }

@@ -59,7 +59,7 @@ pub async fn change<H: Host>(
     edit: &UserEdit,
 ) -> Result<Reply, Reply> {
     let reply = change_all(shared, host, edit).await?;
-    identity.has_changed_users();
+    identity.keep_authenticated();
     Ok(reply)
 }
 
@@ -106,7 +106,7 @@ pub async fn change_all<H: Host>(
             return Err(failed("users were not changed: timed out; retry"));
         }
         let proposed = host.propose(Proposal::Users(changes)).await;
-        take_users(host, shared, UsersStatus::Remembered);
+        take_users(host, shared, UsersStatus::Cached);
         match proposed {
             Ok(()) => return Ok(reply),
             Err(error) if error.kind() == ErrorKind::Invalid => sleep(host, PAUSE).await,
@@ -177,6 +177,6 @@ pub fn take_users<H: Host>(host: &H, shared: &Shared<H>, status: UsersStatus) {
 pub fn refresh_users<H: Host>(host: &H, shared: &Shared<H>) {
     let is_newer = |map: &ClusterMap| map.version > shared.hub.access.version();
     if host.view().map.as_ref().is_some_and(is_newer) {
-        take_users(host, shared, UsersStatus::Remembered);
+        take_users(host, shared, UsersStatus::Cached);
     }
 }

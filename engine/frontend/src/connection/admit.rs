@@ -9,7 +9,7 @@ use bytes::Bytes;
 use trilith_redis::command::subcommand;
 use trilith_redis::command::table::{Flag, find};
 use trilith_redis::resp::Requests;
-use trilith_session::Cause;
+use trilith_session::Precheck;
 
 use super::{Connection, Slow};
 use crate::Host;
@@ -23,24 +23,24 @@ impl<H: Host> Connection<H> {
     /// Whether a command may go on, perhaps after a while. If not, the client has been told, or its connection ends.
     #[cold]
     pub(super) async fn admit(&mut self, words: &[Bytes]) -> io::Result<bool> {
-        let attention = &self.shared.hub.attention;
-        if attention.is_for(Cause::Access) && !self.is_allowed(words) {
+        let attention = &self.shared.hub.prechecks;
+        if attention.contains(Precheck::Access) && !self.is_allowed(words) {
             return Ok(false);
         }
-        if self.shared.hub.attention.is_for(Cause::Script) && self.refuse_as_busy(words) {
+        if self.shared.hub.prechecks.contains(Precheck::Script) && self.refuse_as_busy(words) {
             return Ok(false);
         }
-        if self.shared.hub.attention.is_for(Cause::Pause) {
+        if self.shared.hub.prechecks.contains(Precheck::Pause) {
             if !self.await_pause(words).await? {
                 self.closing = true;
                 return Ok(false);
             }
             // Permissions may have been revoked during the pause.
-            if self.shared.hub.attention.is_for(Cause::Access) && !self.is_allowed(words) {
+            if self.shared.hub.prechecks.contains(Precheck::Access) && !self.is_allowed(words) {
                 return Ok(false);
             }
         }
-        if self.shared.hub.attention.is_for(Cause::Monitor) && is_command(words) {
+        if self.shared.hub.prechecks.contains(Precheck::Monitor) && is_command(words) {
             let (hub, client) = (&self.shared.hub, &self.client);
             hub.feed_monitors(&hub.monitor_line(
                 words,

@@ -13,7 +13,7 @@ use futures_channel::oneshot;
 use futures_lite::future::{or, zip};
 use trilith_cluster::ring::driver::{Consistency, Permit};
 use trilith_redis::command::{Command, Reply};
-use trilith_session::access::{Identity, Refusal};
+use trilith_session::access::{Identity, Rejection};
 
 use super::Connection;
 use crate::Host;
@@ -36,13 +36,13 @@ struct Recheck<H: Host> {
 }
 
 impl<H: Host> Recheck<H> {
-    fn refusal(&self) -> Option<Refusal> {
+    fn refusal(&self) -> Option<Rejection> {
         // A change through another node is acknowledged once the map is here, which is before the next poll.
         refresh_users(&self.host, &self.shared);
         self.shared
             .hub
             .access
-            .refuse(&mut self.identity.clone(), &self.words)
+            .check_request(&mut self.identity.clone(), &self.words)
     }
 }
 
@@ -52,8 +52,8 @@ impl<H: Host> Permit for Recheck<H> {
             return Some(FENCED);
         }
         self.refusal().map(|refusal| match refusal {
-            Refusal::Denied { reply, .. } | Refusal::Invalid(reply) => reply,
-            Refusal::Unauthenticated(_) | Refusal::Gone => CLOSED,
+            Rejection::Denied { reply, .. } | Rejection::Invalid(reply) => reply,
+            Rejection::Unauthenticated(_) | Rejection::UserDeleted => CLOSED,
         })
     }
 }
@@ -93,7 +93,7 @@ impl<H: Host> Connection<H> {
         if reply.is_error()
             && let Some(refusal) = permit.refusal()
         {
-            self.client.report(refusal, self.last);
+            self.client.report_rejection(refusal, self.last);
         }
         self.waited = self.shared.now().saturating_sub(began);
         // Waiting is no part of a command's time.
@@ -179,12 +179,12 @@ impl<H: Host> Connection<H> {
         }
         self.wire.send().await?;
         let ends =
-            self.wire.ended || self.client.entry.outbox.is_cut() || self.shared.is_stopping();
+            self.wire.ended || self.client.entry.outbox.is_closed() || self.shared.is_stopping();
         let has_room = self.wire.input.len() <= self.shared.live.size(Setting::QueryBufferLimit);
         if !ends && !has_room {
             self.count_query_overflow();
         }
-        Ok(!ends && has_room && self.client.may_stay())
+        Ok(!ends && has_room && self.client.may_stay_open())
     }
 
     /// Waits for input, for a message, or for `done`. True in the last case.

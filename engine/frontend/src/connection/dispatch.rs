@@ -5,8 +5,8 @@ use std::io;
 use bytes::Bytes;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{Command, Parsed, parse, restore_target_key};
-use trilith_session::pubsub::confirms;
-use trilith_session::{CommandId, Replies};
+use trilith_session::pubsub::is_confirmed_by_push;
+use trilith_session::{CommandId, ReplyMode};
 
 use super::wire::SEND_BYTES;
 use super::{Connection, Slot};
@@ -16,8 +16,8 @@ use crate::eviction::{OOM, adds_data};
 impl<H: Host> Connection<H> {
     /// Handles one request, honouring CLIENT REPLY.
     pub(super) async fn take(&mut self, words: &mut [Bytes]) -> io::Result<()> {
-        match self.client.replies {
-            Replies::On => self.take_command(words).await,
+        match self.client.reply_mode {
+            ReplyMode::On => self.take_command(words).await,
             _ => self.take_unanswered(words).await,
         }
     }
@@ -26,20 +26,20 @@ impl<H: Host> Connection<H> {
     async fn take_unanswered(&mut self, words: &mut [Bytes]) -> io::Result<()> {
         self.finish_batch().await?;
         self.wire.send().await?;
-        if self.client.replies == Replies::SkipNext {
-            self.client.replies = Replies::Skip;
+        if self.client.reply_mode == ReplyMode::SkipNext {
+            self.client.reply_mode = ReplyMode::Skip;
         }
-        let is_mute = !confirms(words);
+        let is_mute = !is_confirmed_by_push(words);
         self.wire.is_mute = is_mute;
         self.take_command(words).await?;
         self.finish_batch().await?;
         self.wire.is_mute = false;
         // CLIENT REPLY ON is answered.
-        if is_mute && self.client.replies != Replies::On {
+        if is_mute && self.client.reply_mode != ReplyMode::On {
             self.wire.out.clear();
         }
-        if self.client.replies == Replies::Skip {
-            self.client.replies = Replies::On;
+        if self.client.reply_mode == ReplyMode::Skip {
+            self.client.reply_mode = ReplyMode::On;
         }
         Ok(())
     }
@@ -54,7 +54,7 @@ impl<H: Host> Connection<H> {
             // Boxed, so that a connection's task is no larger for it.
             return Box::pin(self.take_for_sentinel(words)).await;
         }
-        if self.shared.hub.attention.is_needed() && !self.admit(words).await? {
+        if self.shared.hub.prechecks.any() && !self.admit(words).await? {
             self.client.abort_multi();
             return Ok(());
         }

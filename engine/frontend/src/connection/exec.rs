@@ -6,8 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::{Command, Reply, Session};
-use trilith_session::transaction::{self, Exec, NO_REPLY, NOT_WITHIN, Outcome, Plan, Step};
-use trilith_session::{Answer, waits_for_replies};
+use trilith_session::transaction::{
+    self, Exec, NO_REPLY, NOT_ALLOWED_IN_MULTI, Outcome, Plan, PlanAction,
+};
+use trilith_session::{HostAction, waits_for_replies};
 
 use super::{Connection, Slot};
 use crate::Host;
@@ -16,7 +18,7 @@ use crate::scripting::{self, Invocation};
 
 /// A transaction that waits for the store's reply.
 pub(super) struct Pending<H: Host> {
-    transaction: transaction::Pending<Arc<Invocation<H>>>,
+    transaction: transaction::PendingExec<Arc<Invocation<H>>>,
     /// The connection's consistency before the transaction.
     consistency: Consistency,
 }
@@ -24,7 +26,7 @@ pub(super) struct Pending<H: Host> {
 impl<H: Host> Default for Pending<H> {
     fn default() -> Self {
         Self {
-            transaction: transaction::Pending::default(),
+            transaction: transaction::PendingExec::default(),
             consistency: Consistency::default(),
         }
     }
@@ -76,20 +78,22 @@ impl<H: Host> Connection<H> {
 
     async fn prepare(&mut self, plan: &mut Plan<Arc<Invocation<H>>>) -> io::Result<()> {
         let mut staged = None;
-        while let Some(step) = plan.step(&self.client) {
+        while let Some(step) = plan.next_action(&self.client) {
             match step {
-                Step::Script(mut words) => match self.invoke(&mut words, staged.as_ref()).await {
-                    Ok((command, invocation)) => plan.add_script(command, invocation),
-                    Err(reply) => plan.add_reply(reply),
-                },
-                Step::Answer(session, mut words) => {
+                PlanAction::Script(mut words) => {
+                    match self.invoke(&mut words, staged.as_ref()).await {
+                        Ok((command, invocation)) => plan.add_script(command, invocation),
+                        Err(reply) => plan.add_reply(reply),
+                    }
+                }
+                PlanAction::RunNow(session, mut words) => {
                     if waits_for_replies(session) {
                         self.finish_batch().await?;
                     }
                     let reply = self.answer_within(session, &mut words).await;
                     plan.add_reply(reply);
                 }
-                Step::Stage(session, words) => {
+                PlanAction::Stage(session, words) => {
                     let (scripts, host) = (&self.shared.scripts, &self.host);
                     scripting::stage(session, words, &mut staged, scripts, host).await;
                 }
@@ -121,7 +125,10 @@ impl<H: Host> Connection<H> {
     /// The reply to EXEC, given that of the store. Only an array means that the transaction has committed.
     async fn conclude(&mut self, pending: Pending<H>, of_store: Reply) -> Reply {
         let changes_settings = pending.transaction.changes_settings();
-        let outcomes = match pending.transaction.conclude(of_store, &mut self.client) {
+        let outcomes = match pending
+            .transaction
+            .into_outcomes(of_store, &mut self.client)
+        {
             Ok(outcomes) => outcomes,
             Err(reply) => {
                 if changes_settings {
@@ -154,17 +161,17 @@ impl<H: Host> Connection<H> {
 
     /// The reply to a command of the connection's own that is part of a transaction.
     async fn answer_within(&mut self, session: Session, words: &mut [Bytes]) -> Reply {
-        match self.client.answer(session, words) {
+        match self.client.handle(session, words) {
             // UNWATCH: what was watched is forgotten by then.
-            Answer::Transaction => Reply::OK,
-            Answer::Last(reply) => {
+            HostAction::Transaction => Reply::OK,
+            HostAction::ReplyAndClose(reply) => {
                 self.closing = true;
                 reply
             }
             asked => {
                 // Boxed, so that transactions without such commands do not pay for the size of this future.
                 let reply = Box::pin(self.reply_to(asked, session, words)).await;
-                reply.unwrap_or(NOT_WITHIN)
+                reply.unwrap_or(NOT_ALLOWED_IN_MULTI)
             }
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use trilith_cluster::ring::Mode;
 use trilith_redis::command::table::{Flag, unknown_command};
 use trilith_redis::command::{Reply, STORAGE_FULL, Session, subcommand};
-use trilith_session::{Answer, databases, waits_for_replies};
+use trilith_session::{HostAction, databases, waits_for_replies};
 
 use super::{Connection, Slot, Slow};
 use crate::Host;
@@ -53,45 +53,45 @@ impl<H: Host> Connection<H> {
         }
         let limit = self.shared.slow_from();
         let watch = Stopwatch::start::<H>(limit, &self.shared.hub);
-        let reply = match self.client.answer(session, words) {
-            Answer::Nothing => return Ok(()),
-            Answer::Host if session == Session::Eval => {
+        let reply = match self.client.handle(session, words) {
+            HostAction::NoReply => return Ok(()),
+            HostAction::Execute if session == Session::Eval => {
                 self.take_script(words).await;
                 return Ok(());
             }
-            Answer::Host if session == Session::Sync => {
+            HostAction::Execute if session == Session::Sync => {
                 return Box::pin(self.replicate(words)).await;
             }
-            Answer::Host if session == Session::Wait => {
+            HostAction::Execute if session == Session::Wait => {
                 return Box::pin(self.take_wait(&words[1..])).await;
             }
-            Answer::Transaction => return self.transact(session, words).await,
-            Answer::Subscriptions
+            HostAction::Transaction => return self.transact(session, words).await,
+            HostAction::ChangeSubscriptions
                 if self.host.is_standalone_cluster() && !self.client.is_sentinel() =>
             {
                 // Boxed, so that a connection's task is no larger for it.
                 Box::pin(self.change_shared_subscriptions(session, words)).await;
                 return Ok(());
             }
-            Answer::Subscriptions => {
+            HostAction::ChangeSubscriptions => {
                 self.client
                     .change_subscriptions(session, words, &mut self.wire.out);
                 return Ok(());
             }
-            Answer::Monitor => {
+            HostAction::Monitor => {
                 self.client.start_monitoring();
                 Reply::OK
             }
-            Answer::Last(reply) => {
+            HostAction::ReplyAndClose(reply) => {
                 self.closing = true;
                 reply
             }
-            Answer::Reset => {
+            HostAction::Reset => {
                 self.cluster_session = H::cluster_session(&self.shared, &self.client.entry.origin);
                 self.quorums = Quorums::default();
                 self.client.reset(&mut self.wire.out)
             }
-            Answer::Host
+            HostAction::Execute
                 if session == Session::Shutdown && has_only(words, &["nosave", "save"]) =>
             {
                 tracing::info!("shutdown requested by a client");
@@ -119,7 +119,7 @@ impl<H: Host> Connection<H> {
     /// The reply to what has one and does nothing to the connection; `None` of anything else.
     pub(super) async fn reply_to(
         &mut self,
-        asked: Answer,
+        asked: HostAction,
         session: Session,
         words: &[Bytes],
     ) -> Option<Reply> {
@@ -130,11 +130,13 @@ impl<H: Host> Connection<H> {
         }
         let (shared, host) = (&self.shared, &self.host);
         let edit = match asked {
-            Answer::Reply(reply) => return Some(reply),
-            Answer::Host => return self.answer_as_host(session, words).await,
-            Answer::SaveUsers => return Some(access::save(shared).unwrap_or_else(|error| error)),
-            Answer::LoadUsers => access::load(shared),
-            Answer::EditUsers(edit) => Ok(edit),
+            HostAction::Reply(reply) => return Some(reply),
+            HostAction::Execute => return self.answer_as_host(session, words).await,
+            HostAction::SaveUsers => {
+                return Some(access::save(shared).unwrap_or_else(|error| error));
+            }
+            HostAction::LoadUsers => access::load(shared),
+            HostAction::EditUsers(edit) => Ok(edit),
             _ => return None,
         };
         let changed = match edit {
@@ -250,12 +252,12 @@ fn is_write(words: &[Bytes]) -> bool {
 }
 
 /// Whether a command changes the users or the libraries, which all nodes share through the cluster map.
-fn changes_map(asked: &Answer, session: Session, words: &[Bytes]) -> bool {
+fn changes_map(asked: &HostAction, session: Session, words: &[Bytes]) -> bool {
     let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
     match (asked, session) {
-        (Answer::LoadUsers | Answer::EditUsers(_), _) => true,
-        (Answer::Host, Session::Function) => is_write(words),
-        (Answer::Host, Session::Config) => {
+        (HostAction::LoadUsers | HostAction::EditUsers(_), _) => true,
+        (HostAction::Execute, Session::Function) => is_write(words),
+        (HostAction::Execute, Session::Config) => {
             let mut names = words.iter().skip(2).step_by(2);
             names.any(|name| is(name, "requirepass")) && is(&words[1], "set")
         }

@@ -26,7 +26,7 @@ impl<H: Host> Connection<H> {
         }
         match PubSubMessage::parse(session, words) {
             Ok(published) => {
-                let command = self.shared.hub.channels.logged(published);
+                let command = self.shared.hub.channels.publish_command(published);
                 self.push(command, Slot::Batch(self.last));
             }
             Err(reply) => self.reply(reply),

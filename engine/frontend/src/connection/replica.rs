@@ -260,7 +260,7 @@ impl<H: Host> Connection<H> {
     }
 
     fn check_replica(&mut self, transfer: &Transfer) -> io::Result<()> {
-        if self.wire.ended || self.client.entry.outbox.is_cut() {
+        if self.wire.ended || self.client.entry.outbox.is_closed() {
             return Err(io::Error::other("the connection was closed"));
         }
         let allowed = self.client.authorize(&transfer.request);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use trilith_redis::command::table::{Handler, find, unknown_command};
 use trilith_redis::command::{Reply, Session, subcommand};
-use trilith_session::Cause;
-use trilith_session::clients::Entry;
+use trilith_session::Precheck;
+use trilith_session::clients::ClientEntry;
 
 use super::Connection;
 use crate::Host;
@@ -20,7 +20,7 @@ impl<H: Host> Connection<H> {
     /// For a client that has just connected to the Sentinel port.
     pub fn of_sentinel(
         stream: H::Stream,
-        entry: Arc<Entry>,
+        entry: Arc<ClientEntry>,
         host: H,
         shared: Arc<Shared<H>>,
     ) -> Self {
@@ -38,7 +38,7 @@ impl<H: Host> Connection<H> {
                 return Ok(());
             }
         };
-        if self.shared.hub.attention.is_for(Cause::Access) && !self.is_allowed(words) {
+        if self.shared.hub.prechecks.contains(Precheck::Access) && !self.is_allowed(words) {
             return Ok(());
         }
         let is_own = matches!(session, Session::Info | Session::Role | Session::Sentinel);

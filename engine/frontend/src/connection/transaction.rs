@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use trilith_redis::command::{Command, Reply, Session};
-use trilith_session::transaction::{Action, Enqueued};
+use trilith_session::transaction::{Action, EnqueueResult};
 
 use super::{Connection, redirect};
 use crate::Host;
@@ -26,12 +26,12 @@ impl<H: Host> Connection<H> {
             .client
             .enqueue(self.last, words, memory_bytes, redirect)
         {
-            Enqueued::Queued(reply) => {
+            EnqueueResult::Queued(reply) => {
                 self.round.put_back();
                 self.reply(reply);
             }
-            Enqueued::Rejected(reply) => self.refuse(reply),
-            Enqueued::Immediate(session) => self.take_own(session, words).await?,
+            EnqueueResult::Rejected(reply) => self.refuse(reply),
+            EnqueueResult::Immediate(session) => self.take_own(session, words).await?,
         }
         Ok(())
     }
@@ -57,7 +57,7 @@ impl<H: Host> Connection<H> {
         if let Some(reply) = self.redirect(&command) {
             return Ok(reply);
         }
-        let keys = self.client.unwatched(&command);
+        let keys = self.client.unwatched_keys(&command);
         if !self.host.is_upgraded() {
             let mut reads = keys.iter().map(|key| Command::Watch(vec![key.clone()]));
             if let Some(moved) = reads.find_map(|read| self.move_to_leader(&read)) {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use trilith_redis::command::{Encoder, Protocol};
-use trilith_session::clients::{Entry, UNCOUNTED_BYTES};
+use trilith_session::clients::{ClientEntry, UNCOUNTED_BYTES};
 use trilith_store::Runtime;
 
 use crate::Host;
@@ -42,7 +42,7 @@ const MAX_DRAIN_TIME: Duration = Duration::from_secs(1);
 pub struct Wire<H: Host> {
     pub stream: H::Stream,
     shared: Arc<Shared<H>>,
-    entry: Arc<Entry>,
+    entry: Arc<ClientEntry>,
     /// What has come and was not taken yet.
     pub input: BytesMut,
     /// Replies that are yet to be sent.
@@ -76,7 +76,7 @@ enum Step {
 
 impl<H: Host> Wire<H> {
     /// Around a new connection.
-    pub fn new(stream: H::Stream, shared: Arc<Shared<H>>, entry: Arc<Entry>) -> Self {
+    pub fn new(stream: H::Stream, shared: Arc<Shared<H>>, entry: Arc<ClientEntry>) -> Self {
         Self {
             stream,
             shared,
@@ -246,7 +246,7 @@ impl<H: Host> Wire<H> {
     /// much it has taken.
     async fn press_on(&mut self, bytes: Option<&[u8]>) -> io::Result<usize> {
         let entry = Arc::clone(&self.entry);
-        entry.set_stuck(Some(self.shared.hub.clients.now_s()));
+        entry.set_stalled(Some(self.shared.hub.clients.now_s()));
         let waiting = bytes.map_or(0, <[u8]>::len);
         self.count_buffers(waiting);
         if waiting > 0 {
@@ -272,7 +272,7 @@ impl<H: Host> Wire<H> {
                 }
                 stream.poll_receive(context, input).map_ok(Step::Read)
             });
-            let step = unless(entry.outbox.ended(), step)
+            let step = unless(entry.outbox.closed(), step)
                 .await
                 .ok_or(io::ErrorKind::ConnectionAborted)??;
             match step {
@@ -286,7 +286,7 @@ impl<H: Host> Wire<H> {
                 }
             }
         };
-        entry.set_stuck(None);
+        entry.set_stalled(None);
         Ok(wrote)
     }
 }

@@ -36,10 +36,10 @@ pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'stati
         ("evicted_scripts", shared.scripts.cache.evicted()),
         ("keyspace_hits", stats.hits),
         ("keyspace_misses", stats.misses),
-        ("acl_access_denied_auth", hub.denials("auth")),
-        ("acl_access_denied_cmd", hub.denials("command")),
-        ("acl_access_denied_key", hub.denials("key")),
-        ("acl_access_denied_channel", hub.denials("channel")),
+        ("acl_access_denied_auth", hub.denial_count("auth")),
+        ("acl_access_denied_cmd", hub.denial_count("command")),
+        ("acl_access_denied_key", hub.denial_count("key")),
+        ("acl_access_denied_channel", hub.denial_count("channel")),
     ]);
     all.extend(shared.replicas.stats());
     all.extend(

@@ -1,7 +1,7 @@
 //! Parses and shows the values of settings, each of which is kept as a number.
 
 use trilith_cluster::ring::driver::EvictionPolicy;
-use trilith_session::pubsub::Events;
+use trilith_session::pubsub::EventClasses;
 
 use crate::eviction::parse_policy;
 use crate::units::{parse_rdb_version, parse_size, parse_size_or_share};
@@ -45,7 +45,7 @@ impl Kind {
             Self::Choice(names) => names[value as usize].to_owned(),
             Self::Policy => EvictionPolicy::NAMES[value as usize].to_owned(),
             Self::LogLevel => LOG_LEVELS[value as usize][0].to_owned(),
-            Self::Events => Events::of_bits(value).to_string(),
+            Self::Events => EventClasses::from_bits(value).to_string(),
         }
     }
 
@@ -79,7 +79,7 @@ impl Kind {
             Self::Policy => parse_policy(text).map(|policy| policy as i64),
             Self::RdbVersion => parse_repl_rdb_version(text).map(i64::from),
             Self::LogLevel => parse_log_level(text),
-            Self::Events => text.parse().map(Events::bits),
+            Self::Events => text.parse().map(EventClasses::bits),
         }
     }
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use trilith_cluster::ring::driver::EvictionPolicy;
-use trilith_session::pubsub::Events;
+use trilith_session::pubsub::EventClasses;
 
 pub use ignored::{IGNORED, IgnoredSetting};
 use kind::Kind;
@@ -240,7 +240,7 @@ impl Live {
         trilith_session::Settings {
             max_push_bytes: self.size(Setting::PubSubBufferLimit),
             max_acl_log_len: self.size(Setting::AclLogMaxLen),
-            keyspace_events: Events::of_bits(self.get(Setting::NotifyKeyspaceEvents)),
+            keyspace_events: EventClasses::from_bits(self.get(Setting::NotifyKeyspaceEvents)),
         }
     }
 

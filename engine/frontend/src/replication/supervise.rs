@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use trilith_redis::archiver::{Backlog, EndReason};
-use trilith_session::clients::{Entry, Loss};
+use trilith_session::clients::{ClientEntry, MessageLoss};
 
 use super::check_source;
 use crate::Host;
@@ -35,7 +35,7 @@ pub fn max_backlog_bytes<H: Host>(shared: &Shared<H>) -> usize {
 pub async fn supervise<H: Host>(
     replica: &Replica,
     backlog: Option<&Backlog<H::Storage, H::Runtime>>,
-    entry: &Entry,
+    entry: &ClientEntry,
     shared: &Shared<H>,
     host: &H,
 ) -> &'static str {
@@ -75,7 +75,7 @@ pub async fn supervise<H: Host>(
         .await
         .unwrap_or("this node is shutting down");
     if reason == TOO_SLOW {
-        entry.outbox.cut_for(Loss::Overflow);
+        entry.outbox.close_for_loss(MessageLoss::Overflow);
     }
     reason
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use trilith_redis::command::Reply;
-use trilith_session::{Cause, Hub};
+use trilith_session::{Hub, Precheck};
 
 use crate::live::{Live, Setting};
 
@@ -71,7 +71,8 @@ impl Listed {
     pub(crate) fn new(run: &Arc<Run>, running: &Running, live: &Live, hub: &Arc<Hub>) -> Self {
         let mut runs = running.0.lock();
         runs.push(Arc::clone(run));
-        hub.attention.set(Cause::Script, busy_after(live).is_some());
+        hub.prechecks
+            .set(Precheck::Script, busy_after(live).is_some());
         Self {
             run: Arc::clone(run),
             running: running.clone(),
@@ -85,7 +86,7 @@ impl Drop for Listed {
         let mut runs = self.running.0.lock();
         runs.retain(|run| !Arc::ptr_eq(run, &self.run));
         if runs.is_empty() {
-            self.hub.attention.set(Cause::Script, false);
+            self.hub.prechecks.set(Precheck::Script, false);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use trilith_lua::Stopped;
+use trilith_lua::StopReason;
 use trilith_redis::command::Reply;
 use trilith_session::pubsub::PubSubMessage;
 
@@ -51,7 +51,7 @@ pub(super) struct Deferred {
 
 impl Deferred {
     /// Adds an effect, unless all of them would take more than `bytes_max`.
-    pub(super) fn push(&mut self, effect: Effect, bytes_max: usize) -> Result<(), Stopped> {
+    pub(super) fn push(&mut self, effect: Effect, bytes_max: usize) -> Result<(), StopReason> {
         let bytes = match &effect {
             Effect::Publish(published) => published.channel.len() + published.message.len(),
             Effect::Log(_, text) | Effect::Monitor(text) | Effect::Denial { object: text, .. } => {
@@ -59,7 +59,7 @@ impl Deferred {
             }
         };
         if self.bytes + size_of::<Effect>() + bytes > bytes_max {
-            return Err(Stopped::Memory);
+            return Err(StopReason::Memory);
         }
         self.bytes += size_of::<Effect>() + bytes;
         self.effects.push(effect);

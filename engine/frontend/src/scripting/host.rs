@@ -1,14 +1,14 @@
 //! `redis.call`: which commands a script may run, and those that the store does not answer.
 
 use bytes::Bytes;
-use trilith_lua::Stopped;
+use trilith_lua::StopReason;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
     Command, Flag, Interrupt, Parsed, Reply, ScriptContext, Session, Spec, command_reply,
     parse_database, subcommand,
 };
 use trilith_redis::slot::slot_of;
-use trilith_session::access::Refusal;
+use trilith_session::access::Rejection;
 use trilith_session::databases;
 use trilith_session::pubsub::{self, PubSubMessage};
 
@@ -43,12 +43,12 @@ pub(super) struct ScriptHost<'a, 'b, 'c, H: Host> {
     pub(super) published_bytes: usize,
     /// As in Redis, a script without a shebang gets `OOM` only up to its first write, so that it does not stop halfway.
     pub(super) rejects_growth: bool,
-    /// The reason behind [`Stopped::Host`].
+    /// The reason behind [`StopReason::Host`].
     pub(super) interrupt: Option<Interrupt>,
 }
 
 impl<H: Host> trilith_lua::Host for ScriptHost<'_, '_, '_, H> {
-    fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, Stopped> {
+    fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, StopReason> {
         let spec = match self.admit(words) {
             Ok(spec) => spec,
             Err(refusal) => return Ok(refusal),
@@ -108,7 +108,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
         if flags.contains(&Flag::NoScript) {
             return Err(NOT_ALLOWED);
         }
-        if let Some(Refusal::Denied { reason, object, .. }) = self.denial(spec, words) {
+        if let Some(Rejection::Denied { reason, object, .. }) = self.denial(spec, words) {
             self.note(Effect::Denial {
                 reason: reason.into(),
                 object,
@@ -135,7 +135,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
         Ok(spec)
     }
 
-    fn denial(&self, spec: &'static Spec, words: &[Bytes]) -> Option<Refusal> {
+    fn denial(&self, spec: &'static Spec, words: &[Bytes]) -> Option<Rejection> {
         let Invocation {
             caller, context, ..
         } = self.invocation;
@@ -143,7 +143,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
             .shared
             .hub
             .access
-            .deny(context.identity.as_ref()?, spec, words)
+            .check_permissions(context.identity.as_ref()?, spec, words)
     }
 
     fn note(&mut self, effect: Effect) {
@@ -151,12 +151,12 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
         let _dropped = self.deferred.push(effect, NOTES_BYTES_MAX);
     }
 
-    fn stop(&mut self, interrupt: Interrupt) -> Stopped {
+    fn stop(&mut self, interrupt: Interrupt) -> StopReason {
         self.interrupt = Some(interrupt);
-        Stopped::Host
+        StopReason::Host
     }
 
-    fn run(&mut self, command: Command) -> Result<Reply, Stopped> {
+    fn run(&mut self, command: Command) -> Result<Reply, StopReason> {
         if let Some(reads) = &mut self.deferred.reads {
             reads.record(&command);
         }
@@ -165,7 +165,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
     }
 
     /// Answers a command about the connection or the server.
-    fn answer(&mut self, session: Session, words: &[Bytes]) -> Result<Reply, Stopped> {
+    fn answer(&mut self, session: Session, words: &[Bytes]) -> Result<Reply, StopReason> {
         let caller = &self.invocation.caller;
         let channels = &caller.shared.hub.channels;
         Ok(match (session, &words[1..]) {
@@ -196,7 +196,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
                 // The list of effects doubles when it is full.
                 self.published_bytes += 2 * size_of::<Effect>() + bytes_of(words);
                 if self.calls.logs_messages() {
-                    return self.run(channels.logged(published));
+                    return self.run(channels.publish_command(published));
                 }
                 let receivers = channels.receivers(&published);
                 self.deferred

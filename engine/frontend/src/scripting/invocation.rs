@@ -11,11 +11,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use trilith_cluster::ring::Mode;
-use trilith_lua::{Limits, Stopped};
+use trilith_lua::{Limits, StopReason};
 use trilith_redis::command::{Interrupt, Reply, Script, ScriptContext, Task};
 use trilith_session::access::Identity;
-use trilith_session::clients::Entry;
-use trilith_session::{Cause, Client, PendingReads};
+use trilith_session::clients::ClientEntry;
+use trilith_session::{Client, PendingReads, Precheck};
 use trilith_store::MaybeSend;
 
 use super::code::Code;
@@ -44,13 +44,13 @@ pub(super) const HEAD_WORDS: usize = 3;
 pub struct Caller<H: Host> {
     pub(super) shared: Arc<Shared<H>>,
     /// `None` for a client of another node.
-    pub(super) entry: Option<Arc<Entry>>,
+    pub(super) entry: Option<Arc<ClientEntry>>,
     pub(super) host: H,
 }
 
 impl<H: Host> Caller<H> {
     /// For the scripts of this client.
-    pub fn new(shared: &Arc<Shared<H>>, entry: Option<&Arc<Entry>>, host: H) -> Self {
+    pub fn new(shared: &Arc<Shared<H>>, entry: Option<&Arc<ClientEntry>>, host: H) -> Self {
         Self {
             shared: Arc::clone(shared),
             entry: entry.cloned(),
@@ -115,13 +115,13 @@ impl<H: Host> Invocation<H> {
     ) -> Result<Self, Reply> {
         let shared = &caller.shared;
         let (code, key_count) = Code::of(words, staged, shared, host).await?;
-        let (attention, pending_reads) = (&shared.hub.attention, client.begin_reads());
+        let (attention, pending_reads) = (&shared.hub.prechecks, client.begin_reads());
         let context = Context {
             database: client.database(),
-            identity: (attention.is_for(Cause::Access)).then(|| client.identity.clone()),
+            identity: (attention.contains(Precheck::Access)).then(|| client.identity.clone()),
             time_limit: duration(&shared.live, Setting::ScriptTimeLimit),
             memory_bytes: shared.live.size(Setting::ScriptMemoryLimit),
-            is_monitored: attention.is_for(Cause::Monitor),
+            is_monitored: attention.contains(Precheck::Monitor),
             is_full: host.is_full(),
             is_tracked: pending_reads.is_some(),
         };
@@ -252,11 +252,11 @@ impl<H: Host> Invocation<H> {
         }
     }
 
-    fn aborted(&self, stopped: Stopped) -> Reply {
+    fn aborted(&self, stopped: StopReason) -> Reply {
         let limit = match stopped {
-            Stopped::Time => "script-time-limit",
-            Stopped::Memory => "script-memory-limit",
-            Stopped::Killed | Stopped::Host => {
+            StopReason::Time => "script-time-limit",
+            StopReason::Memory => "script-memory-limit",
+            StopReason::Killed | StopReason::Host => {
                 let command = self.code.kind().command();
                 return failed(format!("Script killed by user with {command} KILL..."));
             }
@@ -285,7 +285,7 @@ impl<H: Host> Script for Invocation<H> {
         if !calls.has_own_thread() {
             let limits = Limits {
                 time: INLINE_TIME,
-                processor_time: None,
+                cpu_time: None,
                 memory_bytes: memory_bytes.min(INLINE_BYTES),
                 kill: None,
             };

@@ -1,4 +1,4 @@
-//! `bit`: operations on numbers as 32-bit integers. Results are signed.
+//! `bit`: bitwise operations on 32-bit integers. Results are signed.
 
 use std::ops::{BitAnd, BitOr, BitXor, Not};
 
@@ -25,40 +25,43 @@ pub fn push_library(stack: &Stack<'_>) {
 }
 
 fn unary(stack: &Stack<'_>, apply: fn(u32) -> u32) -> Result<i32, Exit> {
-    result(stack, apply(bits(stack, 1)?))
+    push_result(stack, apply(bits_argument(stack, 1)?))
 }
 
 fn variadic(stack: &Stack<'_>, apply: fn(u32, u32) -> u32) -> Result<i32, Exit> {
-    let mut all = bits(stack, 1)?;
+    let mut accumulator = bits_argument(stack, 1)?;
     for at in (2..=stack.top()).rev() {
-        all = apply(all, bits(stack, at)?);
+        accumulator = apply(accumulator, bits_argument(stack, at)?);
     }
-    result(stack, all)
+    push_result(stack, accumulator)
 }
 
 fn shift(stack: &Stack<'_>, apply: fn(u32, u32) -> u32) -> Result<i32, Exit> {
-    result(stack, apply(bits(stack, 1)?, bits(stack, 2)?))
+    push_result(
+        stack,
+        apply(bits_argument(stack, 1)?, bits_argument(stack, 2)?),
+    )
 }
 
-fn result(stack: &Stack<'_>, bits: u32) -> Result<i32, Exit> {
+fn push_result(stack: &Stack<'_>, bits: u32) -> Result<i32, Exit> {
     stack.push_number((bits as i32).into());
     Ok(1)
 }
 
-/// The low 32 bits of an argument, rounded to the nearest integer.
-fn bits(stack: &Stack<'_>, at: i32) -> Result<u32, Exit> {
-    // After adding this, the integer is in the low bits of the mantissa, in two's complement.
+/// Rounds an argument to the nearest integer and returns its low 32 bits.
+fn bits_argument(stack: &Stack<'_>, at: i32) -> Result<u32, Exit> {
+    // Adding this bias leaves the integer in the low bits of the mantissa, in two's complement.
     const BIAS: f64 = (3u64 << 51) as f64;
     Ok((stack.number_argument(at)? + BIAS).to_bits() as u32)
 }
 
-/// Up to eight digits; a negative count asks for capitals.
+/// Formats a number as up to eight hex digits. A negative digit count selects upper case.
 fn tohex(stack: &Stack<'_>) -> Result<i32, Exit> {
-    let mut text = format!("{:08x}", bits(stack, 1)?);
+    let mut text = format!("{:08x}", bits_argument(stack, 1)?);
     let digits = if stack.top() < 2 {
         8
     } else {
-        bits(stack, 2)? as i32
+        bits_argument(stack, 2)? as i32
     };
     if digits < 0 {
         text.make_ascii_uppercase();

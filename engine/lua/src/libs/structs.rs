@@ -1,10 +1,10 @@
-//! `struct`: values as the bytes of a C structure. Sizes and the default byte order are those of x86-64 everywhere.
+//! `struct`: packs values in the layout of a C struct. Sizes and the default byte order follow x86-64 on every platform.
 
 use super::{VALUE_WORK, reserve_result};
 use crate::buffer::Buffer;
 use crate::stack::{Exit, Stack};
 
-const INTEGER_BYTES_MAX: usize = 32;
+const MAX_INTEGER_BYTES: usize = 32;
 
 pub fn push_library(stack: &Stack<'_>) {
     stack.push_table(0, 0);
@@ -17,10 +17,9 @@ enum Kind {
     Unsigned,
     Float,
     Padding,
-    /// So many bytes; with a size of 0, a whole string.
-    Characters,
-    /// A string that ends with a zero byte.
-    Terminated,
+    /// A fixed-length string. A size of 0 means the whole string.
+    FixedString,
+    NulTerminated,
 }
 
 struct Field {
@@ -31,8 +30,8 @@ struct Field {
 }
 
 impl Field {
-    /// The bytes that are skipped before it at an offset.
-    fn gap(&self, offset: usize) -> usize {
+    /// Returns the alignment padding that precedes this field at `offset`.
+    fn padding(&self, offset: usize) -> usize {
         self.alignment.wrapping_sub(offset & (self.alignment - 1)) & (self.alignment - 1)
     }
 
@@ -43,7 +42,7 @@ impl Field {
             _ if number < 0.0 => number as i64 as u64,
             _ => number as u64,
         };
-        let mut bytes = [0; INTEGER_BYTES_MAX];
+        let mut bytes = [0; MAX_INTEGER_BYTES];
         bytes[..8].copy_from_slice(&bits.to_le_bytes());
         if self.is_big_endian {
             bytes[..self.size].reverse();
@@ -51,17 +50,17 @@ impl Field {
         out.put(&bytes[..self.size])
     }
 
-    fn number(&self, bytes: &[u8]) -> f64 {
+    fn read_number(&self, bytes: &[u8]) -> f64 {
         let append = |bits: u64, byte: &u8| bits << 8 | u64::from(*byte);
         let bits = match self.is_big_endian {
             true => bytes.iter().fold(0, append),
             false => bytes.iter().rfold(0, append),
         };
-        let unused = 64 - 8 * self.size.clamp(1, 8);
+        let unused_bits = 64 - 8 * self.size.clamp(1, 8);
         match (self.kind, self.size) {
             (Kind::Float, 4) => f32::from_bits(bits as u32).into(),
             (Kind::Float, _) => f64::from_bits(bits),
-            (Kind::Signed, _) => ((bits << unused) as i64 >> unused) as f64,
+            (Kind::Signed, _) => ((bits << unused_bits) as i64 >> unused_bits) as f64,
             _ => bits as f64,
         }
     }
@@ -69,17 +68,17 @@ impl Field {
 
 fn for_each_field(
     stack: &Stack<'_>,
-    mut left: &[u8],
+    mut format: &[u8],
     mut visit: impl FnMut(Field) -> Result<(), Exit>,
 ) -> Result<(), Exit> {
-    let (mut alignment_max, mut is_big_endian) = (1, false);
-    while let Some(&option @ 1..) = left.split_off_first() {
-        stack.shared.work(VALUE_WORK)?;
+    let (mut max_alignment, mut is_big_endian) = (1, false);
+    while let Some(&option @ 1..) = format.split_off_first() {
+        stack.shared.charge_work(VALUE_WORK)?;
         match option {
             b' ' => {}
             b'<' | b'>' => is_big_endian = option == b'>',
-            b'!' => match read_size(&mut left, 8)? {
-                size if size.is_power_of_two() => alignment_max = size,
+            b'!' => match read_size(&mut format, 8)? {
+                size if size.is_power_of_two() => max_alignment = size,
                 size => {
                     return Err(Exit::Message(format!(
                         "alignment {size} is not a power of 2"
@@ -87,11 +86,11 @@ fn for_each_field(
                 }
             },
             _ => {
-                let (kind, size) = read_field(stack, option, &mut left)?;
+                let (kind, size) = read_field(stack, option, &mut format)?;
                 let alignment = if option == b'c' {
                     1
                 } else {
-                    size.clamp(1, alignment_max)
+                    size.clamp(1, max_alignment)
                 };
                 visit(Field {
                     kind,
@@ -105,7 +104,7 @@ fn for_each_field(
     Ok(())
 }
 
-fn read_field(stack: &Stack<'_>, option: u8, left: &mut &[u8]) -> Result<(Kind, usize), Exit> {
+fn read_field(stack: &Stack<'_>, option: u8, format: &mut &[u8]) -> Result<(Kind, usize), Exit> {
     let integer = if option.is_ascii_lowercase() {
         Kind::Signed
     } else {
@@ -115,19 +114,19 @@ fn read_field(stack: &Stack<'_>, option: u8, left: &mut &[u8]) -> Result<(Kind, 
         b'b' | b'B' => (integer, 1),
         b'h' | b'H' => (integer, 2),
         b'l' | b'L' | b'T' => (integer, 8),
-        b'i' | b'I' => match read_size(left, 4)? {
-            size @ ..=INTEGER_BYTES_MAX => (integer, size),
+        b'i' | b'I' => match read_size(format, 4)? {
+            size @ ..=MAX_INTEGER_BYTES => (integer, size),
             size => {
                 return Err(Exit::Message(format!(
-                    "integral size {size} is larger than limit of {INTEGER_BYTES_MAX}"
+                    "integral size {size} is larger than limit of {MAX_INTEGER_BYTES}"
                 )));
             }
         },
         b'f' => (Kind::Float, 4),
         b'd' => (Kind::Float, 8),
         b'x' => (Kind::Padding, 1),
-        b'c' => (Kind::Characters, read_size(left, 1)?),
-        b's' => (Kind::Terminated, 0),
+        b'c' => (Kind::FixedString, read_size(format, 1)?),
+        b's' => (Kind::NulTerminated, 0),
         _ => {
             return Err(stack.bad_argument(
                 1,
@@ -137,9 +136,14 @@ fn read_field(stack: &Stack<'_>, option: u8, left: &mut &[u8]) -> Result<(Kind, 
     })
 }
 
-fn read_size(left: &mut &[u8], default: usize) -> Result<usize, Exit> {
+fn read_size(format: &mut &[u8], default: usize) -> Result<usize, Exit> {
     let digits;
-    (digits, *left) = left.split_at(left.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    (digits, *format) = format.split_at(
+        format
+            .iter()
+            .take_while(|byte| byte.is_ascii_digit())
+            .count(),
+    );
     match String::from_utf8_lossy(digits).parse::<i32>() {
         Ok(size) => Ok(size as usize),
         Err(_) if digits.is_empty() => Ok(default),
@@ -153,18 +157,18 @@ fn pack(stack: &Stack<'_>) -> Result<i32, Exit> {
     stack.push_nil();
     let (mut out, mut at) = (Buffer::new(stack), 1);
     for_each_field(stack, format, |field| {
-        out.put(&[0; INTEGER_BYTES_MAX][..field.gap(out.len())])?;
+        out.put(&[0; MAX_INTEGER_BYTES][..field.padding(out.len())])?;
         at += i32::from(!matches!(field.kind, Kind::Padding));
         match (field.kind, field.size) {
             (Kind::Padding, _) => out.put([0]),
-            (Kind::Terminated, _) => {
+            (Kind::NulTerminated, _) => {
                 out.put(stack.string_argument(at)?)?;
                 out.put([0])
             }
-            (Kind::Characters, 0) => out.put(stack.string_argument(at)?),
-            (Kind::Characters, size) => match stack.string_argument(at)?.get(..size) {
+            (Kind::FixedString, 0) => out.put(stack.string_argument(at)?),
+            (Kind::FixedString, size) => match stack.string_argument(at)?.get(..size) {
                 Some(bytes) => out.put(bytes),
-                // Redis names the argument after it.
+                // Redis reports the index of the following argument.
                 None => Err(stack.bad_argument(at + 1, "string too short")),
             },
             _ => field.put_number(stack.number_argument(at)?, &mut out),
@@ -173,7 +177,7 @@ fn pack(stack: &Stack<'_>) -> Result<i32, Exit> {
     out.finish().map(|()| 1)
 }
 
-/// Returns the values, and then the position after them.
+/// Returns the unpacked values, followed by the position of the first unread byte.
 fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
     let (format, data) = (stack.string_argument(1)?, stack.string_argument(2)?);
     let start = usize::try_from(stack.integer_or(3, 1)?)
@@ -186,14 +190,14 @@ fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
     }
     stack.set_top(2);
     for_each_field(stack, format, |field| {
-        at = at.saturating_add(field.gap(at));
+        at = at.saturating_add(field.padding(at));
         let rest = data.get(at..).ok_or_else(too_short)?;
         let size = match (field.kind, field.size) {
-            (Kind::Terminated, _) => {
+            (Kind::NulTerminated, _) => {
                 let end = rest.iter().position(|&byte| byte == 0);
                 end.ok_or("unfinished string in data")? + 1
             }
-            (Kind::Characters, 0) => {
+            (Kind::FixedString, 0) => {
                 let size = stack.number(-1).filter(|_| stack.top() > 2);
                 let size = size.ok_or("format 'c0' needs a previous size")?;
                 stack.pop(1);
@@ -206,9 +210,9 @@ fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
         reserve_result(stack)?;
         match field.kind {
             Kind::Padding => {}
-            Kind::Characters => stack.push_string(bytes)?,
-            Kind::Terminated => stack.push_string(&bytes[..size - 1])?,
-            _ => stack.push_number(field.number(bytes)),
+            Kind::FixedString => stack.push_string(bytes)?,
+            Kind::NulTerminated => stack.push_string(&bytes[..size - 1])?,
+            _ => stack.push_number(field.read_number(bytes)),
         }
         Ok(())
     })?;
@@ -220,11 +224,11 @@ fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
 fn size(stack: &Stack<'_>) -> Result<i32, Exit> {
     let (format, mut total) = (stack.string_argument(1)?, 0u64);
     for_each_field(stack, format, |field| match (field.kind, field.size) {
-        (Kind::Terminated, _) => Err(stack.bad_argument(1, "option 's' has no fixed size")),
-        (Kind::Characters, 0) => Err(stack.bad_argument(1, "option 'c0' has no fixed size")),
+        (Kind::NulTerminated, _) => Err(stack.bad_argument(1, "option 's' has no fixed size")),
+        (Kind::FixedString, 0) => Err(stack.bad_argument(1, "option 'c0' has no fixed size")),
         (_, size) => {
-            // The gap depends only on the low bits.
-            total = total.saturating_add((field.gap(total as usize) + size) as u64);
+            // The padding depends only on the low bits of the offset.
+            total = total.saturating_add((field.padding(total as usize) + size) as u64);
             Ok(())
         }
     })?;

@@ -1,4 +1,4 @@
-//! Each test is a Lua chunk. Those about results and errors pass in Redis 7.0 too.
+//! Each test is a Lua chunk. The tests of results and error messages also pass on Redis 7.0.
 
 use crate::tests::{eval, with_stack};
 
@@ -9,7 +9,7 @@ const PRELUDE: &str = "
         assert(not ok and tostring(why):find(text, 1, true), tostring(why))
     end";
 
-/// Runs a chunk with as much stack as the server's threads have.
+/// Runs a chunk with the stack size of the server's threads.
 fn run(chunk: &'static str) {
     with_stack(crate::STACK_BYTES, move || {
         assert_eq!(eval(&format!("{PRELUDE} {chunk} return 1")), ":1");
@@ -17,7 +17,7 @@ fn run(chunk: &'static str) {
 }
 
 #[test]
-fn json_is_written() {
+fn cjson_encodes_like_redis() {
     run(r#"
         same(cjson.encode({1/3, 1e14, -7, '/\127\n', {}}), [=[[0.33333333333333,1e+14,-7,"\/\u007f\n",{}]]=])
         same(cjson.encode({[3] = {[1.5] = cjson.null}}), '[null,null,{"1.5":null}]')
@@ -34,7 +34,7 @@ fn json_is_written() {
 }
 
 #[test]
-fn json_is_read() {
+fn cjson_decodes_like_redis() {
     run(r#"
         same(cjson.encode(cjson.decode(' [+1, 0x10,01,-.5,1e2,{"a":null}]')), '[1,16,1,-0.5,100,{"a":null}]')
         same(cjson.decode([["a\ud83d\ude00\t"]]), 'a\240\159\152\128\t')
@@ -46,7 +46,7 @@ fn json_is_read() {
 }
 
 #[test]
-fn messagepack_has_the_shortest_forms() {
+fn cmsgpack_uses_the_shortest_encodings() {
     run(r"
         same(cmsgpack.pack(127, 128, 65536, -32, -128, -129), '\127\204\128\206\0\1\0\0\224\208\128\209\255\127')
         same(cmsgpack.pack(0.5, {}, {a = {true}}, type), '\202\63\0\0\0\144\129\161a\145\195\192')
@@ -63,7 +63,7 @@ fn messagepack_has_the_shortest_forms() {
 }
 
 #[test]
-fn structures_and_bits_are_those_of_c() {
+fn struct_and_bit_follow_c_semantics() {
     run(r"
         same(struct.pack('>!2bi3sc2', 1, -2, 'a', 'xyz'), '\1\0\255\255\254a\0xy')
         same(table.concat({struct.unpack('hBc0s', '.\254\255\2abc\0', 2)}, ' '), '-2 ab c 9')
@@ -78,7 +78,7 @@ fn structures_and_bits_are_those_of_c() {
 }
 
 #[test]
-fn depth_and_results_are_bounded_whatever_is_asked() {
+fn nesting_depth_and_result_count_have_hard_limits() {
     run(r"
         cjson.decode_max_depth(1e9)
         fails('nested data structures (1001)', cjson.decode, ('['):rep(1e5))
@@ -90,7 +90,7 @@ fn depth_and_results_are_bounded_whatever_is_asked() {
 }
 
 #[test]
-fn a_setting_does_not_reach_the_next_script() {
+fn cjson_settings_are_reset_between_scripts() {
     assert!(eval("cjson.encode_max_depth(1) cjson.encode({{}})").contains("excessive nesting"));
     assert_eq!(eval("return cjson.encode({{}})"), "$4 [{}]");
 }

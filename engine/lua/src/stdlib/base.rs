@@ -1,17 +1,17 @@
-//! Protected calls, coroutines, `loadstring` and the collector.
+//! Overrides for protected calls, coroutines, `loadstring` and `collectgarbage`.
 
-use crate::stack::{ALL_RESULTS, Exit, Kind, Native, Stack, before_nul};
+use crate::stack::{ALL_RESULTS, Exit, Kind, NativeFn, Stack, before_nul};
 
-pub(super) const GLOBAL: &[(&str, Native)] = &[
+pub(super) const GLOBAL: &[(&str, NativeFn)] = &[
     ("pcall", pcall),
     ("xpcall", xpcall),
     ("loadstring", loadstring),
     ("collectgarbage", collectgarbage),
 ];
 
-pub(super) const COROUTINE: &[(&str, Native)] = &[("resume", resume)];
+pub(super) const COROUTINE: &[(&str, NativeFn)] = &[("resume", resume)];
 
-/// Replaces the error on top by its text if it is an error reply.
+/// Replaces the error on top of the stack with its message, if it is an error reply.
 pub(crate) fn unwrap_error(stack: &Stack<'_>) {
     if stack.kind(-1) == Kind::Table {
         match stack.get_field(-1, "err") {
@@ -21,8 +21,8 @@ pub(crate) fn unwrap_error(stack: &Stack<'_>) {
     }
 }
 
-/// Whether a call has succeeded. An error stays on the stack; a stop goes on to the caller.
-fn caught(outcome: Result<(), Exit>) -> Result<bool, Exit> {
+/// Returns whether a protected call succeeded. A Lua error stays on the stack; a stopped run propagates to the caller.
+fn succeeded(outcome: Result<(), Exit>) -> Result<bool, Exit> {
     match outcome {
         Err(Exit::Raise) => Ok(false),
         outcome => outcome.map(|()| true),
@@ -35,7 +35,7 @@ fn pcall(stack: &Stack<'_>) -> Result<i32, Exit> {
     }
     stack.push_bool(true);
     stack.insert(1);
-    if !caught(stack.call(stack.top() - 2, ALL_RESULTS, 0))? {
+    if !succeeded(stack.call(stack.top() - 2, ALL_RESULTS, 0))? {
         unwrap_error(stack);
         stack.push_bool(false);
         stack.replace(1);
@@ -43,8 +43,8 @@ fn pcall(stack: &Stack<'_>) -> Result<i32, Exit> {
     Ok(stack.top())
 }
 
-/// The handler runs after the stack has unwound. Lua would run it where the error is raised, which can be inside the
-/// hook, and there nothing could stop it.
+/// Runs the handler after the stack has unwound. Standard Lua runs it where the error is raised, which can be inside the
+/// hook, where the limits could not interrupt it.
 fn xpcall(stack: &Stack<'_>) -> Result<i32, Exit> {
     if stack.top() < 2 {
         return Err(stack.bad_argument(2, "value expected"));
@@ -52,11 +52,11 @@ fn xpcall(stack: &Stack<'_>) -> Result<i32, Exit> {
     stack.set_top(2);
     stack.push_bool(true);
     stack.push_copy(1);
-    if caught(stack.call(0, ALL_RESULTS, 0))? {
+    if succeeded(stack.call(0, ALL_RESULTS, 0))? {
         return Ok(stack.top() - 2);
     }
     stack.replace(3);
-    if !caught(stack.call(1, 1, 0))? {
+    if !succeeded(stack.call(1, 1, 0))? {
         stack.push_bytes("error in error handling");
     }
     stack.push_bool(false);
@@ -65,8 +65,8 @@ fn xpcall(stack: &Stack<'_>) -> Result<i32, Exit> {
 }
 
 fn resume(stack: &Stack<'_>) -> Result<i32, Exit> {
-    // Switching threads restarts the hook's count.
-    stack.shared.check()?;
+    // Switching threads resets the hook's instruction count.
+    stack.shared.check_limits()?;
     let outcome = stack.in_thread(1, || {
         stack.push_copy(1);
         stack.insert(2);
@@ -75,7 +75,7 @@ fn resume(stack: &Stack<'_>) -> Result<i32, Exit> {
         stack.call(stack.top() - 2, ALL_RESULTS, 0)
     });
     outcome.ok_or_else(|| stack.bad_argument(1, "coroutine expected"))??;
-    stack.shared.check()?;
+    stack.shared.check_limits()?;
     Ok(stack.top() - 1)
 }
 
@@ -86,7 +86,7 @@ fn loadstring(stack: &Stack<'_>) -> Result<i32, Exit> {
     } else {
         stack.string_argument(2)?
     };
-    if caught(stack.compile(source, name))? {
+    if succeeded(stack.compile(source, name))? {
         return Ok(1);
     }
     stack.push_nil();
@@ -94,14 +94,14 @@ fn loadstring(stack: &Stack<'_>) -> Result<i32, Exit> {
     Ok(2)
 }
 
-/// Ignores the options that tune the collector, as they would hold for the scripts that run later.
+/// Ignores the options that tune the garbage collector, because they would persist for later scripts.
 fn collectgarbage(stack: &Stack<'_>) -> Result<i32, Exit> {
-    stack.shared.check()?;
+    stack.shared.check_limits()?;
     match stack.bytes(1).map(before_nul) {
         Some(b"stop" | b"setpause" | b"setstepmul") => {
             stack.push_number(0.0);
             Ok(1)
         }
-        _ => Err(Exit::Original),
+        _ => Err(Exit::CallOriginal),
     }
 }

@@ -1,34 +1,35 @@
-//! The functions that convert any number of string arguments to numbers.
+//! Overrides for functions that coerce arbitrarily many string arguments to numbers.
 //!
-//! Thousands of arguments can be the same long string, and the originals would parse them all without checking the
-//! limits. These convert the arguments first.
+//! Thousands of arguments can be the same long string, and the originals would parse them all without checking the limits.
+//! The overrides coerce the arguments first.
 
 use std::iter;
 
-use crate::stack::{Exit, Kind, Native, Stack};
+use crate::stack::{Exit, Kind, NativeFn, Stack};
 
-pub(super) const MATH: &[(&str, Native)] = &[("max", coerce_all), ("min", coerce_all)];
-pub(super) const STRING: &[(&str, Native)] = &[("char", coerce_all), ("format", format)];
+pub(super) const MATH: &[(&str, NativeFn)] = &[("max", coerce_all), ("min", coerce_all)];
+pub(super) const STRING: &[(&str, NativeFn)] = &[("char", coerce_all), ("format", format)];
 
 fn coerce_all(stack: &Stack<'_>) -> Result<i32, Exit> {
     for at in 1..=stack.top() {
         coerce(stack, at)?;
     }
-    Err(Exit::Original)
+    Err(Exit::CallOriginal)
 }
 
 fn format(stack: &Stack<'_>) -> Result<i32, Exit> {
     let template = stack.bytes(1).unwrap_or_default();
-    stack.shared.work(template.len())?;
+    stack.shared.charge_work(template.len())?;
     for (at, conversion) in (2..=stack.top()).zip(conversions(template)) {
         if !matches!(conversion, b's' | b'q') {
             coerce(stack, at)?;
         }
     }
-    Err(Exit::Original)
+    Err(Exit::CallOriginal)
 }
 
-/// The letter of each specifier that takes an argument. The original rejects a malformed template.
+/// Returns the conversion letter of each specifier that takes an argument. The original `format` rejects malformed
+/// templates.
 fn conversions(template: &[u8]) -> impl Iterator<Item = u8> {
     let mut bytes = template.iter().copied();
     iter::from_fn(move || {
@@ -41,7 +42,7 @@ fn conversions(template: &[u8]) -> impl Iterator<Item = u8> {
 /// Replaces a numeric string with its value. Any other argument is left for the original to accept or reject.
 fn coerce(stack: &Stack<'_>, at: i32) -> Result<(), Exit> {
     if stack.kind(at) == Kind::String {
-        stack.shared.work(stack.length(at))?;
+        stack.shared.charge_work(stack.length(at))?;
         if let Some(number) = stack.number(at) {
             stack.push_number(number);
             stack.replace(at);

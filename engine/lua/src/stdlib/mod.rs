@@ -1,7 +1,7 @@
-//! What the sandbox changes in Lua's own library.
+//! The sandbox's overrides of Lua's standard library.
 //!
-//! A function is replaced if it could outlast the limits, change a read-only table, or reach a known fault of Lua
-//! 5.1.5. Many replacements only check their arguments and go on in the original.
+//! A function is overridden if it could evade the limits, modify a read-only table, or trigger a known bug in Lua 5.1.5.
+//! Many overrides only check their arguments and then delegate to the original.
 
 mod base;
 mod clock;
@@ -15,13 +15,13 @@ pub(super) use base::unwrap_error;
 pub(super) use random::Rand48;
 
 use super::stack::{Exit, GLOBALS, REGISTRY, Stack};
-use super::vm::{self, Kept};
+use super::vm::{self, RegistrySlot};
 use super::{library, redis};
 
-/// The name of `sandbox.lua` in errors.
-pub(super) const CHUNK: &str = "sandbox";
+/// The chunk name of `sandbox.lua` in error messages.
+pub(super) const SANDBOX_CHUNK_NAME: &str = "sandbox";
 
-/// Turns a new state into the sandbox.
+/// Sets up the sandbox in a new Lua state.
 pub(super) fn install(stack: &Stack<'_>) -> Result<(), Exit> {
     for (library, functions) in [
         ("_G", base::GLOBAL),
@@ -41,18 +41,18 @@ pub(super) fn install(stack: &Stack<'_>) -> Result<(), Exit> {
     stack.set_field(GLOBALS, "redis");
     stack.compile(
         include_bytes!("sandbox.lua"),
-        format!("={CHUNK}").as_bytes(),
+        format!("={SANDBOX_CHUNK_NAME}").as_bytes(),
     )?;
     stack.push_table(0, 0);
     stack.define(&[
         ("clock", clock::clock),
         ("next_match", strings::next_match),
-        ("note_failure", vm::note_failure),
+        ("note_failure", vm::record_error_location),
         ("register_function", library::register_function),
     ]);
-    stack.call(1, Kept::COUNT, 0)?;
-    for number in (0..Kept::COUNT).rev() {
-        stack.set_element(REGISTRY, number);
+    stack.call(1, RegistrySlot::COUNT, 0)?;
+    for slot in (0..RegistrySlot::COUNT).rev() {
+        stack.set_element(REGISTRY, slot);
     }
     Ok(())
 }

@@ -1,39 +1,39 @@
-//! Lua 5.1's patterns. Lua's own matcher cannot be interrupted, and recurses without a bound.
+//! Lua 5.1 pattern matching. Lua's own matcher cannot be interrupted, and its recursion is unbounded.
 //!
-//! This one backtracks with a stack on the heap, and reports its steps to the limits.
+//! This matcher keeps its backtracking stack on the heap, and charges its work to the limits.
 
 use std::ops::Range;
 
 use crate::interpreter::Shared;
 use crate::stack::{Exit, before_nul};
 
-pub(super) const CAPTURES_MAX: usize = 32;
+pub(super) const MAX_CAPTURES: usize = 32;
 
-/// The work of one step, besides the bytes that it looks at.
+/// Work units charged for each matcher step, in addition to the bytes that it examines.
 const STEP_WORK: usize = 8;
 
 #[derive(Clone, Copy)]
 pub(super) enum Capture {
-    /// `()`.
+    /// A position capture, written `()`.
     Position(usize),
     Text(usize, usize),
 }
 
-/// Where a match is in the text and the pattern, and which captures it has passed.
+/// The matcher's offsets in the text and the pattern, and the state of its captures.
 #[derive(Clone, Copy, Default)]
 struct State {
-    at: usize,
-    item: usize,
-    captures: usize,
-    /// A bit for each capture that is not closed yet.
-    open: u32,
+    text_offset: usize,
+    pattern_offset: usize,
+    capture_count: usize,
+    /// Bitmask of the captures that are not yet closed.
+    open_captures: u32,
 }
 
-/// Another way to go on from a state, if the way taken fails.
+/// A backtracking option, tried if the rest of the pattern fails to match.
 enum Alternative {
-    /// A greedy repetition gives back a byte, down to this offset.
+    /// Shorten a greedy repetition by one byte, down to this text offset.
     Shorter(usize),
-    /// A lazy repetition takes one more byte of the class in this part of the pattern.
+    /// Extend a lazy repetition by one byte of the character class at this range of the pattern.
     Longer(Range<usize>),
 }
 
@@ -48,7 +48,7 @@ pub(super) struct Matcher<'a> {
 }
 
 impl<'a> Matcher<'a> {
-    /// `may_anchor`: whether a leading `^` is an anchor, which it is not in `gmatch`.
+    /// Creates a matcher. `may_anchor` is whether a leading `^` is an anchor; in `gmatch` it is not.
     pub(super) fn new(
         shared: &'a Shared,
         text: &'a [u8],
@@ -67,11 +67,11 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// The first match that starts at `from` or later.
+    /// Returns the first match that starts at or after `from`.
     pub(super) fn find(&mut self, from: usize) -> Result<Option<Range<usize>>, Exit> {
         for start in from..=self.text.len() {
             if self.matches_at(start)? {
-                return Ok(Some(start..self.state.at));
+                return Ok(Some(start..self.state.text_offset));
             }
             if self.is_anchored {
                 break;
@@ -82,26 +82,26 @@ impl<'a> Matcher<'a> {
 
     /// The captures of the last match.
     pub(super) fn captures(&self) -> Result<&[Capture], Exit> {
-        match self.state.open {
-            0 => Ok(&self.captures[..self.state.captures]),
+        match self.state.open_captures {
+            0 => Ok(&self.captures[..self.state.capture_count]),
             _ => Err("unfinished capture".into()),
         }
     }
 
-    /// Frees what a long pattern has needed. The limits do not see that memory while other code runs.
+    /// Frees the backtracking stack of a long pattern, which is not charged to the memory limit while other code runs.
     pub(super) fn shrink(&mut self) {
         self.alternatives.clear();
-        self.alternatives.shrink_to(CAPTURES_MAX);
+        self.alternatives.shrink_to(MAX_CAPTURES);
     }
 
-    fn matches_at(&mut self, at: usize) -> Result<bool, Exit> {
+    fn matches_at(&mut self, text_offset: usize) -> Result<bool, Exit> {
         self.state = State {
-            at,
+            text_offset,
             ..State::default()
         };
         self.alternatives.clear();
-        while self.state.item < self.pattern.len() {
-            self.shared.work(STEP_WORK)?;
+        while self.state.pattern_offset < self.pattern.len() {
+            self.shared.charge_work(STEP_WORK)?;
             if !self.step()? && !self.backtrack()? {
                 return Ok(false);
             }
@@ -111,81 +111,102 @@ impl<'a> Matcher<'a> {
 
     /// Matches the next item of the pattern.
     fn step(&mut self) -> Result<bool, Exit> {
-        let State { at, item, .. } = self.state;
-        let rest = &self.text[at..];
-        let (item_len, matched) = match self.pattern[item..] {
-            [b'(', b')', ..] => (2, self.open(Capture::Position(at)).map(|()| Some(0))?),
-            [b'(', ..] => (1, self.open(Capture::Text(at, at)).map(|()| Some(0))?),
-            [b')', ..] => (1, self.close().map(|()| Some(0))?),
+        let State {
+            text_offset,
+            pattern_offset,
+            ..
+        } = self.state;
+        let rest = &self.text[text_offset..];
+        let (item_len, matched) = match self.pattern[pattern_offset..] {
+            [b'(', b')', ..] => (
+                2,
+                self.open_capture(Capture::Position(text_offset))
+                    .map(|()| Some(0))?,
+            ),
+            [b'(', ..] => (
+                1,
+                self.open_capture(Capture::Text(text_offset, text_offset))
+                    .map(|()| Some(0))?,
+            ),
+            [b')', ..] => (1, self.close_capture().map(|()| Some(0))?),
             [b'$'] => (1, rest.is_empty().then_some(0)),
-            [b'%', b'b', open, close, ..] => (4, self.balanced(rest, open, close)?),
+            [b'%', b'b', open, close, ..] => (4, self.match_balanced(rest, open, close)?),
             [b'%', b'b', ..] => return Err("unbalanced pattern".into()),
             [b'%', b'f', b'[', ..] => {
-                let set = self.class(item + 2)?;
-                let has = |byte: Option<&u8>| is_in_class(set, byte.copied().unwrap_or(0));
+                let set = self.parse_class(pattern_offset + 2)?;
+                let contains = |byte: Option<&u8>| is_in_class(set, byte.copied().unwrap_or(0));
                 (
                     2 + set.len(),
-                    (!has(self.text[..at].last()) && has(rest.first())).then_some(0),
+                    (!contains(self.text[..text_offset].last()) && contains(rest.first()))
+                        .then_some(0),
                 )
             }
             [b'%', b'f', ..] => return Err("missing '[' after '%f' in pattern".into()),
-            [b'%', digit @ b'0'..=b'9', ..] => (2, self.back_reference(rest, digit)?),
-            _ => return self.repetition(),
+            [b'%', digit @ b'0'..=b'9', ..] => (2, self.match_back_reference(rest, digit)?),
+            _ => return self.match_repetition(),
         };
-        self.state.item += item_len;
-        self.state.at += matched.unwrap_or(0);
+        self.state.pattern_offset += item_len;
+        self.state.text_offset += matched.unwrap_or(0);
         Ok(matched.is_some())
     }
 
-    /// Matches a class with its quantifier, if it has one.
-    fn repetition(&mut self) -> Result<bool, Exit> {
-        let State { at, item, .. } = self.state;
-        let class = self.class(item)?;
+    /// Matches a character class and its optional quantifier.
+    fn match_repetition(&mut self) -> Result<bool, Exit> {
+        let State {
+            text_offset,
+            pattern_offset,
+            ..
+        } = self.state;
+        let class = self.parse_class(pattern_offset)?;
         let quantifier = self
             .pattern
-            .get(item + class.len())
+            .get(pattern_offset + class.len())
             .filter(|byte| b"?*+-".contains(byte));
-        let (least, most) = match quantifier {
+        let (min, max) = match quantifier {
             None => (1, 1),
             Some(b'?') => (0, 1),
             Some(b'*') => (0, usize::MAX),
             Some(b'+') => (1, usize::MAX),
             Some(_) => (0, 0),
         };
-        self.state.item += class.len() + usize::from(quantifier.is_some());
-        while self.state.at - at < most && self.take(class)? {}
-        let alternative = match most {
-            0 => Alternative::Longer(item..item + class.len()),
-            _ if self.state.at > at + least => Alternative::Shorter(at + least),
-            _ => return Ok(self.state.at == at + least),
+        self.state.pattern_offset += class.len() + usize::from(quantifier.is_some());
+        while self.state.text_offset - text_offset < max && self.consume(class)? {}
+        let alternative = match max {
+            0 => Alternative::Longer(pattern_offset..pattern_offset + class.len()),
+            _ if self.state.text_offset > text_offset + min => {
+                Alternative::Shorter(text_offset + min)
+            }
+            _ => return Ok(self.state.text_offset == text_offset + min),
         };
         // The vector doubles when it is full.
         self.shared
             .budget
-            .afford(2 * size_of_val(&self.alternatives[..]))?;
+            .check_memory(2 * size_of_val(&self.alternatives[..]))?;
         self.alternatives.push((self.state, alternative));
         Ok(true)
     }
 
-    /// Advances over the next byte if it is of `class`.
+    /// Consumes the next byte if it is in `class`.
     #[inline]
-    fn take(&mut self, class: &[u8]) -> Result<bool, Exit> {
-        self.shared.work(class.len())?;
-        let is_taken = self
+    fn consume(&mut self, class: &[u8]) -> Result<bool, Exit> {
+        self.shared.charge_work(class.len())?;
+        let is_match = self
             .text
-            .get(self.state.at)
+            .get(self.state.text_offset)
             .is_some_and(|&byte| is_in_class(class, byte));
-        self.state.at += usize::from(is_taken);
-        Ok(is_taken)
+        self.state.text_offset += usize::from(is_match);
+        Ok(is_match)
     }
 
-    /// Takes the latest alternative. Returns whether there is one.
+    /// Resumes from the most recent alternative. Returns `false` if none is left.
     fn backtrack(&mut self) -> Result<bool, Exit> {
         while let Some((state, alternative)) = self.alternatives.pop() {
             self.state = state;
             match &alternative {
-                Alternative::Shorter(least) if state.at > *least => self.state.at -= 1,
-                Alternative::Longer(class) if self.take(&self.pattern[class.clone()])? => {}
+                Alternative::Shorter(min_offset) if state.text_offset > *min_offset => {
+                    self.state.text_offset -= 1
+                }
+                Alternative::Longer(class) if self.consume(&self.pattern[class.clone()])? => {}
                 _ => continue,
             }
             self.alternatives.push((self.state, alternative));
@@ -194,9 +215,9 @@ impl<'a> Matcher<'a> {
         Ok(false)
     }
 
-    /// The class that begins at `item`: a byte, `%x` or `[set]`.
-    fn class(&self, item: usize) -> Result<&'a [u8], Exit> {
-        let rest = &self.pattern[item..];
+    /// Returns the character class that starts at pattern offset `at`: a byte, `%x` or `[set]`.
+    fn parse_class(&self, at: usize) -> Result<&'a [u8], Exit> {
+        let rest = &self.pattern[at..];
         let mut len = match rest {
             [b'%'] => return Err("malformed pattern (ends with '%')".into()),
             [b'%', ..] => return Ok(&rest[..2]),
@@ -208,54 +229,55 @@ impl<'a> Matcher<'a> {
         while let Some(&member) = rest.get(len) {
             len += 1 + usize::from(member == b'%');
             if rest.get(len) == Some(&b']') {
-                self.shared.work(len)?;
+                self.shared.charge_work(len)?;
                 return Ok(&rest[..=len]);
             }
         }
         Err("malformed pattern (missing ']')".into())
     }
 
-    fn open(&mut self, capture: Capture) -> Result<(), Exit> {
-        if self.state.captures == CAPTURES_MAX {
+    fn open_capture(&mut self, capture: Capture) -> Result<(), Exit> {
+        if self.state.capture_count == MAX_CAPTURES {
             return Err("too many captures".into());
         }
-        self.captures.truncate(self.state.captures);
+        self.captures.truncate(self.state.capture_count);
         self.captures.push(capture);
-        self.state.open |= u32::from(matches!(capture, Capture::Text(..))) << self.state.captures;
-        self.state.captures += 1;
+        self.state.open_captures |=
+            u32::from(matches!(capture, Capture::Text(..))) << self.state.capture_count;
+        self.state.capture_count += 1;
         Ok(())
     }
 
-    fn close(&mut self) -> Result<(), Exit> {
+    fn close_capture(&mut self) -> Result<(), Exit> {
         let innermost = self
             .state
-            .open
+            .open_captures
             .checked_ilog2()
             .ok_or("invalid pattern capture")?;
-        self.state.open ^= 1 << innermost;
+        self.state.open_captures ^= 1 << innermost;
         if let Capture::Text(_, end) = &mut self.captures[innermost as usize] {
-            *end = self.state.at;
+            *end = self.state.text_offset;
         }
         Ok(())
     }
 
-    /// `%1` to `%9`: the length of that capture, if `rest` begins with it.
-    fn back_reference(&self, rest: &[u8], digit: u8) -> Result<Option<usize>, Exit> {
+    /// Matches a back-reference (`%1` to `%9`). Returns the capture's length if `rest` starts with it.
+    fn match_back_reference(&self, rest: &[u8], digit: u8) -> Result<Option<usize>, Exit> {
         let index = usize::from(digit.wrapping_sub(b'1'));
-        if index >= self.state.captures || self.state.open >> index & 1 == 1 {
+        if index >= self.state.capture_count || self.state.open_captures >> index & 1 == 1 {
             return Err("invalid capture index".into());
         }
         let Capture::Text(start, end) = self.captures[index] else {
             return Ok(None);
         };
-        self.shared.work(end - start)?;
+        self.shared.charge_work(end - start)?;
         Ok(rest
             .starts_with(&self.text[start..end])
             .then_some(end - start))
     }
 
-    /// `%bxy`: the length up to the `close` that belongs to the `open` with which `rest` begins.
-    fn balanced(&self, rest: &[u8], open: u8, close: u8) -> Result<Option<usize>, Exit> {
+    /// Matches `%bxy`. Returns the length of the balanced `open` ... `close` span at the start of `rest`.
+    fn match_balanced(&self, rest: &[u8], open: u8, close: u8) -> Result<Option<usize>, Exit> {
         let Some(inside) = rest.strip_prefix(&[open]) else {
             return Ok(None);
         };
@@ -268,7 +290,7 @@ impl<'a> Matcher<'a> {
             };
             depth == 0
         });
-        self.shared.work(end.unwrap_or(inside.len()))?;
+        self.shared.charge_work(end.unwrap_or(inside.len()))?;
         Ok(end.map(|end| end + 2))
     }
 }
@@ -277,7 +299,7 @@ impl<'a> Matcher<'a> {
 fn is_in_class(class: &[u8], byte: u8) -> bool {
     match class {
         [only] => *only == byte || *only == b'.',
-        [b'%', letter] => is_in_escape(*letter, byte),
+        [b'%', letter] => is_in_escape_class(*letter, byte),
         [b'[', b'^', set @ .., b']'] => !is_in_set(set, byte),
         [b'[', set @ .., b']'] => is_in_set(set, byte),
         _ => false,
@@ -286,23 +308,23 @@ fn is_in_class(class: &[u8], byte: u8) -> bool {
 
 fn is_in_set(mut set: &[u8], byte: u8) -> bool {
     loop {
-        let (is_in, rest) = match set {
+        let (is_match, rest) = match set {
             [] => return false,
-            [b'%', letter, rest @ ..] => (is_in_escape(*letter, byte), rest),
-            // A range has taken the first half of a `%%`. Lua then reads the closing bracket as escaped.
+            [b'%', letter, rest @ ..] => (is_in_escape_class(*letter, byte), rest),
+            // A range has consumed the first half of a `%%`, so Lua reads the closing bracket as escaped.
             [b'%'] => return byte == b']',
             [low, b'-', high, rest @ ..] => ((*low..=*high).contains(&byte), rest),
             [member, rest @ ..] => (*member == byte, rest),
         };
-        if is_in {
+        if is_match {
             return true;
         }
         set = rest;
     }
 }
 
-fn is_in_escape(letter: u8, byte: u8) -> bool {
-    let is_in = match letter.to_ascii_lowercase() {
+fn is_in_escape_class(letter: u8, byte: u8) -> bool {
+    let is_match = match letter.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),
         b'c' => byte.is_ascii_control(),
         b'd' => byte.is_ascii_digit(),
@@ -315,5 +337,5 @@ fn is_in_escape(letter: u8, byte: u8) -> bool {
         b'z' => byte == 0,
         _ => return letter == byte,
     };
-    is_in != letter.is_ascii_uppercase()
+    is_match != letter.is_ascii_uppercase()
 }

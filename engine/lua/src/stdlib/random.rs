@@ -1,10 +1,10 @@
-//! `math.random` with a state for each VM. A seed gives the same numbers as in Redis, on every platform.
+//! `math.random` with per-VM state. A seed produces the same sequence as in Redis, on every platform.
 
 use std::hash::{BuildHasher, RandomState};
 
-use crate::stack::{Exit, Native, Stack};
+use crate::stack::{Exit, NativeFn, Stack};
 
-pub(super) const MATH: &[(&str, Native)] = &[("random", random), ("randomseed", randomseed)];
+pub(super) const MATH: &[(&str, NativeFn)] = &[("random", random), ("randomseed", randomseed)];
 
 /// The generator of POSIX's `lrand48`.
 pub(crate) struct Rand48(u64);
@@ -16,15 +16,15 @@ impl Default for Rand48 {
 }
 
 impl Rand48 {
-    /// At least 0 and below 1.
-    fn fraction(&mut self) -> f64 {
+    /// Returns the next random number in [0, 1).
+    fn next_fraction(&mut self) -> f64 {
         self.0 = self.0.wrapping_mul(0x5_DEEC_E66D).wrapping_add(11) % (1 << 48);
         f64::from((self.0 >> 17) as i32 % i32::MAX) / f64::from(i32::MAX)
     }
 }
 
 fn random(stack: &Stack<'_>) -> Result<i32, Exit> {
-    let fraction = stack.shared.session.borrow_mut().random.fraction();
+    let fraction = stack.shared.session.borrow_mut().random.next_fraction();
     let (low, high) = match stack.top() {
         0 => {
             stack.push_number(fraction);
@@ -43,7 +43,7 @@ fn random(stack: &Stack<'_>) -> Result<i32, Exit> {
 }
 
 fn randomseed(stack: &Stack<'_>) -> Result<i32, Exit> {
-    // The low bits count: seeds are often times in milliseconds.
+    // Keep the low bits, because seeds are often millisecond timestamps.
     let seed = stack.number_argument(1)? as i64 as u32;
     stack.shared.session.borrow_mut().random = Rand48(u64::from(seed) << 16 | 0x330E);
     Ok(0)

@@ -1,13 +1,13 @@
-//! The string functions whose time is not bounded by the size of their arguments.
+//! Overrides for the string functions whose running time is not bounded by the size of their arguments.
 
 use std::ops::Range;
 
-use super::pattern::{CAPTURES_MAX, Capture, Matcher};
+use super::pattern::{Capture, MAX_CAPTURES, Matcher};
 use crate::buffer::Buffer;
-use crate::stack::{Exit, Kind, Native, Stack, before_nul};
-use crate::vm::Kept;
+use crate::stack::{Exit, Kind, NativeFn, Stack, before_nul};
+use crate::vm::RegistrySlot;
 
-pub(super) const STRING: &[(&str, Native)] = &[
+pub(super) const STRING: &[(&str, NativeFn)] = &[
     ("find", find),
     ("match", first_match),
     ("gmatch", gmatch),
@@ -21,19 +21,19 @@ fn rep(stack: &Stack<'_>) -> Result<i32, Exit> {
         stack.string_argument(1)?,
         stack.integer_argument(2)?.max(0) as usize,
     );
-    // The result exists twice for a moment.
+    // The result is briefly in memory twice.
     stack
         .shared
         .budget
-        .afford(text.len().saturating_mul(count).saturating_mul(2))?;
+        .check_memory(text.len().saturating_mul(count).saturating_mul(2))?;
     stack.push_bytes(text.repeat(count));
     Ok(1)
 }
 
-/// The text, the pattern, and the offset at which a search starts.
+/// Returns the text, pattern and start offset of a `find` or `match` call.
 fn search_arguments<'a>(stack: &'a Stack<'_>) -> Result<(&'a [u8], &'a [u8], usize), Exit> {
     let (text, pattern) = (stack.string_argument(1)?, stack.string_argument(2)?);
-    stack.shared.work(pattern.len())?;
+    stack.shared.charge_work(pattern.len())?;
     let from = match stack.integer_or(3, 1)? {
         position @ ..0 => text.len().saturating_sub(position.unsigned_abs() as usize),
         position => text.len().min((position as usize).saturating_sub(1)),
@@ -72,7 +72,7 @@ fn find_plain(
         return Ok(Some(from..from));
     };
     for start in (from..text.len()).filter(|&start| text[start] == first) {
-        stack.shared.work(needle.len())?;
+        stack.shared.charge_work(needle.len())?;
         if text[start..].starts_with(needle) {
             return Ok(Some(start..start + needle.len()));
         }
@@ -94,12 +94,12 @@ fn gmatch(stack: &Stack<'_>) -> Result<i32, Exit> {
     stack.string_argument(1)?;
     stack.string_argument(2)?;
     stack.set_top(2);
-    Kept::Matches.push(stack);
+    RegistrySlot::GmatchIterator.push(stack);
     stack.insert(1);
     stack.call(2, 1, 0).map(|()| 1)
 }
 
-/// A step of `gmatch`. Takes text, pattern and offset; returns the next offset and the captures.
+/// One iteration of `gmatch`. Takes the text, pattern and offset; returns the next offset and the captures.
 pub(super) fn next_match(stack: &Stack<'_>) -> Result<i32, Exit> {
     let mut matcher = Matcher::new(
         stack.shared,
@@ -110,12 +110,12 @@ pub(super) fn next_match(stack: &Stack<'_>) -> Result<i32, Exit> {
     let Some(found) = matcher.find(stack.integer_argument(3)? as usize)? else {
         return Ok(1);
     };
-    stack.push_number(after(&found) as f64);
+    stack.push_number(next_offset(&found) as f64);
     Ok(1 + push_match(stack, &matcher, &found)?)
 }
 
-/// Where the search goes on after a match.
-fn after(found: &Range<usize>) -> usize {
+/// Returns the offset at which the search resumes after a match.
+fn next_offset(found: &Range<usize>) -> usize {
     found.end + usize::from(found.is_empty())
 }
 
@@ -132,7 +132,7 @@ fn push_match(stack: &Stack<'_>, matcher: &Matcher<'_>, found: &Range<usize>) ->
 }
 
 fn push_captures(stack: &Stack<'_>, text: &[u8], captures: &[Capture]) -> Result<i32, Exit> {
-    stack.reserve(CAPTURES_MAX as i32)?;
+    stack.reserve(MAX_CAPTURES as i32)?;
     for &capture in captures {
         match capture {
             Capture::Position(at) => stack.push_number(at as f64 + 1.0),
@@ -144,7 +144,7 @@ fn push_captures(stack: &Stack<'_>, text: &[u8], captures: &[Capture]) -> Result
 
 fn gsub(stack: &Stack<'_>) -> Result<i32, Exit> {
     let (text, pattern) = (stack.string_argument(1)?, stack.string_argument(2)?);
-    let most = stack.integer_or(4, i32::MAX)?;
+    let max_count = stack.integer_or(4, i32::MAX)?;
     let template = stack.bytes(3);
     if template.is_none() && !matches!(stack.kind(3), Kind::Function | Kind::Table) {
         return Err(stack.bad_argument(3, "string/function/table expected"));
@@ -155,15 +155,15 @@ fn gsub(stack: &Stack<'_>) -> Result<i32, Exit> {
         bytes: Buffer::new(stack),
     };
     let (mut count, mut copied, mut from) = (0, 0, 0);
-    while count < most
+    while count < max_count
         && let Some(found) = matcher.find(from)?
     {
         out.bytes.put(&text[copied..found.start])?;
         match template {
             Some(template) => out.expand(template, &matcher, &found)?,
-            None => out.look_up(&mut matcher, &found)?,
+            None => out.put_replacement(&mut matcher, &found)?,
         }
-        (count, copied, from) = (count + 1, found.end, after(&found));
+        (count, copied, from) = (count + 1, found.end, next_offset(&found));
         if matcher.is_anchored {
             break;
         }
@@ -174,14 +174,14 @@ fn gsub(stack: &Stack<'_>) -> Result<i32, Exit> {
     Ok(2)
 }
 
-/// The result of `gsub`.
+/// Builds the result of `gsub`.
 struct Output<'a> {
     stack: &'a Stack<'a>,
     bytes: Buffer<'a>,
 }
 
 impl Output<'_> {
-    /// Appends `template`, with the match for `%0` and the captures for `%1` to `%9`.
+    /// Appends `template`, substituting the match for `%0` and the captures for `%1` to `%9`.
     fn expand(
         &mut self,
         mut template: &[u8],
@@ -209,18 +209,22 @@ impl Output<'_> {
         self.bytes.put(template)
     }
 
-    /// Appends what the third argument, a function or a table, has for the match.
-    fn look_up(&mut self, matcher: &mut Matcher<'_>, found: &Range<usize>) -> Result<(), Exit> {
+    /// Appends the replacement that the third argument of `gsub`, a function or a table, returns for the match.
+    fn put_replacement(
+        &mut self,
+        matcher: &mut Matcher<'_>,
+        found: &Range<usize>,
+    ) -> Result<(), Exit> {
         let stack = self.stack;
         stack.set_top(3);
         if stack.kind(3) == Kind::Table {
-            Kept::Index.push(stack);
+            RegistrySlot::Index.push(stack);
         }
         stack.push_copy(3);
         push_match(stack, matcher, found)?;
         matcher.shrink();
         // The function may be a native one, in which the hook does not run.
-        stack.shared.check()?;
+        stack.shared.check_limits()?;
         stack.call(stack.top() - 4, 1, 0)?;
         match stack.bytes(-1) {
             Some(replacement) => self.bytes.put(replacement),

@@ -1,31 +1,31 @@
-//! The functions that access tables raw, and so have to know which are read-only.
+//! Overrides for functions that use raw table access, and so must handle read-only tables explicitly.
 
-use crate::stack::{Exit, Kind, Native, Stack};
-use crate::vm::Kept;
+use crate::stack::{Exit, Kind, NativeFn, Stack};
+use crate::vm::RegistrySlot;
 
-pub(super) const GLOBAL: &[(&str, Native)] = &[
+pub(super) const GLOBAL: &[(&str, NativeFn)] = &[
     ("pairs", pairs),
     ("rawget", rawget),
-    ("rawset", unless_read_only),
-    ("setmetatable", unless_read_only),
+    ("rawset", delegate_if_writable),
+    ("setmetatable", delegate_if_writable),
     ("unpack", unpack),
 ];
 
-pub(super) const TABLE: &[(&str, Native)] =
+pub(super) const TABLE: &[(&str, NativeFn)] =
     &[("insert", insert), ("remove", remove), ("sort", sort)];
 
-/// The work of moving one element. A table with a few dozen elements can have a length of a billion.
+/// Work units charged for moving one element. A table with a few dozen elements can have a length of a billion.
 const MOVE_WORK: usize = 64;
 
-/// If the first argument is a read-only table, replaces it by the table behind it.
-fn reveal(stack: &Stack<'_>) -> bool {
+/// If the first argument is a read-only proxy, replaces it with its backing table and returns `true`.
+fn unwrap_read_only(stack: &Stack<'_>) -> bool {
     let top = stack.top();
     if top == 0 || !stack.push_metatable(1) {
         return false;
     }
-    Kept::Contents.push(stack);
+    RegistrySlot::BackingTables.push(stack);
     stack.push_copy(1);
-    // The table of contents is not there while the sandbox is being built.
+    // The map of backing tables does not exist yet while the sandbox is being built.
     let is_read_only = stack.kind(-2) == Kind::Table && stack.get(-2) == Kind::Table;
     if is_read_only {
         stack.replace(1);
@@ -35,25 +35,25 @@ fn reveal(stack: &Stack<'_>) -> bool {
 }
 
 fn check_writable(stack: &Stack<'_>) -> Result<(), Exit> {
-    if reveal(stack) {
+    if unwrap_read_only(stack) {
         stack.push_bytes("Attempt to modify a readonly table");
         return Err(Exit::Raise);
     }
     Ok(())
 }
 
-fn unless_read_only(stack: &Stack<'_>) -> Result<i32, Exit> {
-    check_writable(stack).and(Err(Exit::Original))
+fn delegate_if_writable(stack: &Stack<'_>) -> Result<i32, Exit> {
+    check_writable(stack).and(Err(Exit::CallOriginal))
 }
 
 fn rawget(stack: &Stack<'_>) -> Result<i32, Exit> {
-    reveal(stack);
-    Err(Exit::Original)
+    unwrap_read_only(stack);
+    Err(Exit::CallOriginal)
 }
 
-/// `pairs` returns its table, so it gets a copy of a read-only one.
+/// Iterates over a copy of a read-only table, because `pairs` returns the table to its caller.
 fn pairs(stack: &Stack<'_>) -> Result<i32, Exit> {
-    if reveal(stack) {
+    if unwrap_read_only(stack) {
         stack.set_top(1);
         stack.push_table(0, 0);
         stack.for_each(1, || {
@@ -62,7 +62,7 @@ fn pairs(stack: &Stack<'_>) -> Result<i32, Exit> {
         })?;
         stack.replace(1);
     }
-    Err(Exit::Original)
+    Err(Exit::CallOriginal)
 }
 
 /// The length of the first argument, which must be a table.
@@ -73,7 +73,7 @@ fn length(stack: &Stack<'_>) -> Result<i32, Exit> {
     }
 }
 
-/// Lua's own overflows when it counts the results (CVE-2025-46817).
+/// Overrides Lua's `unpack`, whose result count can overflow (CVE-2025-46817).
 fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
     let len = length(stack)?;
     let (first, last) = (stack.integer_or(2, 1)?, stack.integer_or(3, len)?);
@@ -90,7 +90,7 @@ fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
 fn move_element(stack: &Stack<'_>, from: i32, to: i32) -> Result<(), Exit> {
     stack.get_element(1, from);
     stack.set_element(1, to);
-    Ok(stack.shared.work(MOVE_WORK)?)
+    Ok(stack.shared.charge_work(MOVE_WORK)?)
 }
 
 fn insert(stack: &Stack<'_>) -> Result<i32, Exit> {
@@ -108,7 +108,7 @@ fn insert(stack: &Stack<'_>) -> Result<i32, Exit> {
     Ok(0)
 }
 
-/// A read-only table has the length 0, so neither this nor `sort` can change one.
+/// A read-only table has length 0, so neither `remove` nor `sort` can modify one.
 fn remove(stack: &Stack<'_>) -> Result<i32, Exit> {
     let last = length(stack)?;
     let position = stack.integer_or(2, last)?;
@@ -122,14 +122,14 @@ fn remove(stack: &Stack<'_>) -> Result<i32, Exit> {
     Ok(1)
 }
 
-/// Every comparison goes through a Lua function, in which the hook runs.
+/// Routes every comparison through a Lua function, so that the hook runs during the sort.
 fn sort(stack: &Stack<'_>) -> Result<i32, Exit> {
     length(stack)?;
     if matches!(stack.kind(2), Kind::Nil | Kind::Function) {
         stack.set_top(2);
-        Kept::Comparison.push(stack);
+        RegistrySlot::WrapComparator.push(stack);
         stack.insert(2);
         stack.call(1, 1, 0)?;
     }
-    Err(Exit::Original)
+    Err(Exit::CallOriginal)
 }

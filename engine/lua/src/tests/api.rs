@@ -1,9 +1,9 @@
-//! What scripts and libraries see, and the texts of their errors.
+//! Tests of the API available to scripts and libraries, and of its error messages.
 
 use super::*;
 
 #[test]
-fn results_become_replies() {
+fn lua_results_convert_to_replies() {
     assert_replies(
         r"
         return {KEYS[1], ARGV[1], -3.9, true, false, nil, 1} => *5 $3 key $8 argument :-3 :1 _
@@ -29,19 +29,22 @@ fn a_reply_passes_through_a_script_unchanged() {
         for name in [
             "ok", "null", "map", "pairs", "keyed", "set", "text", "error",
         ] {
-            let direct = Fixed::default().call(&mut vec![name.into()]).unwrap();
-            let passed = run(
+            let direct = MockHost::default().call(&mut vec![name.into()]).unwrap();
+            let via_script = run(
                 &format!("redis.setresp({version}) return redis.pcall('{name}')"),
-                &AMPLE,
+                &GENEROUS_LIMITS,
             )
             .unwrap();
-            assert_eq!(show(&passed, protocol), show(&direct, protocol));
+            assert_eq!(
+                format_reply(&via_script, protocol),
+                format_reply(&direct, protocol)
+            );
         }
     }
 }
 
 #[test]
-fn errors_have_the_texts_of_redis() {
+fn error_messages_match_redis() {
     assert_replies(
         "
         error('x') => -ERR user_script:1: x script: SHA, on @user_script:1.
@@ -66,7 +69,7 @@ fn errors_have_the_texts_of_redis() {
 }
 
 #[test]
-fn no_script_can_change_what_the_next_one_sees() {
+fn scripts_cannot_modify_shared_globals() {
     assert_replies(
         "
         a = 1 => user_script:1: Attempt to modify a readonly table
@@ -105,9 +108,15 @@ fn a_library_runs_on_any_thread() {
     assert!(library.functions()[1].flags.names().eq(["no-writes"]));
     let check = || {
         let call = |index| {
-            show(
+            format_reply(
                 &library
-                    .run(index, &["k".into()], &[], &mut Fixed::default(), &AMPLE)
+                    .run(
+                        index,
+                        &["k".into()],
+                        &[],
+                        &mut MockHost::default(),
+                        &GENEROUS_LIMITS,
+                    )
                     .unwrap(),
                 Protocol::Resp2,
             )
@@ -137,7 +146,7 @@ fn a_library_can_only_register_while_it_loads() {
         ),
         ("while true do end", "FUNCTION LOAD timeout"),
     ] {
-        let reply = show(&load(code).unwrap_err(), Protocol::Resp2);
+        let reply = format_reply(&load(code).unwrap_err(), Protocol::Resp2);
         assert!(reply.contains(expected), "{reply}");
         assert_eq!(eval("return math.abs(-1)"), ":1");
     }

@@ -1,4 +1,4 @@
-//! The allocator of the unit tests, which counts each thread's memory.
+//! A global allocator for the unit tests that tracks each thread's heap usage.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -8,47 +8,47 @@ thread_local! {
     static PEAK_BYTES: Cell<isize> = const { Cell::new(0) };
 }
 
-struct Counting;
+struct CountingAllocator;
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-fn count(old: usize, new: usize) {
+fn record_resize(old: usize, new: usize) {
     BYTES.set(BYTES.get().wrapping_add(new as isize - old as isize));
     PEAK_BYTES.set(PEAK_BYTES.get().max(BYTES.get()));
 }
 
-// SAFETY: every call goes unchanged to the system's allocator, and counting allocates nothing.
-unsafe impl GlobalAlloc for Counting {
+// SAFETY: every call is forwarded unchanged to the system allocator, and counting does not allocate.
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count(0, layout.size());
+        record_resize(0, layout.size());
         // SAFETY: as above.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        count(0, layout.size());
+        record_resize(0, layout.size());
         // SAFETY: as above.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        count(layout.size(), 0);
+        record_resize(layout.size(), 0);
         // SAFETY: as above.
         unsafe { System.dealloc(block, layout) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count(layout.size(), size);
+        record_resize(layout.size(), size);
         // SAFETY: as above.
         unsafe { System.realloc(block, layout, size) }
     }
 }
 
-/// What some work has added to its thread's memory.
+/// Heap growth of the current thread during [`measure`].
 pub(super) struct Usage {
     pub(super) peak_bytes: isize,
-    pub(super) left_bytes: isize,
+    pub(super) retained_bytes: isize,
 }
 
 pub(super) fn measure(work: impl FnOnce()) -> Usage {
@@ -57,6 +57,6 @@ pub(super) fn measure(work: impl FnOnce()) -> Usage {
     work();
     Usage {
         peak_bytes: PEAK_BYTES.get() - before,
-        left_bytes: BYTES.get() - before,
+        retained_bytes: BYTES.get() - before,
     }
 }

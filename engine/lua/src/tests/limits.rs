@@ -1,4 +1,4 @@
-//! Scripts that would not end, fill the memory, or reach a fault of the interpreter.
+//! Tests with scripts that loop forever, exhaust memory, or trigger interpreter bugs.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn thread_time() -> Duration {
     crate::clock::thread_time().unwrap_or_default()
 }
 
-fn assert_stopped(scripts: &str, limits: &Limits<'_>, reason: Stopped) {
+fn assert_stopped(scripts: &str, limits: &Limits<'_>, reason: StopReason) {
     for body in scripts.trim().lines() {
         let start = thread_time();
         assert_eq!(run(body, limits).err(), Some(reason), "{body}");
@@ -16,7 +16,7 @@ fn assert_stopped(scripts: &str, limits: &Limits<'_>, reason: Stopped) {
 }
 
 #[test]
-fn nothing_outlasts_the_time_limit_or_a_kill() {
+fn time_limit_and_kill_stop_every_script() {
     let scripts = "
         while true do end
         local function f() return f() end f()
@@ -38,22 +38,36 @@ fn nothing_outlasts_the_time_limit_or_a_kill() {
         local t = {} for i = 1, 15 do t = {t, t, t, t} end cmsgpack.pack(t)
         while true do redis.pcall('ok') end";
     let time = Duration::from_millis(20);
-    assert_stopped(scripts, &Limits { time, ..AMPLE }, Stopped::Time);
-    let processor_time = Some(time);
     assert_stopped(
         scripts,
         &Limits {
-            processor_time,
-            ..AMPLE
+            time,
+            ..GENEROUS_LIMITS
         },
-        Stopped::Time,
+        StopReason::Time,
+    );
+    let cpu_time = Some(time);
+    assert_stopped(
+        scripts,
+        &Limits {
+            cpu_time,
+            ..GENEROUS_LIMITS
+        },
+        StopReason::Time,
     );
     let kill = Some(&AtomicBool::new(true));
-    assert_stopped(scripts, &Limits { kill, ..AMPLE }, Stopped::Killed);
+    assert_stopped(
+        scripts,
+        &Limits {
+            kill,
+            ..GENEROUS_LIMITS
+        },
+        StopReason::Killed,
+    );
 }
 
 #[test]
-fn parsing_many_long_arguments_does_not_outlast_the_time_limit() {
+fn time_limit_interrupts_coercion_of_many_long_arguments() {
     let time = Duration::from_millis(200);
     for function in [
         "math.max",
@@ -64,12 +78,19 @@ fn parsing_many_long_arguments_does_not_outlast_the_time_limit() {
         let body = format!(
             "local s, t = ('0'):rep(4e6), {{}} for i = 1, 7e3 do t[i] = s end while true do {function}(unpack(t)) end"
         );
-        assert_stopped(&body, &Limits { time, ..AMPLE }, Stopped::Time);
+        assert_stopped(
+            &body,
+            &Limits {
+                time,
+                ..GENEROUS_LIMITS
+            },
+            StopReason::Time,
+        );
     }
 }
 
 #[test]
-fn only_numeric_parameters_convert_their_strings() {
+fn strings_are_coerced_only_for_numeric_parameters() {
     let body = r#"
         assert(('%%d %s %03d %%%-4s|%q %.1f'):format('01', '0x10', '1e1', '02', ' 3 ') == '%d 01 016 %1e1 |"02" 3.0')
         assert(math.max('9', '10') == 10 and math.min('9', 10) == 9 and string.char('65', 66) == 'AB')
@@ -81,24 +102,24 @@ fn only_numeric_parameters_convert_their_strings() {
 
 #[cfg(unix)]
 #[test]
-fn waiting_does_not_count_as_processor_time() {
-    let limits = Limits::new(10 * SLEEP, AMPLE.memory_bytes);
+fn waiting_does_not_count_as_cpu_time() {
+    let limits = Limits::new(10 * SLEEP_TIME, GENEROUS_LIMITS.memory_bytes);
     let body = "for _ = 1, 12 do redis.call('sleep') end return 1";
     assert_eq!(run(body, &limits), Ok(Reply::Int(1)));
 }
 
 #[test]
-fn a_script_that_only_waits_is_stopped_by_the_clock() {
+fn elapsed_time_limit_stops_a_sleeping_script() {
     let limits = Limits {
-        time: 2 * SLEEP,
-        processor_time: Some(AMPLE.time),
-        ..AMPLE
+        time: 2 * SLEEP_TIME,
+        cpu_time: Some(GENEROUS_LIMITS.time),
+        ..GENEROUS_LIMITS
     };
     let body = "for _ = 1, 4 do redis.call('sleep') end";
-    assert_eq!(run(body, &limits), Err(Stopped::Time));
+    assert_eq!(run(body, &limits), Err(StopReason::Time));
 }
 
-/// Keys with the same hash come out of `pairs` in an order that depends on their insertion alone.
+/// Detects hash collisions through `pairs`, whose order for colliding keys depends only on insertion order.
 #[test]
 fn every_byte_of_a_string_is_hashed() {
     let body = "
@@ -136,7 +157,7 @@ fn strings_compare_as_unsigned_bytes() {
 }
 
 #[test]
-fn nothing_gets_around_the_memory_limit() {
+fn scripts_cannot_evade_the_memory_limit() {
     let scripts = "
         return pcall(string.rep, 'x', 2^30)
         local s = 'x' while true do pcall(function() s = s .. s end) end
@@ -153,22 +174,25 @@ fn nothing_gets_around_the_memory_limit() {
         scripts,
         &Limits {
             memory_bytes: 2 << 20,
-            ..AMPLE
+            ..GENEROUS_LIMITS
         },
-        Stopped::Memory,
+        StopReason::Memory,
     );
 }
 
 #[test]
-fn no_call_follows_one_that_the_host_has_stopped() {
+fn no_command_runs_after_the_host_stops_a_script() {
     for stop in [
         "redis.pcall('stop')",
         "pcall(redis.call, 'stop')",
         "coroutine.resume(coroutine.create(function() redis.call('stop') end))",
     ] {
         let program = Program::compile(format!("{stop} redis.call('ok')").as_bytes()).unwrap();
-        let mut host = Fixed::default();
-        assert_eq!(program.run(&[], &[], &mut host, &AMPLE), Err(Stopped::Host));
+        let mut host = MockHost::default();
+        assert_eq!(
+            program.run(&[], &[], &mut host, &GENEROUS_LIMITS),
+            Err(StopReason::Host)
+        );
         assert_eq!(host.calls, 1);
     }
 }
@@ -188,7 +212,7 @@ fn deep_recursion_is_an_error_on_a_small_stack() {
 }
 
 #[test]
-fn errors_at_the_end_of_the_call_stack_leave_the_vm_intact() {
+fn errors_near_the_call_depth_limit_leave_the_vm_intact() {
     let body = "
         local function descend(depth)
             if depth > 0 then return pcall(descend, depth - 1) end
@@ -203,7 +227,7 @@ fn errors_at_the_end_of_the_call_stack_leave_the_vm_intact() {
 }
 
 #[test]
-fn known_faults_of_the_interpreter_are_out_of_reach() {
+fn known_interpreter_bugs_are_unreachable() {
     assert_replies(
         "
         \x1bLua => binary chunk
@@ -213,14 +237,14 @@ fn known_faults_of_the_interpreter_are_out_of_reach() {
         return {unpack({1}, -2^31, 2^31 - 1)} => too many results to unpack
         return select('#', unpack({}, 2^31 - 1, 2^31 - 1)) => :1",
     );
-    // A collection while a chunk is read must not free the chunk's name.
+    // Garbage collection while a chunk is being read must not free the chunk's name.
     let body = r"
         local pieces = {'x(', 'return '}
         return select(2, load(function() collectgarbage() return table.remove(pieces) end, '=na' .. 'me\0rest'))";
     assert!(eval(body).contains(" name:1: unexpected symbol"));
     let limits = Limits {
         memory_bytes: 256 << 20,
-        ..AMPLE
+        ..GENEROUS_LIMITS
     };
     let reply = run("return select(2, loadstring(('='):rep(2^26 + 1)))", &limits);
     assert_eq!(reply, Ok(Reply::fixed("source is larger than 64 MiB")));

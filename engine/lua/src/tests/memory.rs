@@ -1,40 +1,43 @@
-//! What runs take from the process's heap, inside the VM and outside, and what they leave there.
+//! Tests of scripts' peak heap usage and leaks, inside and outside the VM.
 
 use super::heap::{Usage, measure};
 use super::*;
 
-/// Runs a script on a new VM, and drops that afterwards.
-fn usage(body: &str, memory_bytes: usize) -> (Option<Stopped>, Usage) {
+/// Runs a script on a new VM, drops the VM, and returns the stop reason and heap usage.
+fn run_and_measure(body: &str, memory_bytes: usize) -> (Option<StopReason>, Usage) {
     let program = Program::compile(body.as_bytes()).unwrap();
     vm::drop_idle();
-    let mut stopped = None;
+    let mut stop_reason = None;
     let usage = measure(|| {
-        let mut host = Fixed::default();
+        let mut host = MockHost::default();
         let is_killed = Arc::clone(&host.is_killed);
         let limits = Limits {
             memory_bytes,
             kill: Some(&is_killed),
-            ..AMPLE
+            ..GENEROUS_LIMITS
         };
-        stopped = program.run(&[], &[], &mut host, &limits).err();
+        stop_reason = program.run(&[], &[], &mut host, &limits).err();
         vm::drop_idle();
     });
-    (stopped, usage)
+    (stop_reason, usage)
 }
 
 #[test]
-fn a_run_that_is_stopped_while_json_is_unescaped_leaks_nothing() {
+fn kill_during_json_unescaping_does_not_leak() {
     let body = r#"
         local text = '"' .. ('\\u00e9'):rep(1.6e5) .. '"'
         redis.call('kill')
         cjson.decode(text)"#;
-    let (stopped, usage) = usage(body, AMPLE.memory_bytes);
-    assert_eq!((stopped, usage.left_bytes), (Some(Stopped::Killed), 0));
+    let (stop_reason, usage) = run_and_measure(body, GENEROUS_LIMITS.memory_bytes);
+    assert_eq!(
+        (stop_reason, usage.retained_bytes),
+        (Some(StopReason::Killed), 0)
+    );
 }
 
 #[test]
-fn no_way_of_stopping_a_native_function_leaks() {
-    // Larger than the blocks that a stopped run is still given.
+fn stopped_native_functions_do_not_leak() {
+    // The inputs exceed `GRACE_BYTES`, the block size that a stopped script may still allocate.
     let inputs = r#"
         local s = ('x'):rep(3e5)
         local json, packed = '["\\n' .. s .. '", {"a": [1, 2', '\146\219\0\4\0\0' .. s"#;
@@ -60,9 +63,12 @@ fn no_way_of_stopping_a_native_function_leaks() {
         {s, {err = s}, {map = {[s] = s}}}";
     for call in calls.trim().lines() {
         let cases = [800, 1100, 1400, 1700, 64_000].map(|kilobytes| ("", kilobytes * 1000));
-        for (before, limit) in [("redis.call('kill')", 64 << 20)].iter().chain(&cases) {
-            let (_, usage) = usage(&format!("{inputs} {before} return {call}"), *limit);
-            assert_eq!(usage.left_bytes, 0, "{before} {call} within {limit} bytes");
+        for (prelude, limit) in [("redis.call('kill')", 64 << 20)].iter().chain(&cases) {
+            let (_, usage) = run_and_measure(&format!("{inputs} {prelude} return {call}"), *limit);
+            assert_eq!(
+                usage.retained_bytes, 0,
+                "{prelude} {call} within {limit} bytes"
+            );
         }
     }
 }
@@ -70,7 +76,7 @@ fn no_way_of_stopping_a_native_function_leaks() {
 #[test]
 fn memory_outside_the_vm_counts_against_the_limit() {
     const LIMIT: usize = 2 << 20;
-    /// A new VM, and what it takes to notice the limit.
+    /// Allowance for a new VM, and for the overshoot before the limit is detected.
     const SLACK: usize = 256 << 10;
     let inputs = r"
         local s, t = ('\255'):rep(3e5), {}
@@ -98,15 +104,15 @@ fn memory_outside_the_vm_counts_against_the_limit() {
         for i = 1, 20 do t = {{{{t}}}, {{{t}}}} end return t
         t = {} for i = 1, 20 do t = {{map = {t}}, {map = {t}}} end return t"#;
     for script in scripts.trim().lines() {
-        let (stopped, usage) = usage(&format!("{inputs} {script}"), LIMIT);
-        assert_eq!(stopped, Some(Stopped::Memory), "{script}");
+        let (stop_reason, usage) = run_and_measure(&format!("{inputs} {script}"), LIMIT);
+        assert_eq!(stop_reason, Some(StopReason::Memory), "{script}");
         let peak = usage.peak_bytes as usize;
         assert!(peak <= LIMIT + SLACK, "{script}: {peak} bytes");
     }
 }
 
 #[test]
-fn a_shebang_of_many_words_takes_no_memory_for_each() {
+fn oversized_shebang_is_rejected_in_constant_memory() {
     let body = format!("#!lua{}\n", " a".repeat(1 << 20));
     let usage = measure(|| assert!(Program::compile(body.as_bytes()).is_err()));
     assert!(usage.peak_bytes < 1 << 10);

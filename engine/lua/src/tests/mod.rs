@@ -1,4 +1,4 @@
-//! Tests of the sandbox with a host that has a few fixed replies.
+//! Sandbox tests, using a mock host with a few canned replies.
 
 mod api;
 mod heap;
@@ -15,29 +15,29 @@ use trilith_redis::command::{Encoder, Protocol};
 
 use super::*;
 
-const AMPLE: Limits<'_> = Limits {
+const GENEROUS_LIMITS: Limits<'_> = Limits {
     time: Duration::from_secs(600),
-    processor_time: None,
+    cpu_time: None,
     memory_bytes: 64 << 20,
     kill: None,
 };
 
-/// How long the command `sleep` takes.
-const SLEEP: Duration = Duration::from_millis(50);
+/// Duration of the mock command `sleep`.
+const SLEEP_TIME: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
-struct Fixed {
+struct MockHost {
     calls: usize,
-    held: Vec<Bytes>,
+    retained: Vec<Bytes>,
     is_killed: Arc<AtomicBool>,
 }
 
-impl Host for Fixed {
-    fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, Stopped> {
+impl Host for MockHost {
+    fn call(&mut self, args: &mut Vec<Bytes>) -> Result<Reply, StopReason> {
         self.calls += 1;
         let pairs = || vec![(Reply::fixed("a"), Reply::Double("1.5".into()))];
-        Ok(match &words[0][..] {
-            b"echo" => Reply::Array(words.drain(1..).map(Reply::Bulk).collect()),
+        Ok(match &args[0][..] {
+            b"echo" => Reply::Array(args.drain(1..).map(Reply::Bulk).collect()),
             b"ok" => Reply::OK,
             b"null" => Reply::Null,
             b"map" => Reply::Map(pairs()),
@@ -46,39 +46,39 @@ impl Host for Fixed {
             b"set" => Reply::Set(vec![Reply::Int(7)]),
             b"text" => Reply::Verbatim("hello".into()),
             b"hold" => {
-                self.held.push(words[1].clone());
+                self.retained.push(args[1].clone());
                 Reply::OK
             }
             b"sleep" => {
-                std::thread::sleep(SLEEP);
+                std::thread::sleep(SLEEP_TIME);
                 Reply::OK
             }
             b"kill" => {
                 self.is_killed.store(true, Relaxed);
                 Reply::OK
             }
-            b"stop" => return Err(Stopped::Host),
+            b"stop" => return Err(StopReason::Host),
             _ => Reply::error("CODE no"),
         })
     }
 
     fn held_bytes(&self) -> usize {
-        self.held.iter().map(Bytes::len).sum()
+        self.retained.iter().map(Bytes::len).sum()
     }
 
-    fn may_call(&mut self, words: &[Bytes]) -> Option<bool> {
-        Some(words[0] == "ok")
+    fn may_call(&mut self, args: &[Bytes]) -> Option<bool> {
+        Some(args[0] == "ok")
     }
 
     fn log(&mut self, _: u8, _: &[u8]) {}
 }
 
-fn run(body: &str, limits: &Limits<'_>) -> Result<Reply, Stopped> {
+fn run(body: &str, limits: &Limits<'_>) -> Result<Reply, StopReason> {
     match Program::compile(body.as_bytes()) {
         Ok(program) => program.run(
             &["key".into()],
             &["argument".into()],
-            &mut Fixed::default(),
+            &mut MockHost::default(),
             limits,
         ),
         Err(reply) => Ok(reply),
@@ -94,8 +94,8 @@ pub(super) fn with_stack(bytes: usize, test: impl FnOnce() + Send + 'static) {
     thread.spawn(test).unwrap().join().unwrap();
 }
 
-/// A reply on the wire, with blanks for line ends.
-fn show(reply: &Reply, protocol: Protocol) -> String {
+/// Encodes a reply as RESP, with spaces instead of line endings.
+fn format_reply(reply: &Reply, protocol: Protocol) -> String {
     let mut out = Vec::new();
     Encoder::new(&mut out, protocol).reply(reply);
     String::from_utf8_lossy(&out)
@@ -105,10 +105,11 @@ fn show(reply: &Reply, protocol: Protocol) -> String {
 }
 
 pub(super) fn eval(body: &str) -> String {
-    show(&run(body, &AMPLE).unwrap(), Protocol::Resp3).replace(&sha1_hex(body.as_bytes()), "SHA")
+    format_reply(&run(body, &GENEROUS_LIMITS).unwrap(), Protocol::Resp3)
+        .replace(&sha1_hex(body.as_bytes()), "SHA")
 }
 
-/// Each line is a script, `=>`, and a part of its reply in RESP3.
+/// Checks one case per line: a script, `=>`, and a substring of its expected RESP3 reply.
 fn assert_replies(cases: &str) {
     for case in cases.trim().lines() {
         let (body, expected) = case.trim().split_once(" => ").unwrap();

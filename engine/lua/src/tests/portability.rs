@@ -1,4 +1,4 @@
-//! What would differ on WebAssembly: the size of C's integers, its library, and how errors unwind.
+//! Tests of behaviour that could differ on WebAssembly: C integer widths, the C library, and error unwinding.
 
 use super::*;
 
@@ -46,7 +46,7 @@ fn floats_are_formatted_and_parsed_exactly() {
     );
 }
 
-/// WebAssembly keeps its stack pointer in a global, which the frames that an error skips do not restore.
+/// WebAssembly keeps its stack pointer in a global, which is not restored by the frames that an error unwinds past.
 #[test]
 fn caught_errors_leak_no_stack() {
     assert_replies(
@@ -77,7 +77,7 @@ fn the_deepest_nesting_fits_the_stack() {
 fn a_log_message_of_4_gib_exceeds_the_memory_limit() {
     let body =
         "local s, t = ('x'):rep(2^20), {} for i = 1, 2^12 do t[i] = s end redis.log(0, unpack(t))";
-    assert_eq!(run(body, &AMPLE), Err(Stopped::Memory));
+    assert_eq!(run(body, &GENEROUS_LIMITS), Err(StopReason::Memory));
 }
 
 #[cfg(target_pointer_width = "32")]
@@ -85,7 +85,10 @@ fn a_log_message_of_4_gib_exceeds_the_memory_limit() {
 fn the_memory_limit_stays_within_the_address_space() {
     let limits = Limits {
         memory_bytes: usize::MAX,
-        ..AMPLE
+        ..GENEROUS_LIMITS
     };
-    assert_eq!(run("string.rep('xx', 2^30)", &limits), Err(Stopped::Memory));
+    assert_eq!(
+        run("string.rep('xx', 2^30)", &limits),
+        Err(StopReason::Memory)
+    );
 }

@@ -1,9 +1,9 @@
-//! The replaced functions against Lua's own, on random arguments.
+//! Differential test of the overridden functions against Lua's own, with random arguments.
 
 use super::*;
 
-/// Returns a line for each call.
-const CALLS: &str = r#"
+/// A script that makes random calls and returns one line of output for each.
+const RANDOM_CALLS_SCRIPT: &str = r#"
     local seed, lines = 1, {}
     local function below(bound) seed = seed * 16807 % 2147483647 return seed % bound end
     local function any(items) return items[1 + below(#items)] end
@@ -48,16 +48,16 @@ const CALLS: &str = r#"
     return lines"#;
 
 #[test]
-fn replaced_functions_answer_as_the_originals() {
-    let original = interpreter::Interpreter::new().enter(None, &AMPLE, |stack| {
-        let compiled = stack.compile(CALLS.as_bytes(), b"@user_script");
-        let called = compiled.and_then(|()| stack.call(0, 1, 0));
-        called.and_then(|()| convert::pop_reply(stack)).ok()
+fn overrides_behave_like_the_originals() {
+    let original = interpreter::Interpreter::new().enter(None, &GENEROUS_LIMITS, |stack| {
+        let compiled = stack.compile(RANDOM_CALLS_SCRIPT.as_bytes(), b"@user_script");
+        let result = compiled.and_then(|()| stack.call(0, 1, 0));
+        result.and_then(|()| convert::pop_reply(stack)).ok()
     });
     let Ok(Some(Reply::Array(expected))) = original else {
         panic!("{original:?}")
     };
-    let reply = run(CALLS, &AMPLE);
+    let reply = run(RANDOM_CALLS_SCRIPT, &GENEROUS_LIMITS);
     let Ok(Reply::Array(lines)) = reply else {
         panic!("{reply:?}")
     };

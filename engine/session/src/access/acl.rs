@@ -1,29 +1,29 @@
-//! The command ACL.
+//! The ACL command.
 
 use bytes::Bytes;
 use trilith_redis::command::table::{TABLE, find};
 use trilith_redis::command::{CATEGORIES, Reply, SUBCOMMANDS, parse_integer, subcommand};
 
-use super::check::Denied;
-use super::identity::{Identity, full_name, text};
+use super::check::DenialReason;
+use super::identity::{Identity, full_name, truncated_text};
 use super::{User, UserEdit, password};
-use crate::{Answer, Hub};
+use crate::{HostAction, Hub};
 
-/// Answers ACL for the client that has `identity`.
-pub fn answer(words: &[Bytes], identity: &Identity, hub: &Hub) -> Result<Answer, Reply> {
-    let row = subcommand(words)?;
+/// Handles an ACL command from the client with `identity`.
+pub fn handle(args: &[Bytes], identity: &Identity, hub: &Hub) -> Result<HostAction, Reply> {
+    let row = subcommand(args)?;
     let access = &hub.access;
-    let rest = &words[2..];
-    let named = |word: &Bytes| access.user(&String::from_utf8_lossy(word));
-    Ok(Answer::Reply(match row.name {
-        "deluser" => return UserEdit::delete(rest).map(Answer::EditUsers),
-        "setuser" => return UserEdit::set(rest).map(Answer::EditUsers),
-        "load" => return Ok(Answer::LoadUsers),
-        "save" => return Ok(Answer::SaveUsers),
+    let rest = &args[2..];
+    let find_user = |arg: &Bytes| access.user(&String::from_utf8_lossy(arg));
+    Ok(HostAction::Reply(match row.name {
+        "deluser" => return UserEdit::delete(rest).map(HostAction::EditUsers),
+        "setuser" => return UserEdit::set(rest).map(HostAction::EditUsers),
+        "load" => return Ok(HostAction::LoadUsers),
+        "save" => return Ok(HostAction::SaveUsers),
         "cat" => categories(rest)?,
-        "dryrun" => dry_run(named(&rest[0]), rest),
-        "genpass" => generate(rest, hub)?,
-        "getuser" => named(&rest[0]).map_or(Reply::Null, |user| user.reply()),
+        "dryrun" => dry_run(find_user(&rest[0]), rest),
+        "genpass" => generate_password(rest, hub)?,
+        "getuser" => find_user(&rest[0]).map_or(Reply::Null, |user| user.reply()),
         "list" => {
             let users = access.rules().into_iter();
             let lines = users.map(|(name, rules)| Reply::text(format!("user {name} {rules}")));
@@ -36,18 +36,18 @@ pub fn answer(words: &[Bytes], identity: &Identity, hub: &Hub) -> Result<Answer,
     }))
 }
 
-pub(super) fn failed(text: impl std::fmt::Display) -> Reply {
+pub(super) fn error_reply(text: impl std::fmt::Display) -> Reply {
     Reply::Error(format!("ERR {text}").into())
 }
 
-fn categories(words: &[Bytes]) -> Result<Reply, Reply> {
-    let names: Vec<String> = match words {
+fn categories(args: &[Bytes]) -> Result<Reply, Reply> {
+    let names: Vec<String> = match args {
         [] => CATEGORIES.map(Into::into).into(),
         [category] => {
-            let named = text(category);
-            let category = named.to_ascii_lowercase();
+            let name = truncated_text(category);
+            let category = name.to_ascii_lowercase();
             if !CATEGORIES.contains(&category.as_str()) {
-                return Err(failed(format!("Unknown category '{named}'")));
+                return Err(error_reply(format!("Unknown category '{name}'")));
             }
             let commands = TABLE.iter().filter(|spec| spec.is_in(&category));
             let subcommands = SUBCOMMANDS.iter().filter(|row| {
@@ -61,7 +61,7 @@ fn categories(words: &[Bytes]) -> Result<Reply, Reply> {
                 .collect()
         }
         _ => {
-            return Err(failed(
+            return Err(error_reply(
                 "unknown subcommand or wrong number of arguments for 'CAT'. Try ACL HELP.",
             ));
         }
@@ -69,38 +69,43 @@ fn categories(words: &[Bytes]) -> Result<Reply, Reply> {
     Ok(Reply::Array(names.into_iter().map(Reply::text).collect()))
 }
 
-fn dry_run(user: Option<std::sync::Arc<User>>, words: &[Bytes]) -> Reply {
+fn dry_run(user: Option<std::sync::Arc<User>>, args: &[Bytes]) -> Reply {
     let Some(user) = user else {
-        return failed(format!("User '{}' not found", text(&words[0])));
+        return error_reply(format!("User '{}' not found", truncated_text(&args[0])));
     };
-    let command = &words[1..];
+    let command = &args[1..];
     let Some(spec) = find(&command[0]) else {
-        return failed(format!("Command '{}' not found", text(&command[0])));
+        return error_reply(format!(
+            "Command '{}' not found",
+            truncated_text(&command[0])
+        ));
     };
     if !spec.accepts(command.len()) {
         return Reply::wrong_arity(spec.name);
     }
-    let denied = match user.check(spec, command) {
+    let reason = match user.check(spec, command) {
         Ok(()) => return Reply::OK,
-        Err(denied) => denied,
+        Err(reason) => reason,
     };
-    let what = match denied {
-        Denied::Command => format!("run the '{}' command", full_name(spec, command)),
-        Denied::Key(at) => format!("access the '{}' key", text(&command[at])),
-        Denied::Pattern(option) => format!("use the {option} option of SORT"),
-        Denied::Channel(at) => format!("access the '{}' channel", text(&command[at])),
+    let action = match reason {
+        DenialReason::Command => format!("run the '{}' command", full_name(spec, command)),
+        DenialReason::Key(at) => format!("access the '{}' key", truncated_text(&command[at])),
+        DenialReason::Pattern(option) => format!("use the {option} option of SORT"),
+        DenialReason::Channel(at) => {
+            format!("access the '{}' channel", truncated_text(&command[at]))
+        }
     };
-    Reply::text(format!("This user has no permissions to {what}"))
+    Reply::text(format!("This user has no permissions to {action}"))
 }
 
-fn generate(words: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
-    let bits = match words {
+fn generate_password(args: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
+    let bits = match args {
         [] => 256,
         [bits] => {
             let bits = parse_integer(bits).ok_or(Reply::NOT_AN_INTEGER)?;
             let bits = usize::try_from(bits).ok();
             bits.filter(|bits| (1..=4096).contains(bits)).ok_or_else(|| {
-                failed(
+                error_reply(
                     "ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096",
                 )
             })?
@@ -109,17 +114,17 @@ fn generate(words: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
     };
     let password = password::random(&*hub.host, bits);
     let password = password.ok_or_else(|| {
-        failed("cannot generate a password: the system random number generator is unavailable")
+        error_reply("cannot generate a password: the system random number generator is unavailable")
     })?;
     Ok(Reply::text(password))
 }
 
-fn log(words: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
+fn log(args: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
     let mut denials = hub.access.denials.lock();
     let now = hub.host.monotonic();
-    match words {
+    match args {
         [] => Ok(denials.reply(10, now)),
-        [word] if word.eq_ignore_ascii_case(b"reset") => {
+        [arg] if arg.eq_ignore_ascii_case(b"reset") => {
             denials.clear();
             Ok(Reply::OK)
         }

@@ -1,110 +1,110 @@
-//! Whether a user may run a command, checked before anything is appended.
+//! Permission checks, which run before anything is appended to the log.
 
 use bytes::Bytes;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{Spec, explained_command_index};
 
-use super::selector::{Selector, Use};
+use super::selector::{KeyAccess, Selector};
 use super::user::User;
 
-/// What a user may not do.
+/// The permission that a user lacks for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Denied {
-    /// To run the command.
+pub enum DenialReason {
+    /// The command itself is not allowed.
     Command,
-    /// To use the key that is this word of it.
+    /// The key at this argument index is not allowed.
     Key(usize),
-    /// To use the channel that is this word of it.
+    /// The channel at this argument index is not allowed.
     Channel(usize),
-    /// To read the keys that this option of SORT makes from a pattern, which may be any.
+    /// This SORT option builds keys from a pattern, and so requires read access to all keys.
     Pattern(&'static str),
 }
 
 impl User {
-    /// Whether a command may be run.
+    /// Checks that one of the user's selectors allows the command.
     ///
     /// # Errors
-    /// What of it may not be.
-    pub fn check(&self, spec: &'static Spec, words: &[Bytes]) -> Result<(), Denied> {
-        let mut worst = Denied::Command;
+    /// The missing permission.
+    pub fn check(&self, spec: &'static Spec, args: &[Bytes]) -> Result<(), DenialReason> {
+        let mut most_specific = DenialReason::Command;
         for selector in &self.selectors {
-            match selector.check(spec, words) {
+            match selector.check(spec, args) {
                 Ok(()) => return Ok(()),
-                Err(denied) => worst = worst.max(denied),
+                Err(reason) => most_specific = most_specific.max(reason),
             }
         }
-        Err(worst)
+        Err(most_specific)
     }
 }
 
 impl User {
-    /// Whether it may be subscribed to a channel, or to a pattern of channels.
-    pub fn may_hear(&self, name: &[u8], is_pattern: bool) -> bool {
+    /// Whether the user may subscribe to a channel or a channel pattern.
+    pub fn may_subscribe(&self, name: &[u8], is_pattern: bool) -> bool {
         let mut selectors = self.selectors.iter();
         selectors.any(|selector| selector.allows_channel(name, is_pattern))
     }
 }
 
 impl Selector {
-    fn check(&self, spec: &'static Spec, words: &[Bytes]) -> Result<(), Denied> {
-        if !self.commands.allow(spec, words) {
-            return Err(Denied::Command);
+    fn check(&self, spec: &'static Spec, args: &[Bytes]) -> Result<(), DenialReason> {
+        if !self.commands.allows(spec, args) {
+            return Err(DenialReason::Command);
         }
-        if let Some((inner, at)) = inner(words) {
-            let denied = self.check(inner, &words[at..]).err();
-            return denied.map_or(Ok(()), |denied| Err(denied.further(at)));
+        if let Some((inner, at)) = inner_command(args) {
+            let reason = self.check(inner, &args[at..]).err();
+            return reason.map_or(Ok(()), |reason| Err(reason.offset_by(at)));
         }
-        for (position, wanted) in keys(spec, words) {
-            if !self.allows_key(&words[position], wanted) {
-                return Err(Denied::Key(position));
+        for (position, required) in key_accesses(spec, args) {
+            if !self.allows_key(&args[position], required) {
+                return Err(DenialReason::Key(position));
             }
         }
-        if let Some(option) = spec.pattern_option(&words[1..])
+        if let Some(option) = spec.pattern_option(&args[1..])
             && !self.reads_all_keys()
         {
-            return Err(Denied::Pattern(option));
+            return Err(DenialReason::Pattern(option));
         }
         let (channels, is_pattern) = match spec.name {
-            "subscribe" | "ssubscribe" => (1..words.len(), false),
-            "psubscribe" => (1..words.len(), true),
-            "publish" | "spublish" => (1..words.len().min(2), false),
+            "subscribe" | "ssubscribe" => (1..args.len(), false),
+            "psubscribe" => (1..args.len(), true),
+            "publish" | "spublish" => (1..args.len().min(2), false),
             _ => (0..0, false),
         };
         for position in channels {
-            if !self.allows_channel(&words[position], is_pattern) {
-                return Err(Denied::Channel(position));
+            if !self.allows_channel(&args[position], is_pattern) {
+                return Err(DenialReason::Channel(position));
             }
         }
         Ok(())
     }
 }
 
-impl Denied {
-    /// Counted from so many words earlier.
-    fn further(self, words: usize) -> Self {
+impl DenialReason {
+    /// Adds `offset` to the argument index.
+    fn offset_by(self, offset: usize) -> Self {
         match self {
             Self::Command | Self::Pattern(_) => self,
-            Self::Key(position) => Self::Key(position + words),
-            Self::Channel(position) => Self::Channel(position + words),
+            Self::Key(position) => Self::Key(position + offset),
+            Self::Channel(position) => Self::Channel(position + offset),
         }
     }
 }
 
-/// The command that a command runs, and the word that it begins with.
-fn inner(words: &[Bytes]) -> Option<(&'static Spec, usize)> {
-    let at = explained_command_index(words)?;
-    let inner = find(words.get(at)?).filter(|inner| inner.accepts(words.len() - at))?;
+/// Returns the command that EXPLAIN wraps, and the argument index at which it starts.
+fn inner_command(args: &[Bytes]) -> Option<(&'static Spec, usize)> {
+    let at = explained_command_index(args)?;
+    let inner = find(args.get(at)?).filter(|inner| inner.accepts(args.len() - at))?;
     Some((inner, at))
 }
 
-/// Where the keys are among the words, and what is done with them.
-fn keys(spec: &Spec, words: &[Bytes]) -> Vec<(usize, Use)> {
-    let positions = spec.key_positions(words);
+/// Returns the argument index of each key, and the access that the command needs to it.
+fn key_accesses(spec: &Spec, args: &[Bytes]) -> Vec<(usize, KeyAccess)> {
+    let positions = spec.key_positions(args);
     positions
         .map(|position| {
-            let used = spec.key_access(words, position);
-            let (reads, writes) = (used.reads, used.writes);
-            (position, Use { reads, writes })
+            let usage = spec.key_access(args, position);
+            let (reads, writes) = (usage.reads, usage.writes);
+            (position, KeyAccess { reads, writes })
         })
         .collect()
 }

@@ -1,4 +1,4 @@
-//! The commands that a user may run: rules such as `+@read -keys +config|get`, one after the other.
+//! Command permissions: rules such as `+@read -keys +config|get`, applied in order.
 
 use bytes::Bytes;
 use trilith_redis::command::table::{TABLE, find};
@@ -7,28 +7,27 @@ use trilith_store::sorted::SortedSet;
 
 use super::unimplemented;
 
-/// Redis's commands, each with a command of Trilith's own that does the same. Rules written for Redis cannot know the
-/// second, so denying the first denies both.
+/// Redis commands with their Trilith-specific equivalents. Rules written for Redis cannot name the equivalent, so denying
+/// the Redis command denies both.
 const EQUIVALENTS: [(&str, &str); 3] = [("set", "put"), ("del", "delete"), ("scan", "scanrange")];
 
-/// A command, and a subcommand or nothing.
-type Name = (&'static str, &'static str);
+/// A command name and a subcommand name, which may be empty.
+type CommandName = (&'static str, &'static str);
 
-/// See the module.
+/// The commands that a selector allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Commands {
-    /// The rules that made it so, the first of which is `+@all` or `-@all`.
+pub struct CommandPermissions {
+    /// The rules that produced `allowed`, starting with `+@all` or `-@all`.
     rules: Vec<String>,
-    /// What may be run.
-    allowed: SortedSet<Name>,
+    allowed: SortedSet<CommandName>,
 }
 
-/// No command or category has this name.
+/// The error for an unknown command or category name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unknown;
+pub struct UnknownName;
 
-impl Commands {
-    /// No command at all.
+impl CommandPermissions {
+    /// Allows no command.
     pub fn none() -> Self {
         Self {
             rules: vec!["-@all".to_owned()],
@@ -36,34 +35,34 @@ impl Commands {
         }
     }
 
-    /// Every command, those of later versions too.
+    /// Allows every command, including those added in later versions.
     pub fn all() -> Self {
         Self {
             rules: vec!["+@all".to_owned()],
-            allowed: named("@all").unwrap_or_default(),
+            allowed: expand_target("@all").unwrap_or_default(),
         }
     }
 
-    /// Whether nothing was taken away from all commands.
-    pub fn are_all(&self) -> bool {
+    /// Whether the only rule is `+@all`.
+    pub fn allows_all(&self) -> bool {
         self.rules == ["+@all"]
     }
 
-    /// Adds or takes away what `target` names: a command, a subcommand as `config|get`, or a category as `@read`.
-    pub fn change(&mut self, allow: bool, target: &str) -> Result<(), Unknown> {
+    /// Allows or denies `target`: a command, a subcommand such as `config|get`, or a category such as `@read`.
+    pub fn apply_rule(&mut self, allow: bool, target: &str) -> Result<(), UnknownName> {
         let target = target.to_ascii_lowercase();
         if target == "@all" {
             *self = if allow { Self::all() } else { Self::none() };
             return Ok(());
         }
-        let names =
-            named(&target).or_else(|| unimplemented::contains(&target).then(SortedSet::new));
-        let mut names = names.ok_or(Unknown)?;
+        let names = expand_target(&target)
+            .or_else(|| unimplemented::contains(&target).then(SortedSet::new));
+        let mut names = names.ok_or(UnknownName)?;
         if !allow {
             let equivalents = EQUIVALENTS.iter().filter(|(name, _)| *name == target);
-            names.extend(equivalents.map(|(_, own)| (*own, "")));
+            names.extend(equivalents.map(|(_, equivalent)| (*equivalent, "")));
         }
-        if allow && self.are_all() {
+        if allow && self.allows_all() {
             return Ok(());
         }
         for name in names {
@@ -73,12 +72,12 @@ impl Commands {
                 self.allowed.remove(&name);
             }
         }
-        // What was said of the same before has no effect any more.
+        // Drop earlier rules for this target and its subcommands, which are now superseded.
         let first = self.rules.remove(0);
         self.rules.retain(|rule| {
-            let before = &rule[1..];
-            let is_of = |rest: &str| rest.starts_with('|');
-            before != target && !before.strip_prefix(&target).is_some_and(is_of)
+            let rule_target = &rule[1..];
+            let is_subcommand = |rest: &str| rest.starts_with('|');
+            rule_target != target && !rule_target.strip_prefix(&target).is_some_and(is_subcommand)
         });
         self.rules.insert(0, first);
         let sign = if allow { '+' } else { '-' };
@@ -86,13 +85,13 @@ impl Commands {
         Ok(())
     }
 
-    /// Whether a command may be run, of which `words` are the words.
-    pub fn allow(&self, spec: &'static Spec, words: &[Bytes]) -> bool {
-        let named = words.get(1).and_then(|word| {
+    /// Whether the command in `args` is allowed.
+    pub fn allows(&self, spec: &'static Spec, args: &[Bytes]) -> bool {
+        let matched = args.get(1).and_then(|arg| {
             let mut rows = spec.subcommands();
-            rows.find(|row| word.eq_ignore_ascii_case(row.name.as_bytes()))
+            rows.find(|row| arg.eq_ignore_ascii_case(row.name.as_bytes()))
         });
-        let subcommand = named.map_or("", |row| row.name);
+        let subcommand = matched.map_or("", |row| row.name);
         self.allowed.contains(&(spec.name, subcommand))
     }
 
@@ -102,8 +101,8 @@ impl Commands {
     }
 }
 
-/// What a name in a rule stands for.
-fn named(target: &str) -> Option<SortedSet<Name>> {
+/// Expands a rule's target to the commands and subcommands that it covers.
+fn expand_target(target: &str) -> Option<SortedSet<CommandName>> {
     let rows = || {
         SUBCOMMANDS
             .iter()
@@ -124,8 +123,8 @@ fn named(target: &str) -> Option<SortedSet<Name>> {
         return Some(commands.chain(subcommands).collect());
     }
     match target.split_once('|') {
-        Some((of, name)) => rows()
-            .find(|(row, _)| (row.parent, row.name) == (of, name))
+        Some((parent, name)) => rows()
+            .find(|(row, _)| (row.parent, row.name) == (parent, name))
             .map(|(row, _)| [(row.parent, row.name)].into()),
         None => {
             let spec = find(target.as_bytes())?;

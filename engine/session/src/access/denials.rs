@@ -1,4 +1,4 @@
-//! What was refused: ACL LOG.
+//! The log of denied commands and failed authentications: ACL LOG.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,61 +6,59 @@ use std::time::Duration;
 use trilith_redis::command::Reply;
 use trilith_store::sorted::SortedMap;
 
-/// A refusal that repeats within this time is counted instead of being noted again.
-const SAME_WITHIN: Duration = Duration::from_secs(60);
+/// A denial that repeats within this interval increments the existing entry's count.
+const GROUPING_WINDOW: Duration = Duration::from_secs(60);
 
-/// Refusals, the newest first.
+/// The ACL log, newest entry first.
 #[derive(Debug, Default)]
-pub struct Denials {
-    entries: VecDeque<Logged>,
+pub struct DenialLog {
+    entries: VecDeque<DenialGroup>,
     next_id: i64,
     /// The number of denials for each reason, including those that have left the log.
     totals: SortedMap<&'static str, u64>,
 }
 
-/// An entry of the log: the last of several equal denials.
+/// A log entry, which groups identical denials.
 #[derive(Debug)]
-struct Logged {
+struct DenialGroup {
     id: i64,
     count: i64,
-    /// The Unix time of the first one.
+    /// The Unix time of the first denial.
     created: Duration,
     last: Denial,
 }
 
-/// One denial.
+/// A denied command or a failed authentication.
 #[derive(Debug)]
 pub struct Denial {
-    /// `toplevel`, or `multi` for what was to be part of a transaction.
+    /// `toplevel`, `multi` within a transaction, or `lua` within a script.
     pub context: &'static str,
     /// `auth`, `command`, `key` or `channel`.
     pub reason: &'static str,
-    /// The command, the key or the channel.
+    /// The denied command, key or channel.
     pub object: String,
-    /// The user that was refused.
     pub user: String,
-    /// What is known of the connection.
-    pub client: String,
-    /// The Unix time.
-    pub time: Duration,
-    /// The time on the monotonic clock.
-    pub at: Duration,
+    /// The client's CLIENT LIST line.
+    pub client_info: String,
+    pub unix_time: Duration,
+    pub monotonic_time: Duration,
 }
 
 impl Denial {
     fn is_same_as(&self, other: &Self) -> bool {
-        let of = |denial: &Self| {
-            let what = (denial.context, denial.reason, denial.object.clone());
-            (what, denial.user.clone())
+        let group_key = |denial: &Self| {
+            let fields = (denial.context, denial.reason, denial.object.clone());
+            (fields, denial.user.clone())
         };
-        of(self) == of(other) && other.at.saturating_sub(self.at) < SAME_WITHIN
+        group_key(self) == group_key(other)
+            && other.monotonic_time.saturating_sub(self.monotonic_time) < GROUPING_WINDOW
     }
 }
 
-impl Logged {
+impl DenialGroup {
     fn reply(&self, now: Duration) -> Reply {
         let last = &self.last;
-        let age = now.saturating_sub(last.at).as_secs_f64();
+        let age = now.saturating_sub(last.monotonic_time).as_secs_f64();
         let ms = |time: Duration| Reply::Int(time.as_millis().try_into().unwrap_or(i64::MAX));
         let pairs = [
             ("count", Reply::Int(self.count)),
@@ -69,10 +67,10 @@ impl Logged {
             ("object", Reply::text(last.object.as_str())),
             ("username", Reply::text(last.user.as_str())),
             ("age-seconds", Reply::text(format!("{age:.3}"))),
-            ("client-info", Reply::text(last.client.trim_end())),
+            ("client-info", Reply::text(last.client_info.trim_end())),
             ("entry-id", Reply::Int(self.id)),
             ("timestamp-created", ms(self.created)),
-            ("timestamp-last-updated", ms(last.time)),
+            ("timestamp-last-updated", ms(last.unix_time)),
         ];
         Reply::Map(
             pairs
@@ -82,22 +80,22 @@ impl Logged {
     }
 }
 
-impl Denials {
-    /// Records a refusal; `max_len` are kept.
-    pub fn note(&mut self, last: Denial, max_len: usize) {
+impl DenialLog {
+    /// Records a denial, and trims the log to `max_len` entries.
+    pub fn record(&mut self, last: Denial, max_len: usize) {
         *self.totals.entry(last.reason).or_default() += 1;
-        let before = self
+        let position = self
             .entries
             .iter()
-            .position(|known| known.last.is_same_as(&last));
-        let (id, count, created) = match before.and_then(|at| self.entries.remove(at)) {
-            Some(known) => (known.id, known.count + 1, known.created),
+            .position(|group| group.last.is_same_as(&last));
+        let (id, count, created) = match position.and_then(|at| self.entries.remove(at)) {
+            Some(group) => (group.id, group.count + 1, group.created),
             None => {
                 self.next_id += 1;
-                (self.next_id - 1, 1, last.time)
+                (self.next_id - 1, 1, last.unix_time)
             }
         };
-        self.entries.push_front(Logged {
+        self.entries.push_front(DenialGroup {
             id,
             count,
             created,
@@ -110,12 +108,12 @@ impl Denials {
         self.totals.get(reason).copied().unwrap_or(0)
     }
 
-    /// Forgets all.
+    /// Removes all entries, but keeps the totals.
     pub fn clear(&mut self) {
         self.entries.clear();
     }
 
-    /// The newest.
+    /// The reply to ACL LOG: the newest `max_len` entries.
     pub fn reply(&self, max_len: usize, now: Duration) -> Reply {
         Reply::Array(
             self.entries

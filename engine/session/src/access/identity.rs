@@ -1,4 +1,4 @@
-//! The user of a connection, as far as it is authenticated.
+//! A connection's user and authentication state.
 
 use std::sync::Arc;
 
@@ -6,65 +6,64 @@ use bytes::Bytes;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{Reply, Spec};
 
-use super::check::Denied;
+use super::check::DenialReason;
 use super::password::Digest;
 use super::user::User;
-use super::users::Access;
+use super::users::AccessControl;
 use crate::command_id::subcommand_error;
 
-/// The name or the password is wrong, and the reply does not say which.
+/// The reply to a failed authentication. It does not reveal whether the name or the password was wrong.
 pub const WRONG_PASSWORD: Reply =
     Reply::error("WRONGPASS invalid username-password pair or user is disabled.");
 
-const NOT_SHOWN: Reply = Reply::error("NOAUTH Authentication required.");
+const NO_AUTH: Reply = Reply::error("NOAUTH Authentication required.");
 
-/// As Redis tells clients that they are to try again soon.
-const NOT_KNOWN: Reply = Reply::error(
+/// LOADING is Redis's error code for "retry soon".
+const USERS_NOT_LOADED: Reply = Reply::error(
     "LOADING Trilith is starting and has not yet received the cluster's ACL users; retry shortly",
 );
 
-/// Commands by which a connection authenticates, or ends.
-const BEFORE_ALL: [&str; 4] = ["auth", "hello", "quit", "reset"];
+/// Commands that are allowed before authentication.
+const PRE_AUTH_COMMANDS: [&str; 4] = ["auth", "hello", "quit", "reset"];
 
-/// The user of a connection, and how it has authenticated.
+/// A connection's user and authentication state.
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub(super) user: Arc<User>,
-    /// How the connection has authenticated as that user.
-    pub(super) proof: Proof,
-    /// Of the users, when this one was looked up.
+    pub(super) credential: Credential,
+    /// The generation of the user table when `user` was looked up.
     pub(super) generation: u64,
 }
 
-/// How a connection has authenticated as its user.
+/// The credential with which a connection authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Proof {
-    /// Nothing: it may stay for as long as its user needs no password.
-    Nothing,
-    /// A password of which only this node says that it is the user's: it has to be one by what the cluster says, too.
-    OldPassword(Digest),
-    /// A password. It may stay, whatever becomes of that.
+pub(super) enum Credential {
+    /// No password. The connection is authenticated only while its user requires none.
+    None,
+    /// A password that matched possibly stale users. It is checked again until the cluster has confirmed the users.
+    UnconfirmedPassword(Digest),
+    /// A confirmed password. The connection stays authenticated even if the password changes.
     Password,
 }
 
-/// Why a command is not run.
+/// The reason why access control rejects a command.
 #[derive(Debug)]
-pub enum Refusal {
+pub enum Rejection {
     /// The client is not authenticated.
     Unauthenticated(Reply),
-    /// The subcommand is unknown or incomplete, which is no denial.
+    /// The subcommand is unknown or has the wrong arity. This is not logged as a denial.
     Invalid(Reply),
-    /// Its user may not do that.
+    /// The user lacks a permission.
     Denied {
-        /// What it is told.
+        /// The error reply for the client.
         reply: Reply,
         /// `command`, `key` or `channel`.
         reason: &'static str,
-        /// Which one.
+        /// The denied command, key or channel.
         object: String,
     },
-    /// The user is no more, and so is the connection.
-    Gone,
+    /// The user was deleted; close the connection.
+    UserDeleted,
 }
 
 impl Identity {
@@ -73,103 +72,103 @@ impl Identity {
         &self.user.name
     }
 
-    /// Another one once users have changed, and this one was looked up again.
+    /// The generation of the user table when this user was last looked up.
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// Whether the connection may ask for anything: it is authenticated, or need not be.
+    /// Whether the connection has authenticated, or its user requires no password.
     pub fn is_authenticated(&self) -> bool {
-        self.proof != Proof::Nothing || self.user.is_open()
+        self.credential != Credential::None || self.user.is_open()
     }
 
-    /// The connection has changed the users itself. It was let in, and stays so.
-    pub fn has_changed_users(&mut self) {
-        self.proof = Proof::Password;
+    /// Keeps a connection authenticated after it has edited the users itself.
+    pub fn keep_authenticated(&mut self) {
+        self.credential = Credential::Password;
     }
 }
 
-impl Access {
-    /// Why a command may not be run, if it may not.
-    pub fn refuse(&self, identity: &mut Identity, words: &[Bytes]) -> Option<Refusal> {
-        if !self.renew(identity) {
-            return Some(Refusal::Gone);
+impl AccessControl {
+    /// Checks authentication and permissions, and returns the rejection if the command may not run.
+    pub fn check_request(&self, identity: &mut Identity, args: &[Bytes]) -> Option<Rejection> {
+        if !self.refresh(identity) {
+            return Some(Rejection::UserDeleted);
         }
-        // What is no command, or has a wrong number of words, is refused later, where the request is read.
-        let spec = find(words.first()?).filter(|spec| spec.accepts(words.len()))?;
-        let is_before_all = BEFORE_ALL.contains(&spec.name);
-        if (is_before_all || !identity.is_authenticated()) && !self.are_known() {
-            return Some(Refusal::Unauthenticated(NOT_KNOWN));
+        // Unknown commands and wrong arities are rejected later, when the request is parsed.
+        let spec = find(args.first()?).filter(|spec| spec.accepts(args.len()))?;
+        let is_pre_auth = PRE_AUTH_COMMANDS.contains(&spec.name);
+        if (is_pre_auth || !identity.is_authenticated()) && !self.is_loaded() {
+            return Some(Rejection::Unauthenticated(USERS_NOT_LOADED));
         }
-        if is_before_all {
+        if is_pre_auth {
             return None;
         }
-        let refusal = match identity.is_authenticated() {
-            true => self.deny(identity, spec, words)?,
-            false => Refusal::Unauthenticated(NOT_SHOWN),
+        let rejection = match identity.is_authenticated() {
+            true => self.check_permissions(identity, spec, args)?,
+            false => Rejection::Unauthenticated(NO_AUTH),
         };
-        // Rejected here and not by the command itself, so that nothing runs without a permission.
-        Some(subcommand_error(spec, words).map_or(refusal, Refusal::Invalid))
+        // Rejected here rather than by the command itself, so that nothing runs without permission.
+        Some(subcommand_error(spec, args).map_or(rejection, Rejection::Invalid))
     }
 
-    /// Why the user may not run a command; `words` may be those of another command that does the same.
-    pub fn deny(
+    /// Checks the user's permissions, and returns the denial, if any. `args` may belong to an equivalent command.
+    pub fn check_permissions(
         &self,
         identity: &Identity,
         spec: &'static Spec,
-        words: &[Bytes],
-    ) -> Option<Refusal> {
-        if identity.user.may_do_everything() {
+        args: &[Bytes],
+    ) -> Option<Rejection> {
+        if identity.user.is_unrestricted() {
             return None;
         }
-        let denied = identity.user.check(spec, words).err()?;
-        let (reason, object) = match denied {
-            Denied::Command => ("command", full_name(spec, words)),
-            Denied::Key(at) => ("key", text(&words[at])),
-            Denied::Pattern(_) => ("key", "*".to_owned()),
-            Denied::Channel(at) => ("channel", text(&words[at])),
+        let denial = identity.user.check(spec, args).err()?;
+        let (reason, object) = match denial {
+            DenialReason::Command => ("command", full_name(spec, args)),
+            DenialReason::Key(at) => ("key", truncated_text(&args[at])),
+            DenialReason::Pattern(_) => ("key", "*".to_owned()),
+            DenialReason::Channel(at) => ("channel", truncated_text(&args[at])),
         };
-        Some(Refusal::Denied {
-            reply: told(denied, spec, words),
+        Some(Rejection::Denied {
+            reply: denial_reply(denial, spec, args),
             reason,
             object,
         })
     }
 }
 
-fn told(denied: Denied, spec: &'static Spec, words: &[Bytes]) -> Reply {
-    match denied {
-        Denied::Command => Reply::Error(
+fn denial_reply(denial: DenialReason, spec: &'static Spec, args: &[Bytes]) -> Reply {
+    match denial {
+        DenialReason::Command => Reply::Error(
             format!(
                 "NOPERM this user has no permissions to run the '{}' command",
-                full_name(spec, words)
+                full_name(spec, args)
             )
             .into(),
         ),
-        Denied::Key(_) => Reply::error(
+        DenialReason::Key(_) => Reply::error(
             "NOPERM this user has no permissions to access one of the keys used as arguments",
         ),
-        Denied::Pattern(option) => Reply::Error(
+        DenialReason::Pattern(option) => Reply::Error(
             format!("ERR {option} option of SORT denied due to insufficient ACL permissions.")
                 .into(),
         ),
-        Denied::Channel(_) => Reply::error(
+        DenialReason::Channel(_) => Reply::error(
             "NOPERM this user has no permissions to access one of the channels used as arguments",
         ),
     }
 }
 
-/// The command's name, with its subcommand's.
-pub(super) fn full_name(spec: &'static Spec, words: &[Bytes]) -> String {
-    let named = words.get(1).and_then(|word| {
+/// The command's name, including any subcommand, as in `config|get`.
+pub(super) fn full_name(spec: &'static Spec, args: &[Bytes]) -> String {
+    let matched = args.get(1).and_then(|arg| {
         let mut rows = spec.subcommands();
-        rows.find(|row| word.eq_ignore_ascii_case(row.name.as_bytes()))
+        rows.find(|row| arg.eq_ignore_ascii_case(row.name.as_bytes()))
     });
-    named.map_or_else(|| spec.name.to_owned(), |row| row.full_name())
+    matched.map_or_else(|| spec.name.to_owned(), |row| row.full_name())
 }
 
-/// The beginning of a word, as text.
-pub(crate) fn text(word: &[u8]) -> String {
-    const SHOWN: usize = 128;
-    String::from_utf8_lossy(&word[..word.len().min(SHOWN)]).into_owned()
+/// Converts an argument to text for messages, truncating it.
+pub(crate) fn truncated_text(arg: &[u8]) -> String {
+    const MAX_BYTES: usize = 128;
+    String::from_utf8_lossy(&arg[..arg.len().min(MAX_BYTES)]).into_owned()
 }

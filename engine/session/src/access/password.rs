@@ -1,4 +1,4 @@
-//! A password as it is kept: its SHA-256.
+//! Password hashing and generation.
 
 use std::fmt::{self, Write};
 
@@ -6,17 +6,17 @@ use sha2::{Digest as _, Sha256};
 
 use crate::Host;
 
-/// What is kept of a password.
+/// The SHA-256 digest of a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest([u8; 32]);
 
 impl Digest {
-    /// Of the password itself.
+    /// Hashes a plaintext password.
     pub fn of(password: &[u8]) -> Self {
         Self(Sha256::digest(password).into())
     }
 
-    /// Reads 64 hexadecimal digits in lower case.
+    /// Parses 64 lowercase hexadecimal digits.
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.as_bytes();
         let is_digit = |digit: &u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
@@ -30,13 +30,14 @@ impl Digest {
         Some(Self(bytes))
     }
 
-    /// Whether it is one of `kept`. Takes the same time whichever it is, and whether it is.
-    pub fn is_among(&self, kept: &[Self]) -> bool {
+    /// Whether `digests` contains this digest. The comparison takes constant time.
+    pub fn is_among(&self, digests: &[Self]) -> bool {
         let differs = |other: &Self| {
             let bits = self.0.iter().zip(&other.0).map(|(a, b)| a ^ b);
             std::hint::black_box(bits.fold(0, |all, bits| all | bits)) != 0
         };
-        kept.iter()
+        digests
+            .iter()
             .fold(false, |found, other| found | !differs(other))
     }
 }
@@ -47,7 +48,7 @@ impl fmt::Display for Digest {
     }
 }
 
-/// A password of so many random bits, in hexadecimal digits; `None` if the host has no randomness to give.
+/// Generates a hexadecimal password of `bits` random bits; `None` if the host has no source of randomness.
 pub fn random(host: &dyn Host, bits: usize) -> Option<String> {
     let digits = bits.div_ceil(4);
     let mut bytes = vec![0; digits.div_ceil(2)];
@@ -66,13 +67,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_is_known_again_in_either_form() {
-        let kept = Digest::of(b"pw");
+    fn a_digest_round_trips_through_hex_and_matches_its_password() {
+        let digest = Digest::of(b"pw");
         let text = "30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4";
-        assert_eq!(kept.to_string(), text);
-        assert_eq!(Digest::parse(text), Some(kept));
-        assert!(kept.is_among(&[Digest::of(b"no"), kept]));
-        assert!(!kept.is_among(&[Digest::of(b"no")]) && !kept.is_among(&[]));
+        assert_eq!(digest.to_string(), text);
+        assert_eq!(Digest::parse(text), Some(digest));
+        assert!(digest.is_among(&[Digest::of(b"no"), digest]));
+        assert!(!digest.is_among(&[Digest::of(b"no")]) && !digest.is_among(&[]));
         for text in ["", "30C9", &text[1..], &text.to_uppercase()] {
             assert_eq!(Digest::parse(text), None, "{text}");
         }

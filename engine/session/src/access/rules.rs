@@ -1,40 +1,41 @@
-//! The rules of ACL SETUSER: each changes one thing of a user. The texts of mistakes are Redis's.
+//! The rules of ACL SETUSER, each of which modifies one property of a user. Error messages match Redis's.
 
 use std::fmt;
 
 use super::password::Digest;
-use super::selector::{KeyPattern, Selector, Use};
+use super::selector::{KeyAccess, KeyPattern, Selector};
 use super::user::User;
 
-/// Why a user was not changed.
+/// An error in a user's ACL rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Mistake {
-    /// What is wrong with a rule.
-    Rule {
-        /// The rule; without the password, if it has one.
+pub enum RuleError {
+    /// A rule is invalid.
+    InvalidRule {
+        /// The rule, with any password redacted.
         rule: String,
-        /// What is wrong.
-        what: &'static str,
+        /// The error message.
+        reason: &'static str,
     },
-    /// A parenthesis is not closed.
-    Unmatched(String),
+    /// A selector lacks its closing parenthesis.
+    UnmatchedParenthesis(String),
 }
 
 const SYNTAX: &str = "Syntax error";
-const UNKNOWN: &str = "Unknown command or category name in ACL";
+const UNKNOWN_NAME: &str = "Unknown command or category name in ACL";
 const KEY_AFTER_ALL: &str = "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns";
 const CHANNEL_AFTER_ALL: &str = "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels";
-const DATABASES: &str = "Users cannot be restricted to databases. Use key patterns instead";
+const DATABASES_UNSUPPORTED: &str =
+    "Users cannot be restricted to databases. Use key patterns instead";
 const NO_SUCH_PASSWORD: &str = "The password you are trying to remove from the user does not exist";
 const BAD_DIGEST: &str = "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters";
 
-impl fmt::Display for Mistake {
+impl fmt::Display for RuleError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Rule { rule, what } => {
-                write!(f, "Error in ACL SETUSER modifier '{rule}': {what}")
+            Self::InvalidRule { rule, reason } => {
+                write!(f, "Error in ACL SETUSER modifier '{rule}': {reason}")
             }
-            Self::Unmatched(start) => {
+            Self::UnmatchedParenthesis(start) => {
                 write!(
                     f,
                     "Unmatched parenthesis in acl selector starting at '{start}'."
@@ -44,16 +45,16 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// The rules that words stand for: a selector may have blanks between its parentheses.
-pub fn join_selectors(words: &[String]) -> Result<Vec<String>, Mistake> {
+/// Groups arguments into rules, joining the parts of a parenthesised selector that contains spaces.
+pub fn join_selectors(args: &[String]) -> Result<Vec<String>, RuleError> {
     let mut rules: Vec<String> = Vec::new();
     let mut open: Option<(String, &String)> = None;
-    for word in words {
+    for arg in args {
         let (text, first) = match open.take() {
-            Some((text, first)) => (format!("{text} {word}"), first),
-            None if word.starts_with('(') => (word.clone(), word),
+            Some((text, first)) => (format!("{text} {arg}"), first),
+            None if arg.starts_with('(') => (arg.clone(), arg),
             None => {
-                rules.push(word.clone());
+                rules.push(arg.clone());
                 continue;
             }
         };
@@ -65,29 +66,29 @@ pub fn join_selectors(words: &[String]) -> Result<Vec<String>, Mistake> {
     }
     match open {
         None => Ok(rules),
-        Some((_, first)) => Err(Mistake::Unmatched(first.clone())),
+        Some((_, first)) => Err(RuleError::UnmatchedParenthesis(first.clone())),
     }
 }
 
-/// Carries one rule out.
+/// Applies one rule to a user.
 ///
 /// # Errors
-/// It makes no sense. The user may have been changed in part.
-pub fn apply(user: &mut User, rule: &str) -> Result<(), Mistake> {
-    change(user, rule).map_err(|what| Mistake::Rule {
-        // No password is repeated.
+/// The rule is invalid. The user may have been partially modified.
+pub fn apply(user: &mut User, rule: &str) -> Result<(), RuleError> {
+    apply_user_rule(user, rule).map_err(|reason| RuleError::InvalidRule {
+        // Never echo a password.
         rule: match rule.as_bytes() {
             [sign @ (b'>' | b'<'), ..] => format!("{}(redacted)", char::from(*sign)),
             _ => rule.to_owned(),
         },
-        what,
+        reason,
     })
 }
 
-fn change(user: &mut User, rule: &str) -> Result<(), &'static str> {
+fn apply_user_rule(user: &mut User, rule: &str) -> Result<(), &'static str> {
     match rule.to_ascii_lowercase().as_str() {
-        "on" => user.is_on = true,
-        "off" => user.is_on = false,
+        "on" => user.is_enabled = true,
+        "off" => user.is_enabled = false,
         "nopass" => {
             user.needs_no_password = true;
             user.passwords.clear();
@@ -98,98 +99,102 @@ fn change(user: &mut User, rule: &str) -> Result<(), &'static str> {
         }
         "reset" => *user = User::new(&user.name),
         "clearselectors" => user.selectors.truncate(1),
-        // What RESTORE takes is always looked at.
+        // RESTORE payloads are always validated.
         "sanitize-payload" | "skip-sanitize-payload" => {}
-        _ => return change_by_sign(user, rule),
+        _ => return apply_prefixed_user_rule(user, rule),
     }
     Ok(())
 }
 
-fn change_by_sign(user: &mut User, rule: &str) -> Result<(), &'static str> {
-    let mut pushes = rule.chars();
-    let (sign, rest) = (pushes.next(), pushes.as_str());
+fn apply_prefixed_user_rule(user: &mut User, rule: &str) -> Result<(), &'static str> {
+    let mut chars = rule.chars();
+    let (prefix, rest) = (chars.next(), chars.as_str());
     let digest = || Digest::parse(rest).ok_or(BAD_DIGEST);
-    match sign {
-        Some('>') => add(user, Digest::of(rest.as_bytes())),
-        Some('#') => add(user, digest()?),
-        Some('<') => remove(user, Digest::of(rest.as_bytes()))?,
-        Some('!') => remove(user, digest()?)?,
+    match prefix {
+        Some('>') => add_password(user, Digest::of(rest.as_bytes())),
+        Some('#') => add_password(user, digest()?),
+        Some('<') => remove_password(user, Digest::of(rest.as_bytes()))?,
+        Some('!') => remove_password(user, digest()?)?,
         Some('(') => {
             let rules = rest.strip_suffix(')').ok_or(SYNTAX)?;
             let mut selector = Selector::none();
             for rule in rules.split_ascii_whitespace() {
-                permit(&mut selector, rule)?;
+                apply_selector_rule(&mut selector, rule)?;
             }
             user.selectors.push(selector);
         }
-        _ => permit(&mut user.selectors[0], rule)?,
+        _ => apply_selector_rule(&mut user.selectors[0], rule)?,
     }
     Ok(())
 }
 
-fn add(user: &mut User, password: Digest) {
+fn add_password(user: &mut User, password: Digest) {
     user.needs_no_password = false;
     if !user.passwords.contains(&password) {
         user.passwords.push(password);
     }
 }
 
-fn remove(user: &mut User, password: Digest) -> Result<(), &'static str> {
+fn remove_password(user: &mut User, password: Digest) -> Result<(), &'static str> {
     let count = user.passwords.len();
-    user.passwords.retain(|kept| *kept != password);
+    user.passwords.retain(|digest| *digest != password);
     if user.passwords.len() == count {
         return Err(NO_SUCH_PASSWORD);
     }
     Ok(())
 }
 
-/// A rule about commands, keys or channels.
-fn permit(selector: &mut Selector, rule: &str) -> Result<(), &'static str> {
+/// Applies a rule about commands, keys or channels.
+fn apply_selector_rule(selector: &mut Selector, rule: &str) -> Result<(), &'static str> {
     match rule.to_ascii_lowercase().as_str() {
         "allkeys" | "~*" => selector.keys = None,
         "resetkeys" => selector.keys = Some(Vec::new()),
         "allchannels" | "&*" => selector.channels = None,
         "resetchannels" => selector.channels = Some(Vec::new()),
-        // Valkey writes the first for every user. Ignoring the others would grant too much.
+        // Valkey writes `alldbs` for every user. Ignoring the other database rules would grant too much.
         "alldbs" => {}
-        rule if rule == "resetdbs" || rule.starts_with("db=") => return Err(DATABASES),
-        "allcommands" => return command(selector, true, "@all"),
-        "nocommands" => return command(selector, false, "@all"),
-        _ => return permit_by_sign(selector, rule),
+        rule if rule == "resetdbs" || rule.starts_with("db=") => return Err(DATABASES_UNSUPPORTED),
+        "allcommands" => return apply_command_rule(selector, true, "@all"),
+        "nocommands" => return apply_command_rule(selector, false, "@all"),
+        _ => return apply_prefixed_selector_rule(selector, rule),
     }
     Ok(())
 }
 
-fn command(selector: &mut Selector, allow: bool, target: &str) -> Result<(), &'static str> {
-    let changed = selector.commands.change(allow, target);
-    changed.map_err(|_unknown| UNKNOWN)
+fn apply_command_rule(
+    selector: &mut Selector,
+    allow: bool,
+    target: &str,
+) -> Result<(), &'static str> {
+    let changed = selector.commands.apply_rule(allow, target);
+    changed.map_err(|_unknown| UNKNOWN_NAME)
 }
 
-fn permit_by_sign(selector: &mut Selector, rule: &str) -> Result<(), &'static str> {
-    let mut pushes = rule.chars();
-    let (sign, rest) = (pushes.next(), pushes.as_str());
-    if rest.contains(|push: char| push.is_ascii_whitespace() || push == '\0') {
+fn apply_prefixed_selector_rule(selector: &mut Selector, rule: &str) -> Result<(), &'static str> {
+    let mut chars = rule.chars();
+    let (prefix, rest) = (chars.next(), chars.as_str());
+    if rest.contains(|c: char| c.is_ascii_whitespace() || c == '\0') {
         return Err(SYNTAX);
     }
-    match sign {
-        Some('+') => command(selector, true, rest),
-        Some('-') => command(selector, false, rest),
-        Some('~') => add_keys(selector, rest, Use::ANY),
+    match prefix {
+        Some('+') => apply_command_rule(selector, true, rest),
+        Some('-') => apply_command_rule(selector, false, rest),
+        Some('~') => add_key_pattern(selector, rest, KeyAccess::READ_WRITE),
         Some('%') => {
-            let (pushes, glob) = rest.split_once('~').ok_or(SYNTAX)?;
-            let pushes = pushes.to_ascii_uppercase();
-            let allows = Use {
-                reads: pushes.contains('R'),
-                writes: pushes.contains('W'),
+            let (flags, glob) = rest.split_once('~').ok_or(SYNTAX)?;
+            let flags = flags.to_ascii_uppercase();
+            let allows = KeyAccess {
+                reads: flags.contains('R'),
+                writes: flags.contains('W'),
             };
-            if pushes.is_empty() || !pushes.chars().all(|push| matches!(push, 'R' | 'W')) {
+            if flags.is_empty() || !flags.chars().all(|flag| matches!(flag, 'R' | 'W')) {
                 return Err(SYNTAX);
             }
-            add_keys(selector, glob, allows)
+            add_key_pattern(selector, glob, allows)
         }
         Some('&') => {
             let patterns = selector.channels.as_mut().ok_or(CHANNEL_AFTER_ALL)?;
-            if !patterns.iter().any(|known| known == rest) {
+            if !patterns.iter().any(|existing| existing == rest) {
                 patterns.push(rest.to_owned());
             }
             Ok(())
@@ -198,12 +203,16 @@ fn permit_by_sign(selector: &mut Selector, rule: &str) -> Result<(), &'static st
     }
 }
 
-fn add_keys(selector: &mut Selector, glob: &str, allows: Use) -> Result<(), &'static str> {
+fn add_key_pattern(
+    selector: &mut Selector,
+    glob: &str,
+    allows: KeyAccess,
+) -> Result<(), &'static str> {
     let patterns = selector.keys.as_mut().ok_or(KEY_AFTER_ALL)?;
-    match patterns.iter_mut().find(|known| known.glob == glob) {
-        Some(known) => {
-            known.allows.reads |= allows.reads;
-            known.allows.writes |= allows.writes;
+    match patterns.iter_mut().find(|existing| existing.glob == glob) {
+        Some(existing) => {
+            existing.allows.reads |= allows.reads;
+            existing.allows.writes |= allows.writes;
         }
         None => patterns.push(KeyPattern {
             glob: glob.to_owned(),

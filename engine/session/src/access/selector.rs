@@ -1,74 +1,70 @@
-//! Which commands on which keys and channels: one of the sets of permissions that a user has.
+//! ACL selectors.
 
 use trilith_redis::command::pattern;
 
-use super::commands::Commands;
+use super::commands::CommandPermissions;
 
-/// See the module.
+/// One of a user's permission sets: the allowed commands, keys and channels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selector {
-    /// The commands.
-    pub commands: Commands,
-    /// The keys; `None` for all.
+    pub commands: CommandPermissions,
+    /// The allowed key patterns; `None` allows all keys.
     pub keys: Option<Vec<KeyPattern>>,
-    /// The channels, by patterns; `None` for all.
+    /// The allowed channel patterns; `None` allows all channels.
     pub channels: Option<Vec<String>>,
 }
 
-/// Keys by their names, and what may be done with them.
+/// A glob pattern for keys, and the access that it grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyPattern {
-    /// The names.
     pub glob: String,
-    /// What may be done.
-    pub allows: Use,
+    pub allows: KeyAccess,
 }
 
-/// What is done with a key's value.
+/// Read and write access to a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Use {
-    /// Something of it is told.
+pub struct KeyAccess {
+    /// The reply reveals something about the value.
     pub reads: bool,
-    /// It is changed or removed.
+    /// The value is modified or deleted.
     pub writes: bool,
 }
 
-impl Use {
-    /// Both.
-    pub const ANY: Self = Self {
+impl KeyAccess {
+    pub const READ_WRITE: Self = Self {
         reads: true,
         writes: true,
     };
 }
 
 impl Selector {
-    /// Nothing at all.
+    /// A selector that allows nothing.
     pub fn none() -> Self {
         Self {
-            commands: Commands::none(),
+            commands: CommandPermissions::none(),
             keys: Some(Vec::new()),
             channels: Some(Vec::new()),
         }
     }
 
-    /// Whether there is nothing that it does not allow.
+    /// Whether all commands, keys and channels are allowed.
     pub fn allows_everything(&self) -> bool {
-        self.keys.is_none() && self.channels.is_none() && self.commands.are_all()
+        self.keys.is_none() && self.channels.is_none() && self.commands.allows_all()
     }
 
-    /// Whether a key may be used so.
-    pub fn allows_key(&self, key: &[u8], wanted: Use) -> bool {
+    /// Whether the selector grants the `required` access to `key`.
+    pub fn allows_key(&self, key: &[u8], required: KeyAccess) -> bool {
         let Some(patterns) = &self.keys else {
             return true;
         };
         patterns.iter().any(|KeyPattern { glob, allows }| {
-            (allows.reads || !wanted.reads)
-                && (allows.writes || !wanted.writes)
+            (allows.reads || !required.reads)
+                && (allows.writes || !required.writes)
                 && pattern::matches(glob.as_bytes(), key)
         })
     }
 
-    /// Whether every key may be read, whatever its name.
+    /// Whether the selector grants read access to all keys.
     pub fn reads_all_keys(&self) -> bool {
         let reads_all = |pattern: &KeyPattern| pattern.allows.reads && pattern.glob == "*";
         self.keys
@@ -76,19 +72,19 @@ impl Selector {
             .is_none_or(|patterns| patterns.iter().any(reads_all))
     }
 
-    /// Whether a channel may be used, or a pattern of channels: that has to be allowed as it is.
+    /// Whether a channel is allowed. A subscription pattern must equal an allowed pattern literally.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         let Some(patterns) = &self.channels else {
             return true;
         };
-        let fits = |glob: &[u8]| match is_pattern {
+        let is_match = |glob: &[u8]| match is_pattern {
             true => glob == channel,
             false => pattern::matches(glob, channel),
         };
-        patterns.iter().any(|glob| fits(glob.as_bytes()))
+        patterns.iter().any(|glob| is_match(glob.as_bytes()))
     }
 
-    /// The patterns of keys as rules.
+    /// Formats the key patterns as rules.
     pub fn describe_keys(&self) -> String {
         let Some(patterns) = &self.keys else {
             return "~*".to_owned();
@@ -104,7 +100,7 @@ impl Selector {
         rules.collect::<Vec<_>>().join(" ")
     }
 
-    /// The patterns of channels as rules.
+    /// Formats the channel patterns as rules.
     pub fn describe_channels(&self) -> String {
         let Some(patterns) = &self.channels else {
             return "&*".to_owned();
@@ -113,7 +109,7 @@ impl Selector {
         rules.collect::<Vec<_>>().join(" ")
     }
 
-    /// All of it, as ACL LIST shows it.
+    /// Formats the selector as in ACL LIST.
     pub fn describe(&self) -> String {
         let channels = self.describe_channels();
         let channels = match (&self.channels, channels.as_str()) {

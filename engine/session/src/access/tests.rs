@@ -1,4 +1,4 @@
-//! Rules and what they let through. The texts are those of redis-server 7.0.
+//! ACL rules and the permissions that they grant. Expected messages are from redis-server 7.0.
 
 use std::sync::Arc;
 
@@ -6,38 +6,38 @@ use trilith_redis::command::Reply;
 use trilith_redis::command::table::find;
 
 use super::Users;
-use super::check::Denied;
-use super::identity::Refusal;
+use super::check::DenialReason;
+use super::identity::Rejection;
 use super::password::Digest;
 use super::rules::{apply, join_selectors};
 use super::user::User;
 use super::users::UsersStatus;
 use crate::Hub;
-use crate::tests::{SETTINGS, TestHost, words};
+use crate::tests::{SETTINGS, TestHost, split_args};
 
-fn changed(mut user: User, rules: &str) -> Result<User, String> {
-    let words: Vec<String> = rules.split_whitespace().map(Into::into).collect();
-    for rule in join_selectors(&words).map_err(|mistake| mistake.to_string())? {
-        apply(&mut user, &rule).map_err(|mistake| mistake.to_string())?;
+fn apply_rules(mut user: User, rules: &str) -> Result<User, String> {
+    let args: Vec<String> = rules.split_whitespace().map(Into::into).collect();
+    for rule in join_selectors(&args).map_err(|error| error.to_string())? {
+        apply(&mut user, &rule).map_err(|error| error.to_string())?;
     }
     Ok(user)
 }
 
 fn user(rules: &str) -> User {
-    changed(User::new("alex"), rules).unwrap()
+    apply_rules(User::new("alex"), rules).unwrap()
 }
 
-fn check(user: &User, line: &str) -> Result<(), Denied> {
-    let words = words(line);
-    let spec = find(&words[0]).unwrap();
-    assert!(spec.accepts(words.len()), "{line}");
-    user.check(spec, &words)
+fn check(user: &User, line: &str) -> Result<(), DenialReason> {
+    let args = split_args(line);
+    let spec = find(&args[0]).unwrap();
+    assert!(spec.accepts(args.len()), "{line}");
+    user.check(spec, &args)
 }
 
 #[test]
-fn rules_are_described_so_that_they_can_be_read_again() {
+fn described_rules_parse_to_the_same_user() {
     let digest = "#30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4";
-    for (rules, shown) in [
+    for (rules, expected) in [
         ("", "off resetchannels -@all"),
         ("on nopass ~* &* +@all", "on nopass ~* &* +@all"),
         (
@@ -58,15 +58,15 @@ fn rules_are_described_so_that_they_can_be_read_again() {
         (">pw <pw", "off resetchannels -@all"),
     ] {
         let user = user(rules);
-        assert_eq!(user.describe(), shown, "{rules}");
-        assert_eq!(User::read("alex", shown), Ok(user), "{rules}");
+        assert_eq!(user.describe(), expected, "{rules}");
+        assert_eq!(User::parse("alex", expected), Ok(user), "{rules}");
     }
 }
 
 #[test]
-fn mistakes_are_named_and_passwords_are_not() {
-    let all = "Adding a pattern after the * pattern";
-    for (rules, what) in [
+fn errors_name_the_rule_and_redact_passwords() {
+    let after_wildcard = "Adding a pattern after the * pattern";
+    for (rules, expected) in [
         ("foo", "Error in ACL SETUSER modifier 'foo': Syntax error"),
         (
             "+nope",
@@ -76,8 +76,8 @@ fn mistakes_are_named_and_passwords_are_not() {
         ("+config|nope", "'+config|nope': Unknown"),
         ("%X~a", "'%X~a': Syntax error"),
         ("%~a", "'%~a': Syntax error"),
-        ("~* ~b", all),
-        ("&* &b", all),
+        ("~* ~b", after_wildcard),
+        ("&* &b", after_wildcard),
         (
             "<secret",
             "'<(redacted)': The password you are trying to remove",
@@ -89,9 +89,9 @@ fn mistakes_are_named_and_passwords_are_not() {
         ),
         ("(+nope)", "'(+nope)': Unknown"),
     ] {
-        let mistake = changed(User::new("alex"), rules).unwrap_err();
-        assert!(mistake.contains(what), "{rules}: {mistake}");
-        assert!(!mistake.contains("secret"), "{mistake}");
+        let error = apply_rules(User::new("alex"), rules).unwrap_err();
+        assert!(error.contains(expected), "{rules}: {error}");
+        assert!(!error.contains("secret"), "{error}");
     }
 }
 
@@ -101,11 +101,11 @@ fn commands_are_allowed_by_name_subcommand_and_category() {
     assert_eq!(check(&reader, "GET a"), Ok(()));
     assert_eq!(check(&reader, "CONFIG GET a"), Ok(()));
     for line in ["SET a 1", "STRLEN a", "CONFIG SET a b", "CONFIG RESETSTAT"] {
-        assert_eq!(check(&reader, line), Err(Denied::Command), "{line}");
+        assert_eq!(check(&reader, line), Err(DenialReason::Command), "{line}");
     }
-    let careful = user("~* +@all -@dangerous");
-    assert_eq!(check(&careful, "CLIENT ID"), Ok(()));
-    assert_eq!(check(&careful, "ACL WHOAMI"), Ok(()));
+    let restricted = user("~* +@all -@dangerous");
+    assert_eq!(check(&restricted, "CLIENT ID"), Ok(()));
+    assert_eq!(check(&restricted, "ACL WHOAMI"), Ok(()));
     for line in [
         "KEYS *",
         "CLIENT KILL a:1",
@@ -113,12 +113,16 @@ fn commands_are_allowed_by_name_subcommand_and_category() {
         "SHUTDOWN",
         "RING STATUS",
     ] {
-        assert_eq!(check(&careful, line), Err(Denied::Command), "{line}");
+        assert_eq!(
+            check(&restricted, line),
+            Err(DenialReason::Command),
+            "{line}"
+        );
     }
 }
 
 #[test]
-fn keys_are_allowed_by_pattern_and_by_what_is_done_with_them() {
+fn keys_are_allowed_by_pattern_and_access_type() {
     let user = user("+@all %R~r:* %W~w:* ~b:*");
     for line in [
         "GET r:1",
@@ -149,76 +153,82 @@ fn keys_are_allowed_by_pattern_and_by_what_is_done_with_them() {
         ("EXPLAIN GET w:1", 2),
         ("EXPLAIN FIELDS GET w:1", 3),
     ] {
-        assert_eq!(check(&user, line), Err(Denied::Key(at)), "{line}");
+        assert_eq!(check(&user, line), Err(DenialReason::Key(at)), "{line}");
     }
 }
 
 #[test]
-fn one_selector_has_to_allow_all_of_a_command() {
+fn a_single_selector_must_allow_the_whole_command() {
     let user = user("+get ~a (+set ~b)");
     assert_eq!(check(&user, "GET a"), Ok(()));
     assert_eq!(check(&user, "SET b 1"), Ok(()));
-    assert_eq!(check(&user, "SET a 1"), Err(Denied::Key(1)));
-    assert_eq!(check(&user, "DEL a"), Err(Denied::Command));
+    assert_eq!(check(&user, "SET a 1"), Err(DenialReason::Key(1)));
+    assert_eq!(check(&user, "DEL a"), Err(DenialReason::Command));
 }
 
 #[test]
-fn channels_are_allowed_by_pattern_and_patterns_as_they_are() {
+fn channels_match_by_glob_and_patterns_match_literally() {
     let user = user("+@all &news:*");
     assert_eq!(check(&user, "SUBSCRIBE news:1 news:2"), Ok(()));
     assert_eq!(check(&user, "PSUBSCRIBE news:*"), Ok(()));
     assert_eq!(check(&user, "PUBLISH news:1 other"), Ok(()));
-    assert_eq!(check(&user, "SUBSCRIBE news:1 x"), Err(Denied::Channel(2)));
-    assert_eq!(check(&user, "PSUBSCRIBE news:1*"), Err(Denied::Channel(1)));
+    assert_eq!(
+        check(&user, "SUBSCRIBE news:1 x"),
+        Err(DenialReason::Channel(2))
+    );
+    assert_eq!(
+        check(&user, "PSUBSCRIBE news:1*"),
+        Err(DenialReason::Channel(1))
+    );
 }
 
 #[test]
 fn passwords_identify_users() {
-    let shows = |user: &User, password: &[u8]| user.is_shown_by(&Digest::of(password));
+    let accepts = |user: &User, password: &[u8]| user.accepts_login(&Digest::of(password));
     let one = user("on >one >two");
-    assert!(shows(&one, b"one") && shows(&one, b"two"));
-    assert!(!shows(&one, b"three") && !shows(&one, b""));
-    assert!(shows(&user("on nopass"), b"any"));
-    assert!(!shows(&user("off >one"), b"one"));
-    assert!(!shows(&user("on"), b""));
+    assert!(accepts(&one, b"one") && accepts(&one, b"two"));
+    assert!(!accepts(&one, b"three") && !accepts(&one, b""));
+    assert!(accepts(&user("on nopass"), b"any"));
+    assert!(!accepts(&user("off >one"), b"one"));
+    assert!(!accepts(&user("on"), b""));
 }
 
-/// A node that has just been started.
-fn starting() -> Arc<Hub> {
+/// The hub of a node that has not loaded its users yet.
+fn starting_hub() -> Arc<Hub> {
     Hub::new(
         Box::<TestHost>::default(),
-        super::rules_of_default(b"outdated"),
+        super::default_user_rules(b"outdated"),
         SETTINGS,
     )
 }
 
-fn default_with(rules: &str) -> Users {
+fn users_with_default(rules: &str) -> Users {
     Users::from([("default".to_owned(), user(rules).describe())])
 }
 
-fn refused(hub: &Hub, identity: &mut super::Identity, line: &str) -> Option<String> {
-    match hub.access.refuse(identity, &words(line))? {
-        Refusal::Unauthenticated(Reply::Error(text)) => Some(text[..6].to_owned()),
-        _ => panic!("{line}: refused otherwise"),
+fn auth_error_code(hub: &Hub, identity: &mut super::Identity, line: &str) -> Option<String> {
+    match hub.access.check_request(identity, &split_args(line))? {
+        Rejection::Unauthenticated(Reply::Error(text)) => Some(text[..6].to_owned()),
+        _ => panic!("{line}: unexpected rejection"),
     }
 }
 
 #[test]
-fn nobody_is_let_in_before_the_users_are_known() {
-    let hub = starting();
+fn all_clients_are_rejected_until_users_are_loaded() {
+    let hub = starting_hub();
     let mut identity = hub.access.anonymous();
     for line in ["PING", "AUTH outdated", "GET k", "ACL WHOAMI"] {
-        let told = refused(&hub, &mut identity, line);
-        assert_eq!(told.as_deref(), Some("LOADIN"), "{line}");
+        let code = auth_error_code(&hub, &mut identity, line);
+        assert_eq!(code.as_deref(), Some("LOADIN"), "{line}");
     }
     assert!(!hub.access.is_open());
     hub.set_users(
-        UsersStatus::Remembered,
+        UsersStatus::Cached,
         1,
-        default_with("on >pw ~* &* +@all"),
+        users_with_default("on >pw ~* &* +@all"),
     );
     assert_eq!(
-        refused(&hub, &mut identity, "PING").as_deref(),
+        auth_error_code(&hub, &mut identity, "PING").as_deref(),
         Some("NOAUTH")
     );
     assert!(
@@ -226,49 +236,57 @@ fn nobody_is_let_in_before_the_users_are_known() {
             .authenticate(&mut identity, b"default", b"outdated")
     );
     assert!(hub.access.authenticate(&mut identity, b"default", b"pw"));
-    assert_eq!(refused(&hub, &mut identity, "PING"), None);
+    assert_eq!(auth_error_code(&hub, &mut identity, "PING"), None);
 }
 
 #[test]
-fn connections_let_in_by_older_users_have_to_be_let_in_by_the_present_ones() {
+fn authentication_against_stale_users_is_rechecked_against_current_users() {
     let (open, old, new) = ("on nopass ~* +@all", "on >old ~* +@all", "on >new ~* +@all");
-    for (before, password, after, stays) in [
+    for (before, password, after, stays_authenticated) in [
         (open, None, new, false),
-        // Any would have done.
+        // With `nopass`, any password would have been accepted.
         (open, Some("new"), new, false),
         (old, Some("old"), new, false),
         (old, Some("old"), "on >old >new ~* +@all", true),
         (old, Some("old"), open, true),
     ] {
-        let hub = starting();
-        hub.set_users(UsersStatus::Remembered, 4, default_with(before));
+        let hub = starting_hub();
+        hub.set_users(UsersStatus::Cached, 4, users_with_default(before));
         let mut identity = hub.access.anonymous();
         if let Some(password) = password {
             let access = &hub.access;
             assert!(access.authenticate(&mut identity, b"default", password.as_bytes()));
         }
-        assert_eq!(refused(&hub, &mut identity, "PING"), None);
-        hub.set_users(UsersStatus::Current, 5, default_with(after));
-        // An older map changes nothing.
-        hub.set_users(UsersStatus::Remembered, 4, default_with(before));
-        let told = refused(&hub, &mut identity, "PING");
+        assert_eq!(auth_error_code(&hub, &mut identity, "PING"), None);
+        hub.set_users(UsersStatus::Current, 5, users_with_default(after));
+        // Users from an older cluster map are ignored.
+        hub.set_users(UsersStatus::Cached, 4, users_with_default(before));
+        let code = auth_error_code(&hub, &mut identity, "PING");
         assert_eq!(
-            told.is_none(),
-            stays,
-            "{before}, {password:?}, {after}: {told:?}"
+            code.is_none(),
+            stays_authenticated,
+            "{before}, {password:?}, {after}: {code:?}"
         );
     }
 }
 
 #[test]
-fn a_connection_that_has_shown_a_password_stays_when_there_is_another_one() {
-    let hub = starting();
-    hub.set_users(UsersStatus::Current, 4, default_with("on >old ~* +@all"));
+fn an_authenticated_connection_survives_a_password_change() {
+    let hub = starting_hub();
+    hub.set_users(
+        UsersStatus::Current,
+        4,
+        users_with_default("on >old ~* +@all"),
+    );
     let mut identity = hub.access.anonymous();
     assert!(hub.access.authenticate(&mut identity, b"default", b"old"));
     for rules in ["on >new ~* +@all", "off ~* +@all"] {
-        hub.set_users(UsersStatus::Current, 5, default_with(rules));
-        assert_eq!(refused(&hub, &mut identity, "PING"), None, "{rules}");
+        hub.set_users(UsersStatus::Current, 5, users_with_default(rules));
+        assert_eq!(
+            auth_error_code(&hub, &mut identity, "PING"),
+            None,
+            "{rules}"
+        );
     }
 }
 
@@ -276,21 +294,21 @@ fn a_connection_that_has_shown_a_password_stays_when_there_is_another_one() {
 fn rules_for_commands_of_newer_servers_are_kept_and_grant_nothing() {
     let rules = "+hexpire -client|capa +@json +json.get -ft.search +@array +vadd +module|list";
     let newer = user(&format!("~* alldbs {}", rules.to_uppercase()));
-    let shown = format!("off ~* resetchannels -@all {rules}");
-    assert_eq!(newer.describe(), shown);
+    let expected = format!("off ~* resetchannels -@all {rules}");
+    assert_eq!(newer.describe(), expected);
     for line in ["HGET a b", "CLIENT ID"] {
-        assert_eq!(check(&newer, line), Err(Denied::Command), "{line}");
+        assert_eq!(check(&newer, line), Err(DenialReason::Command), "{line}");
     }
     for rule in ["-hexpir", "-@jsno", "-jsno.get", "-json.", "-client|cpaa"] {
-        assert!(changed(User::new("alex"), rule).is_err(), "{rule}");
+        assert!(apply_rules(User::new("alex"), rule).is_err(), "{rule}");
     }
 }
 
 #[test]
-fn a_denied_command_cannot_be_run_by_its_other_name() {
+fn denying_a_command_also_denies_its_equivalent() {
     let denied = user("~* +@all -set -del -scan");
     for line in ["PUT a 1", "DELETE a", "SCANRANGE a b"] {
-        assert_eq!(check(&denied, line), Err(Denied::Command), "{line}");
+        assert_eq!(check(&denied, line), Err(DenialReason::Command), "{line}");
     }
     assert_eq!(check(&user("~* +@all -set +put"), "PUT a 1"), Ok(()));
 }

@@ -1,7 +1,8 @@
 //! Commands and categories that Redis 8.8 or Valkey 9.1 has and Trilith does not.
 //!
 //! ACL files written for those servers name them. Such a rule has no effect, but it is kept, so that `-increx` still
-//! holds in a version that implements INCREX. Any other unknown name is an error: `-flushal` must not pass for a rule.
+//! applies in a version that implements INCREX. Any other unknown name is an error, so that a typo such as `-flushal` is
+//! caught.
 
 const COMMANDS: &str = "
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop
@@ -18,12 +19,12 @@ const COMMANDS: &str = "
 /// All but the first belong to the modules that are distributed with those servers.
 const CATEGORIES: &str = "array bloom cms cuckoo json search tdigest timeseries topk";
 
-/// What precedes the dot in the commands of those modules, as in `json.get`.
+/// The prefixes of those modules' commands, such as `json` in `json.get`.
 const MODULES: &str = "_ft bf cf cms ft json search tdigest timeseries topk ts";
 
 /// Whether `target`, the lowercase name in a rule, is a command or category that only Redis or Valkey has.
 pub fn contains(target: &str) -> bool {
-    let has = |list: &str, name: &str| list.split_ascii_whitespace().any(|known| known == name);
+    let has = |list: &str, name: &str| list.split_ascii_whitespace().any(|item| item == name);
     match (target.strip_prefix('@'), target.split_once('.')) {
         (Some(category), _) => has(CATEGORIES, category),
         (None, Some((module, command))) => has(MODULES, module) && !command.is_empty(),

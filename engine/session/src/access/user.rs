@@ -1,86 +1,86 @@
-//! A user.
+//! ACL users.
 
 use trilith_redis::command::Reply;
 
 use super::password::Digest;
-use super::rules::{self, Mistake};
+use super::rules::{self, RuleError};
 use super::selector::Selector;
 
 /// A user: its passwords and permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// The name.
+    /// The username.
     pub name: String,
-    /// Whether a client may be this user.
-    pub is_on: bool,
-    /// Any password will do, and none.
+    /// Whether clients can authenticate as this user.
+    pub is_enabled: bool,
+    /// `nopass`: the user accepts any password, or none.
     pub needs_no_password: bool,
-    /// Of its passwords.
+    /// The digests of the valid passwords.
     pub passwords: Vec<Digest>,
-    /// What it may do: the first has no parentheses around its rules.
+    /// The permission sets. The first is the root selector, whose rules are not parenthesised.
     pub selectors: Vec<Selector>,
 }
 
 impl User {
-    /// A user that may do nothing, and that no client can authenticate as.
+    /// Creates a disabled user without permissions.
     pub fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
-            is_on: false,
+            is_enabled: false,
             needs_no_password: false,
             passwords: Vec::new(),
             selectors: vec![Selector::none()],
         }
     }
 
-    /// Reads what [`describe`](Self::describe) has written.
+    /// Parses the output of [`describe`](Self::describe).
     ///
     /// # Errors
-    /// The rule that cannot be understood.
-    pub fn read(name: &str, text: &str) -> Result<Self, Mistake> {
-        let words: Vec<String> = text.split_ascii_whitespace().map(Into::into).collect();
+    /// A rule is invalid.
+    pub fn parse(name: &str, text: &str) -> Result<Self, RuleError> {
+        let tokens: Vec<String> = text.split_ascii_whitespace().map(Into::into).collect();
         let mut user = Self::new(name);
-        for rule in rules::join_selectors(&words)? {
+        for rule in rules::join_selectors(&tokens)? {
             rules::apply(&mut user, &rule)?;
         }
         Ok(user)
     }
 
-    /// Its rules, as ACL LIST shows them behind its name.
+    /// Formats the user's rules as ACL LIST prints them after the name.
     pub fn describe(&self) -> String {
-        let mut words = vec![if self.is_on { "on" } else { "off" }.to_owned()];
+        let mut tokens = vec![if self.is_enabled { "on" } else { "off" }.to_owned()];
         if self.needs_no_password {
-            words.push("nopass".to_owned());
+            tokens.push("nopass".to_owned());
         }
-        words.extend(self.passwords.iter().map(|digest| format!("#{digest}")));
+        tokens.extend(self.passwords.iter().map(|digest| format!("#{digest}")));
         let mut selectors = self.selectors.iter().map(Selector::describe);
-        words.extend(selectors.next());
-        words.extend(selectors.map(|rules| format!("({rules})")));
-        words.join(" ")
+        tokens.extend(selectors.next());
+        tokens.extend(selectors.map(|rules| format!("({rules})")));
+        tokens.join(" ")
     }
 
-    /// Whether there is nothing that it may not do.
-    pub fn may_do_everything(&self) -> bool {
+    /// Whether a selector allows all commands, keys and channels.
+    pub fn is_unrestricted(&self) -> bool {
         self.selectors.iter().any(Selector::allows_everything)
     }
 
-    /// Whether a client can be this user without a password.
+    /// Whether the user is enabled and requires no password.
     pub fn is_open(&self) -> bool {
-        self.is_on && self.needs_no_password
+        self.is_enabled && self.needs_no_password
     }
 
-    /// Whether a client that shows the password of this digest is let in as this user.
-    pub fn is_shown_by(&self, digest: &Digest) -> bool {
-        self.is_on && self.has_password(digest)
+    /// Whether the user is enabled and accepts the password with this digest.
+    pub fn accepts_login(&self, digest: &Digest) -> bool {
+        self.is_enabled && self.has_password(digest)
     }
 
-    /// Whether the password of this digest is valid, if the user is enabled.
+    /// Whether the password with this digest is valid, even if the user is disabled.
     pub fn has_password(&self, digest: &Digest) -> bool {
-        let is_right = digest.is_among(&self.passwords);
-        is_right || self.needs_no_password
+        let is_match = digest.is_among(&self.passwords);
+        is_match || self.needs_no_password
     }
 
-    /// Gives it this password and no other; none at all if it is empty.
+    /// Replaces all passwords with `password`, or sets `nopass` if it is empty.
     pub fn set_password(&mut self, password: &[u8]) {
         self.needs_no_password = password.is_empty();
         self.passwords = match password {
@@ -91,7 +91,7 @@ impl User {
 
     /// The reply to ACL GETUSER.
     pub fn reply(&self) -> Reply {
-        let mut flags = vec![Reply::fixed(if self.is_on { "on" } else { "off" })];
+        let mut flags = vec![Reply::fixed(if self.is_enabled { "on" } else { "off" })];
         if self.needs_no_password {
             flags.push(Reply::fixed("nopass"));
         }

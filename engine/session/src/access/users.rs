@@ -1,4 +1,4 @@
-//! The users in force.
+//! The active users.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use event_listener::Event;
 use parking_lot::{Mutex, RwLock};
 use trilith_store::sorted::SortedMap;
 
-use super::denials::{Denial, Denials};
-use super::identity::{Identity, Proof};
+use super::denials::{Denial, DenialLog};
+use super::identity::{Credential, Identity};
 use super::password::Digest;
 use super::user::User;
-use super::{DEFAULT, Users};
-use crate::clients::Entry;
-use crate::{Cause, Hub};
+use super::{DEFAULT_USER, Users};
+use crate::clients::ClientEntry;
+use crate::{Hub, Precheck};
 
 /// Users from the host's configuration, which apply before they are stored.
 pub trait InitialUsers: fmt::Debug + Send + Sync {
@@ -22,222 +22,221 @@ pub trait InitialUsers: fmt::Debug + Send + Sync {
     fn overrides(&self, stored: &Users) -> Users;
 }
 
-/// How certain it is that these are the users.
+/// The freshness of a node's user table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum UsersStatus {
-    /// Nothing is known: no client is let in.
+    /// No users have been loaded, so all clients are rejected.
     Unknown,
-    /// They are those of the newest map that this node has heard of. There may be a newer one.
-    Remembered,
-    /// The cluster has confirmed them since the node was started.
+    /// The users are from this node's latest cluster map, which may be stale.
+    Cached,
+    /// The cluster has confirmed the users since the node started.
     Current,
 }
 
-/// The users in force.
+/// A node's access control state: the active users and the ACL log.
 #[derive(Debug)]
-pub struct Access {
-    /// The rules of the default user where the map has none.
-    of_default: String,
-    known: RwLock<Known>,
+pub struct AccessControl {
+    /// The default user's rules if the cluster map has none.
+    default_rules: String,
+    table: RwLock<UserTable>,
     status: Mutex<UsersStatus>,
     /// Notified when the status improves.
-    learned: Event,
-    /// Counts changes of the users.
+    status_changed: Event,
+    /// Incremented whenever the users change.
     generation: AtomicU64,
-    pub(super) denials: Mutex<Denials>,
+    pub(super) denials: Mutex<DenialLog>,
 }
 
 #[derive(Debug)]
-struct Known {
-    /// Of the map that they are from.
+struct UserTable {
+    /// The version of the cluster map that the users are from.
     version: u64,
     rules: Users,
     users: SortedMap<String, Arc<User>>,
-    /// The rules of the default user while its password is being replaced, whatever the map says.
-    reset: Option<String>,
-    /// Applied on top of the map until the cluster has stored them, which takes a majority and disk space.
-    startup: Option<Box<dyn InitialUsers>>,
+    /// Overrides the default user's rules from the cluster map during a password reset.
+    default_override: Option<String>,
+    /// Applied on top of the cluster map until the cluster has stored them, which requires a majority and disk space.
+    initial_users: Option<Box<dyn InitialUsers>>,
 }
 
-impl Access {
-    /// No user is known yet, so no client is let in.
-    pub(crate) fn new(of_default: String) -> Self {
-        let nobody = Arc::new(User::new(DEFAULT));
+impl AccessControl {
+    /// Starts without loaded users, so all clients are rejected.
+    pub(crate) fn new(default_rules: String) -> Self {
+        let disabled_user = Arc::new(User::new(DEFAULT_USER));
         Self {
-            of_default,
-            known: RwLock::new(Known {
+            default_rules,
+            table: RwLock::new(UserTable {
                 version: 0,
                 rules: SortedMap::new(),
-                users: SortedMap::from([(DEFAULT.to_owned(), nobody)]),
-                reset: None,
-                startup: None,
+                users: SortedMap::from([(DEFAULT_USER.to_owned(), disabled_user)]),
+                default_override: None,
+                initial_users: None,
             }),
             status: Mutex::new(UsersStatus::Unknown),
-            learned: Event::new(),
+            status_changed: Event::new(),
             generation: AtomicU64::new(0),
             denials: Mutex::default(),
         }
     }
 
-    /// Takes these rules for those of all users, unless they are of an older map than those in force. `heed` is told
-    /// whether any of them restricts a user. Returns whether anything has changed.
-    fn adopt(
+    /// Replaces all users, unless `version` is older than that of the active users. Calls `set_restricted` with whether
+    /// commands need access checks. Returns whether anything changed.
+    fn replace_users(
         &self,
         status: UsersStatus,
         version: u64,
         mut rules: Users,
-        heed: impl FnOnce(bool),
+        set_restricted: impl FnOnce(bool),
     ) -> bool {
-        let mut known = self.known.write();
-        if version < known.version {
+        let mut table = self.table.write();
+        if version < table.version {
             return false;
         }
-        known.version = version;
-        if let Some(startup) = &known.startup {
-            rules.extend(startup.overrides(&rules));
+        table.version = version;
+        if let Some(initial_users) = &table.initial_users {
+            rules.extend(initial_users.overrides(&rules));
         }
         rules
-            .entry(DEFAULT.to_owned())
-            .or_insert_with(|| self.of_default.clone());
-        if let Some(reset) = &known.reset {
-            rules.insert(DEFAULT.to_owned(), reset.clone());
+            .entry(DEFAULT_USER.to_owned())
+            .or_insert_with(|| self.default_rules.clone());
+        if let Some(default_override) = &table.default_override {
+            rules.insert(DEFAULT_USER.to_owned(), default_override.clone());
         }
-        let is_surer = status > self.status();
-        if known.rules == rules && !is_surer {
+        let is_fresher = status > self.status();
+        if table.rules == rules && !is_fresher {
             return false;
         }
         let users = rules.iter().map(|(name, rules)| {
-            let user = User::read(name, rules).unwrap_or_else(|mistake| {
-                tracing::error!(user = name, error = %mistake, "user disabled: invalid ACL rules");
+            let user = User::parse(name, rules).unwrap_or_else(|error| {
+                tracing::error!(user = name, error = %error, "user disabled: invalid ACL rules");
                 User::new(name)
             });
             (name.clone(), Arc::new(user))
         });
-        known.users = users.collect();
-        known.rules = rules;
+        table.users = users.collect();
+        table.rules = rules;
         self.generation.fetch_add(1, SeqCst);
-        let default = &known.users[DEFAULT];
-        heed(known.users.len() > 1 || !default.is_open() || !default.may_do_everything());
-        if is_surer {
+        let default = &table.users[DEFAULT_USER];
+        set_restricted(table.users.len() > 1 || !default.is_open() || !default.is_unrestricted());
+        if is_fresher {
             *self.status.lock() = status;
-            self.learned.notify(usize::MAX);
+            self.status_changed.notify(usize::MAX);
         }
         true
     }
 
-    /// Puts these rules for the default user in force, whatever the map says of it; `None` for the map's again. Counts
-    /// from when users are adopted next.
-    pub fn set_reset(&self, rules: Option<String>) {
-        self.known.write().reset = rules;
+    /// Overrides the default user's rules from the cluster map; `None` removes the override. Takes effect at the next
+    /// [`Hub::set_users`].
+    pub fn set_default_override(&self, rules: Option<String>) {
+        self.table.write().default_override = rules;
     }
 
-    /// Sets the users that the node was started with; `None` once they are stored. Takes effect when users are adopted
-    /// next.
-    pub fn set_startup(&self, startup: Option<Box<dyn InitialUsers>>) {
-        self.known.write().startup = startup;
+    /// Sets the users that the node was started with; `None` once they are stored. Takes effect at the next
+    /// [`Hub::set_users`].
+    pub fn set_initial_users(&self, initial_users: Option<Box<dyn InitialUsers>>) {
+        self.table.write().initial_users = initial_users;
     }
 
-    /// The version of the map that the users are from.
+    /// The version of the cluster map that the users are from.
     pub fn version(&self) -> u64 {
-        self.known.read().version
+        self.table.read().version
     }
 
-    /// How certain it is that these are the users.
     fn status(&self) -> UsersStatus {
         *self.status.lock()
     }
 
-    /// Whether the users are known.
-    pub fn are_known(&self) -> bool {
+    /// Whether the users have been loaded, even if they may be stale.
+    pub fn is_loaded(&self) -> bool {
         self.status() > UsersStatus::Unknown
     }
 
-    /// Ready once the users are known.
-    pub async fn known(&self) {
-        let learned = self.learned.listen();
-        if !self.are_known() {
-            learned.await;
+    /// Waits until the users have been loaded.
+    pub async fn wait_loaded(&self) {
+        let status_changed = self.status_changed.listen();
+        if !self.is_loaded() {
+            status_changed.await;
         }
     }
 
     /// All users' rules by name.
     pub fn rules(&self) -> Users {
-        self.known.read().rules.clone()
+        self.table.read().rules.clone()
     }
 
-    /// The user of a name.
+    /// Looks up a user by name.
     pub fn user(&self, name: &str) -> Option<Arc<User>> {
-        self.known.read().users.get(name).cloned()
+        self.table.read().users.get(name).cloned()
     }
 
-    /// The user of a connection that has not authenticated yet.
+    /// The identity of a connection that has not authenticated yet.
     pub(crate) fn anonymous(&self) -> Identity {
-        let known = self.known.read();
-        let user = Arc::clone(&known.users[DEFAULT]);
+        let table = self.table.read();
+        let user = Arc::clone(&table.users[DEFAULT_USER]);
         Identity {
-            proof: Proof::Nothing,
+            credential: Credential::None,
             user,
             generation: self.generation.load(SeqCst),
         }
     }
 
-    /// The user of a client that another node has authenticated.
+    /// The identity of a client that another node has authenticated.
     pub fn delegated(&self, name: &str) -> Option<Identity> {
         Some(Identity {
-            user: self.user(name).filter(|_| self.are_known())?,
-            proof: Proof::Password,
+            user: self.user(name).filter(|_| self.is_loaded())?,
+            credential: Credential::Password,
             generation: self.generation.load(SeqCst),
         })
     }
 
-    /// Whether clients are let in without any password.
+    /// Whether clients can run commands without a password.
     pub fn is_open(&self) -> bool {
         self.anonymous().is_authenticated()
     }
 
-    /// Authenticates a connection as a user by its password. False, and nothing changed, if that is wrong.
+    /// Authenticates a connection as the user `name`. On failure, returns false and leaves `identity` unchanged.
     pub(crate) fn authenticate(
         &self,
         identity: &mut Identity,
         name: &[u8],
         password: &[u8],
     ) -> bool {
-        let known = self.known.read();
+        let table = self.table.read();
         let user = std::str::from_utf8(name)
             .ok()
-            .and_then(|name| known.users.get(name));
-        // Also without such a user: the time that this takes must not tell which users there are.
+            .and_then(|name| table.users.get(name));
+        // Hash even if the user does not exist, so that timing does not reveal usernames.
         let digest = Digest::of(password);
-        let Some(user) = user.filter(|user| user.is_shown_by(&digest)) else {
+        let Some(user) = user.filter(|user| user.accepts_login(&digest)) else {
             return false;
         };
         *identity = Identity {
             user: Arc::clone(user),
-            proof: match self.status() {
-                // Any password would have done: it shows nothing.
-                _ if !digest.is_among(&user.passwords) => Proof::Nothing,
-                UsersStatus::Current => Proof::Password,
-                _ => Proof::OldPassword(digest),
+            credential: match self.status() {
+                // The user accepts any password, so this one proves nothing.
+                _ if !digest.is_among(&user.passwords) => Credential::None,
+                UsersStatus::Current => Credential::Password,
+                _ => Credential::UnconfirmedPassword(digest),
             },
             generation: self.generation.load(SeqCst),
         };
         true
     }
 
-    /// Looks the user up again if users have changed. False if it is no more.
-    pub(crate) fn renew(&self, identity: &mut Identity) -> bool {
+    /// Looks the user up again if the users have changed. Returns false if the user was deleted.
+    pub(crate) fn refresh(&self, identity: &mut Identity) -> bool {
         if identity.generation == self.generation.load(Relaxed) {
             return true;
         }
-        let known = self.known.read();
-        let Some(user) = known.users.get(identity.name()) else {
+        let table = self.table.read();
+        let Some(user) = table.users.get(identity.name()) else {
             return false;
         };
-        if let Proof::OldPassword(digest) = identity.proof {
-            identity.proof = match self.status() {
-                _ if !digest.is_among(&user.passwords) => Proof::Nothing,
-                UsersStatus::Current => Proof::Password,
-                _ => identity.proof,
+        if let Credential::UnconfirmedPassword(digest) = identity.credential {
+            identity.credential = match self.status() {
+                _ if !digest.is_among(&user.passwords) => Credential::None,
+                UsersStatus::Current => Credential::Password,
+                _ => identity.credential,
             };
         }
         identity.user = Arc::clone(user);
@@ -247,15 +246,15 @@ impl Access {
 }
 
 impl Hub {
-    /// Adds an entry to ACL LOG. `context` is `toplevel`, `multi` or `lua`; `reason` and `object` are those of
-    /// [`Refusal::Denied`](super::Refusal::Denied).
+    /// Adds an entry to ACL LOG. `context` is `toplevel`, `multi` or `lua`; `reason` and `object` are as in
+    /// [`Rejection::Denied`](super::Rejection::Denied).
     pub fn log_denial(
         &self,
         context: &'static str,
         reason: &'static str,
         object: String,
         user: &str,
-        client: &Entry,
+        client: &ClientEntry,
         command: &str,
     ) {
         let denial = Denial {
@@ -263,35 +262,38 @@ impl Hub {
             reason,
             object,
             user: user.to_owned(),
-            client: client.describe_running(command, self.clients.now_s()),
-            time: self.host.unix_time(),
-            at: self.host.monotonic(),
+            client_info: client.describe_running(command, self.clients.now_s()),
+            unix_time: self.host.unix_time(),
+            monotonic_time: self.host.monotonic(),
         };
         let max_len = self.max_acl_log_len.load(Relaxed);
-        self.access.denials.lock().note(denial, max_len);
+        self.access.denials.lock().record(denial, max_len);
     }
 
-    /// The number of denials for a reason of ACL LOG, since the start.
-    pub fn denials(&self, reason: &str) -> u64 {
+    /// The number of denials with an ACL LOG reason since startup.
+    pub fn denial_count(&self, reason: &str) -> u64 {
         self.access.denials.lock().total(reason)
     }
 
-    /// Takes these rules for those of all users, of this version of the map; 0 for a server without a cluster. Ends the
-    /// connections of users that are no more, and has all others look whether they may stay.
+    /// Replaces all users with those of cluster map `version` (0 without a cluster). Closes the connections of deleted
+    /// users, and wakes the others to recheck their authentication.
     pub fn set_users(&self, status: UsersStatus, version: u64, rules: Users) {
-        let heed = |restricts| self.attention.set(Cause::Access, restricts);
-        if !self.access.adopt(status, version, rules, heed) {
+        let set_restricted = |is_restricted| self.prechecks.set(Precheck::Access, is_restricted);
+        if !self
+            .access
+            .replace_users(status, version, rules, set_restricted)
+        {
             return;
         }
         for entry in self.clients.all() {
             if self.access.user(&entry.attributes().user).is_none() {
-                entry.outbox.cut();
+                entry.outbox.close();
             }
         }
         for channels in [&self.channels, &self.sentinel_channels] {
-            channels.end_where(|user, name, is_pattern| {
+            channels.disconnect_revoked(|user, name, is_pattern| {
                 let user = self.access.user(user);
-                user.is_some_and(|user| !user.may_hear(name, is_pattern))
+                user.is_some_and(|user| !user.may_subscribe(name, is_pattern))
             });
         }
         self.clients.wake_all();

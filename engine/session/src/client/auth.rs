@@ -6,50 +6,54 @@ use trilith_redis::command::{Protocol, Reply, parse_integer};
 use trilith_redis::resp::REDIS_VERSION;
 
 use super::Client;
-use crate::access::{Refusal, WRONG_PASSWORD, text};
-use crate::{Cause, CommandId, clients};
+use crate::access::{Rejection, WRONG_PASSWORD, truncated_text};
+use crate::{CommandId, Precheck, clients};
 
 impl Client {
     /// Changes the protocol of replies.
     pub fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
         self.entry
-            .change(|attributes| attributes.protocol = protocol);
+            .update_attributes(|attributes| attributes.protocol = protocol);
     }
 
-    /// Whether the client has to authenticate before anything else.
+    /// Whether the client must authenticate before it can run other commands.
     #[inline]
     pub fn needs_authentication(&self) -> bool {
-        self.hub.attention.is_for(Cause::Access) && !self.identity.is_authenticated()
+        self.hub.prechecks.contains(Precheck::Access) && !self.identity.is_authenticated()
     }
 
-    /// Whether the connection may stay open. One that only listens sends nothing that could be rejected, so it is
-    /// closed when its user gets a password that it has not presented.
+    /// Whether the connection may stay open. A client that only receives pushes sends nothing that could be rejected, so it
+    /// is closed when its user starts to require a password that it has not presented.
     #[inline]
-    pub fn may_stay(&mut self) -> bool {
-        !self.hub.attention.is_for(Cause::Access)
-            || (self.hub.access.renew(&mut self.identity) && self.identity.is_authenticated())
-            || (self.tracking.is_none() && !self.entry.is_listener())
+    pub fn may_stay_open(&mut self) -> bool {
+        !self.hub.prechecks.contains(Precheck::Access)
+            || (self.hub.access.refresh(&mut self.identity) && self.identity.is_authenticated())
+            || (self.tracking.is_none() && !self.entry.is_streaming())
     }
 
     /// Checks a request against the user's current permissions, and logs a denial.
     ///
     /// # Errors
     /// The reply for [`reject`](Self::reject); `None` if the user was deleted and the connection must be closed.
-    pub fn authorize(&mut self, words: &[Bytes]) -> Result<(), Option<Reply>> {
-        match self.hub.access.refuse(&mut self.identity, words) {
+    pub fn authorize(&mut self, args: &[Bytes]) -> Result<(), Option<Reply>> {
+        match self.hub.access.check_request(&mut self.identity, args) {
             None => Ok(()),
-            Some(refusal) => {
-                let spec = words.first().and_then(|name| find(name));
-                Err(self.report(refusal, spec.map(|spec| CommandId::new(spec, words))))
+            Some(rejection) => {
+                let spec = args.first().and_then(|name| find(name));
+                Err(self.report_rejection(rejection, spec.map(|spec| CommandId::new(spec, args))))
             }
         }
     }
 
-    /// Adds a denial to ACL LOG, and returns the reply to the refused command, if it has one.
-    pub fn report(&self, refusal: Refusal, command: Option<CommandId>) -> Option<Reply> {
-        match refusal {
-            Refusal::Denied {
+    /// Adds a denial to ACL LOG, and returns the reply to the rejected command, if there is one.
+    pub fn report_rejection(
+        &self,
+        rejection: Rejection,
+        command: Option<CommandId>,
+    ) -> Option<Reply> {
+        match rejection {
+            Rejection::Denied {
                 reply,
                 reason,
                 object,
@@ -67,14 +71,14 @@ impl Client {
                     .log_denial(context, reason, object, user, &self.entry, &command);
                 Some(reply)
             }
-            Refusal::Unauthenticated(reply) | Refusal::Invalid(reply) => Some(reply),
-            Refusal::Gone => None,
+            Rejection::Unauthenticated(reply) | Rejection::Invalid(reply) => Some(reply),
+            Rejection::UserDeleted => None,
         }
     }
 
-    /// Answers AUTH; `words` are those after its name.
-    pub(super) fn auth(&mut self, words: &[Bytes]) -> Reply {
-        let (name, password) = match words {
+    /// Handles AUTH; `args` excludes the command name.
+    pub(super) fn auth(&mut self, args: &[Bytes]) -> Reply {
+        let (name, password) = match args {
             [_] if self.hub.access.is_open() => {
                 return Reply::error(
                     "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
@@ -91,7 +95,7 @@ impl Client {
         }
     }
 
-    /// Whether the client is the user it says it is; from then on it counts as that one.
+    /// Verifies the credentials and switches to that user. Logs a denial and returns false on failure.
     fn authenticate(&mut self, command: &str, name: &[u8], password: &[u8]) -> bool {
         if !self
             .hub
@@ -102,20 +106,21 @@ impl Client {
                 "toplevel",
                 "auth",
                 command.to_ascii_uppercase(),
-                &text(name),
+                &truncated_text(name),
                 &self.entry,
                 command,
             );
             return false;
         }
         let user = self.identity.name().to_owned();
-        self.entry.change(|attributes| attributes.user = user);
+        self.entry
+            .update_attributes(|attributes| attributes.user = user);
         true
     }
 
-    pub(super) fn hello(&mut self, words: &[Bytes]) -> Reply {
+    pub(super) fn hello(&mut self, args: &[Bytes]) -> Reply {
         let mut protocol = self.protocol;
-        if let Some(version) = words.get(1) {
+        if let Some(version) = args.get(1) {
             protocol = match parse_integer(version) {
                 Some(2) => Protocol::Resp2,
                 Some(3) => Protocol::Resp3,
@@ -125,20 +130,20 @@ impl Client {
                 }
             };
         }
-        let (mut name, mut shown) = (None, None);
-        let mut options = words.get(2..).unwrap_or_default();
+        let (mut name, mut credentials) = (None, None);
+        let mut options = args.get(2..).unwrap_or_default();
         loop {
             options = match options {
                 [] => break,
                 [option, value, rest @ ..] if option.eq_ignore_ascii_case(b"setname") => {
-                    if !clients::is_name(value) {
+                    if !clients::is_valid_name(value) {
                         return clients::BAD_NAME;
                     }
                     name = Some(Bytes::copy_from_slice(value));
                     rest
                 }
                 [option, name, password, rest @ ..] if option.eq_ignore_ascii_case(b"auth") => {
-                    shown = Some((name, password));
+                    credentials = Some((name, password));
                     rest
                 }
                 [option, ..] => {
@@ -149,7 +154,7 @@ impl Client {
                 }
             };
         }
-        if let Some((name, password)) = shown
+        if let Some((name, password)) = credentials
             && !self.authenticate("hello", name, password)
         {
             return WRONG_PASSWORD;
@@ -160,7 +165,7 @@ impl Client {
             );
         }
         self.set_protocol(protocol);
-        self.entry.change(|attributes| {
+        self.entry.update_attributes(|attributes| {
             if let Some(name) = name {
                 attributes.name = name;
             }
@@ -179,7 +184,7 @@ impl Client {
             pairs.push(("role", Reply::fixed("master")));
         }
         pairs.push(("modules", Reply::Array(Vec::new())));
-        let named = |(name, value)| (Reply::fixed(name), value);
-        Reply::Map(pairs.into_iter().map(named).collect())
+        let to_entry = |(name, value)| (Reply::fixed(name), value);
+        Reply::Map(pairs.into_iter().map(to_entry).collect())
     }
 }

@@ -7,20 +7,20 @@ use super::Client;
 use crate::access::{self, UserEdit};
 use crate::{clients, databases, pubsub};
 
-/// What the host has to do about a command.
-pub enum Answer {
+/// The action that the host must perform to complete a command.
+pub enum HostAction {
     /// Send a reply.
     Reply(Reply),
     /// Send a reply, and close the connection.
-    Last(Reply),
-    /// Reset its own state for the connection, and call [`Client::reset`].
+    ReplyAndClose(Reply),
+    /// Reset the host's own connection state, and call [`Client::reset`].
     Reset,
     /// Send nothing.
-    Nothing,
+    NoReply,
     /// Call [`Client::transact`].
     Transaction,
     /// Call [`Client::change_subscriptions`].
-    Subscriptions,
+    ChangeSubscriptions,
     /// Call [`Client::start_monitoring`], and reply OK.
     Monitor,
     /// Apply the edit, store the users, and pass them to [`Hub::set_users`](crate::Hub::set_users).
@@ -29,12 +29,12 @@ pub enum Answer {
     LoadUsers,
     /// Save the ACL file.
     SaveUsers,
-    /// Run the command itself: it needs the store, the cluster, scripts or the server's configuration.
-    Host,
+    /// Execute the command in the host: it needs the store, the cluster, scripts or the server's configuration.
+    Execute,
 }
 
-/// Whether what was sent before has to be answered before `session` is looked at: it asks about the
-/// effect, or changes how replies are written.
+/// Whether earlier pipelined commands must complete before `session` runs, because it observes their effects or changes how
+/// replies are encoded.
 #[inline]
 pub fn waits_for_replies(session: Session) -> bool {
     matches!(
@@ -76,43 +76,43 @@ pub fn waits_for_replies(session: Session) -> bool {
 }
 
 impl Client {
-    /// Answers a command whose arity has been checked. `words` include its name, and may be taken.
-    pub fn answer(&mut self, session: Session, words: &mut [Bytes]) -> Answer {
-        Answer::Reply(match session {
+    /// Handles a command whose arity has been checked. `args` includes the command name, and its elements may be moved out.
+    pub fn handle(&mut self, session: Session, args: &mut [Bytes]) -> HostAction {
+        HostAction::Reply(match session {
             Session::Acl => {
-                return access::answer(words, &self.identity, &self.hub)
-                    .unwrap_or_else(Answer::Reply);
+                return access::handle(args, &self.identity, &self.hub)
+                    .unwrap_or_else(HostAction::Reply);
             }
-            Session::Auth => self.auth(&words[1..]),
-            Session::Ping => self.ping(words),
-            Session::Echo => Reply::Bulk(std::mem::take(&mut words[1])),
-            Session::Select => match parse_database(&words[1]) {
+            Session::Auth => self.auth(&args[1..]),
+            Session::Ping => self.ping(args),
+            Session::Echo => Reply::Bulk(std::mem::take(&mut args[1])),
+            Session::Select => match parse_database(&args[1]) {
                 Ok(database) => {
                     self.select(database);
                     Reply::OK
                 }
                 Err(reply) => reply,
             },
-            Session::SwapDb => databases::swap(&words[1], &words[2]),
+            Session::SwapDb => databases::swap(&args[1], &args[2]),
             Session::Discard
             | Session::Exec
             | Session::Multi
             | Session::Unwatch
-            | Session::Watch => return Answer::Transaction,
-            Session::Reset => return Answer::Reset,
-            Session::Quit => return Answer::Last(Reply::OK),
-            Session::Command => command_reply(words),
-            Session::Hello => self.hello(words),
-            Session::Client => return clients::answer(words, self),
-            Session::Monitor => return Answer::Monitor,
-            Session::PubSub => pubsub::introspect(words, &self.hub.channels),
+            | Session::Watch => return HostAction::Transaction,
+            Session::Reset => return HostAction::Reset,
+            Session::Quit => return HostAction::ReplyAndClose(Reply::OK),
+            Session::Command => command_reply(args),
+            Session::Hello => self.hello(args),
+            Session::Client => return clients::handle(args, self),
+            Session::Monitor => return HostAction::Monitor,
+            Session::PubSub => pubsub::introspect(args, &self.hub.channels),
             Session::Subscribe
             | Session::PSubscribe
             | Session::Unsubscribe
             | Session::SSubscribe
             | Session::SUnsubscribe
-            | Session::PUnsubscribe => return Answer::Subscriptions,
-            Session::Module => match subcommand(words) {
+            | Session::PUnsubscribe => return HostAction::ChangeSubscriptions,
+            Session::Module => match subcommand(args) {
                 Ok(row) if row.name == "list" => Reply::Array(Vec::new()),
                 Ok(row) => row.help(),
                 Err(reply) => reply,
@@ -147,17 +147,17 @@ impl Client {
             | Session::SPublish
             | Session::Sync
             | Session::Wait
-            | Session::WaitAof => return Answer::Host,
+            | Session::WaitAof => return HostAction::Execute,
         })
     }
 
-    fn ping(&self, words: &mut [Bytes]) -> Reply {
-        let message = match words {
+    fn ping(&self, args: &mut [Bytes]) -> Reply {
+        let message = match args {
             [_] => None,
             [_, message] => Some(std::mem::take(message)),
             _ => return Reply::wrong_arity("ping"),
         };
-        // In the old protocol a subscriber is sent lists alone.
+        // In RESP2, a subscriber receives only arrays.
         if self.is_in_subscribed_mode() {
             let message = Reply::Bulk(message.unwrap_or_default());
             return Reply::Array(vec![Reply::fixed("pong"), message]);

@@ -10,24 +10,24 @@ use trilith_redis::Mode;
 use trilith_redis::command::{Author, Command, Encoder, Protocol, Reply, Session};
 
 use crate::access::Identity;
-use crate::clients::{Activity, Attributes, Entry};
+use crate::clients::{Activity, Attributes, ClientEntry};
 use crate::pubsub::{self, Subscriptions};
 use crate::tracking::Tracking;
 use crate::transaction::Multi;
 use crate::{CommandId, Hub};
 
-pub use commands::{Answer, waits_for_replies};
+pub use commands::{HostAction, waits_for_replies};
 
 /// The state of one connection. Dropping it ends its subscriptions, watches and tracking.
 pub struct Client {
-    /// The part that other tasks can see.
-    pub entry: Arc<Entry>,
-    /// Its user.
+    /// The state that is shared with other tasks.
+    pub entry: Arc<ClientEntry>,
+    /// The client's user and authentication state.
     pub identity: Identity,
-    /// The protocol that it has negotiated.
+    /// The negotiated RESP version.
     pub protocol: Protocol,
-    /// Which replies it wants.
-    pub replies: Replies,
+    /// The CLIENT REPLY mode.
+    pub reply_mode: ReplyMode,
     pub(crate) hub: Arc<Hub>,
     pub(crate) multi: Multi,
     pub(crate) tracking: Option<Tracking>,
@@ -36,26 +36,26 @@ pub struct Client {
     pub(crate) mode: Mode,
 }
 
-/// Which replies a client wants: CLIENT REPLY.
+/// The CLIENT REPLY mode of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Replies {
-    /// All.
+pub enum ReplyMode {
+    /// Send all replies.
     On,
-    /// None until it says otherwise.
+    /// Send no replies until CLIENT REPLY ON.
     Off,
-    /// Not the next one.
+    /// Skip the reply to the next command.
     SkipNext,
-    /// Not that of the current command.
+    /// Skip the reply to the current command.
     Skip,
 }
 
 impl Client {
-    /// The state of a new connection from [`Hub::connect`].
-    pub fn new(hub: &Arc<Hub>, entry: Arc<Entry>, mode: Mode) -> Self {
+    /// Creates the state for a connection registered with [`Hub::connect`].
+    pub fn new(hub: &Arc<Hub>, entry: Arc<ClientEntry>, mode: Mode) -> Self {
         Self {
             identity: hub.access.anonymous(),
             protocol: Protocol::Resp2,
-            replies: Replies::On,
+            reply_mode: ReplyMode::On,
             hub: Arc::clone(hub),
             multi: Multi::default(),
             tracking: None,
@@ -66,12 +66,12 @@ impl Client {
         }
     }
 
-    /// Makes a new connection one of Sentinel's, whose subscriptions are to Sentinel's events instead of messages.
+    /// Marks a new connection as a Sentinel client, which subscribes to Sentinel events instead of published messages.
     pub fn become_sentinel(&mut self) {
         self.subscriptions.is_sentinel = true;
     }
 
-    /// Whether the connection is one of Sentinel's.
+    /// Whether the connection is a Sentinel client.
     #[inline]
     pub fn is_sentinel(&self) -> bool {
         self.subscriptions.is_sentinel
@@ -86,7 +86,7 @@ impl Client {
     pub(crate) fn select(&mut self, database: u8) {
         self.database = database;
         self.entry
-            .change(|attributes| attributes.database = database);
+            .update_attributes(|attributes| attributes.database = database);
     }
 
     pub(crate) fn id(&self) -> Reply {
@@ -105,9 +105,9 @@ impl Client {
         self.protocol = Protocol::Resp2;
         self.database = 0;
         self.multi = Multi::default();
-        self.replies = Replies::On;
+        self.reply_mode = ReplyMode::On;
         let user = self.identity.name().to_owned();
-        self.entry.change(|attributes| {
+        self.entry.update_attributes(|attributes| {
             *attributes = Attributes {
                 user,
                 library: std::mem::take(&mut attributes.library),
@@ -118,20 +118,21 @@ impl Client {
         Reply::Simple("RESET".into())
     }
 
-    /// Records activity for CLIENT LIST and the idle timeout: the last command, the size of the requests in progress,
-    /// and the size of the current one's arguments.
-    pub fn record_activity(&self, last: Option<CommandId>, query_bytes: usize, words_bytes: usize) {
+    /// Records activity for CLIENT LIST and the idle timeout: the last command, the size of the requests in progress, and
+    /// the size of the current request's arguments.
+    pub fn record_activity(&self, last: Option<CommandId>, query_bytes: usize, args_bytes: usize) {
         let activity = Activity {
             last,
             queued: self.multi.queued(),
             watches: self.multi.watch_count(),
             query_bytes,
-            words_bytes,
+            args_bytes,
         };
-        self.entry.saw(activity, self.hub.clients.now_s());
+        self.entry
+            .record_activity(activity, self.hub.clients.now_s());
     }
 
-    /// Whether it uses RESP2 and has subscriptions, so that ordinary replies could be mistaken for messages.
+    /// Whether the client uses RESP2 and has subscriptions, so that ordinary replies could be mistaken for messages.
     #[inline]
     pub fn is_in_subscribed_mode(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.subscriptions.count() > 0
@@ -150,18 +151,21 @@ impl Client {
         Some(Reply::Error(text.into()))
     }
 
-    /// Runs a command that was answered with [`Answer::Subscriptions`], and appends its confirmations to `out`.
-    pub fn change_subscriptions(&mut self, session: Session, words: &[Bytes], out: &mut Vec<u8>) {
+    /// Runs a command for which [`HostAction::ChangeSubscriptions`] was returned, and appends its confirmations to `out`.
+    pub fn change_subscriptions(&mut self, session: Session, args: &[Bytes], out: &mut Vec<u8>) {
         let out = &mut Encoder::new(out, self.protocol);
         let was_subscribed = self.subscriptions.count() > 0;
         let flush = |out: &mut Encoder<'_>| flush(&self.entry, self.protocol, was_subscribed, out);
-        pubsub::change_subscriptions(session, words, &mut self.subscriptions, out, flush);
+        pubsub::change_subscriptions(session, args, &mut self.subscriptions, out, flush);
     }
 
     /// Runs MONITOR.
     pub fn start_monitoring(&mut self) {
-        self.entry.change(|attributes| attributes.is_monitor = true);
-        self.hub.clients.monitor(&self.entry, &self.hub.attention);
+        self.entry
+            .update_attributes(|attributes| attributes.is_monitor = true);
+        self.hub
+            .clients
+            .start_monitoring(&self.entry, &self.hub.prechecks);
     }
 
     /// Appends the pending messages, invalidations and MONITOR lines to `out`.
@@ -182,19 +186,20 @@ impl Client {
         self.tracking.is_some()
     }
 
-    /// The author that the host has to log with its writes, if it tracks with NOLOOP.
+    /// The author ID that the host must log with the client's writes, if the client tracks with NOLOOP.
     #[inline]
     pub fn author(&self) -> Option<Author> {
         self.tracking.as_ref()?.author
     }
 
-    /// Tracks the keys that `commands` are about to read. `holds` reports whether this node sees a range's changes.
-    pub fn track(&mut self, commands: &[Command], holds: impl Fn(u32) -> bool) {
+    /// Tracks the keys that `commands` are about to read. `has_replica` reports whether this node receives a range's
+    /// changes.
+    pub fn track(&mut self, commands: &[Command], has_replica: impl Fn(u32) -> bool) {
         if let Some(tracking) = &mut self.tracking {
             let mode = self.mode;
-            tracking.reads(
+            tracking.track_reads(
                 commands,
-                |key| holds(mode.range_of(key)),
+                |key| has_replica(mode.range_of(key)),
                 self.hub.max_push_bytes(),
             );
         }
@@ -212,7 +217,7 @@ impl Client {
 }
 
 #[inline]
-fn flush(entry: &Entry, protocol: Protocol, is_subscribed: bool, out: &mut Encoder<'_>) {
+fn flush(entry: &ClientEntry, protocol: Protocol, is_subscribed: bool, out: &mut Encoder<'_>) {
     for push in entry.outbox.take() {
         push.write(protocol, is_subscribed, out);
     }

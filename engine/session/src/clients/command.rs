@@ -1,4 +1,4 @@
-//! The command CLIENT.
+//! The CLIENT command.
 
 use std::time::Duration;
 
@@ -6,81 +6,83 @@ use bytes::Bytes;
 use trilith_redis::command::{Reply, parse_integer, subcommand};
 
 use super::{Clients, kill, list};
-use crate::{Answer, Client, Hub, Replies, tracking};
+use crate::{Client, HostAction, Hub, ReplyMode, tracking};
 
-/// The reply to a name that cannot be one.
+/// The reply to an invalid client name.
 pub const BAD_NAME: Reply =
     Reply::error("ERR Client names cannot contain spaces, newlines or special characters.");
 
-/// Whether a client, or its library, may be called so.
-pub fn is_name(name: &[u8]) -> bool {
+/// Whether `name` is valid as a client name, library name or library version.
+pub fn is_valid_name(name: &[u8]) -> bool {
     name.iter().all(u8::is_ascii_graphic)
 }
 
-/// Answers CLIENT; `words` are all of it.
-pub fn answer(words: &[Bytes], client: &mut Client) -> Answer {
+/// Handles CLIENT; `args` includes the command name.
+pub fn handle(args: &[Bytes], client: &mut Client) -> HostAction {
     let hub = &*client.hub;
-    let row = match subcommand(words) {
+    let row = match subcommand(args) {
         Ok(row) => row,
-        Err(reply) => return Answer::Reply(reply),
+        Err(reply) => return HostAction::Reply(reply),
     };
     let now_s = hub.clients.now_s();
-    let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    Answer::Reply(match (row.name, &words[2..]) {
+    let is = |arg: &Bytes, name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
+    HostAction::Reply(match (row.name, &args[2..]) {
         ("help", _) => row.help(),
         ("id", _) => client.id(),
         ("getname", _) => match client.entry.attributes().name {
             name if name.is_empty() => Reply::Null,
             name => Reply::Bulk(name),
         },
-        ("setname", [name]) if !is_name(name) => BAD_NAME,
+        ("setname", [name]) if !is_valid_name(name) => BAD_NAME,
         ("setname", [name]) => {
             let name = Bytes::copy_from_slice(name);
-            client.entry.change(|attributes| attributes.name = name);
+            client
+                .entry
+                .update_attributes(|attributes| attributes.name = name);
             Reply::OK
         }
         ("setinfo", [attribute, value]) => set_info(attribute, value, client),
         ("info", _) => Reply::Verbatim(client.entry.describe(now_s) + "\n"),
-        ("list", rest) => list(rest, &hub.clients).unwrap_or_else(|refusal| refusal),
+        ("list", rest) => list(rest, &hub.clients).unwrap_or_else(|error| error),
         ("kill", rest) => {
-            let is_user = |name: &str| hub.access.user(name).is_some();
-            match kill(rest, client.entry.id, &hub.clients, is_user) {
-                Ok((reply, true)) => return Answer::Last(reply),
+            let user_exists = |name: &str| hub.access.user(name).is_some();
+            match kill(rest, client.entry.id, &hub.clients, user_exists) {
+                Ok((reply, true)) => return HostAction::ReplyAndClose(reply),
                 Ok((reply, false)) | Err(reply) => reply,
             }
         }
-        ("reply", [word]) if is(word, "on") => {
-            client.replies = Replies::On;
+        ("reply", [arg]) if is(arg, "on") => {
+            client.reply_mode = ReplyMode::On;
             Reply::OK
         }
-        ("reply", [word]) if is(word, "off") => {
-            client.replies = Replies::Off;
-            return Answer::Nothing;
+        ("reply", [arg]) if is(arg, "off") => {
+            client.reply_mode = ReplyMode::Off;
+            return HostAction::NoReply;
         }
-        ("reply", [word]) if is(word, "skip") => {
-            if client.replies != Replies::Off {
-                client.replies = Replies::SkipNext;
+        ("reply", [arg]) if is(arg, "skip") => {
+            if client.reply_mode != ReplyMode::Off {
+                client.reply_mode = ReplyMode::SkipNext;
             }
-            return Answer::Nothing;
+            return HostAction::NoReply;
         }
-        ("pause", rest) => pause(rest, hub).unwrap_or_else(|refusal| refusal),
+        ("pause", rest) => pause(rest, hub).unwrap_or_else(|error| error),
         ("unpause", _) => {
             hub.unpause();
             Reply::OK
         }
         ("no-evict" | "no-touch", [switch]) if is(switch, "on") || is(switch, "off") => {
-            client.entry.change(|attributes| match row.name {
+            client.entry.update_attributes(|attributes| match row.name {
                 "no-evict" => attributes.no_evict = is(switch, "on"),
                 _ => attributes.no_touch = is(switch, "on"),
             });
             Reply::OK
         }
         ("tracking", [switch, options @ ..]) => {
-            tracking::switch(switch, options, client).unwrap_or_else(|refusal| refusal)
+            tracking::configure(switch, options, client).unwrap_or_else(|error| error)
         }
         ("trackinginfo", _) => tracking::info(client.tracking.as_ref()),
         ("getredir", _) => tracking::redirect(client.tracking.as_ref()),
-        ("unblock", [id, how @ ..]) => unblock(id, how, &hub.clients),
+        ("unblock", [id, options @ ..]) => unblock(id, options, &hub.clients),
         ("caching", [switch]) => tracking::caching(switch, client.tracking.as_mut()),
         _ => Reply::SYNTAX,
     })
@@ -92,26 +94,30 @@ fn set_info(attribute: &Bytes, value: &Bytes, client: &Client) -> Reply {
         let attribute = String::from_utf8_lossy(attribute);
         return Reply::Error(format!("ERR Unrecognized option '{attribute}'").into());
     }
-    if !is_name(value) {
+    if !is_valid_name(value) {
         let attribute = String::from_utf8_lossy(attribute);
         let text =
             format!("ERR {attribute} cannot contain spaces, newlines or special characters.");
         return Reply::Error(text.into());
     }
     let value = Bytes::copy_from_slice(value);
-    client.entry.change(|attributes| match is_version {
-        true => attributes.library_version = value,
-        false => attributes.library = value,
-    });
+    client
+        .entry
+        .update_attributes(|attributes| match is_version {
+            true => attributes.library_version = value,
+            false => attributes.library = value,
+        });
     Reply::OK
 }
 
-fn unblock(id: &Bytes, how: &[Bytes], clients: &Clients) -> Reply {
-    let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    let reply = match how {
+fn unblock(id: &Bytes, options: &[Bytes], clients: &Clients) -> Reply {
+    let is = |arg: &Bytes, name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
+    let reply = match options {
         [] => Reply::NullArray,
-        [how] if is(how, "timeout") => Reply::NullArray,
-        [how] if is(how, "error") => Reply::error("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
+        [reason] if is(reason, "timeout") => Reply::NullArray,
+        [reason] if is(reason, "error") => {
+            Reply::error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+        }
         [_] => return Reply::error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
         _ => return Reply::SYNTAX,
     };
@@ -119,16 +125,16 @@ fn unblock(id: &Bytes, how: &[Bytes], clients: &Clients) -> Reply {
         return Reply::NOT_AN_INTEGER;
     };
     let entry = u64::try_from(id).ok().and_then(|id| clients.get(id));
-    let waiting = entry.and_then(|entry| entry.unblock(clients.now_s()));
+    let sender = entry.and_then(|entry| entry.unblock(clients.now_s()));
     Reply::Int(
-        waiting
-            .is_some_and(|waiting| waiting.send(reply).is_ok())
+        sender
+            .is_some_and(|sender| sender.send(reply).is_ok())
             .into(),
     )
 }
 
-fn pause(words: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
-    let writes_only = match words {
+fn pause(args: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
+    let writes_only = match args {
         [_] => false,
         [_, mode] if mode.eq_ignore_ascii_case(b"all") => false,
         [_, mode] if mode.eq_ignore_ascii_case(b"write") => true,
@@ -136,12 +142,13 @@ fn pause(words: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
             return Err(Reply::error("ERR CLIENT PAUSE mode must be WRITE or ALL"));
         }
     };
-    let time_ms = parse_integer(&words[0]).ok_or(Reply::error(
+    let timeout_ms = parse_integer(&args[0]).ok_or(Reply::error(
         "ERR timeout is not an integer or out of range",
     ))?;
-    let time_ms = u64::try_from(time_ms).map_err(|_| Reply::error("ERR timeout is negative"))?;
-    // No pause is for ever, whatever the number.
-    let time = Duration::from_millis(time_ms).min(Duration::from_secs(365 * 24 * 3600));
-    hub.pause(time, writes_only);
+    let timeout_ms =
+        u64::try_from(timeout_ms).map_err(|_| Reply::error("ERR timeout is negative"))?;
+    // Cap the pause at one year.
+    let duration = Duration::from_millis(timeout_ms).min(Duration::from_secs(365 * 24 * 3600));
+    hub.pause(duration, writes_only);
     Ok(Reply::OK)
 }

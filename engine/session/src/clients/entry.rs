@@ -1,4 +1,4 @@
-//! What other tasks see of a connection.
+//! The connection state that is shared with other tasks.
 
 mod describe;
 
@@ -18,17 +18,17 @@ use super::memory::Buffers;
 use super::outbox::Outbox;
 use crate::CommandId;
 
-/// Where a connection comes from, and where it leads.
+/// The endpoints of a client connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Over TCP.
+    /// A TCP connection.
     Network {
         /// The client's address.
-        from: SocketAddr,
-        /// This node's.
-        to: SocketAddr,
+        peer: SocketAddr,
+        /// This node's address.
+        local: SocketAddr,
     },
-    /// By a socket of this machine.
+    /// A Unix domain socket.
     Local(PathBuf),
 }
 
@@ -36,15 +36,15 @@ impl Origin {
     /// The client's IP address, if it has one.
     pub fn ip(&self) -> Option<IpAddr> {
         match self {
-            Self::Network { from, .. } => Some(from.ip()),
+            Self::Network { peer, .. } => Some(peer.ip()),
             Self::Local(_) => None,
         }
     }
 
-    /// This node's address.
-    pub fn to(&self) -> String {
+    /// This node's address, as `laddr` in CLIENT LIST.
+    pub fn local_address(&self) -> String {
         match self {
-            Self::Network { to, .. } => to.to_string(),
+            Self::Network { local, .. } => local.to_string(),
             Self::Local(path) => format!("{}:0", path.display()),
         }
     }
@@ -54,42 +54,42 @@ impl Origin {
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Network { from, .. } => from.fmt(f),
+            Self::Network { peer, .. } => peer.fmt(f),
             Self::Local(path) => write!(f, "{}:0", path.display()),
         }
     }
 }
 
-/// What a client has said of itself, and how it is served.
+/// A client's metadata and settings, as reported by CLIENT LIST.
 #[derive(Clone, Debug, Default)]
 pub struct Attributes {
-    /// CLIENT SETNAME.
+    /// Set by CLIENT SETNAME.
     pub name: Bytes,
-    /// CLIENT SETINFO.
+    /// Set by CLIENT SETINFO LIB-NAME.
     pub library: Bytes,
-    /// CLIENT SETINFO.
+    /// Set by CLIENT SETINFO LIB-VER.
     pub library_version: Bytes,
-    /// Its user.
+    /// The name of the client's user.
     pub user: String,
-    /// How it is spoken to.
+    /// The negotiated RESP version.
     pub protocol: Protocol,
-    /// The database it has selected.
+    /// The selected database.
     pub database: u8,
-    /// Channels that it is subscribed to.
+    /// The number of channel subscriptions.
     pub channels: usize,
-    /// Patterns of channels likewise.
+    /// The number of pattern subscriptions.
     pub patterns: usize,
-    /// Shard channels likewise.
+    /// The number of shard channel subscriptions.
     pub shard_channels: usize,
-    /// It has sent MONITOR.
+    /// Whether the client has sent MONITOR.
     pub is_monitor: bool,
-    /// It receives the replication stream.
+    /// Whether the client receives the replication stream.
     pub is_replica: bool,
-    /// It hears of changes of keys.
-    pub tracks: Option<Tracks>,
-    /// CLIENT NO-EVICT: `maxmemory-clients` does not disconnect it.
+    /// Present while CLIENT TRACKING is on.
+    pub tracking: Option<TrackingInfo>,
+    /// CLIENT NO-EVICT: the client is exempt from `maxmemory-clients`.
     pub no_evict: bool,
-    /// CLIENT NO-TOUCH. Keys have no access times, so it is only reported.
+    /// CLIENT NO-TOUCH. Keys have no access times, so the flag is only reported.
     pub no_touch: bool,
 }
 
@@ -99,66 +99,66 @@ impl Attributes {
     }
 }
 
-/// How a client hears of changes of keys, for CLIENT LIST.
+/// A client's tracking settings, for CLIENT LIST.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tracks {
-    /// The connection that hears of them in its place; 0 for none.
+pub struct TrackingInfo {
+    /// The ID of the client that receives the invalidations instead; 0 for none.
     pub redirect: u64,
-    /// Whether it hears of all of a prefix.
-    pub broadcasts: bool,
+    /// Whether the client tracks by prefix (BCAST).
+    pub is_broadcast: bool,
 }
 
-/// What a client is doing.
+/// A snapshot of a client's activity, for CLIENT LIST.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Activity {
-    /// Its last command.
+    /// The last command.
     pub last: Option<CommandId>,
-    /// How many commands it has gathered since MULTI, if it is in a transaction, and their bytes.
+    /// The number and total size of the queued commands, within MULTI.
     pub queued: Option<(usize, usize)>,
-    /// The number of keys that it watches.
+    /// The number of watched keys.
     pub watches: usize,
-    /// The bytes of the requests that are being answered.
+    /// The size of the requests in progress.
     pub query_bytes: usize,
-    /// The bytes of the words of the one that is.
-    pub words_bytes: usize,
+    /// The size of the current request's arguments.
+    pub args_bytes: usize,
 }
 
-/// The part of a connection that other tasks can see.
+/// The connection state that is shared with other tasks.
 #[derive(Debug)]
-pub struct Entry {
-    /// Its number.
+pub struct ClientEntry {
+    /// The client ID.
     pub id: u64,
-    /// Where it comes from.
+    /// The connection's endpoints.
     pub origin: Origin,
-    /// Messages for it, and the word to end.
+    /// Pending push messages and the close signal.
     pub outbox: Outbox,
     attributes: Mutex<Attributes>,
-    /// Ends the wait of its blocking command with a reply, while there is one.
+    /// Present during a blocking command; CLIENT UNBLOCK sends the reply through it.
     blocked: Mutex<Option<oneshot::Sender<Reply>>>,
-    began_s: u64,
-    seen_s: AtomicU64,
+    connected_at_s: u64,
+    last_active_s: AtomicU64,
     is_paused: AtomicBool,
-    /// Since when nothing of what it is sent has been taken, plus one; 0 for not at all.
-    stuck_s: AtomicU64,
-    /// The sizes of its buffers.
+    /// The time at which the client stopped reading its output, plus one; 0 if it is not stalled.
+    stalled_since_s: AtomicU64,
+    /// The sizes of the connection's buffers.
     pub buffers: Buffers,
-    /// The number of its last command, plus one; 0 for none.
-    command: AtomicU32,
+    /// The ID of the last command, plus one; 0 for none.
+    last_command: AtomicU32,
     query_bytes: AtomicUsize,
-    words_bytes: AtomicUsize,
-    /// How many commands it has gathered since MULTI, -1 outside of a transaction, and their bytes.
+    args_bytes: AtomicUsize,
+    /// The number of commands queued since MULTI; -1 outside a transaction.
     queued: AtomicI64,
     queued_bytes: AtomicUsize,
     watches: AtomicUsize,
     /// Commands, bytes received and bytes sent.
     totals: [AtomicU64; 3],
-    /// Since when its pending output has exceeded the soft limit.
+    /// The time at which pending output began to exceed the soft limit.
     pub(super) over_limit_s: Mutex<Option<u64>>,
-    /// The number that the system has for it, -1 for none.
+    /// The file descriptor, or -1.
     descriptor: i32,
 }
 
-impl Entry {
+impl ClientEntry {
     pub(super) fn new(id: u64, origin: Origin, descriptor: i32, user: &str, now_s: u64) -> Self {
         let attributes = Attributes {
             user: user.to_owned(),
@@ -170,14 +170,14 @@ impl Entry {
             outbox: Outbox::default(),
             attributes: Mutex::new(attributes),
             blocked: Mutex::default(),
-            began_s: now_s,
-            seen_s: AtomicU64::new(now_s),
+            connected_at_s: now_s,
+            last_active_s: AtomicU64::new(now_s),
             is_paused: AtomicBool::new(false),
-            stuck_s: AtomicU64::new(0),
+            stalled_since_s: AtomicU64::new(0),
             buffers: Buffers::default(),
-            command: AtomicU32::new(0),
+            last_command: AtomicU32::new(0),
             query_bytes: AtomicUsize::new(0),
-            words_bytes: AtomicUsize::new(0),
+            args_bytes: AtomicUsize::new(0),
             queued: AtomicI64::new(-1),
             queued_bytes: AtomicUsize::new(0),
             watches: AtomicUsize::new(0),
@@ -187,36 +187,35 @@ impl Entry {
         }
     }
 
-    /// What it has said of itself.
+    /// Returns a copy of the client's attributes.
     pub fn attributes(&self) -> Attributes {
         self.attributes.lock().clone()
     }
 
-    /// Changes that.
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Attributes)) {
+    pub(crate) fn update_attributes(&self, change: impl FnOnce(&mut Attributes)) {
         change(&mut self.attributes.lock());
     }
 
-    /// It has sent something.
-    pub(crate) fn saw(&self, activity: Activity, now_s: u64) {
-        let number = (activity.last).map_or(0, |which| u32::from(which.0) + 1);
-        self.command.store(number, Relaxed);
+    /// Records the latest activity, and resets the idle time.
+    pub(crate) fn record_activity(&self, activity: Activity, now_s: u64) {
+        let number = (activity.last).map_or(0, |id| u32::from(id.0) + 1);
+        self.last_command.store(number, Relaxed);
         self.query_bytes.store(activity.query_bytes, Relaxed);
-        self.words_bytes.store(activity.words_bytes, Relaxed);
+        self.args_bytes.store(activity.args_bytes, Relaxed);
         let (count, bytes) = activity.queued.map_or((-1, 0), |(count, bytes)| {
             (i64::try_from(count).unwrap_or(i64::MAX), bytes)
         });
         self.watches.store(activity.watches, Relaxed);
         self.queued.store(count, Relaxed);
         self.queued_bytes.store(bytes, Relaxed);
-        self.seen_s.store(now_s, Relaxed);
+        self.last_active_s.store(now_s, Relaxed);
     }
 
-    /// Adds to its totals. Only its own task may call this, which saves atomic additions.
+    /// Adds to the client's totals. Only the connection's own task may call this, which avoids atomic additions.
     #[inline]
-    pub fn count(&self, commands: u64, bytes_in: u64, bytes_out: u64) {
-        for (total, more) in self.totals.iter().zip([commands, bytes_in, bytes_out]) {
-            total.store(total.load(Relaxed) + more, Relaxed);
+    pub fn add_to_totals(&self, commands: u64, bytes_in: u64, bytes_out: u64) {
+        for (total, delta) in self.totals.iter().zip([commands, bytes_in, bytes_out]) {
+            total.store(total.load(Relaxed) + delta, Relaxed);
         }
     }
 
@@ -224,95 +223,95 @@ impl Entry {
         self.watches.load(Relaxed)
     }
 
-    /// The size of the commands that it has queued since MULTI.
+    /// The total size of the commands queued since MULTI.
     pub(super) fn multi_bytes(&self) -> usize {
         self.queued_bytes.load(Relaxed)
     }
 
     pub(super) fn age_s(&self, now_s: u64) -> u64 {
-        now_s.saturating_sub(self.began_s)
+        now_s.saturating_sub(self.connected_at_s)
     }
 
     pub(super) fn is_evictable(&self) -> bool {
         !self.attributes.lock().no_evict
     }
 
-    /// The bytes of messages and replies that wait because the client has not read earlier ones.
+    /// The size of the messages and replies that are pending because the client has not read earlier output.
     pub(super) fn pending_bytes(&self) -> usize {
-        let replies = match self.stuck_s.load(Relaxed) {
+        let replies = match self.stalled_since_s.load(Relaxed) {
             0 => 0,
             _ => {
                 self.buffers.replies_waiting.load(Relaxed)
                     + self.buffers.replies_queued.load(Relaxed)
             }
         };
-        replies + self.outbox.waiting().1
+        replies + self.outbox.backlog().1
     }
 
-    /// The name of its last command, as in CLIENT LIST.
-    pub fn command(&self) -> String {
-        let number = self.command.load(Relaxed).checked_sub(1);
+    /// The name of the last command, as in CLIENT LIST.
+    pub fn last_command_name(&self) -> String {
+        let number = self.last_command.load(Relaxed).checked_sub(1);
         let number = number.and_then(|number| u16::try_from(number).ok());
         let name = number.map(|number| CommandId(number).name());
         name.unwrap_or_else(|| "NULL".to_owned())
     }
 
-    /// For how long it has asked for nothing.
+    /// The seconds since the client was last active.
     pub fn idle_s(&self, now_s: u64) -> u64 {
-        now_s.saturating_sub(self.seen_s.load(Relaxed))
+        now_s.saturating_sub(self.last_active_s.load(Relaxed))
     }
 
-    /// Whether it waits for messages, and so may be silent.
-    pub fn is_listener(&self) -> bool {
+    /// Whether the client is a monitor, replica or subscriber, and so exempt from the idle timeout.
+    pub fn is_streaming(&self) -> bool {
         let attributes = self.attributes.lock();
         attributes.is_monitor || attributes.is_replica || attributes.is_subscribed()
     }
 
-    /// Marks it as a client of SYNC or PSYNC.
+    /// Marks the client as a replica, after SYNC or PSYNC.
     pub fn become_replica(&self) {
         self.attributes.lock().is_replica = true;
     }
 
-    /// Marks it as blocked. The receiver gets the reply of a CLIENT UNBLOCK.
+    /// Marks the client as blocked. The receiver yields the reply from a CLIENT UNBLOCK.
     pub fn block(&self) -> oneshot::Receiver<Reply> {
         let (sender, receiver) = oneshot::channel();
         *self.blocked.lock() = Some(sender);
         receiver
     }
 
-    /// Takes the mark off, if there is one, and returns the way to end the wait. Its idle time begins anew.
+    /// Clears the blocked state, if set, and resets the idle time. Returns the sender that ends the wait.
     pub fn unblock(&self, now_s: u64) -> Option<oneshot::Sender<Reply>> {
         let mut blocked = self.blocked.lock();
         blocked
             .take()
-            .inspect(|_| self.seen_s.store(now_s, Relaxed))
+            .inspect(|_| self.last_active_s.store(now_s, Relaxed))
     }
 
-    /// Marks it as waiting for the end of a pause, or takes the mark off. That time does not count as idle.
+    /// Sets whether CLIENT PAUSE is delaying the client. Paused time does not count as idle.
     pub fn set_paused(&self, is_paused: bool, now_s: u64) {
-        self.seen_s.store(now_s, Relaxed);
+        self.last_active_s.store(now_s, Relaxed);
         self.is_paused.store(is_paused, SeqCst);
     }
 
-    /// Whether it waits in a blocking command, or for the end of a pause.
+    /// Whether the client is in a blocking command or paused.
     pub fn is_blocked(&self) -> bool {
         self.is_paused.load(SeqCst) || self.blocked.lock().is_some()
     }
 
-    /// It takes nothing of what it is sent, or takes it again.
-    pub fn set_stuck(&self, since_s: Option<u64>) {
-        self.stuck_s
+    /// Records when the client stopped reading its output; `None` once it resumes.
+    pub fn set_stalled(&self, since_s: Option<u64>) {
+        self.stalled_since_s
             .store(since_s.map_or(0, |since_s| since_s + 1), Relaxed);
     }
 
-    pub(super) fn stuck_for_s(&self, now_s: u64) -> u64 {
-        match self.stuck_s.load(Relaxed) {
+    pub(super) fn stalled_for_s(&self, now_s: u64) -> u64 {
+        match self.stalled_since_s.load(Relaxed) {
             0 => 0,
             since_s => (now_s + 1).saturating_sub(since_s),
         }
     }
 
-    /// `normal`, `replica` or `pubsub`, as CLIENT LIST TYPE has it.
+    /// The type for CLIENT LIST TYPE: `normal`, `replica` or `pubsub`.
     pub fn kind(&self) -> &'static str {
         let attributes = self.attributes.lock();
         match attributes.is_subscribed() {

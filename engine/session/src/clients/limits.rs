@@ -1,21 +1,21 @@
 //! `client-output-buffer-limit`: disconnects clients that do not read their output.
 
-use super::{Clients, Entry, Loss};
+use super::{ClientEntry, Clients, MessageLoss};
 
 /// The limits on the pending output of one class of clients. A size of 0 is no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OutputLimit {
     /// The size that may never be exceeded.
     pub hard_bytes: u64,
-    /// The size that may be exceeded for `soft_s` seconds in a row.
+    /// The size that may be exceeded for `soft_s` consecutive seconds.
     pub soft_bytes: u64,
-    /// See `soft_bytes`.
+    /// The time for which `soft_bytes` may be exceeded.
     pub soft_s: u64,
 }
 
 impl OutputLimit {
-    /// Whether a client with so much pending output has to be disconnected. `over_since_s` belongs to the client, and
-    /// records since when it has been above the soft limit.
+    /// Whether a client with `bytes` of pending output must be disconnected. `over_since_s` is per-client state: the time
+    /// at which the output began to exceed the soft limit.
     pub fn is_exceeded(self, bytes: u64, now_s: u64, over_since_s: &mut Option<u64>) -> bool {
         let is_over = |limit| limit > 0 && bytes > limit;
         *over_since_s = is_over(self.soft_bytes).then(|| over_since_s.unwrap_or(now_s));
@@ -25,15 +25,15 @@ impl OutputLimit {
 }
 
 impl Clients {
-    /// Sets the limits of ordinary clients, and the soft limit of subscribers. The hard limit of those is
+    /// Sets the limits for normal clients, and the soft limit for subscribers. The subscribers' hard limit is
     /// [`Settings::max_push_bytes`](crate::Settings::max_push_bytes), which is checked for each message.
     pub fn set_output_limits(&self, normal: OutputLimit, mut pubsub: OutputLimit) {
         pubsub.hard_bytes = 0;
         *self.output_limits.lock() = [normal, pubsub];
     }
 
-    /// Disconnects a client that exceeds its limit. Ticks call this, and the host does when a socket is full.
-    pub fn limit_output(&self, entry: &Entry) {
+    /// Disconnects a client that exceeds its limit. Called on each tick, and by the host when a socket is full.
+    pub fn limit_output(&self, entry: &ClientEntry) {
         let [normal, pubsub] = *self.output_limits.lock();
         let class = entry.kind();
         let limit = match class {
@@ -44,7 +44,7 @@ impl Clients {
         };
         let bytes = entry.pending_bytes() as u64;
         if limit.is_exceeded(bytes, self.now_s(), &mut entry.over_limit_s.lock())
-            && !entry.outbox.is_cut()
+            && !entry.outbox.is_closed()
         {
             tracing::warn!(
                 id = entry.id,
@@ -53,7 +53,7 @@ impl Clients {
                 bytes,
                 "closing a slow client: pending output exceeds client-output-buffer-limit"
             );
-            entry.outbox.cut_for(Loss::Overflow);
+            entry.outbox.close_for_loss(MessageLoss::Overflow);
         }
     }
 }

@@ -5,20 +5,20 @@ use trilith_redis::command::{Reply, parse_integer};
 
 use super::Clients;
 
-/// Answers what is known of the connections that `words` choose: those behind LIST.
-pub fn list(words: &[Bytes], clients: &Clients) -> Result<Reply, Reply> {
+/// Handles CLIENT LIST; `args` follows the subcommand name.
+pub fn list(args: &[Bytes], clients: &Clients) -> Result<Reply, Reply> {
     let mut entries = clients.all();
-    // Those that have been told to end count as gone.
-    entries.retain(|entry| !entry.outbox.is_cut());
-    match words {
+    // Omit connections that are closing.
+    entries.retain(|entry| !entry.outbox.is_closed());
+    match args {
         [] => {}
-        [word, kind] if word.eq_ignore_ascii_case(b"type") => {
+        [arg, kind] if arg.eq_ignore_ascii_case(b"type") => {
             let kind = client_type(kind)?;
             entries.retain(|entry| entry.kind() == kind);
         }
-        [word, ids @ ..] if word.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
-            let id = |word: &Bytes| {
-                let id = parse_integer(word).and_then(|id| u64::try_from(id).ok());
+        [arg, ids @ ..] if arg.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
+            let id = |arg: &Bytes| {
+                let id = parse_integer(arg).and_then(|id| u64::try_from(id).ok());
                 id.filter(|id| *id > 0)
                     .ok_or(Reply::error("ERR Invalid client ID"))
             };
@@ -32,17 +32,17 @@ pub fn list(words: &[Bytes], clients: &Clients) -> Result<Reply, Reply> {
     Ok(Reply::Verbatim(lines.collect()))
 }
 
-/// A kind of clients by its name. There are no masters among them.
-pub(super) fn client_type(word: &Bytes) -> Result<&'static str, Reply> {
-    Ok(match word.to_ascii_lowercase().as_slice() {
+/// Parses a client type. `master` is accepted, but matches no client.
+pub(super) fn client_type(arg: &Bytes) -> Result<&'static str, Reply> {
+    Ok(match arg.to_ascii_lowercase().as_slice() {
         b"normal" => "normal",
         b"pubsub" => "pubsub",
         b"replica" | b"slave" => "replica",
         b"master" => "none",
         _ => {
-            let shown = String::from_utf8_lossy(word).into_owned();
+            let name = String::from_utf8_lossy(arg).into_owned();
             return Err(Reply::Error(
-                format!("ERR Unknown client type '{shown}'").into(),
+                format!("ERR Unknown client type '{name}'").into(),
             ));
         }
     })

@@ -4,32 +4,32 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use trilith_store::sorted::sort_cold_by_key;
 
-use super::{Clients, Entry};
+use super::{ClientEntry, Clients};
 
 /// A connection's buffers count only above this size, so that ordinary requests touch no shared counter.
 pub const UNCOUNTED_BYTES: usize = 64 * 1024;
 
-/// What a connection's buffers take and hold, in bytes. Only its own task writes them.
+/// The sizes of a connection's buffers, in bytes. Only the connection's own task writes them.
 #[derive(Debug, Default)]
 pub struct Buffers {
-    /// What has come of requests that are not complete.
+    /// Input received for incomplete requests.
     pub query: AtomicUsize,
-    /// Room for more of them.
+    /// Free space in the input buffer.
     pub query_free: AtomicUsize,
     /// The buffers of encoded replies, including the one that is being sent.
     pub replies: AtomicUsize,
-    /// Encoded replies that the client has not taken.
+    /// Encoded replies that the client has not read.
     pub replies_waiting: AtomicUsize,
-    /// Replies that wait behind those, and are not encoded yet.
+    /// Queued replies that are not encoded yet.
     pub replies_queued: AtomicUsize,
-    /// The most that have gathered since the client was last silent for long.
+    /// The peak size of buffered replies since the client was last idle for long.
     pub replies_peak: AtomicUsize,
-    /// Their share of [`ClientMemory::buffers`].
+    /// This connection's contribution to [`ClientMemory::buffers`].
     counted: AtomicUsize,
 }
 
 impl Buffers {
-    /// The memory of all of them.
+    /// The total memory of the buffers.
     pub(super) fn bytes(&self) -> usize {
         let all = [
             &self.query,
@@ -44,7 +44,7 @@ impl Buffers {
 /// The memory of all connections.
 #[derive(Debug, Default)]
 pub(super) struct ClientMemory {
-    /// The total of the buffers that count.
+    /// The total size of all buffers that count towards the limit.
     buffers: AtomicUsize,
     /// 0 for no limit.
     max_bytes: AtomicUsize,
@@ -52,16 +52,16 @@ pub(super) struct ClientMemory {
 }
 
 impl ClientMemory {
-    /// Stops counting a connection that has ended.
-    pub(super) fn release(&self, entry: &Entry) {
+    /// Removes a closed connection from the total.
+    pub(super) fn release(&self, entry: &ClientEntry) {
         (self.buffers).fetch_sub(entry.buffers.counted.swap(0, Relaxed), Relaxed);
     }
 }
 
-impl Entry {
+impl ClientEntry {
     /// The memory that counts towards `maxmemory-clients`: large buffers, unread messages, and the MULTI queue.
     fn memory_bytes(&self) -> usize {
-        self.buffers.counted.load(Relaxed) + self.outbox.waiting().1 + self.multi_bytes()
+        self.buffers.counted.load(Relaxed) + self.outbox.backlog().1 + self.multi_bytes()
     }
 }
 
@@ -72,9 +72,10 @@ impl Clients {
         self.limit_memory();
     }
 
-    /// Accounts for a change of a connection's [`Buffers`], which may evict any client. Only its own task may call this.
+    /// Accounts for a change in a connection's [`Buffers`], which may evict any client. Only the connection's own task may
+    /// call this.
     #[inline]
-    pub fn count_buffers(&self, entry: &Entry) {
+    pub fn count_buffers(&self, entry: &ClientEntry) {
         let bytes = Some(entry.buffers.bytes()).filter(|&bytes| bytes > UNCOUNTED_BYTES);
         let (bytes, before) = (bytes.unwrap_or(0), entry.buffers.counted.load(Relaxed));
         if bytes == before {
@@ -97,7 +98,7 @@ impl Clients {
         // The lock keeps two tasks from evicting for the same excess.
         let entries = self.entries.lock();
         // Connections that are closing are about to free their memory.
-        let open = entries.values().filter(|entry| !entry.outbox.is_cut());
+        let open = entries.values().filter(|entry| !entry.outbox.is_closed());
         let sized = open.map(|entry| (entry.memory_bytes(), entry));
         let mut sized: Vec<_> = sized.filter(|(bytes, _)| *bytes > 0).collect();
         let mut total: usize = sized.iter().map(|(bytes, _)| bytes).sum();
@@ -113,7 +114,7 @@ impl Clients {
                     "closing the client with the largest buffers: total exceeds maxmemory-clients"
                 );
                 self.memory.evicted.fetch_add(1, Relaxed);
-                entry.outbox.cut();
+                entry.outbox.close();
                 total -= bytes;
             }
         }
@@ -125,7 +126,7 @@ impl Clients {
         entries.values().map(|entry| entry.memory_bytes()).sum()
     }
 
-    /// How many were disconnected because of `maxmemory-clients`.
+    /// The number of clients evicted because of `maxmemory-clients`.
     pub fn evicted(&self) -> u64 {
         self.memory.evicted.load(Relaxed)
     }

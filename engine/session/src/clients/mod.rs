@@ -1,4 +1,4 @@
-//! The connections to this node, as they are to each other: which there are, what each is told, and which have to go.
+//! The registry of this node's connections: their attributes, pending pushes, limits and timeouts.
 
 mod command;
 mod entry;
@@ -15,37 +15,37 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
-use crate::{Attention, Cause};
+use crate::{Precheck, Prechecks};
 
-pub(crate) use command::{BAD_NAME, answer, is_name};
+pub(crate) use command::{BAD_NAME, handle, is_valid_name};
 pub(crate) use entry::Activity;
-pub use entry::{Attributes, Entry, Origin, Tracks};
+pub use entry::{Attributes, ClientEntry, Origin, TrackingInfo};
 use kill::kill;
 pub use limits::OutputLimit;
 use list::list;
 use memory::ClientMemory;
 pub use memory::{Buffers, UNCOUNTED_BYTES};
 pub(crate) use outbox::Push;
-pub use outbox::{Loss, Outbox};
+pub use outbox::{MessageLoss, Outbox};
 pub use pause::{DeclaresWrites, PauseClass};
 pub(crate) use pause::{Pauses, may_replicate};
 
-/// A connection that has asked for nothing for so long gives its buffers back.
-pub const REST_AFTER_S: u64 = 5;
+/// A connection releases its buffers after this idle time.
+pub const BUFFER_RELEASE_IDLE_S: u64 = 5;
 
-/// All clients that are connected.
+/// The registry of connected clients.
 #[derive(Debug, Default)]
 pub struct Clients {
-    entries: Mutex<BTreeMap<u64, Arc<Entry>>>,
+    entries: Mutex<BTreeMap<u64, Arc<ClientEntry>>>,
     last_id: AtomicU64,
-    /// Seconds since the start, as of the last tick: commands read no clock for it.
+    /// The uptime as of the last tick, cached so that commands need not read a clock.
     now_s: AtomicU64,
     memory: ClientMemory,
     /// The clients that have sent MONITOR.
-    monitors: Mutex<Vec<Arc<Entry>>>,
-    /// Connections that were ended for each kind of [`Loss`].
+    monitors: Mutex<Vec<Arc<ClientEntry>>>,
+    /// The number of disconnections for each kind of [`MessageLoss`].
     losses: [AtomicU64; 2],
-    /// Those of ordinary clients and of subscribers.
+    /// The limits for normal clients and for subscribers.
     output_limits: Mutex<[OutputLimit; 2]>,
 }
 
@@ -60,21 +60,21 @@ pub struct Summary {
     pub watching: usize,
     /// The largest input buffer.
     pub max_input_bytes: usize,
-    /// The most output that has gathered for a client since it was last idle.
+    /// The largest output backlog of any client since it was last idle.
     pub max_output_bytes: usize,
 }
 
 impl Clients {
-    /// Takes a new connection in; `descriptor` is the number that the system has for it, -1 for none.
-    pub(crate) fn add(&self, origin: Origin, descriptor: i32, user: &str) -> Arc<Entry> {
+    /// Registers a new connection. `descriptor` is its file descriptor, or -1.
+    pub(crate) fn add(&self, origin: Origin, descriptor: i32, user: &str) -> Arc<ClientEntry> {
         let id = self.last_id.fetch_add(1, Relaxed) + 1;
-        let entry = Arc::new(Entry::new(id, origin, descriptor, user, self.now_s()));
+        let entry = Arc::new(ClientEntry::new(id, origin, descriptor, user, self.now_s()));
         self.entries.lock().insert(id, Arc::clone(&entry));
         entry
     }
 
-    /// A connection has ended.
-    pub(crate) fn remove(&self, entry: &Entry) {
+    /// Unregisters a closed connection.
+    pub(crate) fn remove(&self, entry: &ClientEntry) {
         self.entries.lock().remove(&entry.id);
         self.memory.release(entry);
         if let Some(loss) = entry.outbox.loss() {
@@ -82,33 +82,33 @@ impl Clients {
         }
     }
 
-    /// How many clients were disconnected because they had missed messages for this reason.
-    pub fn disconnections(&self, loss: Loss) -> u64 {
+    /// The number of clients that were disconnected because they lost messages for this reason.
+    pub fn disconnections(&self, loss: MessageLoss) -> u64 {
         self.losses[loss as usize].load(Relaxed)
     }
 
     /// All clients, the oldest first.
-    pub fn all(&self) -> Vec<Arc<Entry>> {
+    pub fn all(&self) -> Vec<Arc<ClientEntry>> {
         self.entries.lock().values().cloned().collect()
     }
 
-    /// The connection of this number, if it is there.
-    pub fn get(&self, id: u64) -> Option<Arc<Entry>> {
+    /// Looks up a connection by client ID.
+    pub fn get(&self, id: u64) -> Option<Arc<ClientEntry>> {
         self.entries.lock().get(&id).cloned()
     }
 
-    /// How many there are.
+    /// The number of connected clients.
     pub fn count(&self) -> usize {
         self.entries.lock().len()
     }
 
-    /// How many wait in a blocking command, or for the end of a pause.
+    /// The number of clients that are in a blocking command or paused.
     pub fn blocked(&self) -> usize {
         let entries = self.entries.lock();
         entries.values().filter(|entry| entry.is_blocked()).count()
     }
 
-    /// Collects their statistics.
+    /// Collects statistics over all clients.
     pub fn summary(&self) -> Summary {
         let mut summary = Summary::default();
         for entry in self.all() {
@@ -127,58 +127,58 @@ impl Clients {
         summary
     }
 
-    /// Seconds since the start, to about a second.
+    /// The uptime in seconds, accurate to about a second.
     pub fn now_s(&self) -> u64 {
         self.now_s.load(Relaxed)
     }
 
-    /// Wakes all connections, such as at the word to stop.
+    /// Wakes all connections, for example at shutdown.
     pub fn wake_all(&self) {
         for entry in self.entries.lock().values() {
             entry.outbox.wake();
         }
     }
 
-    /// Once a second: ends connections that have sent no request for `idle_s`, or have taken none of their replies for
-    /// `stuck_s`; 0 for never.
-    pub fn tick(&self, now_s: u64, idle_s: u64, stuck_s: u64) {
+    /// Call once a second. Closes connections that have sent no request for `idle_timeout_s`, or have read none of their
+    /// output for `write_timeout_s`. 0 disables a timeout.
+    pub fn tick(&self, now_s: u64, idle_timeout_s: u64, write_timeout_s: u64) {
         self.now_s.store(now_s, Relaxed);
         for entry in self.entries.lock().values() {
-            if (REST_AFTER_S..REST_AFTER_S + 2).contains(&entry.idle_s(now_s)) {
+            if (BUFFER_RELEASE_IDLE_S..BUFFER_RELEASE_IDLE_S + 2).contains(&entry.idle_s(now_s)) {
                 entry.outbox.wake();
             }
             self.limit_output(entry);
-            let is_idle = idle_s > 0
-                && !entry.is_listener()
+            let is_idle = idle_timeout_s > 0
+                && !entry.is_streaming()
                 && !entry.is_blocked()
-                && entry.idle_s(now_s) > idle_s;
-            if is_idle || (stuck_s > 0 && entry.stuck_for_s(now_s) > stuck_s) {
-                entry.outbox.cut();
+                && entry.idle_s(now_s) > idle_timeout_s;
+            if is_idle || (write_timeout_s > 0 && entry.stalled_for_s(now_s) > write_timeout_s) {
+                entry.outbox.close();
             }
         }
-        // Messages and MULTI queues grow without a check.
+        // The memory limit is not checked when messages and MULTI queues grow.
         self.limit_memory();
     }
 
-    /// Sends a connection all commands from now on.
-    pub(crate) fn monitor(&self, entry: &Arc<Entry>, attention: &Attention) {
+    /// Registers a connection for MONITOR output.
+    pub(crate) fn start_monitoring(&self, entry: &Arc<ClientEntry>, prechecks: &Prechecks) {
         let mut monitors = self.monitors.lock();
-        if !monitors.iter().any(|known| known.id == entry.id) {
+        if !monitors.iter().any(|monitor| monitor.id == entry.id) {
             monitors.push(Arc::clone(entry));
         }
-        attention.set(Cause::Monitor, true);
+        prechecks.set(Precheck::Monitor, true);
     }
 
-    /// Takes MONITOR back. The flag changes under the lock, so that a new monitor cannot lose it.
-    pub(crate) fn stop_monitoring(&self, entry: &Entry, attention: &Attention) {
+    /// Unregisters a monitor. The flag is updated under the lock, so that it cannot be cleared after a concurrent MONITOR.
+    pub(crate) fn stop_monitoring(&self, entry: &ClientEntry, prechecks: &Prechecks) {
         let mut monitors = self.monitors.lock();
-        monitors.retain(|known| known.id != entry.id);
-        attention.set(Cause::Monitor, !monitors.is_empty());
+        monitors.retain(|monitor| monitor.id != entry.id);
+        prechecks.set(Precheck::Monitor, !monitors.is_empty());
     }
 
-    /// Tells the clients that have sent MONITOR of a command.
-    pub(crate) fn tell_monitors(&self, line: &str, max_bytes: usize) {
-        let push = Push::Line(line.to_owned().into());
+    /// Sends a line to all MONITOR clients.
+    pub(crate) fn notify_monitors(&self, line: &str, max_bytes: usize) {
+        let push = Push::MonitorLine(line.to_owned().into());
         for monitor in self.monitors.lock().iter() {
             monitor.outbox.post(push.clone(), max_bytes);
         }

@@ -1,4 +1,4 @@
-//! What other tasks have for a connection: messages, and the word to end.
+//! Signals from other tasks to a connection: push messages and the request to close.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -11,48 +11,41 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use trilith_redis::command::{Encoder, Protocol, Reply};
 
-/// What a message takes besides its texts, about.
-const PUSH_BYTES: usize = 64;
+/// The approximate memory overhead of a push message.
+const PUSH_OVERHEAD_BYTES: usize = 64;
 
-/// Something that a client is sent without having asked for it just now.
+/// An out-of-band message to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Push {
     /// A message on a channel.
     Message {
-        /// The channel.
         channel: Bytes,
-        /// What was published.
         message: Bytes,
-        /// The pattern by which it is subscribed to, if it is by one.
+        /// The matching pattern, for a pattern subscription.
         pattern: Option<Bytes>,
     },
     /// A message on a shard channel.
-    ShardMessage {
-        /// The channel.
-        channel: Bytes,
-        /// What was published.
-        message: Bytes,
-    },
+    ShardMessage { channel: Bytes, message: Bytes },
     /// A line for a client that has sent MONITOR.
-    Line(Bytes),
-    /// These keys have changed, or any may have: CLIENT TRACKING.
+    MonitorLine(Bytes),
+    /// A CLIENT TRACKING invalidation of these keys, or of all keys for `None`.
     Invalidate(Option<Vec<Bytes>>),
-    /// The connection of this number is gone, which heard of changed keys in the client's place.
+    /// The client with this ID, to which invalidations were redirected, has disconnected.
     RedirectBroken(u64),
 }
 
-/// Where clients of the old protocol hear of changed keys.
+/// The channel on which RESP2 clients receive invalidations.
 const INVALIDATE_CHANNEL: &str = "__redis__:invalidate";
 
 impl Push {
     fn bytes(&self) -> usize {
-        PUSH_BYTES
+        PUSH_OVERHEAD_BYTES
             + match self {
                 Self::Message {
                     channel, message, ..
                 }
                 | Self::ShardMessage { channel, message } => channel.len() + message.len(),
-                Self::Line(line) => line.len(),
+                Self::MonitorLine(line) => line.len(),
                 Self::Invalidate(keys) => keys
                     .iter()
                     .flatten()
@@ -62,7 +55,7 @@ impl Push {
             }
     }
 
-    /// Writes it as the client understands it, which is subscribed to something or not.
+    /// Encodes the message for the client's protocol and subscription state.
     pub fn write(self, protocol: Protocol, is_subscribed: bool, out: &mut Encoder<'_>) {
         match self {
             Self::Invalidate(keys) => {
@@ -76,7 +69,7 @@ impl Push {
                         Reply::fixed(INVALIDATE_CHANNEL),
                         keys,
                     ]),
-                    // It could not tell it from a reply.
+                    // The client could not distinguish the message from a reply.
                     Protocol::Resp2 => {}
                 }
             }
@@ -109,7 +102,7 @@ impl Push {
                 Reply::Bulk(channel),
                 Reply::Bulk(message),
             ]),
-            Self::Line(line) => {
+            Self::MonitorLine(line) => {
                 let line = String::from_utf8_lossy(&line).into_owned();
                 out.reply(&Reply::Simple(line.into()));
             }
@@ -117,120 +110,120 @@ impl Push {
     }
 }
 
-/// Why a client has missed messages, and is disconnected so that it notices.
+/// The reason why a client lost messages. The client is disconnected so that it notices the loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
-    /// It did not read them fast enough.
+pub enum MessageLoss {
+    /// The client did not read fast enough.
     Overflow,
-    /// Another node dropped them.
+    /// Another node dropped messages.
     Gap,
 }
 
-/// Messages for one connection. Only the task of that connection may wait on it.
+/// The push messages for one connection. Only that connection's task may wait on the outbox.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    loss: OnceLock<Loss>,
-    waiting: Mutex<Waiting>,
-    is_waiting: AtomicBool,
-    is_cut: AtomicBool,
+    loss: OnceLock<MessageLoss>,
+    queue: Mutex<PushQueue>,
+    has_messages: AtomicBool,
+    is_closed: AtomicBool,
     is_woken: AtomicBool,
-    woken: AtomicWaker,
-    /// Separate from `woken`, so that waiting for the end does not consume the wake-up for a message.
-    ended: AtomicWaker,
+    waker: AtomicWaker,
+    /// Separate from `waker`, so that waiting for the close does not consume the wake-up for a message.
+    close_waker: AtomicWaker,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct PushQueue {
     pushes: VecDeque<Push>,
     bytes: usize,
 }
 
 impl Outbox {
-    /// Adds a message. A client that lets more than `max_bytes` bytes of them gather is cut off.
+    /// Queues a message. Closes the connection if the queue exceeds `max_bytes`.
     pub(crate) fn post(&self, push: Push, max_bytes: usize) {
-        if self.is_cut() {
+        if self.is_closed() {
             return;
         }
-        let mut waiting = self.waiting.lock();
-        let is_repeated = push == Push::Invalidate(None);
-        if is_repeated && waiting.pushes.back() == Some(&push) {
-            // FLUSHALL says so once for each range.
+        let mut queue = self.queue.lock();
+        let is_invalidate_all = push == Push::Invalidate(None);
+        if is_invalidate_all && queue.pushes.back() == Some(&push) {
+            // FLUSHALL sends this message once per range.
             return;
         }
-        waiting.bytes += push.bytes();
-        waiting.pushes.push_back(push);
-        let is_too_slow = waiting.bytes > max_bytes;
-        drop(waiting);
-        self.is_waiting.store(true, SeqCst);
+        queue.bytes += push.bytes();
+        queue.pushes.push_back(push);
+        let is_too_slow = queue.bytes > max_bytes;
+        drop(queue);
+        self.has_messages.store(true, SeqCst);
         if is_too_slow {
             tracing::warn!(
                 limit = max_bytes,
                 "closing a slow client: unread messages exceed the output buffer limit"
             );
-            self.cut_for(Loss::Overflow);
+            self.close_for_loss(MessageLoss::Overflow);
         } else {
             self.wake();
         }
     }
 
-    /// All messages, the oldest first.
+    /// Removes and returns all messages, oldest first.
     #[inline]
     pub(crate) fn take(&self) -> VecDeque<Push> {
-        // Without messages it costs a load.
-        if !self.is_waiting.load(Relaxed) {
+        // Fast path: an empty outbox costs one load.
+        if !self.has_messages.load(Relaxed) {
             return VecDeque::new();
         }
-        let mut waiting = self.waiting.lock();
-        self.is_waiting.store(false, SeqCst);
-        waiting.bytes = 0;
-        std::mem::take(&mut waiting.pushes)
+        let mut queue = self.queue.lock();
+        self.has_messages.store(false, SeqCst);
+        queue.bytes = 0;
+        std::mem::take(&mut queue.pushes)
     }
 
-    /// How many messages wait, and what they take in bytes.
-    pub fn waiting(&self) -> (usize, usize) {
-        let waiting = self.waiting.lock();
-        (waiting.pushes.len(), waiting.bytes)
+    /// The number of queued messages, and their size in bytes.
+    pub fn backlog(&self) -> (usize, usize) {
+        let queue = self.queue.lock();
+        (queue.pushes.len(), queue.bytes)
     }
 
     /// Wakes the connection.
     pub fn wake(&self) {
         self.is_woken.store(true, SeqCst);
-        self.woken.wake();
+        self.waker.wake();
     }
 
-    /// Ready when it has been woken since it was last ready.
+    /// Waits for a wake-up, and consumes it.
     pub async fn woken(&self) {
-        wait(&self.woken, || self.is_woken.swap(false, SeqCst)).await;
+        wait(&self.waker, || self.is_woken.swap(false, SeqCst)).await;
     }
 
-    /// Ends the connection, whatever it is at.
-    pub fn cut(&self) {
-        self.is_cut.store(true, SeqCst);
-        *self.waiting.lock() = Waiting::default();
+    /// Discards queued messages, and signals the connection to close immediately.
+    pub fn close(&self) {
+        self.is_closed.store(true, SeqCst);
+        *self.queue.lock() = PushQueue::default();
         self.wake();
-        self.ended.wake();
+        self.close_waker.wake();
     }
 
-    /// Ends the connection because it has missed messages.
-    pub fn cut_for(&self, loss: Loss) {
+    /// Closes the connection because it has lost messages.
+    pub fn close_for_loss(&self, loss: MessageLoss) {
         self.loss.get_or_init(|| loss);
-        self.cut();
+        self.close();
     }
 
-    /// Why it has missed messages, if it has.
-    pub fn loss(&self) -> Option<Loss> {
+    /// The reason why the client lost messages, if it did.
+    pub fn loss(&self) -> Option<MessageLoss> {
         self.loss.get().copied()
     }
 
-    /// Whether it is to end.
+    /// Whether the connection must close.
     #[inline]
-    pub fn is_cut(&self) -> bool {
-        self.is_cut.load(Relaxed)
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Relaxed)
     }
 
-    /// Ready when it is to end.
-    pub async fn ended(&self) {
-        wait(&self.ended, || self.is_cut.load(SeqCst)).await;
+    /// Waits until the connection must close.
+    pub async fn closed(&self) {
+        wait(&self.close_waker, || self.is_closed.load(SeqCst)).await;
     }
 }
 
@@ -255,30 +248,30 @@ mod tests {
     #[test]
     fn a_message_that_arrives_during_a_blocked_write_wakes_the_connection_afterwards() {
         let (outbox, context) = (Outbox::default(), &mut Context::from_waker(Waker::noop()));
-        let mut ended = pin!(outbox.ended());
-        assert!(ended.as_mut().poll(context).is_pending());
+        let mut closed = pin!(outbox.closed());
+        assert!(closed.as_mut().poll(context).is_pending());
         outbox.post(Push::Invalidate(None), usize::MAX);
-        assert!(ended.as_mut().poll(context).is_pending());
+        assert!(closed.as_mut().poll(context).is_pending());
         assert!(pin!(outbox.woken()).poll(context).is_ready());
-        outbox.cut();
-        assert!(ended.poll(context).is_ready());
+        outbox.close();
+        assert!(closed.poll(context).is_ready());
     }
 
     #[test]
-    fn a_client_that_does_not_read_is_cut_off_and_nothing_is_kept() {
+    fn overflow_closes_the_connection_and_discards_its_messages() {
         let outbox = Outbox::default();
-        let push = Push::Line(vec![b'x'; 1000].into());
+        let push = Push::MonitorLine(vec![b'x'; 1000].into());
         for _ in 0..3 {
             outbox.post(push.clone(), 3 * 1064);
         }
-        assert!(!outbox.is_cut());
+        assert!(!outbox.is_closed());
         assert_eq!(outbox.take().len(), 3);
         assert_eq!(outbox.take().len(), 0);
         for _ in 0..5 {
             outbox.post(push.clone(), 3 * 1064);
         }
-        assert!(outbox.is_cut());
-        assert_eq!(outbox.loss(), Some(Loss::Overflow));
+        assert!(outbox.is_closed());
+        assert_eq!(outbox.loss(), Some(MessageLoss::Overflow));
         assert_eq!(outbox.take().len(), 0);
     }
 }

@@ -9,22 +9,22 @@ use trilith_redis::command::table::{Flag, find};
 use trilith_redis::command::{Spec, subcommand};
 
 use crate::command_id::subcommand_error;
-use crate::{Cause, Client, Hub};
+use crate::{Client, Hub, Precheck};
 
-/// Which pauses delay a command.
+/// The class of a command, which determines the pauses that delay it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PauseClass {
-    /// Only CLIENT PAUSE ALL.
+    /// Delayed only by CLIENT PAUSE ALL.
     Read,
-    /// Any pause.
+    /// Delayed by any pause.
     Write,
 }
 
-/// Reports whether the flags of the code that an EVAL or FCALL request names allow writes. `None` if the code is unknown
-/// or declares no flags.
+/// A callback that reports whether the script or function named by an EVAL or FCALL request declares flags that allow
+/// writes. Returns `None` if the code is unknown or declares no flags.
 pub type DeclaresWrites<'a> = &'a dyn Fn(&[Bytes]) -> Option<bool>;
 
-/// Whether Redis pauses a command like a write, although it is none.
+/// Whether Redis pauses a command like a write, although it has no write flag.
 pub(crate) fn may_replicate(spec: &Spec) -> bool {
     matches!(
         spec.name,
@@ -33,14 +33,14 @@ pub(crate) fn may_replicate(spec: &Spec) -> bool {
 }
 
 impl PauseClass {
-    pub(crate) fn of(words: &[Bytes], declares_writes: DeclaresWrites<'_>) -> Option<Self> {
-        let spec = find(words.first()?).filter(|spec| spec.accepts(words.len()))?;
-        if spec.name == "client" || subcommand_error(spec, words).is_some() {
+    pub(crate) fn of(args: &[Bytes], declares_writes: DeclaresWrites<'_>) -> Option<Self> {
+        let spec = find(args.first()?).filter(|spec| spec.accepts(args.len()))?;
+        if spec.name == "client" || subcommand_error(spec, args).is_some() {
             return None;
         }
         let is_script = spec.name.starts_with("eval") || spec.name.starts_with("fcall");
-        let declared = is_script.then(|| declares_writes(words)).flatten();
-        let flags = subcommand(words).map_or(spec.flags, |row| row.flags);
+        let declared = is_script.then(|| declares_writes(args)).flatten();
+        let flags = subcommand(args).map_or(spec.flags, |row| row.flags);
         Some(
             match declared.unwrap_or(flags.contains(&Flag::Write) || may_replicate(spec)) {
                 true => Self::Write,
@@ -51,20 +51,20 @@ impl PauseClass {
 }
 
 impl Client {
-    /// Which pauses delay a request of this client. `None` for an unknown command or the wrong number of arguments, and
-    /// for CLIENT, which can end the pause.
+    /// Returns the pause class of a request. `None` for an unknown command or the wrong number of arguments, and for
+    /// CLIENT, which can end the pause.
     pub fn pause_class(
         &self,
-        words: &[Bytes],
+        args: &[Bytes],
         declares_writes: DeclaresWrites<'_>,
     ) -> Option<PauseClass> {
-        match words {
+        match args {
             [name]
                 if name.eq_ignore_ascii_case(b"exec") && self.multi.has_writes(declares_writes) =>
             {
                 Some(PauseClass::Write)
             }
-            _ => PauseClass::of(words, declares_writes),
+            _ => PauseClass::of(args, declares_writes),
         }
     }
 }
@@ -84,12 +84,12 @@ struct Pause {
 
 impl Hub {
     /// Starts a pause, or extends the current one in time and scope.
-    pub(crate) fn pause(&self, time: Duration, writes_only: bool) {
+    pub(crate) fn pause(&self, duration: Duration, writes_only: bool) {
         let now = self.host.monotonic();
         let mut pause = self.pauses.current.lock();
         pause.writes_only = writes_only && (pause.until <= now || pause.writes_only);
-        pause.until = pause.until.max(now + time);
-        self.attention.set(Cause::Pause, true);
+        pause.until = pause.until.max(now + duration);
+        self.prechecks.set(Precheck::Pause, true);
         drop(pause);
         self.pauses.changed.notify(usize::MAX);
     }
@@ -98,18 +98,18 @@ impl Hub {
     pub fn unpause(&self) {
         let mut pause = self.pauses.current.lock();
         *pause = Pause::default();
-        self.attention.set(Cause::Pause, false);
+        self.prechecks.set(Precheck::Pause, false);
         drop(pause);
         self.pauses.changed.notify(usize::MAX);
     }
 
-    /// How much longer the pause delays a class of commands; `None` if it does not.
+    /// The remaining time for which commands of `class` are paused; `None` if they are not.
     pub fn pause_left(&self, class: PauseClass) -> Option<Duration> {
         let pause = self.pauses.current.lock();
         let left = pause.until.saturating_sub(self.host.monotonic());
         if left.is_zero() {
-            // Under the lock, so that a new pause cannot lose the flag.
-            self.attention.set(Cause::Pause, false);
+            // Cleared under the lock, so that the flag of a concurrent new pause is not lost.
+            self.prechecks.set(Precheck::Pause, false);
             return None;
         }
         (class == PauseClass::Write || !pause.writes_only).then_some(left)

@@ -14,27 +14,27 @@ pub use secrets::without_secrets;
 
 impl Hub {
     /// Formats a command for MONITOR. `origin` is `None` for a command of a script.
-    pub fn monitor_line(&self, words: &[Bytes], database: u8, origin: Option<&Origin>) -> String {
-        line(self.host.unix_time(), words, database, origin)
+    pub fn monitor_line(&self, args: &[Bytes], database: u8, origin: Option<&Origin>) -> String {
+        line(self.host.unix_time(), args, database, origin)
     }
 
     /// Sends a line to all clients that have sent MONITOR.
     pub fn feed_monitors(&self, line: &str) {
-        self.clients.tell_monitors(line, self.max_push_bytes());
+        self.clients.notify_monitors(line, self.max_push_bytes());
     }
 }
 
-fn line(now: Duration, words: &[Bytes], database: u8, origin: Option<&Origin>) -> String {
-    let from = match origin {
+fn line(now: Duration, args: &[Bytes], database: u8, origin: Option<&Origin>) -> String {
+    let source = match origin {
         None => "lua".to_owned(),
-        Some(Origin::Network { from, .. }) => from.to_string(),
+        Some(Origin::Network { peer, .. }) => peer.to_string(),
         Some(Origin::Local(path)) => format!("unix:{}", path.display()),
     };
     let (seconds, micros) = (now.as_secs(), now.subsec_micros());
-    let mut line = format!("{seconds}.{micros:06} [{database} {from}]");
-    for word in without_secrets(words) {
+    let mut line = format!("{seconds}.{micros:06} [{database} {source}]");
+    for arg in without_secrets(args) {
         line.push_str(" \"");
-        for &byte in &word {
+        for &byte in &arg {
             // Writing to a String cannot fail.
             let _ = match byte {
                 b'\\' | b'"' => write!(line, "\\{}", char::from(byte)),
@@ -57,10 +57,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_quoted_as_redis_does() {
-        let words = ["SET", "a\"\\\n", "\u{1}é"].map(Bytes::from);
-        let line = line(Duration::ZERO, &words, 0, Some(&Origin::Local("s".into())));
-        let (_, shown) = line.split_once("] ").unwrap();
-        assert_eq!(shown, r#""SET" "a\"\\\n" "\x01\xc3\xa9""#);
+    fn arguments_are_quoted_as_in_redis() {
+        let args = ["SET", "a\"\\\n", "\u{1}é"].map(Bytes::from);
+        let line = line(Duration::ZERO, &args, 0, Some(&Origin::Local("s".into())));
+        let (_, quoted) = line.split_once("] ").unwrap();
+        assert_eq!(quoted, r#""SET" "a\"\\\n" "\x01\xc3\xa9""#);
     }
 }

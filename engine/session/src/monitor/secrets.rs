@@ -1,31 +1,30 @@
-//! Commands as they may be shown: without the passwords in them.
+//! Redacts passwords from commands before they are displayed.
 
 use bytes::Bytes;
 
 const REDACTED: Bytes = Bytes::from_static(b"(redacted)");
 
-/// The words of a command; those that are secret, or may be, are replaced.
-pub fn without_secrets(words: &[Bytes]) -> Vec<Bytes> {
+/// Returns a command's arguments with all potential secrets redacted.
+pub fn without_secrets(args: &[Bytes]) -> Vec<Bytes> {
     let is = |at: usize, name: &str| {
-        let word = words.get(at);
-        word.is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
+        let arg = args.get(at);
+        arg.is_some_and(|arg| arg.eq_ignore_ascii_case(name.as_bytes()))
     };
     let (is_auth, is_hello) = (is(0, "auth"), is(0, "hello"));
-    let is_rules = is(0, "acl") && is(1, "setuser");
-    let is_setting = is(0, "config") && is(1, "set");
+    let is_setuser = is(0, "acl") && is(1, "setuser");
+    let is_config_set = is(0, "config") && is(1, "set");
     let is_secret = |at: usize| {
         (is_auth && at > 0)
             || (is_hello && (is(at.wrapping_sub(1), "auth") || is(at.wrapping_sub(2), "auth")))
-            || (is_rules && at > 2)
-            || (is_setting && is(at.wrapping_sub(1), "requirepass"))
+            || (is_setuser && at > 2)
+            || (is_config_set && is(at.wrapping_sub(1), "requirepass"))
     };
-    let words = words.iter().enumerate();
-    words
-        .map(|(at, word)| match is_secret(at) {
-            true => REDACTED,
-            false => word.clone(),
-        })
-        .collect()
+    let args = args.iter().enumerate();
+    args.map(|(at, arg)| match is_secret(at) {
+        true => REDACTED,
+        false => arg.clone(),
+    })
+    .collect()
 }
 
 #[cfg(test)]
@@ -33,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_are_left_out_wherever_they_stand() {
+    fn passwords_are_redacted_in_any_position() {
         for line in [
             "AUTH secret",
             "auth alex secret",
@@ -41,19 +40,19 @@ mod tests {
             "ACL SETUSER alex on >secret",
             "CONFIG SET timeout 5 requirepass secret",
         ] {
-            let words: Vec<Bytes> = line
+            let args: Vec<Bytes> = line
                 .split(' ')
-                .map(|word| Bytes::copy_from_slice(word.as_bytes()))
+                .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
                 .collect();
-            let shown = without_secrets(&words).join(&b' ');
-            let shown = String::from_utf8(shown).unwrap();
-            assert!(!shown.contains("secret"), "{shown}");
+            let redacted = without_secrets(&args).join(&b' ');
+            let redacted = String::from_utf8(redacted).unwrap();
+            assert!(!redacted.contains("secret"), "{redacted}");
             assert!(
-                shown.starts_with(line.split(' ').next().unwrap()),
-                "{shown}"
+                redacted.starts_with(line.split(' ').next().unwrap()),
+                "{redacted}"
             );
         }
-        let words = [Bytes::from("GET"), Bytes::from("auth"), Bytes::from("x")];
-        assert_eq!(without_secrets(&words), words);
+        let args = [Bytes::from("GET"), Bytes::from("auth"), Bytes::from("x")];
+        assert_eq!(without_secrets(&args), args);
     }
 }

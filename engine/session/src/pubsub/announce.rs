@@ -1,7 +1,7 @@
-//! Announces this node's numbers of subscribers, so that every node of a standalone cluster counts them all.
+//! Announces this node's subscriber counts, so that every node of a standalone cluster can report totals.
 //!
-//! An announcement has the names whose numbers have changed since the one before. A node that finds a gap asks for all
-//! names to be restated: see [`remote`](super::remote). The host sends announcements, one at a time and in order.
+//! An announcement lists the names whose counts have changed since the previous one. A node that detects a gap requests a
+//! full snapshot: see [`remote`](super::remote). The host sends announcements one at a time and in order.
 
 use std::collections::BTreeSet;
 use std::task::{Context, Poll};
@@ -10,25 +10,25 @@ use atomic_waker::AtomicWaker;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::{Channels, Topic};
+use super::{Channels, SubscriptionKind};
 
-/// An announcement takes no further name at this size.
+/// A new announcement is started once the current one reaches this size.
 const MAX_BYTES: usize = 1 << 20;
-/// What a name takes in an announcement besides its bytes, at most.
-const NAME_BYTES: usize = 16;
+/// The maximum encoding overhead per name in an announcement.
+const NAME_OVERHEAD_BYTES: usize = 16;
 
-/// Changes of one node's subscriptions.
+/// An update of one node's subscriber counts.
 #[derive(Debug, Default)]
 pub struct Announcement {
-    /// Counts the announcements of a process, from 1.
-    pub number: u64,
-    /// Whether it replaces everything that was announced before.
-    pub restates: bool,
-    /// For each [`Topic`], names with their present numbers of subscribers.
-    pub counts: [Vec<(Bytes, usize)>; Topic::ALL.len()],
+    /// The sequence number within a process, starting at 1.
+    pub sequence: u64,
+    /// Whether this announcement starts a full snapshot, which replaces all earlier counts.
+    pub starts_snapshot: bool,
+    /// For each [`SubscriptionKind`], names with their current subscriber counts.
+    pub counts: [Vec<(Bytes, usize)>; SubscriptionKind::ALL.len()],
 }
 
-/// What is yet to be announced.
+/// Collects the changes for the next announcement.
 #[derive(Debug, Default)]
 pub(super) struct Announcer {
     state: Mutex<State>,
@@ -37,26 +37,26 @@ pub(super) struct Announcer {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The names that have changed. `None` while there is no node to tell, and if all have to be restated.
-    changed: Option<[BTreeSet<Bytes>; Topic::ALL.len()]>,
+    /// The names that have changed. `None` while there are no other nodes, or when a full snapshot is needed.
+    changed: Option<[BTreeSet<Bytes>; SubscriptionKind::ALL.len()]>,
     is_due: bool,
-    /// The number of the last announcement.
-    number: u64,
+    /// The sequence number of the last announcement.
+    sequence: u64,
 }
 
 impl Announcer {
-    /// Records a change of a name's subscribers, after it was made.
-    pub(super) fn record(&self, name: &Bytes, topic: Topic) {
+    /// Records that a name's subscribers have changed. Call this after the change.
+    pub(super) fn record(&self, name: &Bytes, kind: SubscriptionKind) {
         let mut state = self.state.lock();
         if let Some(changed) = &mut state.changed {
             // The name may be part of a client's input buffer.
-            changed[topic as usize].insert(Bytes::copy_from_slice(name));
+            changed[kind as usize].insert(Bytes::copy_from_slice(name));
             drop(state);
             self.request();
         }
     }
 
-    /// Makes an announcement due.
+    /// Schedules an announcement.
     pub(super) fn request(&self) {
         self.state.lock().is_due = true;
         self.waker.wake();
@@ -73,46 +73,46 @@ impl Channels {
         }
     }
 
-    /// The number of the last announcement. A later one covers every change that was made before this call.
+    /// The sequence number of the last announcement. A later one covers every change that was made before this call.
     pub fn last_announcement(&self) -> u64 {
-        self.announcer.state.lock().number
+        self.announcer.state.lock().sequence
     }
 
-    /// Stops recording changes, so that the next announcements restate all names.
+    /// Stops recording changes, so that the next announcements are a full snapshot.
     pub fn reset_announcements(&self) {
         let mut state = self.announcer.state.lock();
         (state.changed, state.is_due) = (None, false);
     }
 
-    /// Takes the changes so far. There is at least one announcement, as an empty one still reveals a gap.
+    /// Takes the recorded changes. Returns at least one announcement, as even an empty one reveals a gap.
     pub fn take_announcements(&self) -> Vec<Announcement> {
-        // Held throughout, so that no change falls between the reading of its name and the new number.
+        // Held throughout, so that no change is lost between reading a count and assigning the sequence number.
         let mut state = self.announcer.state.lock();
         state.is_due = false;
         let changed = state.changed.replace(Default::default());
         let mut last = Announcement {
-            restates: changed.is_none(),
+            starts_snapshot: changed.is_none(),
             ..Announcement::default()
         };
-        let all_of = |topic| self.of(topic).read().keys().cloned().collect();
-        let changed = changed.unwrap_or_else(|| Topic::ALL.map(all_of));
-        let (mut all, mut bytes) = (Vec::new(), 0);
-        for (topic, names) in Topic::ALL.into_iter().zip(changed) {
+        let all_names = |kind| self.table(kind).read().keys().cloned().collect();
+        let changed = changed.unwrap_or_else(|| SubscriptionKind::ALL.map(all_names));
+        let (mut announcements, mut bytes) = (Vec::new(), 0);
+        for (kind, names) in SubscriptionKind::ALL.into_iter().zip(changed) {
             for name in names {
                 if bytes >= MAX_BYTES {
-                    all.push(std::mem::take(&mut last));
+                    announcements.push(std::mem::take(&mut last));
                     bytes = 0;
                 }
-                bytes += name.len() + NAME_BYTES;
-                let count = self.subscribers_here(&name, topic);
-                last.counts[topic as usize].push((name, count));
+                bytes += name.len() + NAME_OVERHEAD_BYTES;
+                let count = self.local_subscribers(&name, kind);
+                last.counts[kind as usize].push((name, count));
             }
         }
-        all.push(last);
-        for announcement in &mut all {
-            state.number += 1;
-            announcement.number = state.number;
+        announcements.push(last);
+        for announcement in &mut announcements {
+            state.sequence += 1;
+            announcement.sequence = state.sequence;
         }
-        all
+        announcements
     }
 }

@@ -1,9 +1,9 @@
-//! Which keyspace events are told: `notify-keyspace-events`, in Redis's letters.
+//! The event classes of `notify-keyspace-events`, in Redis's letter notation.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// The letters, in the order in which Redis shows them. `A` stands for those before `K`.
+/// The bit and letter of each class, in Redis's display order. `A` stands for all classes before `K`.
 const LETTERS: [(u8, char); 12] = [
     (0, 'g'),
     (1, '$'),
@@ -24,41 +24,44 @@ const ALL: u16 = (1 << 10) - 1;
 
 /// A value of `notify-keyspace-events`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Events(u16);
+pub struct EventClasses(u16);
 
-impl Events {
+impl EventClasses {
     /// No events.
     pub const NONE: Self = Self(0);
 
-    /// As a number.
+    /// The classes as a bit mask.
     pub fn bits(self) -> i64 {
         self.0.into()
     }
 
-    /// What [`bits`](Self::bits) has made.
-    pub fn of_bits(bits: i64) -> Self {
+    /// The inverse of [`bits`](Self::bits).
+    pub fn from_bits(bits: i64) -> Self {
         Self(u16::try_from(bits).unwrap_or(0))
     }
 
-    /// Whether the events of a letter are told.
+    /// Whether the class with this letter is enabled.
     pub fn has(self, letter: char) -> bool {
-        let bit = LETTERS.iter().find(|(_, known)| *known == letter);
+        let bit = LETTERS.iter().find(|(_, candidate)| *candidate == letter);
         bit.is_some_and(|(bit, _)| self.0 & 1 << bit != 0)
     }
 
-    /// Whether any event is told on any channel.
-    pub fn are_told(self) -> bool {
+    /// Whether any event is published on any channel.
+    pub fn publishes_any(self) -> bool {
         (self.has('K') || self.has('E')) && self.0 & ALL != 0
     }
 }
 
-impl FromStr for Events {
+impl FromStr for EventClasses {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut bits = 0;
         for letter in text.chars() {
-            bits |= match (letter, LETTERS.iter().find(|(_, known)| *known == letter)) {
+            bits |= match (
+                letter,
+                LETTERS.iter().find(|(_, candidate)| *candidate == letter),
+            ) {
                 ('A', _) => ALL,
                 ('m' | 'n', _) => {
                     return Err(
@@ -82,7 +85,7 @@ impl FromStr for Events {
     }
 }
 
-impl fmt::Display for Events {
+impl fmt::Display for EventClasses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = self.0;
         if rest & ALL == ALL {
@@ -99,19 +102,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_are_shown_as_redis_does() {
-        for (text, shown) in [("KEA", "AKE"), ("g$xK", "g$xK"), ("xKg$", "g$xK"), ("", "")] {
-            assert_eq!(text.parse::<Events>().unwrap().to_string(), shown, "{text}");
+    fn classes_are_formatted_as_in_redis() {
+        for (text, expected) in [("KEA", "AKE"), ("g$xK", "g$xK"), ("xKg$", "g$xK"), ("", "")] {
+            assert_eq!(
+                text.parse::<EventClasses>().unwrap().to_string(),
+                expected,
+                "{text}"
+            );
         }
         for text in ["q", "KEm", "n", "KEo", "c"] {
-            assert!(text.parse::<Events>().is_err(), "{text}");
+            assert!(text.parse::<EventClasses>().is_err(), "{text}");
         }
     }
 
     #[test]
-    fn nothing_is_told_without_a_channel_or_a_class() {
-        let are_told = |text: &str| text.parse::<Events>().unwrap().are_told();
-        assert!(are_told("Kg") && are_told("E$"));
-        assert!(!are_told("K") && !are_told("A") && !are_told(""));
+    fn nothing_is_published_without_a_channel_or_a_class() {
+        let publishes_any = |text: &str| text.parse::<EventClasses>().unwrap().publishes_any();
+        assert!(publishes_any("Kg") && publishes_any("E$"));
+        assert!(!publishes_any("K") && !publishes_any("A") && !publishes_any(""));
     }
 }

@@ -1,5 +1,4 @@
-//! Passes the store's key changes on to client tracking and to keyspace notifications, and its messages to
-//! subscribers.
+//! Forwards the store's key changes to client tracking and keyspace notifications, and its messages to subscribers.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,19 +10,19 @@ use trilith_redis::Mode;
 use trilith_redis::command::{Event, KeyspaceListener, Message, PubSubMessage};
 use trilith_store::{MaybeSend, MaybeSync};
 
-use super::Events;
+use super::EventClasses;
 use crate::Hub;
 
-/// Reports whether this node publishes the change of a range that is being applied: in cluster mode if it leads the
-/// range, and in standalone mode unless it is replaying.
-trait Publishes: Fn(u32) -> bool + MaybeSend + MaybeSync {}
+/// A predicate for whether this node publishes the change being applied to a range: in cluster mode if it leads the range,
+/// and in standalone mode unless it is replaying.
+trait PublishPredicate: Fn(u32) -> bool + MaybeSend + MaybeSync {}
 
-impl<F: Fn(u32) -> bool + MaybeSend + MaybeSync> Publishes for F {}
+impl<F: Fn(u32) -> bool + MaybeSend + MaybeSync> PublishPredicate for F {}
 
-/// Keyspace notifications are published while this exists. It is separate from the [`Notifier`] so that the store,
+/// A guard that enables keyspace notifications while it exists. It is separate from the [`Notifier`] so that the store,
 /// which owns the notifier, is not kept alive by it.
 pub struct KeyEvents {
-    _publishes: Arc<dyn Publishes>,
+    _publishes: Arc<dyn PublishPredicate>,
 }
 
 /// The [`KeyspaceListener`] to register with the store.
@@ -31,17 +30,17 @@ pub struct KeyEvents {
 pub struct Notifier {
     hub: Arc<Hub>,
     mode: Mode,
-    publishes: Weak<dyn Publishes>,
+    publishes: Weak<dyn PublishPredicate>,
 }
 
 impl KeyEvents {
-    /// Creates the watcher for a hub. `publishes` reports whether this node publishes the events of a range.
+    /// Creates the guard and the listener for a hub. `publishes` reports whether this node publishes the events of a range.
     pub fn new(
         hub: &Arc<Hub>,
         mode: Mode,
         publishes: impl Fn(u32) -> bool + MaybeSend + MaybeSync + 'static,
     ) -> (Self, Arc<Notifier>) {
-        let publishes: Arc<dyn Publishes> = Arc::new(publishes);
+        let publishes: Arc<dyn PublishPredicate> = Arc::new(publishes);
         let notifier = Notifier {
             hub: Arc::clone(hub),
             mode,
@@ -71,7 +70,7 @@ impl Notifier {
 impl KeyspaceListener for Notifier {
     fn is_enabled(&self) -> bool {
         let hub = &self.hub;
-        hub.publishes_events.load(Relaxed) || hub.tracked_keys.is_any()
+        hub.publishes_events.load(Relaxed) || hub.tracked_keys.has_clients()
     }
 
     fn on_range_reset(&self, range: u32) {
@@ -79,7 +78,7 @@ impl KeyspaceListener for Notifier {
     }
 
     fn on_flush(&self, range: u32) -> bool {
-        // In cluster mode, a flush has an entry in each range that its node leads. The first stands for all of them.
+        // In cluster mode, a flush has an entry in each range that its node leads. The first represents all of them.
         let is_first = self.mode == Mode::Standalone
             || self.publishes(range) && !(0..range).rev().any(|lower| self.publishes(lower));
         if is_first {
@@ -101,7 +100,8 @@ impl KeyspaceListener for Notifier {
                 is_shard,
             });
         } else {
-            // Only a client that subscribed while there was no leader is here so early. The message may be newer.
+            // During replay, the only subscribers are those that subscribed while there was no leader. The message may be
+            // newer than their subscription, so report it as lost.
             let lost = BTreeSet::from([(channel, is_shard)]);
             self.hub.channels.report_gap(Some(&lost));
         }
@@ -113,28 +113,28 @@ impl KeyspaceListener for Notifier {
 
     fn on_change(&self, range: u32, event: Event<'_>) {
         let (hub, max_bytes) = (&self.hub, self.hub.max_push_bytes());
-        if hub.tracked_keys.is_any() {
-            // A command may come across expired data, but its client has not made that change.
+        if hub.tracked_keys.has_clients() {
+            // A command may trigger an expiry, but its client is not the author of that change.
             let author = (event.author).filter(|_| !matches!(event.name, "expired" | "hexpired"));
             hub.tracked_keys.invalidate(event.key, author, max_bytes);
         }
         if !hub.publishes_events.load(Relaxed) || event.name.is_empty() {
             return;
         }
-        let wanted = Events::of_bits(hub.keyspace_events.load(Relaxed));
-        if !wanted.has(event.class) || !self.publishes(range) {
+        let enabled = EventClasses::from_bits(hub.keyspace_events.load(Relaxed));
+        if !enabled.has(event.class) || !self.publishes(range) {
             return;
         }
         let (name, key) = (
             Bytes::copy_from_slice(event.name.as_bytes()),
             Bytes::copy_from_slice(event.key),
         );
-        if wanted.has('K') {
+        if enabled.has('K') {
             let prefix = format!("__keyspace@{}__:", event.database);
             let channel = [prefix.as_bytes(), event.key].concat().into();
             hub.channels.publish(&channel, &name, max_bytes);
         }
-        if wanted.has('E') {
+        if enabled.has('E') {
             let channel = format!("__keyevent@{}__:{}", event.database, event.name).into();
             hub.channels.publish(&channel, &key, max_bytes);
         }

@@ -1,9 +1,9 @@
-//! Messages: which clients are subscribed to what, and what is published.
+//! Pub/Sub: subscriptions and message delivery.
 //!
-//! Subscribers are a node's own. A message reaches all nodes at most once, by the bus in cluster mode and by the log in
-//! standalone mode; a subscriber that misses one is disconnected. Shard channels go the same way, so a subscription
-//! holds on any node, whichever leads the channel's slot. Keyspace events are published on the node that leads their
-//! range, or in standalone mode on every node.
+//! Subscribers are local to a node. A message reaches each node at most once, over the cluster bus in cluster mode and
+//! through the log in standalone mode; a subscriber that misses one is disconnected. Shard channels work the same way, so a
+//! subscription is valid on any node, regardless of which node leads the channel's slot. Keyspace events are published on
+//! the leader of their range, or in standalone mode on every node.
 
 mod announce;
 mod classes;
@@ -21,22 +21,22 @@ use parking_lot::RwLock;
 use trilith_redis::command::{Command, pattern};
 
 use crate::Hub;
-use crate::clients::{Entry, Loss, Push};
+use crate::clients::{ClientEntry, MessageLoss, Push};
 
 pub use announce::Announcement;
-pub use classes::Events;
+pub use classes::EventClasses;
 pub(crate) use command::{change_subscriptions, is_allowed_while_subscribed};
-pub use command::{confirms, introspect, subscribes};
+pub use command::{introspect, is_confirmed_by_push, subscribes};
 pub use events::{KeyEvents, Notifier};
 pub(crate) use subscriptions::Subscriptions;
 pub use trilith_redis::command::PubSubMessage;
 
-/// Subscribers of something, by their numbers.
-type Subscribers = BTreeMap<u64, Arc<Entry>>;
+/// The subscribers of one channel or pattern, by client ID.
+type Subscribers = BTreeMap<u64, Arc<ClientEntry>>;
 
-/// What a subscription names.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Topic {
+pub enum SubscriptionKind {
     /// A channel: SUBSCRIBE.
     Channel,
     /// A pattern of channels: PSUBSCRIBE.
@@ -45,16 +45,16 @@ pub enum Topic {
     ShardChannel,
 }
 
-impl Topic {
+impl SubscriptionKind {
     const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::ShardChannel];
 }
 
 /// Channels and patterns that have subscribers.
 #[derive(Debug, Default)]
 pub struct Channels {
-    by_topic: [RwLock<BTreeMap<Bytes, Subscribers>>; Topic::ALL.len()],
+    by_kind: [RwLock<BTreeMap<Bytes, Subscribers>>; SubscriptionKind::ALL.len()],
     announcer: announce::Announcer,
-    remote: remote::Remote,
+    remote: remote::RemoteSubscribers,
 }
 
 impl Hub {
@@ -65,34 +65,34 @@ impl Hub {
 }
 
 impl Channels {
-    /// Sends a message to the subscribers on this node, and says how many there are. A client for which more than
-    /// `max_bytes` bytes wait is cut off.
+    /// Sends a message to the subscribers on this node, and returns their number. A client whose backlog exceeds
+    /// `max_bytes` is disconnected.
     fn publish(&self, channel: &Bytes, message: &Bytes, max_bytes: usize) -> usize {
         let push = |pattern: Option<&Bytes>| Push::Message {
             channel: channel.clone(),
             message: message.clone(),
             pattern: pattern.cloned(),
         };
-        let mut heard = 0;
-        if let Some(subscribers) = self.of(Topic::Channel).read().get(channel) {
-            heard += subscribers.len();
+        let mut receivers = 0;
+        if let Some(subscribers) = self.table(SubscriptionKind::Channel).read().get(channel) {
+            receivers += subscribers.len();
             for entry in subscribers.values() {
                 entry.outbox.post(push(None), max_bytes);
             }
         }
-        let patterns = self.of(Topic::Pattern).read();
+        let patterns = self.table(SubscriptionKind::Pattern).read();
         for (glob, subscribers) in patterns.iter() {
             if pattern::matches(glob, channel) {
-                heard += subscribers.len();
+                receivers += subscribers.len();
                 for entry in subscribers.values() {
                     entry.outbox.post(push(Some(glob)), max_bytes);
                 }
             }
         }
-        heard
+        receivers
     }
 
-    /// As [`publish`](Self::publish), for a client's message on either kind of channel.
+    /// Like [`publish`](Self::publish), but also handles shard channels.
     fn deliver(&self, published: &PubSubMessage, max_bytes: usize) -> usize {
         let PubSubMessage {
             channel,
@@ -102,7 +102,7 @@ impl Channels {
         if !is_shard {
             return self.publish(channel, message, max_bytes);
         }
-        let channels = self.of(Topic::ShardChannel).read();
+        let channels = self.table(SubscriptionKind::ShardChannel).read();
         let Some(subscribers) = channels.get(channel) else {
             return 0;
         };
@@ -115,23 +115,23 @@ impl Channels {
         subscribers.len()
     }
 
-    /// The command that publishes a message through the log.
-    pub fn logged(&self, published: PubSubMessage) -> Command {
+    /// Builds the command that publishes a message through the log.
+    pub fn publish_command(&self, published: PubSubMessage) -> Command {
         Command::Publish {
             receivers: self.receivers(&published).try_into().unwrap_or(u32::MAX),
             published,
         }
     }
 
-    /// How many subscribers a message would reach, here and on the nodes that announce theirs.
+    /// The number of subscribers that a message would reach, including those announced by other nodes.
     pub fn receivers(&self, published: &PubSubMessage) -> usize {
         let channel = &published.channel;
         if published.is_shard {
-            return self.subscribers(channel, Topic::ShardChannel);
+            return self.subscribers(channel, SubscriptionKind::ShardChannel);
         }
-        let by_name = self.subscribers(channel, Topic::Channel);
+        let by_name = self.subscribers(channel, SubscriptionKind::Channel);
         let by_remote_pattern = self.remote.matching(channel);
-        let patterns = self.of(Topic::Pattern).read();
+        let patterns = self.table(SubscriptionKind::Pattern).read();
         let matching = patterns
             .iter()
             .filter(|(glob, _)| pattern::matches(glob, channel));
@@ -142,38 +142,42 @@ impl Channels {
                 .sum::<usize>()
     }
 
-    fn of(&self, topic: Topic) -> &RwLock<BTreeMap<Bytes, Subscribers>> {
-        &self.by_topic[topic as usize]
+    fn table(&self, kind: SubscriptionKind) -> &RwLock<BTreeMap<Bytes, Subscribers>> {
+        &self.by_kind[kind as usize]
     }
 
-    fn subscribe(&self, name: &Bytes, topic: Topic, entry: &Arc<Entry>) {
-        let mut all = self.of(topic).write();
-        let subscribers = all.entry(name.clone()).or_default();
+    fn subscribe(&self, name: &Bytes, kind: SubscriptionKind, entry: &Arc<ClientEntry>) {
+        let mut table = self.table(kind).write();
+        let subscribers = table.entry(name.clone()).or_default();
         subscribers.insert(entry.id, Arc::clone(entry));
-        drop(all);
-        self.announcer.record(name, topic);
+        drop(table);
+        self.announcer.record(name, kind);
     }
 
-    fn unsubscribe(&self, name: &Bytes, topic: Topic, entry: &Entry) {
-        let mut all = self.of(topic).write();
-        if let Some(subscribers) = all.get_mut(name) {
+    fn unsubscribe(&self, name: &Bytes, kind: SubscriptionKind, entry: &ClientEntry) {
+        let mut table = self.table(kind).write();
+        if let Some(subscribers) = table.get_mut(name) {
             subscribers.remove(&entry.id);
             if subscribers.is_empty() {
-                all.remove(name);
+                table.remove(name);
             }
         }
-        drop(all);
-        self.announcer.record(name, topic);
+        drop(table);
+        self.announcer.record(name, kind);
     }
 
-    /// Ends the connections whose subscriptions are no longer allowed: `is_revoked` is given a user, a name, and
-    /// whether that is a pattern.
-    pub(crate) fn end_where(&self, is_revoked: impl Fn(&str, &[u8], bool) -> bool) {
-        for topic in Topic::ALL {
-            for (name, subscribers) in self.of(topic).read().iter() {
+    /// Closes the connections whose subscriptions are no longer allowed. `is_revoked` receives the user, the subscribed
+    /// name, and whether the name is a pattern.
+    pub(crate) fn disconnect_revoked(&self, is_revoked: impl Fn(&str, &[u8], bool) -> bool) {
+        for kind in SubscriptionKind::ALL {
+            for (name, subscribers) in self.table(kind).read().iter() {
                 for entry in subscribers.values() {
-                    if is_revoked(&entry.attributes().user, name, topic == Topic::Pattern) {
-                        entry.outbox.cut();
+                    if is_revoked(
+                        &entry.attributes().user,
+                        name,
+                        kind == SubscriptionKind::Pattern,
+                    ) {
+                        entry.outbox.close();
                     }
                 }
             }
@@ -183,53 +187,53 @@ impl Channels {
     /// Disconnects the subscribers of channels whose messages were lost, or all subscribers for `None`. The flag marks
     /// shard channels.
     pub fn report_gap(&self, lost: Option<&BTreeSet<(Bytes, bool)>>) {
-        for topic in Topic::ALL {
-            for (name, subscribers) in self.of(topic).read().iter() {
-                if lost.is_none_or(|lost| covers(topic, name, lost)) {
+        for kind in SubscriptionKind::ALL {
+            for (name, subscribers) in self.table(kind).read().iter() {
+                if lost.is_none_or(|lost| covers(kind, name, lost)) {
                     for entry in subscribers.values() {
-                        entry.outbox.cut_for(Loss::Gap);
+                        entry.outbox.close_for_loss(MessageLoss::Gap);
                     }
                 }
             }
         }
     }
 
-    /// The names that have subscribers, here or on other nodes.
-    pub fn names(&self, topic: Topic) -> Vec<Bytes> {
-        let mut names = self.remote.names(topic);
-        names.extend(self.of(topic).read().keys().cloned());
+    /// The channels or patterns that have subscribers on any node.
+    pub fn names(&self, kind: SubscriptionKind) -> Vec<Bytes> {
+        let mut names = self.remote.names(kind);
+        names.extend(self.table(kind).read().keys().cloned());
         names.into_iter().collect()
     }
 
-    /// How many names have subscribers on this node.
-    pub fn count(&self, topic: Topic) -> usize {
-        self.of(topic).read().len()
+    /// The number of channels or patterns that have subscribers on this node.
+    pub fn count(&self, kind: SubscriptionKind) -> usize {
+        self.table(kind).read().len()
     }
 
-    /// How many names have subscribers, here or on other nodes.
-    fn count_everywhere(&self, topic: Topic) -> usize {
-        let remote = self.remote.names(topic);
-        let here = self.of(topic).read();
-        let only_remote = remote.iter().filter(|&name| !here.contains_key(name));
-        here.len() + only_remote.count()
+    /// The number of channels or patterns that have subscribers on any node.
+    fn count_everywhere(&self, kind: SubscriptionKind) -> usize {
+        let remote = self.remote.names(kind);
+        let local = self.table(kind).read();
+        let only_remote = remote.iter().filter(|&name| !local.contains_key(name));
+        local.len() + only_remote.count()
     }
 
-    /// How many clients are subscribed to this very name, here or on other nodes.
-    pub fn subscribers(&self, name: &Bytes, topic: Topic) -> usize {
-        self.subscribers_here(name, topic) + self.remote.subscribers(name, topic)
+    /// The number of clients on all nodes that subscribe to exactly this name.
+    pub fn subscribers(&self, name: &Bytes, kind: SubscriptionKind) -> usize {
+        self.local_subscribers(name, kind) + self.remote.subscribers(name, kind)
     }
 
-    fn subscribers_here(&self, name: &Bytes, topic: Topic) -> usize {
-        self.of(topic).read().get(name).map_or(0, BTreeMap::len)
+    fn local_subscribers(&self, name: &Bytes, kind: SubscriptionKind) -> usize {
+        self.table(kind).read().get(name).map_or(0, BTreeMap::len)
     }
 }
 
-/// Whether a subscription covers any of these channels, each of which is a shard channel or not.
-fn covers(topic: Topic, name: &Bytes, channels: &BTreeSet<(Bytes, bool)>) -> bool {
-    match topic {
-        Topic::Channel => channels.contains(&(name.clone(), false)),
-        Topic::ShardChannel => channels.contains(&(name.clone(), true)),
-        Topic::Pattern => channels
+/// Whether a subscription matches any of `channels`, whose flag marks shard channels.
+fn covers(kind: SubscriptionKind, name: &Bytes, channels: &BTreeSet<(Bytes, bool)>) -> bool {
+    match kind {
+        SubscriptionKind::Channel => channels.contains(&(name.clone(), false)),
+        SubscriptionKind::ShardChannel => channels.contains(&(name.clone(), true)),
+        SubscriptionKind::Pattern => channels
             .iter()
             .any(|(channel, is_shard)| !is_shard && pattern::matches(name, channel)),
     }

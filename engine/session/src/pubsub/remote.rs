@@ -1,5 +1,5 @@
-//! The subscribers of other nodes, as far as those have [announced](super::announce) them. They only decide the replies
-//! of PUBLISH and PUBSUB, never who gets a message.
+//! The subscriber counts that other nodes have [announced](super::announce). They affect only the replies to PUBLISH and
+//! PUBSUB, never message delivery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,68 +7,75 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use trilith_redis::command::pattern;
 
-use super::{Announcement, Channels, Topic};
+use super::{Announcement, Channels, SubscriptionKind};
 
-/// More clients than a node can have.
+/// Exceeds the number of clients that a node can have.
 const MAX_SUBSCRIBERS: usize = 1 << 24;
 
-/// By node.
+/// The announced subscriber counts, by node ID.
 #[derive(Debug, Default)]
-pub(super) struct Remote(RwLock<BTreeMap<u64, Announced>>);
+pub(super) struct RemoteSubscribers(RwLock<BTreeMap<u64, NodeSubscribers>>);
 
 #[derive(Debug, Default)]
-struct Announced {
+struct NodeSubscribers {
     process: u64,
-    /// That of the last announcement.
-    number: u64,
-    /// Whether no announcement is missing since the last restatement.
+    /// The sequence number of the last announcement.
+    sequence: u64,
+    /// Whether no announcement has been missed since the last full snapshot.
     is_complete: bool,
-    counts: [BTreeMap<Bytes, usize>; Topic::ALL.len()],
+    counts: [BTreeMap<Bytes, usize>; SubscriptionKind::ALL.len()],
 }
 
-impl Remote {
-    pub(super) fn names(&self, topic: Topic) -> BTreeSet<Bytes> {
+impl RemoteSubscribers {
+    pub(super) fn names(&self, kind: SubscriptionKind) -> BTreeSet<Bytes> {
         let nodes = self.0.read();
-        let tables = nodes.values().map(|node| &node.counts[topic as usize]);
+        let tables = nodes.values().map(|node| &node.counts[kind as usize]);
         tables.flat_map(BTreeMap::keys).cloned().collect()
     }
 
-    pub(super) fn subscribers(&self, name: &Bytes, topic: Topic) -> usize {
+    pub(super) fn subscribers(&self, name: &Bytes, kind: SubscriptionKind) -> usize {
         let nodes = self.0.read();
-        let tables = nodes.values().map(|node| &node.counts[topic as usize]);
+        let tables = nodes.values().map(|node| &node.counts[kind as usize]);
         tables.filter_map(|table| table.get(name)).sum()
     }
 
-    /// The subscribers of patterns that match a channel.
+    /// The number of subscribers to patterns that match `channel`.
     pub(super) fn matching(&self, channel: &[u8]) -> usize {
         let nodes = self.0.read();
-        let patterns = (nodes.values()).flat_map(|node| &node.counts[Topic::Pattern as usize]);
+        let patterns =
+            (nodes.values()).flat_map(|node| &node.counts[SubscriptionKind::Pattern as usize]);
         let matching = patterns.filter(|(glob, _)| pattern::matches(glob, channel));
         matching.map(|(_, count)| count).sum()
     }
 }
 
 impl Channels {
-    /// Takes an announcement of another node; `process` differs after each of its starts. Returns false if that node has
-    /// to restate its names.
-    pub fn receive_announcement(&self, node: u64, process: u64, news: Announcement) -> bool {
+    /// Applies another node's announcement; `process` changes whenever that node restarts. Returns false if the node must
+    /// send a full snapshot.
+    pub fn receive_announcement(
+        &self,
+        node: u64,
+        process: u64,
+        announcement: Announcement,
+    ) -> bool {
         let mut nodes = self.remote.0.write();
-        let known = nodes.entry(node).or_default();
-        if known.process != process {
-            *known = Announced {
+        let state = nodes.entry(node).or_default();
+        if state.process != process {
+            *state = NodeSubscribers {
                 process,
-                ..Announced::default()
+                ..NodeSubscribers::default()
             };
-            // A process that has just started knows nothing of this node either.
+            // A restarted node has lost this node's counts too.
             self.announcer.request();
         }
-        if news.number <= known.number {
-            return known.is_complete;
+        if announcement.sequence <= state.sequence {
+            return state.is_complete;
         }
-        known.is_complete = news.restates || (known.is_complete && news.number - 1 == known.number);
-        known.number = news.number;
-        for (table, counts) in known.counts.iter_mut().zip(news.counts) {
-            if news.restates {
+        state.is_complete = announcement.starts_snapshot
+            || (state.is_complete && announcement.sequence - 1 == state.sequence);
+        state.sequence = announcement.sequence;
+        for (table, counts) in state.counts.iter_mut().zip(announcement.counts) {
+            if announcement.starts_snapshot {
                 table.clear();
             }
             for (name, count) in counts {
@@ -79,11 +86,11 @@ impl Channels {
                 };
             }
         }
-        known.is_complete
+        state.is_complete
     }
 
-    /// Forgets the subscribers of the nodes for which `keeps` is false.
-    pub fn retain_nodes(&self, keeps: impl Fn(u64) -> bool) {
-        self.remote.0.write().retain(|&node, _| keeps(node));
+    /// Drops the subscriber counts of the nodes for which `keep` returns false.
+    pub fn retain_nodes(&self, keep: impl Fn(u64) -> bool) {
+        self.remote.0.write().retain(|&node, _| keep(node));
     }
 }

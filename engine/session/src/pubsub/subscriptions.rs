@@ -1,74 +1,69 @@
-//! What one connection is subscribed to. It ends with the connection.
+//! Per-connection subscription state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Channels, Topic};
+use super::{Channels, SubscriptionKind};
 use crate::Hub;
-use crate::clients::Entry;
+use crate::clients::ClientEntry;
 
-/// See the module.
+/// The subscriptions of one connection. Dropping this value unsubscribes from all of them.
 pub struct Subscriptions {
     hub: Arc<Hub>,
-    entry: Arc<Entry>,
-    by_topic: [BTreeSet<Bytes>; Topic::ALL.len()],
-    /// The connection is one of Sentinel's, which has channels of its own.
+    entry: Arc<ClientEntry>,
+    by_kind: [BTreeSet<Bytes>; SubscriptionKind::ALL.len()],
+    /// Whether the connection is a Sentinel client, which uses separate channels.
     pub is_sentinel: bool,
 }
 
 impl Subscriptions {
-    /// None yet.
-    pub fn new(hub: Arc<Hub>, entry: Arc<Entry>) -> Self {
+    pub fn new(hub: Arc<Hub>, entry: Arc<ClientEntry>) -> Self {
         Self {
             hub,
             entry,
-            by_topic: Default::default(),
+            by_kind: Default::default(),
             is_sentinel: false,
         }
     }
 
-    /// How many there are.
     #[inline]
     pub fn count(&self) -> usize {
-        self.by_topic.iter().map(BTreeSet::len).sum()
+        self.by_kind.iter().map(BTreeSet::len).sum()
     }
 
-    /// The number that confirms a change of one: Redis counts shard channels by themselves.
-    pub fn count_with(&self, topic: Topic) -> usize {
-        let shard_channels = self.by_topic[Topic::ShardChannel as usize].len();
-        match topic {
-            Topic::ShardChannel => shard_channels,
-            Topic::Channel | Topic::Pattern => self.count() - shard_channels,
+    /// The count to report in a confirmation. Redis counts shard channels separately.
+    pub fn confirmation_count(&self, kind: SubscriptionKind) -> usize {
+        let shard_channels = self.by_kind[SubscriptionKind::ShardChannel as usize].len();
+        match kind {
+            SubscriptionKind::ShardChannel => shard_channels,
+            SubscriptionKind::Channel | SubscriptionKind::Pattern => self.count() - shard_channels,
         }
     }
 
-    /// The names of one kind.
-    pub fn all(&self, topic: Topic) -> Vec<Bytes> {
-        self.by_topic[topic as usize].iter().cloned().collect()
+    /// The subscribed names of one kind.
+    pub fn names(&self, kind: SubscriptionKind) -> Vec<Bytes> {
+        self.by_kind[kind as usize].iter().cloned().collect()
     }
 
-    /// Adds one.
-    pub fn add(&mut self, name: Bytes, topic: Topic) {
-        self.channels().subscribe(&name, topic, &self.entry);
-        self.of(topic).insert(name);
-        self.tell();
+    pub fn add(&mut self, name: Bytes, kind: SubscriptionKind) {
+        self.channels().subscribe(&name, kind, &self.entry);
+        self.names_mut(kind).insert(name);
+        self.update_counts();
     }
 
-    /// Removes one, if it is there.
-    pub fn remove(&mut self, name: &Bytes, topic: Topic) {
-        if self.of(topic).remove(name) {
-            self.channels().unsubscribe(name, topic, &self.entry);
+    pub fn remove(&mut self, name: &Bytes, kind: SubscriptionKind) {
+        if self.names_mut(kind).remove(name) {
+            self.channels().unsubscribe(name, kind, &self.entry);
         }
-        self.tell();
+        self.update_counts();
     }
 
-    /// Removes all.
     pub fn clear(&mut self) {
-        for topic in Topic::ALL {
-            for name in self.all(topic) {
-                self.remove(&name, topic);
+        for kind in SubscriptionKind::ALL {
+            for name in self.names(kind) {
+                self.remove(&name, kind);
             }
         }
     }
@@ -80,18 +75,18 @@ impl Subscriptions {
         }
     }
 
-    fn of(&mut self, topic: Topic) -> &mut BTreeSet<Bytes> {
-        &mut self.by_topic[topic as usize]
+    fn names_mut(&mut self, kind: SubscriptionKind) -> &mut BTreeSet<Bytes> {
+        &mut self.by_kind[kind as usize]
     }
 
-    /// Lets CLIENT LIST know.
-    fn tell(&self) {
-        self.entry.change(|attributes| {
+    /// Updates the counts that CLIENT LIST reports.
+    fn update_counts(&self) {
+        self.entry.update_attributes(|attributes| {
             [
                 attributes.channels,
                 attributes.patterns,
                 attributes.shard_channels,
-            ] = self.by_topic.each_ref().map(BTreeSet::len);
+            ] = self.by_kind.each_ref().map(BTreeSet::len);
         });
     }
 }

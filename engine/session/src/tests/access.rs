@@ -70,11 +70,15 @@ fn an_invalid_edit_changes_nothing() {
 
 #[test]
 fn waiting_for_users_ends_when_they_are_set() {
-    let hub = Hub::new(Box::<TestHost>::default(), rules_of_default(b""), SETTINGS);
-    let mut known = Task::new(hub.access.known());
-    assert!(!known.poll());
-    hub.set_users(UsersStatus::Remembered, 1, Users::new());
-    assert!(known.is_woken() && known.poll());
+    let hub = Hub::new(
+        Box::<TestHost>::default(),
+        default_user_rules(b""),
+        SETTINGS,
+    );
+    let mut loaded = Task::new(hub.access.wait_loaded());
+    assert!(!loaded.poll());
+    hub.set_users(UsersStatus::Cached, 1, Users::new());
+    assert!(loaded.is_woken() && loaded.poll());
 }
 
 #[test]
@@ -92,11 +96,11 @@ fn a_repeated_denial_keeps_its_id_and_creation_time() {
     let log = a.send("ACL LOG 1");
     assert!(log.ends_with(&end), "{log}");
     a.send("ACL LOG RESET");
-    assert_eq!(server.hub.denials("auth"), 3);
+    assert_eq!(server.hub.denial_count("auth"), 3);
 }
 
 #[test]
-fn an_unknown_subcommand_is_no_denial() {
+fn an_unknown_subcommand_is_not_logged_as_a_denial() {
     let server = Server::new();
     let (mut admin, mut app) = (server.connect(), server.connect());
     admin.send("ACL SETUSER app on nopass ~* +get");
@@ -112,7 +116,7 @@ fn an_unknown_subcommand_is_no_denial() {
 }
 
 #[test]
-fn the_acl_log_describes_a_client_by_the_rejected_command() {
+fn the_acl_log_shows_the_rejected_command_in_client_info() {
     let server = Server::new();
     let (mut admin, mut app) = (server.connect(), server.connect());
     admin.send("ACL SETUSER app on nopass ~* +set");

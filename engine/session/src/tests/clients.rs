@@ -13,12 +13,12 @@ fn a_message_and_a_kill_wake_the_waiting_task() {
     a.client.entry.outbox.wake();
     let outbox = &a.client.entry.outbox;
     assert!(Task::new(outbox.woken()).poll());
-    let (mut woken, mut ended) = (Task::new(outbox.woken()), Task::new(outbox.ended()));
-    assert!(!woken.poll() && !ended.poll());
+    let (mut woken, mut closed) = (Task::new(outbox.woken()), Task::new(outbox.closed()));
+    assert!(!woken.poll() && !closed.poll());
     b.send("PUBLISH c m");
-    assert!(woken.is_woken() && woken.poll() && !ended.is_woken());
+    assert!(woken.is_woken() && woken.poll() && !closed.is_woken());
     assert_eq!(b.send("CLIENT KILL TYPE pubsub"), ":1");
-    assert!(ended.is_woken() && ended.poll());
+    assert!(closed.is_woken() && closed.poll());
 }
 
 #[test]
@@ -26,7 +26,7 @@ fn a_pause_lasts_until_unpause_or_its_deadline() {
     let server = Server::new();
     let mut a = server.connect();
     let wait = |request| {
-        let class = PauseClass::of(&words(request), &|_| None).unwrap();
+        let class = PauseClass::of(&split_args(request), &|_| None).unwrap();
         Task::new(server.hub.wait_unpaused(class, |_| pending()))
     };
     a.send("CLIENT PAUSE 100 WRITE");
@@ -35,12 +35,12 @@ fn a_pause_lasts_until_unpause_or_its_deadline() {
     a.send("CLIENT UNPAUSE");
     assert!(write.is_woken() && write.poll());
 
-    // The longer time and the wider scope stay.
+    // The later deadline and the wider scope win.
     a.send("CLIENT PAUSE 100 ALL; CLIENT PAUSE 10 WRITE");
     server.now_ms.store(99, Relaxed);
     assert!(!wait("GET k").poll());
     server.now_ms.store(100, Relaxed);
-    assert!(wait("SET k 1").poll() && !server.hub.attention.is_needed());
+    assert!(wait("SET k 1").poll() && !server.hub.prechecks.any());
 }
 
 #[test]
@@ -58,10 +58,10 @@ fn monitor_hides_passwords_and_ends_with_reset() {
     let server = Server::new();
     let (hub, mut a) = (&server.hub, server.connect());
     a.send("MONITOR");
-    hub.feed_monitors(&hub.monitor_line(&words("AUTH pw"), 2, None));
+    hub.feed_monitors(&hub.monitor_line(&split_args("AUTH pw"), 2, None));
     assert_eq!(a.receive(), r#"+1000.000000 [2 lua] "AUTH" "(redacted)""#);
     a.send("RESET");
-    assert!(!hub.attention.is_needed());
+    assert!(!hub.prechecks.any());
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_write_pause_delays_functions_and_only_transactions_that_write() {
         a.send(before);
         assert_eq!(
             a.client
-                .pause_class(&words(request), &|words| Some(words[1] == "writes")),
+                .pause_class(&split_args(request), &|args| Some(args[1] == "writes")),
             Some(class),
             "{before}; {request}"
         );
@@ -108,12 +108,12 @@ fn replies_cannot_be_turned_off_in_a_transaction() {
     for mode in ["OFF", "SKIP"] {
         let reply = a.send(&format!("MULTI; CLIENT REPLY {mode}; EXEC"));
         assert_starts(reply, "*1 -ERR Command not allowed");
-        assert_eq!(a.client.replies, crate::Replies::On);
+        assert_eq!(a.client.reply_mode, crate::ReplyMode::On);
     }
 }
 
 #[test]
-fn maxage_kills_connections_from_that_age_on() {
+fn maxage_kills_connections_of_at_least_that_age() {
     let server = Server::new();
     let (mut admin, old) = (server.connect(), server.connect());
     server.hub.clients.tick(1, 0, 0);
@@ -121,24 +121,24 @@ fn maxage_kills_connections_from_that_age_on() {
     server.hub.clients.tick(10, 0, 0);
     assert_eq!(admin.send("CLIENT KILL MAXAGE 10 TYPE pubsub"), ":0");
     assert_eq!(admin.send("CLIENT KILL MAXAGE 10"), ":1");
-    assert!(old.client.entry.outbox.is_cut() && !young.client.entry.outbox.is_cut());
+    assert!(old.client.entry.outbox.is_closed() && !young.client.entry.outbox.is_closed());
 }
 
 #[test]
-fn no_evict_exempts_a_client_and_clients_without_buffers_stay() {
+fn no_evict_clients_and_clients_without_buffers_are_not_evicted() {
     let server = Server::new();
     let (mut exempt, other) = (server.connect(), server.connect());
     let clients = &server.hub.clients;
     exempt.send("CLIENT NO-EVICT ON");
     clients.set_memory_limit(1 << 20);
-    hold(&exempt, 2 << 20);
+    set_buffered_bytes(&exempt, 2 << 20);
     assert_eq!(clients.evicted(), 0);
-    hold(&other, 100_000);
+    set_buffered_bytes(&other, 100_000);
     assert_eq!(clients.evicted(), 1);
-    assert!(other.client.entry.outbox.is_cut() && !exempt.client.entry.outbox.is_cut());
+    assert!(other.client.entry.outbox.is_closed() && !exempt.client.entry.outbox.is_closed());
 }
 
-fn hold(connection: &Connection<'_>, bytes: usize) {
+fn set_buffered_bytes(connection: &Connection<'_>, bytes: usize) {
     let entry = &connection.client.entry;
     entry.buffers.replies_queued.store(bytes, Relaxed);
     connection.server.hub.clients.count_buffers(entry);
@@ -150,12 +150,12 @@ fn the_largest_clients_are_evicted_until_the_others_fit() {
     let clients = &server.hub.clients;
     let mut all = [(); 4].map(|()| server.connect());
     for (connection, megabytes) in all.iter().zip([3, 1, 4, 2]) {
-        hold(connection, megabytes << 20);
+        set_buffered_bytes(connection, megabytes << 20);
     }
     assert_eq!(clients.memory_bytes(), 10 << 20);
     clients.set_memory_limit(4 << 20);
-    // Those that are closing do not cost another client its connection.
-    hold(&all[1], 2 << 20);
+    // The memory of closing connections does not cause another eviction.
+    set_buffered_bytes(&all[1], 2 << 20);
     assert_eq!(
         all.each_mut().map(Connection::is_closed),
         [true, false, true, false]

@@ -22,22 +22,22 @@ use trilith_redis::command::{
 };
 use trilith_redis::slot::{range_of_slot, slot_of};
 
-use crate::access::{Users, UsersStatus, rules_of_default};
+use crate::access::{Users, UsersStatus, default_user_rules};
 use crate::clients::Origin;
-use crate::pubsub::{Events, KeyEvents, Notifier, PubSubMessage};
-use crate::transaction::{Action, Enqueued, Exec, Outcome, Step};
-use crate::{Answer, Cause, Client, CommandId, Host, Hub, Settings};
+use crate::pubsub::{EventClasses, KeyEvents, Notifier, PubSubMessage};
+use crate::transaction::{Action, EnqueueResult, Exec, Outcome, PlanAction};
+use crate::{Client, CommandId, Host, HostAction, Hub, Precheck, Settings};
 
 pub const SETTINGS: Settings = Settings {
     max_push_bytes: 1024,
     max_acl_log_len: 16,
-    keyspace_events: Events::NONE,
+    keyspace_events: EventClasses::NONE,
 };
 
 #[derive(Debug, Default)]
 pub struct TestHost {
     now_ms: Arc<AtomicU64>,
-    draws: AtomicU8,
+    random_calls: AtomicU8,
 }
 
 impl Host for TestHost {
@@ -50,14 +50,14 @@ impl Host for TestHost {
     }
 
     fn fill_random(&self, bytes: &mut [u8]) -> bool {
-        bytes.fill(self.draws.fetch_add(1, Relaxed));
+        bytes.fill(self.random_calls.fetch_add(1, Relaxed));
         true
     }
 }
 
-pub fn words(line: &str) -> Vec<Bytes> {
-    let words = line.split_whitespace();
-    words.map(|word| Bytes::from(word.to_owned())).collect()
+pub fn split_args(line: &str) -> Vec<Bytes> {
+    let tokens = line.split_whitespace();
+    tokens.map(|token| Bytes::from(token.to_owned())).collect()
 }
 
 struct Server {
@@ -68,7 +68,7 @@ struct Server {
     _events: KeyEvents,
     /// Shared by all watches. This store has no leader to register them with, and checks fingerprints only.
     registration: Arc<u128>,
-    /// Whether this node leads and holds all ranges, or none.
+    /// Whether this node leads and replicates all ranges, or none.
     is_leader: bool,
 }
 
@@ -80,7 +80,7 @@ impl Server {
     fn with_role(is_leader: bool) -> Self {
         let host = TestHost::default();
         let now_ms = Arc::clone(&host.now_ms);
-        let hub = Hub::new(Box::new(host), rules_of_default(b""), SETTINGS);
+        let hub = Hub::new(Box::new(host), default_user_rules(b""), SETTINGS);
         hub.set_users(UsersStatus::Current, 0, Users::new());
         let (_events, notifier) = KeyEvents::new(&hub, Mode::Cluster, move |_| is_leader);
         Self {
@@ -103,7 +103,7 @@ impl Server {
         }
     }
 
-    /// Runs a command, and reports each key of a successful write as set.
+    /// Runs a command, and emits a `set` event for each key of a successful write.
     fn run(&self, command: &Command) -> Reply {
         let reply = self.store.lock().run(command, 1);
         let commands = match command {
@@ -149,9 +149,9 @@ impl Connection<'_> {
     fn send(&mut self, requests: &str) -> String {
         for request in requests.split(';') {
             self.out.clear();
-            let words = &mut words(request);
-            let id = find(&words[0]).map(|spec| CommandId::new(spec, words));
-            if let Some(reply) = self.request(id, words) {
+            let args = &mut split_args(request);
+            let id = find(&args[0]).map(|spec| CommandId::new(spec, args));
+            if let Some(reply) = self.request(id, args) {
                 Encoder::new(&mut self.out, self.client.protocol).reply(&reply);
             }
             self.client.end_command(id);
@@ -170,90 +170,95 @@ impl Connection<'_> {
     }
 
     fn is_closed(&mut self) -> bool {
-        self.client.entry.outbox.is_cut() || !self.client.may_stay()
+        self.client.entry.outbox.is_closed() || !self.client.may_stay_open()
     }
 
-    fn request(&mut self, id: Option<CommandId>, words: &mut [Bytes]) -> Option<Reply> {
+    fn request(&mut self, id: Option<CommandId>, args: &mut [Bytes]) -> Option<Reply> {
         let (server, client) = (self.server, &mut self.client);
-        if server.hub.attention.is_for(Cause::Access)
-            && let Err(reply) = client.authorize(words)
+        if server.hub.prechecks.contains(Precheck::Access)
+            && let Err(reply) = client.authorize(args)
         {
             client.abort_multi();
             return Some(client.reject(id, reply?));
         }
         if client.is_in_multi() {
-            return match client.enqueue(id, words, 0, |_| None) {
-                Enqueued::Queued(reply) => Some(reply),
-                Enqueued::Rejected(reply) => Some(client.reject(id, reply)),
-                Enqueued::Immediate(session) => self.answer(session, words),
+            return match client.enqueue(id, args, 0, |_| None) {
+                EnqueueResult::Queued(reply) => Some(reply),
+                EnqueueResult::Rejected(reply) => Some(client.reject(id, reply)),
+                EnqueueResult::Immediate(session) => self.handle(session, args),
             };
         }
-        match parse(words) {
+        match parse(args) {
             Ok(Parsed::Store(command)) => {
-                client.check_subscribed_mode(None, &words[0]).or_else(|| {
+                client.check_subscribed_mode(None, &args[0]).or_else(|| {
                     client.track(std::slice::from_ref(&command), |_| server.is_leader);
                     Some(server.run(&command.in_database(client.database())))
                 })
             }
             Ok(Parsed::Session(session)) => client
-                .check_subscribed_mode(Some(session), &words[0])
-                .or_else(|| self.answer(session, words)),
+                .check_subscribed_mode(Some(session), &args[0])
+                .or_else(|| self.handle(session, args)),
             Err(reply) => Some(reply),
         }
     }
 
-    fn answer(&mut self, session: Session, words: &mut [Bytes]) -> Option<Reply> {
+    fn handle(&mut self, session: Session, args: &mut [Bytes]) -> Option<Reply> {
         let (server, client) = (self.server, &mut self.client);
-        Some(match client.answer(session, words) {
-            Answer::Reply(reply) | Answer::Last(reply) => reply,
-            Answer::Reset => client.reset(&mut self.out),
-            Answer::Nothing => return None,
-            Answer::Subscriptions => {
-                client.change_subscriptions(session, words, &mut self.out);
+        Some(match client.handle(session, args) {
+            HostAction::Reply(reply) | HostAction::ReplyAndClose(reply) => reply,
+            HostAction::Reset => client.reset(&mut self.out),
+            HostAction::NoReply => return None,
+            HostAction::ChangeSubscriptions => {
+                client.change_subscriptions(session, args, &mut self.out);
                 return None;
             }
-            Answer::Monitor => {
+            HostAction::Monitor => {
                 client.start_monitoring();
                 Reply::OK
             }
-            Answer::Transaction => match client.transact(session, words) {
+            HostAction::Transaction => match client.transact(session, args) {
                 Action::Reply(reply) => reply,
                 Action::Watch(command) => {
-                    let (database, keys) = (client.database(), client.unwatched(&command));
-                    let marks = server.run(&Command::Watch(keys.clone()).in_database(database));
+                    let (database, keys) = (client.database(), client.unwatched_keys(&command));
+                    let fingerprints =
+                        server.run(&Command::Watch(keys.clone()).in_database(database));
                     let registration = server.registration.clone();
                     let watch = |keys| vec![WatchResult { keys, registration }];
-                    client.add_watches(WatchedKey::from_reply(database, &keys, marks).map(watch))
+                    client.add_watches(
+                        WatchedKey::from_reply(database, &keys, fingerprints).map(watch),
+                    )
                 }
                 Action::Exec(exec) => self.exec(exec),
             },
-            Answer::EditUsers(edit) => {
+            HostAction::EditUsers(edit) => {
                 let mut users = server.hub.access.rules();
-                let store = |_: &Reply| client.identity.has_changed_users();
-                let edited = edit.apply(&mut users).inspect(store);
+                let keep_authenticated = |_: &Reply| client.identity.keep_authenticated();
+                let edited = edit.apply(&mut users).inspect(keep_authenticated);
                 if edited.is_ok() {
                     server.hub.set_users(UsersStatus::Current, 0, users);
                 }
                 edited.unwrap_or_else(|error| error)
             }
-            Answer::Host if matches!(session, Session::Publish | Session::SPublish) => {
-                let published = PubSubMessage::parse(session, words).unwrap();
+            HostAction::Execute if matches!(session, Session::Publish | Session::SPublish) => {
+                let published = PubSubMessage::parse(session, args).unwrap();
                 Reply::Int(server.hub.publish(&published) as i64)
             }
-            Answer::Host | Answer::LoadUsers | Answer::SaveUsers => Reply::error("ERR unsupported"),
+            HostAction::Execute | HostAction::LoadUsers | HostAction::SaveUsers => {
+                Reply::error("ERR unsupported")
+            }
         })
     }
 
     fn exec(&mut self, exec: Exec) -> Reply {
         let server = self.server;
         let mut plan = exec.plan::<()>();
-        while let Some(step) = plan.step(&self.client) {
+        while let Some(step) = plan.next_action(&self.client) {
             match step {
-                Step::Answer(session, mut words) => {
-                    plan.add_reply(self.answer(session, &mut words).unwrap())
+                PlanAction::RunNow(session, mut args) => {
+                    plan.add_reply(self.handle(session, &mut args).unwrap())
                 }
-                Step::Script(_) => plan.add_reply(Reply::error("ERR unsupported")),
-                Step::Stage(..) => {}
+                PlanAction::Script(_) => plan.add_reply(Reply::error("ERR unsupported")),
+                PlanAction::Stage(..) => {}
             }
         }
         let (transaction, pending) = plan.finish();
@@ -262,25 +267,25 @@ impl Connection<'_> {
                 .track(transaction.commands(), |_| server.is_leader);
             server.run(&Command::Exec(transaction.into()))
         });
-        let outcomes = match pending.conclude(reply, &mut self.client) {
+        let outcomes = match pending.into_outcomes(reply, &mut self.client) {
             Ok(outcomes) => outcomes,
             Err(reply) => return reply,
         };
         let replies = outcomes.map(|(_, outcome)| match outcome {
             Outcome::Reply(reply) | Outcome::Script((), reply) => reply,
-            Outcome::Deferred(session, mut words) => self.answer(session, &mut words).unwrap(),
+            Outcome::Deferred(session, mut args) => self.handle(session, &mut args).unwrap(),
         });
         Reply::Array(replies.collect())
     }
 }
 
-/// A future that is polled by hand, and records its wake-ups.
-struct Task<'a>(Pin<Box<dyn Future<Output = ()> + 'a>>, Arc<Woken>);
+/// A manually polled future that records its wake-ups.
+struct Task<'a>(Pin<Box<dyn Future<Output = ()> + 'a>>, Arc<WakeFlag>);
 
 #[derive(Default)]
-struct Woken(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Relaxed);
     }
@@ -291,7 +296,7 @@ impl<'a> Task<'a> {
         Self(Box::pin(future), Arc::default())
     }
 
-    /// Whether it has completed.
+    /// Polls the future, and returns whether it has completed.
     fn poll(&mut self) -> bool {
         let waker = Waker::from(Arc::clone(&self.1));
         self.0

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::clients::Loss;
-use crate::pubsub::Topic;
+use crate::clients::MessageLoss;
+use crate::pubsub::SubscriptionKind;
 
 #[test]
 fn messages_reach_channels_patterns_and_shard_channels() {
@@ -61,7 +61,8 @@ fn a_subscriber_that_misses_messages_is_disconnected() {
     ));
     assert!(slow.is_closed());
     drop((slow, lost));
-    let counts = [Loss::Overflow, Loss::Gap].map(|loss| server.hub.clients.disconnections(loss));
+    let counts = [MessageLoss::Overflow, MessageLoss::Gap]
+        .map(|loss| server.hub.clients.disconnections(loss));
     assert_eq!(counts, [1, 1]);
 }
 
@@ -109,7 +110,7 @@ fn pending_messages_precede_the_end_of_their_subscription() {
     }
 }
 
-/// Passes the announcements of one server to another. Returns whether that has missed none.
+/// Delivers one server's announcements to another. Returns whether the receiver has missed none.
 fn announce(from: &Server, process: u64, to: &Server) -> bool {
     let mut is_complete = false;
     for announcement in from.hub.channels.take_announcements() {
@@ -119,48 +120,52 @@ fn announce(from: &Server, process: u64, to: &Server) -> bool {
 }
 
 #[test]
-fn announced_subscribers_count_once_with_those_here() {
-    let (here, there) = (Server::new(), Server::new());
-    let (mut near, mut far, mut asker) = (here.connect(), there.connect(), here.connect());
-    near.send("SUBSCRIBE c; PSUBSCRIBE c*");
-    far.send("SUBSCRIBE c d; PSUBSCRIBE c* e*; SSUBSCRIBE s");
-    assert!(announce(&there, 7, &here));
-    assert_eq!(asker.send("PUBSUB CHANNELS"), "*2 c d");
-    assert_eq!(asker.send("PUBSUB NUMSUB c d s"), "*6 c :2 d :1 s :0");
-    assert_eq!(asker.send("PUBSUB NUMPAT"), ":2");
-    assert_eq!(asker.send("PUBSUB SHARDNUMSUB s"), "*2 s :1");
-    drop(far);
-    assert!(announce(&there, 7, &here));
-    assert_eq!(asker.send("PUBSUB NUMSUB c d"), "*4 c :1 d :0");
-    assert_eq!(asker.send("PUBSUB SHARDCHANNELS"), "*0");
+fn announced_subscribers_are_merged_with_local_ones() {
+    let (local, remote) = (Server::new(), Server::new());
+    let (mut local_client, mut remote_client, mut observer) =
+        (local.connect(), remote.connect(), local.connect());
+    local_client.send("SUBSCRIBE c; PSUBSCRIBE c*");
+    remote_client.send("SUBSCRIBE c d; PSUBSCRIBE c* e*; SSUBSCRIBE s");
+    assert!(announce(&remote, 7, &local));
+    assert_eq!(observer.send("PUBSUB CHANNELS"), "*2 c d");
+    assert_eq!(observer.send("PUBSUB NUMSUB c d s"), "*6 c :2 d :1 s :0");
+    assert_eq!(observer.send("PUBSUB NUMPAT"), ":2");
+    assert_eq!(observer.send("PUBSUB SHARDNUMSUB s"), "*2 s :1");
+    drop(remote_client);
+    assert!(announce(&remote, 7, &local));
+    assert_eq!(observer.send("PUBSUB NUMSUB c d"), "*4 c :1 d :0");
+    assert_eq!(observer.send("PUBSUB SHARDCHANNELS"), "*0");
 }
 
 #[test]
-fn a_missed_announcement_is_reported_until_all_names_are_restated() {
-    let (here, there) = (Server::new(), Server::new());
-    let (mut far, mut asker) = (there.connect(), here.connect());
-    far.send("SUBSCRIBE old");
-    assert!(announce(&there, 7, &here));
-    far.send("UNSUBSCRIBE old; SUBSCRIBE new");
-    drop(there.hub.channels.take_announcements());
-    assert!(!announce(&there, 7, &here) && !announce(&there, 7, &here));
-    there.hub.channels.reset_announcements();
-    assert!(announce(&there, 7, &here));
-    assert_eq!(asker.send("PUBSUB CHANNELS"), "*1 new");
+fn a_missed_announcement_is_reported_until_a_full_snapshot_arrives() {
+    let (local, remote) = (Server::new(), Server::new());
+    let (mut remote_client, mut observer) = (remote.connect(), local.connect());
+    remote_client.send("SUBSCRIBE old");
+    assert!(announce(&remote, 7, &local));
+    remote_client.send("UNSUBSCRIBE old; SUBSCRIBE new");
+    drop(remote.hub.channels.take_announcements());
+    assert!(!announce(&remote, 7, &local) && !announce(&remote, 7, &local));
+    remote.hub.channels.reset_announcements();
+    assert!(announce(&remote, 7, &local));
+    assert_eq!(observer.send("PUBSUB CHANNELS"), "*1 new");
 
-    // The numbers of a restarted node begin again.
-    assert!(announce(&Server::new(), 8, &here));
-    assert_eq!(asker.send("PUBSUB CHANNELS"), "*0");
+    // A restarted node restarts its sequence numbers.
+    assert!(announce(&Server::new(), 8, &local));
+    assert_eq!(observer.send("PUBSUB CHANNELS"), "*0");
 }
 
 #[test]
 fn many_names_are_announced_in_parts() {
-    let (here, there) = (Server::new(), Server::new());
-    let mut far = there.connect();
+    let (local, remote) = (Server::new(), Server::new());
+    let mut remote_client = remote.connect();
     for number in 0..30 {
-        far.send(&format!("SUBSCRIBE {number}{}", "x".repeat(100_000)));
+        remote_client.send(&format!("SUBSCRIBE {number}{}", "x".repeat(100_000)));
     }
-    assert!(announce(&there, 7, &here));
-    assert_eq!(there.hub.channels.last_announcement(), 3);
-    assert_eq!(here.hub.channels.names(Topic::Channel).len(), 30);
+    assert!(announce(&remote, 7, &local));
+    assert_eq!(remote.hub.channels.last_announcement(), 3);
+    assert_eq!(
+        local.hub.channels.names(SubscriptionKind::Channel).len(),
+        30
+    );
 }

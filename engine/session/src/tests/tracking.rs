@@ -73,7 +73,7 @@ fn a_flushed_range_invalidates_its_keys() {
 }
 
 #[test]
-fn a_change_between_the_read_of_a_script_and_its_reply_is_not_missed() {
+fn a_change_between_a_scripts_read_and_its_reply_is_invalidated() {
     let server = Server::new();
     let (mut a, mut b) = (server.connect(), server.connect());
     a.send("HELLO 3; CLIENT TRACKING ON");
@@ -81,14 +81,14 @@ fn a_change_between_the_read_of_a_script_and_its_reply_is_not_missed() {
     b.send("SET earlier 1");
     let pending = a.client.begin_reads().unwrap();
     b.send("SET raced 1; SET unread 1");
-    pending.track(words("earlier raced later").iter(), |_| true);
+    pending.track(split_args("earlier raced later").iter(), |_| true);
     assert_eq!(a.receive(), ">2 invalidate *1 raced");
     b.send("SET raced 2; SET later 1");
     assert_eq!(a.receive(), ">2 invalidate *1 later");
 }
 
 #[test]
-fn a_script_does_not_miss_the_replacement_of_its_range() {
+fn replacing_a_range_invalidates_a_scripts_pending_reads() {
     let server = Server::new();
     let mut a = server.connect();
     a.send("HELLO 3; CLIENT TRACKING ON");
@@ -96,7 +96,7 @@ fn a_script_does_not_miss_the_replacement_of_its_range() {
     server
         .notifier
         .on_range_reset(range_of_slot(slot_of(b"k")).into());
-    pending.track(words("k").iter(), |_| true);
+    pending.track(split_args("k").iter(), |_| true);
     assert_eq!(a.receive(), ">2 invalidate *1 k");
 }
 

@@ -61,8 +61,8 @@ fn watches_outlive_exec_until_the_store_has_the_transaction() {
     let server = Server::new();
     let mut a = server.connect();
     a.send("WATCH k; MULTI");
-    let Action::Exec(exec) = a.client.transact(Session::Exec, &mut words("EXEC")) else {
-        panic!("not run")
+    let Action::Exec(exec) = a.client.transact(Session::Exec, &mut split_args("EXEC")) else {
+        panic!("expected Action::Exec")
     };
     let transaction = exec.plan::<()>().finish().0.unwrap();
     assert_eq!(transaction.registration_ids().collect::<Vec<_>>(), [7]);
@@ -105,16 +105,19 @@ fn only_commands_before_a_script_are_staged() {
     let server = Server::new();
     let mut a = server.connect();
     a.send("MULTI; FUNCTION FLUSH; EVAL x 0; SCRIPT FLUSH");
-    let Action::Exec(exec) = a.client.transact(Session::Exec, &mut words("EXEC")) else {
-        panic!("not run")
+    let Action::Exec(exec) = a.client.transact(Session::Exec, &mut split_args("EXEC")) else {
+        panic!("expected Action::Exec")
     };
     let mut plan = exec.plan::<()>();
     assert!(matches!(
-        plan.step(&a.client),
-        Some(Step::Stage(Session::Function, _))
+        plan.next_action(&a.client),
+        Some(PlanAction::Stage(Session::Function, _))
     ));
-    assert!(matches!(plan.step(&a.client), Some(Step::Script(_))));
+    assert!(matches!(
+        plan.next_action(&a.client),
+        Some(PlanAction::Script(_))
+    ));
     plan.add_reply(Reply::OK);
-    assert!(plan.step(&a.client).is_none());
+    assert!(plan.next_action(&a.client).is_none());
     assert!(plan.finish().1.has_deferred());
 }

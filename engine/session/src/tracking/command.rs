@@ -5,77 +5,80 @@ use std::sync::Arc;
 use bytes::Bytes;
 use trilith_redis::command::{Author, Reply, parse_integer};
 
-use super::listener::{How, Listener};
-use super::{Mode, Tracking};
-use crate::clients::{Entry, Tracks};
+use super::tracker::{Tracker, TrackingOptions};
+use super::{Tracking, TrackingMode};
+use crate::clients::{ClientEntry, TrackingInfo};
 use crate::{Client, Hub};
 
-/// What CLIENT TRACKING was asked for.
+/// The parsed arguments of CLIENT TRACKING.
 #[derive(Default)]
-struct Options {
-    redirect: Option<Arc<Entry>>,
+struct TrackingArgs {
+    redirect: Option<Arc<ClientEntry>>,
     prefixes: Vec<Bytes>,
-    broadcasts: bool,
-    opts_in: bool,
-    opts_out: bool,
+    broadcast: bool,
+    opt_in: bool,
+    opt_out: bool,
     no_loop: bool,
 }
 
-/// Answers CLIENT TRACKING.
+/// Handles CLIENT TRACKING.
 ///
 /// # Errors
-/// The reply that says what is wrong with it.
-pub fn switch(switch: &Bytes, options: &[Bytes], client: &mut Client) -> Result<Reply, Reply> {
+/// The error reply for invalid options.
+pub fn configure(switch: &Bytes, options: &[Bytes], client: &mut Client) -> Result<Reply, Reply> {
     let hub = &*client.hub;
-    let options = Options::parse(options, hub)?;
+    let options = TrackingArgs::parse(options, hub)?;
     if switch.eq_ignore_ascii_case(b"off") {
         client.tracking = None;
-        client.entry.change(|attributes| attributes.tracks = None);
+        client
+            .entry
+            .update_attributes(|attributes| attributes.tracking = None);
         return Ok(Reply::OK);
     }
     if !switch.eq_ignore_ascii_case(b"on") {
         return Err(Reply::SYNTAX);
     }
-    let before = client.tracking.as_ref();
-    let mode = options.mode(before)?;
-    let author = match before.and_then(|tracking| tracking.author) {
+    let current = client.tracking.as_ref();
+    let mode = options.mode(current)?;
+    let author = match current.and_then(|tracking| tracking.author) {
         _ if !options.no_loop => None,
         None => Some(new_author(hub, client.entry.id)?),
-        kept => kept,
+        existing => existing,
     };
-    let listener = match before {
-        Some(tracking) => Arc::clone(&tracking.listener),
-        None => Listener::new(&hub.tracked_keys, &client.entry),
+    let tracker = match current {
+        Some(tracking) => Arc::clone(&tracking.tracker),
+        None => Tracker::new(&hub.tracked_keys, &client.entry),
     };
-    let mut prefixes = listener.how().prefixes;
-    if mode == Mode::Broadcast {
-        prefixes.extend(disjoint(options.prefixes, &prefixes)?);
+    let mut prefixes = tracker.options().prefixes;
+    if mode == TrackingMode::Broadcast {
+        prefixes.extend(check_disjoint(options.prefixes, &prefixes)?);
         if prefixes.is_empty() {
             prefixes.push(Bytes::new());
         }
     }
     let redirect = options.redirect.as_ref();
-    listener.set(How {
-        redirect: redirect.map(|to| (to.id, Arc::downgrade(to))),
+    tracker.set_options(TrackingOptions {
+        redirect: redirect.map(|target| (target.id, Arc::downgrade(target))),
         prefixes,
         author,
     });
-    client.entry.change(|attributes| {
-        attributes.tracks = Some(Tracks {
-            redirect: redirect.map_or(0, |to| to.id),
-            broadcasts: mode == Mode::Broadcast,
+    client.entry.update_attributes(|attributes| {
+        attributes.tracking = Some(TrackingInfo {
+            redirect: redirect.map_or(0, |target| target.id),
+            is_broadcast: mode == TrackingMode::Broadcast,
         });
     });
     client.tracking = Some(Tracking {
-        listener,
+        tracker,
         mode,
         author,
-        is_excepted: false,
+        has_caching_override: false,
     });
     Ok(Reply::OK)
 }
 
-/// A client id alone would also match clients of other nodes, and entries from before a restart.
+/// Generates a random author ID. The client ID alone would also match clients of other nodes, and entries from before a
+/// restart.
 fn new_author(hub: &Hub, id: u64) -> Result<Author, Reply> {
     let mut bytes = [0; 8];
     let is_random = hub.host.fill_random(&mut bytes);
@@ -85,23 +88,23 @@ fn new_author(hub: &Hub, id: u64) -> Result<Author, Reply> {
     ))
 }
 
-impl Options {
-    fn parse(mut words: &[Bytes], hub: &Hub) -> Result<Self, Reply> {
+impl TrackingArgs {
+    fn parse(mut args: &[Bytes], hub: &Hub) -> Result<Self, Reply> {
         let mut options = Self::default();
-        while let [word, rest @ ..] = words {
-            words = rest;
-            match (&*word.to_ascii_lowercase(), rest) {
-                (b"bcast", _) => options.broadcasts = true,
-                (b"optin", _) => options.opts_in = true,
-                (b"optout", _) => options.opts_out = true,
+        while let [arg, rest @ ..] = args {
+            args = rest;
+            match (&*arg.to_ascii_lowercase(), rest) {
+                (b"bcast", _) => options.broadcast = true,
+                (b"optin", _) => options.opt_in = true,
+                (b"optout", _) => options.opt_out = true,
                 (b"noloop", _) => options.no_loop = true,
                 (b"prefix", [prefix, rest @ ..]) => {
                     options.prefixes.push(Bytes::copy_from_slice(prefix));
-                    words = rest;
+                    args = rest;
                 }
                 (b"redirect", [id, rest @ ..]) => {
                     options.redirect = Some(options.redirect_to(id, hub)?);
-                    words = rest;
+                    args = rest;
                 }
                 _ => return Err(Reply::SYNTAX),
             }
@@ -109,7 +112,7 @@ impl Options {
         Ok(options)
     }
 
-    fn redirect_to(&self, id: &Bytes, hub: &Hub) -> Result<Arc<Entry>, Reply> {
+    fn redirect_to(&self, id: &Bytes, hub: &Hub) -> Result<Arc<ClientEntry>, Reply> {
         if self.redirect.is_some() {
             return Err(Reply::error(
                 "ERR A client can only redirect to a single other client",
@@ -122,92 +125,96 @@ impl Options {
         ))
     }
 
-    /// The mode that is asked for, if one may go over to it.
-    fn mode(&self, before: Option<&Tracking>) -> Result<Mode, Reply> {
-        let refuse = |what| Err(Reply::error(what));
-        if !self.broadcasts && !self.prefixes.is_empty() {
-            return refuse("ERR PREFIX option requires BCAST mode to be enabled");
+    /// Returns the requested mode, if the options are consistent and the switch from the current mode is allowed.
+    fn mode(&self, current: Option<&Tracking>) -> Result<TrackingMode, Reply> {
+        let reject = |message| Err(Reply::error(message));
+        if !self.broadcast && !self.prefixes.is_empty() {
+            return reject("ERR PREFIX option requires BCAST mode to be enabled");
         }
-        let was = before.map(|tracking| tracking.mode);
-        if was.is_some_and(|was| self.broadcasts != (was == Mode::Broadcast)) {
-            return refuse(
+        let current_mode = current.map(|tracking| tracking.mode);
+        if current_mode
+            .is_some_and(|current_mode| self.broadcast != (current_mode == TrackingMode::Broadcast))
+        {
+            return reject(
                 "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.",
             );
         }
-        if self.broadcasts && (self.opts_in || self.opts_out) {
-            return refuse("ERR OPTIN and OPTOUT are not compatible with BCAST");
+        if self.broadcast && (self.opt_in || self.opt_out) {
+            return reject("ERR OPTIN and OPTOUT are not compatible with BCAST");
         }
-        if self.opts_in && self.opts_out {
-            return refuse("ERR You can't specify both OPTIN mode and OPTOUT mode");
+        if self.opt_in && self.opt_out {
+            return reject("ERR You can't specify both OPTIN mode and OPTOUT mode");
         }
-        if (self.opts_in && was == Some(Mode::OptOut))
-            || (self.opts_out && was == Some(Mode::OptIn))
+        if (self.opt_in && current_mode == Some(TrackingMode::OptOut))
+            || (self.opt_out && current_mode == Some(TrackingMode::OptIn))
         {
-            return refuse(
+            return reject(
                 "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.",
             );
         }
         Ok(match self {
             Self {
-                broadcasts: true, ..
-            } => Mode::Broadcast,
-            Self { opts_in: true, .. } => Mode::OptIn,
-            Self { opts_out: true, .. } => Mode::OptOut,
-            _ => Mode::Read,
+                broadcast: true, ..
+            } => TrackingMode::Broadcast,
+            Self { opt_in: true, .. } => TrackingMode::OptIn,
+            Self { opt_out: true, .. } => TrackingMode::OptOut,
+            _ => TrackingMode::Read,
         })
     }
 }
 
-/// The prefixes that are new, if none of a client's would cover another.
-fn disjoint(prefixes: Vec<Bytes>, known: &[Bytes]) -> Result<Vec<Bytes>, Reply> {
+/// Returns `prefixes` if none of them overlaps another or an `existing` prefix.
+fn check_disjoint(prefixes: Vec<Bytes>, existing: &[Bytes]) -> Result<Vec<Bytes>, Reply> {
     let overlap = |one: &Bytes, other: &Bytes| one.starts_with(other) || other.starts_with(one);
-    let refuse = |prefix: &Bytes, which: &str, other: &Bytes| {
+    let reject = |prefix: &Bytes, qualifier: &str, other: &Bytes| {
         let [prefix, other] = [prefix, other].map(|prefix| String::from_utf8_lossy(prefix));
         let text = format!(
-            "ERR Prefix '{prefix}' overlaps with {which} prefix '{other}'. Prefixes for a single client must not overlap."
+            "ERR Prefix '{prefix}' overlaps with {qualifier} prefix '{other}'. Prefixes for a single client must not overlap."
         );
         Err(Reply::Error(text.into()))
     };
-    for (place, prefix) in prefixes.iter().enumerate() {
-        if let Some(other) = known.iter().find(|other| overlap(prefix, other)) {
-            return refuse(prefix, "an existing", other);
+    for (index, prefix) in prefixes.iter().enumerate() {
+        if let Some(other) = existing.iter().find(|other| overlap(prefix, other)) {
+            return reject(prefix, "an existing", other);
         }
-        if let Some(other) = prefixes[place + 1..]
+        if let Some(other) = prefixes[index + 1..]
             .iter()
             .find(|other| overlap(prefix, other))
         {
-            return refuse(prefix, "another provided", other);
+            return reject(prefix, "another provided", other);
         }
     }
     Ok(prefixes)
 }
 
-/// Answers CLIENT TRACKINGINFO.
+/// Handles CLIENT TRACKINGINFO.
 pub fn info(tracking: Option<&Tracking>) -> Reply {
     let mut flags = Vec::new();
-    let how = tracking.map(|tracking| tracking.listener.how());
+    let options = tracking.map(|tracking| tracking.tracker.options());
     match tracking {
         None => flags.push("off"),
         Some(tracking) => {
             flags.push("on");
-            flags.extend(match (tracking.mode, tracking.is_excepted) {
-                (Mode::Read, _) => &[][..],
-                (Mode::Broadcast, _) => &["bcast"],
-                (Mode::OptIn, false) => &["optin"],
-                (Mode::OptIn, true) => &["optin", "caching-yes"],
-                (Mode::OptOut, false) => &["optout"],
-                (Mode::OptOut, true) => &["optout", "caching-no"],
+            flags.extend(match (tracking.mode, tracking.has_caching_override) {
+                (TrackingMode::Read, _) => &[][..],
+                (TrackingMode::Broadcast, _) => &["bcast"],
+                (TrackingMode::OptIn, false) => &["optin"],
+                (TrackingMode::OptIn, true) => &["optin", "caching-yes"],
+                (TrackingMode::OptOut, false) => &["optout"],
+                (TrackingMode::OptOut, true) => &["optout", "caching-no"],
             });
             if tracking.author.is_some() {
                 flags.push("noloop");
             }
-            let to = how.as_ref().and_then(|how| how.redirect.as_ref());
-            if to.is_some_and(|(_, to)| to.strong_count() == 0) {
+            let target = options
+                .as_ref()
+                .and_then(|options| options.redirect.as_ref());
+            if target.is_some_and(|(_, target)| target.strong_count() == 0) {
                 flags.push("broken_redirect");
             }
         }
     }
-    let prefixes = how.map(|how| how.prefixes).unwrap_or_default();
+    let prefixes = options.map(|options| options.prefixes).unwrap_or_default();
     let pairs = [
         (
             "flags",
@@ -226,36 +233,36 @@ pub fn info(tracking: Option<&Tracking>) -> Reply {
     )
 }
 
-/// Answers CLIENT GETREDIR.
+/// Handles CLIENT GETREDIR.
 pub fn redirect(tracking: Option<&Tracking>) -> Reply {
     let Some(tracking) = tracking else {
         return Reply::Int(-1);
     };
-    let id = tracking.listener.how().redirect.map_or(0, |(id, _)| id);
+    let id = tracking.tracker.options().redirect.map_or(0, |(id, _)| id);
     Reply::Int(i64::try_from(id).unwrap_or(i64::MAX))
 }
 
-/// Answers CLIENT CACHING.
+/// Handles CLIENT CACHING.
 pub fn caching(switch: &Bytes, tracking: Option<&mut Tracking>) -> Reply {
     let Some(tracking) = tracking else {
         return Reply::error(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
         );
     };
-    let (wanted, refusal) = match &*switch.to_ascii_lowercase() {
+    let (required_mode, error) = match &*switch.to_ascii_lowercase() {
         b"yes" => (
-            Mode::OptIn,
+            TrackingMode::OptIn,
             "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
         ),
         b"no" => (
-            Mode::OptOut,
+            TrackingMode::OptOut,
             "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
         ),
         _ => return Reply::SYNTAX,
     };
-    if tracking.mode != wanted {
-        return Reply::error(refusal);
+    if tracking.mode != required_mode {
+        return Reply::error(error);
     }
-    tracking.is_excepted = true;
+    tracking.has_caching_override = true;
     Reply::OK
 }

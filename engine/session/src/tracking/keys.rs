@@ -9,16 +9,16 @@ use parking_lot::RwLock;
 use trilith_redis::Mode;
 use trilith_redis::command::Author;
 
-use super::listener::Listener;
 use super::recent::Epoch;
-use super::table::{Table, Tracked, is_alive};
+use super::table::{Table, TrackedKey, is_alive};
+use super::tracker::Tracker;
 use crate::hash::Secret;
 
-/// The most keys that one read evicts. After the limit is lowered, the table shrinks gradually, so that the
+/// The maximum number of keys that one read evicts. After the limit is lowered, the table shrinks gradually, so that the
 /// invalidations do not overflow the clients' buffers.
 const EVICTIONS_PER_READ: usize = 2;
 
-type Listeners = RwLock<Vec<Weak<Listener>>>;
+type Trackers = RwLock<Vec<Weak<Tracker>>>;
 
 /// The keys that tracking clients have read.
 #[derive(Debug)]
@@ -26,9 +26,9 @@ pub struct TrackedKeys {
     table: Table,
     /// `tracking-table-max-keys`; 0 for no limit.
     max_keys: AtomicUsize,
-    listeners: Listeners,
-    /// Clients that hear of keys without having read them.
-    broadcasts: Listeners,
+    trackers: Trackers,
+    /// The clients in BCAST mode.
+    broadcast_trackers: Trackers,
     clients: AtomicUsize,
     /// The number of [`PendingReads`](super::PendingReads). Changes are recorded while there are any.
     pending: AtomicUsize,
@@ -40,39 +40,39 @@ impl TrackedKeys {
         Self {
             table: Table::new(secret),
             max_keys: AtomicUsize::new(0),
-            listeners: RwLock::default(),
-            broadcasts: RwLock::default(),
+            trackers: RwLock::default(),
+            broadcast_trackers: RwLock::default(),
             clients: AtomicUsize::new(0),
             pending: AtomicUsize::new(0),
             epoch: AtomicU64::new(0),
         }
     }
 
-    /// Whether any client hears of changes.
-    pub fn is_any(&self) -> bool {
+    /// Whether any client has tracking enabled.
+    pub fn has_clients(&self) -> bool {
         self.clients() > 0
     }
 
-    /// How many clients do.
+    /// The number of tracking clients.
     pub fn clients(&self) -> usize {
         self.clients.load(SeqCst)
     }
 
-    /// How many keys are remembered.
+    /// The number of tracked keys.
     pub fn keys(&self) -> usize {
         self.table.len()
     }
 
-    /// How many pairs of a key and one of its readers are remembered.
+    /// The number of (key, reader) pairs.
     pub fn items(&self) -> usize {
         self.table.items()
     }
 
-    /// How many prefixes are heard of.
+    /// The total number of BCAST prefixes.
     pub fn prefixes(&self) -> usize {
-        let all = upgraded(&self.broadcasts);
+        let all = upgraded(&self.broadcast_trackers);
         all.iter()
-            .map(|listener| listener.how().prefixes.len())
+            .map(|tracker| tracker.options().prefixes.len())
             .sum()
     }
 
@@ -81,24 +81,27 @@ impl TrackedKeys {
         self.max_keys.store(max_keys, Relaxed);
     }
 
-    pub(super) fn join(&self, listener: &Arc<Listener>) {
-        self.listeners.write().push(Arc::downgrade(listener));
+    pub(super) fn register(&self, tracker: &Arc<Tracker>) {
+        self.trackers.write().push(Arc::downgrade(tracker));
         self.clients.fetch_add(1, SeqCst);
     }
 
-    pub(super) fn leave(&self) {
-        self.listeners.write().retain(is_alive);
-        self.broadcasts.write().retain(is_alive);
+    pub(super) fn unregister(&self) {
+        self.trackers.write().retain(is_alive);
+        self.broadcast_trackers.write().retain(is_alive);
         if self.clients.fetch_sub(1, SeqCst) == 1 {
             self.table.remove_abandoned();
         }
     }
 
-    pub(super) fn broadcast_to(&self, listener: &Arc<Listener>) {
-        let listener = Arc::downgrade(listener);
-        let mut broadcasts = self.broadcasts.write();
-        if !broadcasts.iter().any(|other| other.ptr_eq(&listener)) {
-            broadcasts.push(listener);
+    pub(super) fn register_broadcast(&self, tracker: &Arc<Tracker>) {
+        let tracker = Arc::downgrade(tracker);
+        let mut broadcast_trackers = self.broadcast_trackers.write();
+        if !broadcast_trackers
+            .iter()
+            .any(|other| other.ptr_eq(&tracker))
+        {
+            broadcast_trackers.push(tracker);
         }
     }
 
@@ -112,8 +115,8 @@ impl TrackedKeys {
         self.pending.fetch_sub(1, SeqCst);
     }
 
-    pub(super) fn remember(&self, key: &[u8], listener: &Arc<Listener>, max_bytes: usize) {
-        if let Some(displaced) = self.table.insert(key, listener) {
+    pub(super) fn track(&self, key: &[u8], tracker: &Arc<Tracker>, max_bytes: usize) {
+        if let Some(displaced) = self.table.insert(key, tracker) {
             invalidate_readers(&displaced, max_bytes);
         }
         self.evict(EVICTIONS_PER_READ, max_bytes);
@@ -129,14 +132,14 @@ impl TrackedKeys {
         }
     }
 
-    /// A key has changed. `max_bytes` is what may wait for a client that does not read, in bytes.
+    /// Invalidates a changed key. `max_bytes` is the limit on a client's push backlog.
     pub(crate) fn invalidate(&self, key: &[u8], author: Option<Author>, max_bytes: usize) {
         let epoch = || (self.pending.load(SeqCst) > 0).then(|| self.epoch.load(SeqCst));
-        let readers = self.table.change(key, author, epoch).into_iter();
-        let others = upgraded(&self.broadcasts).into_iter();
-        for listener in readers.chain(others.filter(|listener| listener.hears_of(key))) {
-            if !listener.ignores(author) {
-                listener.tell(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
+        let readers = self.table.on_key_change(key, author, epoch).into_iter();
+        let broadcast = upgraded(&self.broadcast_trackers).into_iter();
+        for tracker in readers.chain(broadcast.filter(|tracker| tracker.matches_prefix(key))) {
+            if !tracker.ignores(author) {
+                tracker.notify(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
             }
         }
     }
@@ -145,53 +148,53 @@ impl TrackedKeys {
     pub(super) fn invalidate_if_changed(
         &self,
         key: &[u8],
-        reader: &Arc<Listener>,
+        reader: &Arc<Tracker>,
         since: Epoch,
         max_bytes: usize,
     ) {
         if self.table.remove_if_changed(key, reader, since) {
-            reader.tell(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
+            reader.notify(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
         }
     }
 
-    /// Any key of a range may have changed.
+    /// Invalidates all keys of a range.
     pub(crate) fn invalidate_all(&self, mode: Mode, range: u32, max_bytes: usize) {
-        let mut told: BTreeMap<u64, (Arc<Listener>, Vec<Bytes>)> = BTreeMap::new();
+        let mut keys_by_client: BTreeMap<u64, (Arc<Tracker>, Vec<Bytes>)> = BTreeMap::new();
         for tracked in self
             .table
-            .change_all(mode, range, || self.epoch.load(SeqCst))
+            .on_range_change(mode, range, || self.epoch.load(SeqCst))
         {
-            for listener in tracked.readers() {
-                let (_, keys) = told
-                    .entry(listener.id())
-                    .or_insert_with(|| (listener, Vec::new()));
+            for tracker in tracked.readers() {
+                let (_, keys) = keys_by_client
+                    .entry(tracker.id())
+                    .or_insert_with(|| (tracker, Vec::new()));
                 keys.push(tracked.key.clone());
             }
         }
-        for (listener, keys) in told.into_values() {
-            listener.tell(Some(keys), max_bytes);
+        for (tracker, keys) in keys_by_client.into_values() {
+            tracker.notify(Some(keys), max_bytes);
         }
-        for listener in upgraded(&self.broadcasts) {
-            listener.tell(None, max_bytes);
+        for tracker in upgraded(&self.broadcast_trackers) {
+            tracker.notify(None, max_bytes);
         }
     }
 
-    /// Empties the table, and has every tracking client drop its cache.
+    /// Empties the table, and invalidates the entire cache of every tracking client.
     pub(crate) fn flush(&self, max_bytes: usize) {
         // The only range of standalone mode spans all shards.
-        (self.table).change_all(Mode::Standalone, 0, || self.epoch.load(SeqCst));
-        for listener in upgraded(&self.listeners) {
-            listener.tell(None, max_bytes);
+        (self.table).on_range_change(Mode::Standalone, 0, || self.epoch.load(SeqCst));
+        for tracker in upgraded(&self.trackers) {
+            tracker.notify(None, max_bytes);
         }
     }
 }
 
-fn invalidate_readers(tracked: &Tracked, max_bytes: usize) {
+fn invalidate_readers(tracked: &TrackedKey, max_bytes: usize) {
     for reader in tracked.readers() {
-        reader.tell(Some(vec![tracked.key.clone()]), max_bytes);
+        reader.notify(Some(vec![tracked.key.clone()]), max_bytes);
     }
 }
 
-fn upgraded(listeners: &Listeners) -> Vec<Arc<Listener>> {
-    listeners.read().iter().filter_map(Weak::upgrade).collect()
+fn upgraded(trackers: &Trackers) -> Vec<Arc<Tracker>> {
+    trackers.read().iter().filter_map(Weak::upgrade).collect()
 }

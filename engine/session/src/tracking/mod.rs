@@ -1,110 +1,115 @@
-//! CLIENT TRACKING: clients that keep what they have read are told when it changes.
+//! CLIENT TRACKING: invalidation messages for client-side caches.
 //!
-//! The store tells a node of all that is done to ranges of which it holds a replica, whichever node leads them. A key
-//! of any other range is said to have changed right behind the reply with its value: what this node does not watch is
-//! not to be kept.
+//! The store notifies a node of every change to the ranges that it replicates, whichever node leads them. A key in any
+//! other range is invalidated immediately after the reply with its value, because a client must not cache a key whose
+//! changes this node cannot observe.
 //!
-//! With NOLOOP, a client's writes are logged with its [`Author`], and it is not notified of changes that have it.
+//! With NOLOOP, a client's writes are logged with its [`Author`], and it is not notified of changes by that author.
 
 mod command;
 mod keys;
-mod listener;
 mod pending;
 mod recent;
 mod table;
+mod tracker;
 
 use std::sync::Arc;
 
 use trilith_redis::command::{Author, Command};
 
 use crate::Client;
-use crate::clients::Tracks;
+use crate::clients::TrackingInfo;
 
-pub use command::{caching, info, redirect, switch};
+pub use command::{caching, configure, info, redirect};
 pub use keys::TrackedKeys;
-use listener::{How, Listener};
 pub use pending::PendingReads;
+use tracker::{Tracker, TrackingOptions};
 
-/// Which of the keys that a client reads it hears of.
+/// Selects the keys for which a client receives invalidations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
-    /// All.
+enum TrackingMode {
+    /// All keys that the client reads.
     Read,
-    /// Those of a command behind CLIENT CACHING YES.
+    /// Only keys read by the command after CLIENT CACHING YES.
     OptIn,
-    /// All but those of a command behind CLIENT CACHING NO.
+    /// All keys read, except by the command after CLIENT CACHING NO.
     OptOut,
-    /// Whatever it reads, it hears of all keys that have one of its prefixes.
+    /// All keys with one of the client's prefixes, whether read or not.
     Broadcast,
 }
 
-/// One client's tracking, until it is dropped.
+/// The tracking state of one client. Dropping it ends the tracking.
 #[derive(Clone, Debug)]
 pub struct Tracking {
-    listener: Arc<Listener>,
-    mode: Mode,
+    tracker: Arc<Tracker>,
+    mode: TrackingMode,
     /// Present with NOLOOP.
     pub author: Option<Author>,
-    /// CLIENT CACHING was sent, which is about the next command.
-    is_excepted: bool,
+    /// Whether CLIENT CACHING was sent, which applies to the next command.
+    has_caching_override: bool,
 }
 
 impl Tracking {
     /// Whether the reads of the current command are tracked.
     fn covers_command(&self) -> bool {
         match self.mode {
-            Mode::Read | Mode::Broadcast => true,
-            Mode::OptIn => self.is_excepted,
-            Mode::OptOut => !self.is_excepted,
+            TrackingMode::Read | TrackingMode::Broadcast => true,
+            TrackingMode::OptIn => self.has_caching_override,
+            TrackingMode::OptOut => !self.has_caching_override,
         }
     }
 
-    /// The client is about to read with these commands, which are run together. `holds` says of which keys this node
-    /// has a replica; `max_bytes` is what may wait for a client that does not read, in bytes.
-    pub fn reads(&mut self, commands: &[Command], holds: impl Fn(&[u8]) -> bool, max_bytes: usize) {
+    /// Tracks the keys that `commands`, which run together, are about to read. `has_replica` reports whether this node
+    /// replicates a key; `max_bytes` is the limit on a client's push backlog.
+    pub fn track_reads(
+        &mut self,
+        commands: &[Command],
+        has_replica: impl Fn(&[u8]) -> bool,
+        max_bytes: usize,
+    ) {
         let is_covered = self.covers_command();
-        self.is_excepted = false;
+        self.has_caching_override = false;
         if !is_covered {
             return;
         }
         // Scripts count as writes. Their reads are tracked afterwards, as `PendingReads`.
         let reads = commands.iter().filter(|command| !command.is_write());
         for key in reads.flat_map(Command::keys) {
-            if self.mode != Mode::Broadcast {
-                self.listener.remember(key, max_bytes);
+            if self.mode != TrackingMode::Broadcast {
+                self.tracker.track(key, max_bytes);
             }
-            // Asked afterwards: a replica that leaves from now on takes its keys along.
-            if !holds(key) {
-                self.listener.forget(key, max_bytes);
+            // Checked after registering, so that a replica that is removed later invalidates the key.
+            if !has_replica(key) {
+                self.tracker.invalidate_unobservable(key, max_bytes);
             }
         }
     }
 }
 
-/// A client's tracking as it was before a transaction, to be restored if that does not commit.
-pub struct Saved {
-    tracking: Option<(Tracking, How)>,
-    tracks: Option<Tracks>,
+/// A snapshot of a client's tracking state, restored if a transaction does not commit.
+pub struct TrackingSnapshot {
+    tracking: Option<(Tracking, TrackingOptions)>,
+    info: Option<TrackingInfo>,
 }
 
-impl Saved {
-    /// Saves it. The keys that the client has read stay tracked until this is dropped.
-    pub fn of(client: &Client) -> Self {
-        let save = |tracking: &Tracking| (tracking.clone(), tracking.listener.how());
+impl TrackingSnapshot {
+    /// Takes a snapshot. The keys that the client has read stay tracked until it is dropped.
+    pub fn capture(client: &Client) -> Self {
+        let save = |tracking: &Tracking| (tracking.clone(), tracking.tracker.options());
         Self {
             tracking: client.tracking.as_ref().map(save),
-            tracks: client.entry.attributes().tracks,
+            info: client.entry.attributes().tracking,
         }
     }
 
-    /// Undoes all changes since.
+    /// Undoes all changes since the snapshot.
     pub fn restore(self, client: &mut Client) {
-        client.tracking = self.tracking.map(|(tracking, how)| {
-            tracking.listener.set(how);
+        client.tracking = self.tracking.map(|(tracking, options)| {
+            tracking.tracker.set_options(options);
             tracking
         });
         client
             .entry
-            .change(|attributes| attributes.tracks = self.tracks);
+            .update_attributes(|attributes| attributes.tracking = self.info);
     }
 }

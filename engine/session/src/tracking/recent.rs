@@ -1,6 +1,6 @@
 //! The latest changes of keys, kept while some [reads are pending](super::PendingReads).
 //!
-//! A key may be reported as changed when it was not, but never the other way round.
+//! False positives are possible, but false negatives are not.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ pub(super) type Epoch = u64;
 #[derive(Debug, Default)]
 pub(super) struct RecentChanges {
     changes: VecDeque<Change>,
-    /// The last epoch of which some changes are unknown.
+    /// The last epoch for which some changes may be missing.
     incomplete_until: Epoch,
 }
 

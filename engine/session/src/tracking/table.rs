@@ -1,6 +1,6 @@
 //! The tracking table: the keys that clients have read, with their readers.
 //!
-//! No listener may be dropped while a shard is locked, because dropping the last one locks every shard.
+//! No tracker may be dropped while a shard is locked, because dropping the last one locks every shard.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -12,8 +12,8 @@ use trilith_redis::Mode;
 use trilith_redis::command::Author;
 use trilith_redis::slot::RANGE_COUNT;
 
-use super::listener::Listener;
 use super::recent::{Epoch, RecentChanges};
+use super::tracker::Tracker;
 use crate::hash::Secret;
 
 /// The tracked keys, sharded by their range in cluster mode. In standalone mode the shards only spread the locks.
@@ -22,26 +22,27 @@ pub(super) struct Table {
     shards: Vec<Mutex<Shard>>,
     secret: Secret,
     len: AtomicUsize,
-    /// The shard and hash at which eviction continues. It sweeps the whole table, so all keys last about equally long.
+    /// The clock hand: the shard and hash at which eviction continues. It sweeps the whole table, so all keys last about
+    /// equally long.
     hand: Mutex<(usize, u64)>,
 }
 
 #[derive(Debug, Default)]
 struct Shard {
-    by_hash: BTreeMap<u64, Tracked>,
+    by_hash: BTreeMap<u64, TrackedKey>,
     recent: RecentChanges,
 }
 
 /// A key and its readers.
 #[derive(Debug)]
-pub(super) struct Tracked {
+pub(super) struct TrackedKey {
     pub(super) key: Bytes,
-    readers: Vec<Weak<Listener>>,
+    readers: Vec<Weak<Tracker>>,
 }
 
-impl Tracked {
-    /// The readers that still track.
-    pub(super) fn readers(&self) -> impl Iterator<Item = Arc<Listener>> {
+impl TrackedKey {
+    /// The readers that still have tracking enabled.
+    pub(super) fn readers(&self) -> impl Iterator<Item = Arc<Tracker>> {
         self.readers.iter().filter_map(Weak::upgrade)
     }
 }
@@ -61,12 +62,12 @@ impl Table {
         self.len.load(Relaxed)
     }
 
-    /// The number of pairs of a key and a reader.
+    /// The number of (key, reader) pairs.
     pub(super) fn items(&self) -> usize {
-        let of_shard = |shard: &Mutex<Shard>| -> usize {
+        let count_shard = |shard: &Mutex<Shard>| -> usize {
             (shard.lock().by_hash.values().map(|it| it.readers.len())).sum()
         };
-        self.shards.iter().map(of_shard).sum()
+        self.shards.iter().map(count_shard).sum()
     }
 
     fn locate(&self, key: &[u8]) -> (&Mutex<Shard>, u64) {
@@ -74,11 +75,11 @@ impl Table {
         (shard, self.secret.hash(key))
     }
 
-    /// Adds a reader. Returns another key with the same hash, which has left the table and must be invalidated.
-    pub(super) fn insert(&self, key: &[u8], reader: &Arc<Listener>) -> Option<Tracked> {
+    /// Adds a reader. Returns any key displaced by a hash collision, which must be invalidated.
+    pub(super) fn insert(&self, key: &[u8], reader: &Arc<Tracker>) -> Option<TrackedKey> {
         let ((shard, hash), reader) = (self.locate(key), Arc::downgrade(reader));
         let mut shard = shard.lock();
-        if let Some(Tracked { readers, .. }) =
+        if let Some(TrackedKey { readers, .. }) =
             shard.by_hash.get_mut(&hash).filter(|it| it.key == key)
         {
             if !readers.iter().any(|other| other.ptr_eq(&reader)) {
@@ -87,7 +88,7 @@ impl Table {
             }
             return None;
         }
-        let tracked = Tracked {
+        let tracked = TrackedKey {
             // The caller's bytes may be a slice of a large buffer.
             key: Bytes::copy_from_slice(key),
             readers: vec![reader],
@@ -97,14 +98,14 @@ impl Table {
         displaced
     }
 
-    /// Handles a change of a key: removes and returns its readers. One that ignores this change also stays registered,
-    /// because it keeps the key in its cache. The change is recorded if `epoch` returns one.
-    pub(super) fn change(
+    /// Handles a change of a key: removes and returns its readers. A reader that ignores this change (NOLOOP) stays
+    /// registered, because it keeps the key cached. The change is recorded if `epoch` returns `Some`.
+    pub(super) fn on_key_change(
         &self,
         key: &[u8],
         author: Option<Author>,
         epoch: impl FnOnce() -> Option<Epoch>,
-    ) -> Vec<Arc<Listener>> {
+    ) -> Vec<Arc<Tracker>> {
         let (shard, hash) = self.locate(key);
         let mut shard = shard.lock();
         // Read under the lock, so that a shard's changes are in the order of their epochs.
@@ -115,8 +116,8 @@ impl Table {
             return Vec::new();
         };
         let readers: Vec<_> = tracked.readers().collect();
-        if let Some(own) = readers.iter().find(|reader| reader.ignores(author)) {
-            tracked.readers = vec![Arc::downgrade(own)];
+        if let Some(writer) = readers.iter().find(|reader| reader.ignores(author)) {
+            tracked.readers = vec![Arc::downgrade(writer)];
         } else {
             shard.by_hash.remove(&hash);
             self.len.fetch_sub(1, Relaxed);
@@ -128,7 +129,7 @@ impl Table {
     pub(super) fn remove_if_changed(
         &self,
         key: &[u8],
-        reader: &Arc<Listener>,
+        reader: &Arc<Tracker>,
         since: Epoch,
     ) -> bool {
         let ((shard, hash), ignored) = (self.locate(key), reader.author());
@@ -136,7 +137,8 @@ impl Table {
         if !shard.recent.contains(hash, since, ignored) {
             return false;
         }
-        let Some(Tracked { readers, .. }) = shard.by_hash.get_mut(&hash).filter(|it| it.key == key)
+        let Some(TrackedKey { readers, .. }) =
+            shard.by_hash.get_mut(&hash).filter(|it| it.key == key)
         else {
             return false;
         };
@@ -151,12 +153,12 @@ impl Table {
     }
 
     /// Handles a change of all keys of a range: removes and returns those that are tracked.
-    pub(super) fn change_all(
+    pub(super) fn on_range_change(
         &self,
         mode: Mode,
         range: u32,
         epoch: impl Fn() -> Epoch,
-    ) -> Vec<Tracked> {
+    ) -> Vec<TrackedKey> {
         let per_range = usize::from(RANGE_COUNT / mode.range_count());
         let shards = self.shards.chunks(per_range).nth(range as usize);
         let mut removed = Vec::new();
@@ -170,7 +172,7 @@ impl Table {
     }
 
     /// Removes the next key in the order of eviction, which must then be invalidated.
-    pub(super) fn evict(&self) -> Option<Tracked> {
+    pub(super) fn evict(&self) -> Option<TrackedKey> {
         let (index, from) = &mut *self.hand.lock();
         for _ in 0..=self.shards.len() {
             let mut shard = self.shards[*index].lock();
@@ -195,6 +197,6 @@ impl Table {
     }
 }
 
-pub(super) fn is_alive(listener: &Weak<Listener>) -> bool {
-    listener.strong_count() > 0
+pub(super) fn is_alive(tracker: &Weak<Tracker>) -> bool {
+    tracker.strong_count() > 0
 }

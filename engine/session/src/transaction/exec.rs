@@ -1,79 +1,81 @@
 //! EXEC: separates the store's commands from the others, and merges their replies.
 //!
 //! A command outside the store, such as PUBLISH or CONFIG SET, is deferred until the store has committed. The few that
-//! decide how the store's commands run are answered first, and undone if it does not commit. A standalone cluster
-//! makes PUBLISH one of the store's.
+//! affect how the store's commands run are executed first, and undone if the store does not commit. In a standalone
+//! cluster, PUBLISH is a store command.
 
 use std::vec;
 
 use bytes::Bytes;
 use trilith_redis::command::{Command, Reply, Session, Transaction, WatchResult, subcommand};
 
-use super::{NO_REPLY, Queued};
+use super::{NO_REPLY, QueuedCommand};
 use crate::pubsub::{Channels, PubSubMessage};
-use crate::tracking::Saved;
+use crate::tracking::TrackingSnapshot;
 use crate::{Client, CommandId};
 
 /// A transaction whose client has sent EXEC.
 pub struct Exec {
     pub(super) watches: Vec<WatchResult>,
-    pub(super) queue: Vec<(Option<CommandId>, Queued)>,
+    pub(super) queue: Vec<(Option<CommandId>, QueuedCommand)>,
 }
 
-/// Builds the store's transaction. `S` is the host's handle of a script.
+/// Builds the store's transaction. `S` is the host's script handle.
 pub struct Plan<S> {
     watches: Vec<WatchResult>,
-    queue: vec::IntoIter<(Option<CommandId>, Queued)>,
+    queue: vec::IntoIter<(Option<CommandId>, QueuedCommand)>,
     commands: Vec<Command>,
     scripts_left: usize,
-    /// The command of the last [`Step`].
+    /// The ID of the command that was dequeued last.
     current: Option<CommandId>,
-    pending: Pending<S>,
+    pending: PendingExec<S>,
 }
 
-/// What the host has to do before it asks a [`Plan`] for the next step.
-pub enum Step<'a> {
+/// The work that the host must do before it calls [`Plan::next_action`] again.
+pub enum PlanAction<'a> {
     /// Prepare this EVAL or FCALL, and call [`Plan::add_script`] or [`Plan::add_reply`].
     Script(Vec<Bytes>),
-    /// Answer this command now, and call [`Plan::add_reply`].
-    Answer(Session, Vec<Bytes>),
+    /// Run this command now, and call [`Plan::add_reply`].
+    RunNow(Session, Vec<Bytes>),
     /// This command is deferred, but a later script must see any code that it loads.
     Stage(Session, &'a [Bytes]),
 }
 
-/// A transaction that waits for the store's reply.
-pub struct Pending<S> {
+/// A transaction that is waiting for the store's reply.
+pub struct PendingExec<S> {
     parts: Vec<(Option<CommandId>, Part<S>)>,
-    /// Present if the transaction has changed the client's settings: the earlier database and tracking.
-    undo: Option<Box<(u8, Saved)>>,
+    /// The previous database and tracking state, if the transaction has changed the client's settings.
+    undo: Option<Box<(u8, TrackingSnapshot)>>,
 }
 
 enum Part<S> {
     Store,
     Script(S),
     Deferred(Session, Vec<Bytes>),
-    Known(Reply),
+    Replied(Reply),
 }
 
-/// One command of a committed transaction.
+/// The result of one command of a committed transaction.
 pub enum Outcome<S> {
-    /// Its reply.
+    /// The command's final reply.
     Reply(Reply),
-    /// The reply of a script, whose effects outside the store are due now.
+    /// A script's reply. The host must now apply the script's side effects outside the store.
     Script(S, Reply),
-    /// The host has to answer it now.
+    /// A deferred command, which the host must run now.
     Deferred(Session, Vec<Bytes>),
 }
 
 impl Exec {
-    /// Makes its messages part of the store's transaction, so that they travel in its log entry.
+    /// Turns PUBLISH and SPUBLISH into store commands, so that their messages are replicated in the transaction's log
+    /// entry.
     pub fn log_messages(&mut self, channels: &Channels) {
         for (_, queued) in &mut self.queue {
-            if let Queued::Session(session @ (Session::Publish | Session::SPublish), words) = queued
+            if let QueuedCommand::Session(session @ (Session::Publish | Session::SPublish), args) =
+                queued
             {
-                *queued = match PubSubMessage::parse(*session, words) {
-                    Ok(published) => Queued::Store(channels.logged(published)),
-                    Err(reply) => Queued::Known(reply),
+                *queued = match PubSubMessage::parse(*session, args) {
+                    Ok(published) => QueuedCommand::Store(channels.publish_command(published)),
+                    Err(reply) => QueuedCommand::Reply(reply),
                 };
             }
         }
@@ -81,45 +83,46 @@ impl Exec {
 
     /// Starts to build the store's transaction.
     pub fn plan<S>(self) -> Plan<S> {
-        let is_script =
-            |(_, queued): &&(_, Queued)| matches!(queued, Queued::Session(Session::Eval, _));
+        let is_script = |(_, queued): &&(_, QueuedCommand)| {
+            matches!(queued, QueuedCommand::Session(Session::Eval, _))
+        };
         Plan {
             watches: self.watches,
             commands: Vec::with_capacity(self.queue.len()),
             scripts_left: self.queue.iter().filter(is_script).count(),
             queue: self.queue.into_iter(),
             current: None,
-            pending: Pending::default(),
+            pending: PendingExec::default(),
         }
     }
 }
 
 impl<S> Plan<S> {
     /// Advances to the next command that needs the host; `None` at the end of the queue.
-    pub fn step(&mut self, client: &Client) -> Option<Step<'_>> {
+    pub fn next_action(&mut self, client: &Client) -> Option<PlanAction<'_>> {
         loop {
             let (id, queued) = self.queue.next()?;
             self.current = id;
             match queued {
-                Queued::Store(command) => {
+                QueuedCommand::Store(command) => {
                     self.commands.push(command.in_database(client.database()));
                     self.add(Part::Store);
                 }
-                Queued::Known(reply) => self.add_reply(reply),
-                Queued::Session(Session::Eval, words) => {
+                QueuedCommand::Reply(reply) => self.add_reply(reply),
+                QueuedCommand::Session(Session::Eval, args) => {
                     self.scripts_left -= 1;
-                    return Some(Step::Script(words));
+                    return Some(PlanAction::Script(args));
                 }
-                Queued::Session(session, words) if is_about_settings(session, &words) => {
-                    let save = || Box::new((client.database(), Saved::of(client)));
+                QueuedCommand::Session(session, args) if is_settings_command(session, &args) => {
+                    let save = || Box::new((client.database(), TrackingSnapshot::capture(client)));
                     self.pending.undo.get_or_insert_with(save);
-                    return Some(Step::Answer(session, words));
+                    return Some(PlanAction::RunNow(session, args));
                 }
-                Queued::Session(session, words) if is_independent(session) => {
-                    return Some(Step::Answer(session, words));
+                QueuedCommand::Session(session, args) if is_independent(session) => {
+                    return Some(PlanAction::RunNow(session, args));
                 }
-                Queued::Session(session, words) => {
-                    self.add(Part::Deferred(session, words));
+                QueuedCommand::Session(session, args) => {
+                    self.add(Part::Deferred(session, args));
                     if self.scripts_left > 0 {
                         break;
                     }
@@ -127,28 +130,29 @@ impl<S> Plan<S> {
             }
         }
         match self.pending.parts.last() {
-            Some((_, Part::Deferred(session, words))) => Some(Step::Stage(*session, words)),
+            Some((_, Part::Deferred(session, args))) => Some(PlanAction::Stage(*session, args)),
             _ => unreachable!("the loop ends only after a deferred command"),
         }
     }
 
-    /// Completes a step with the store command that runs a script.
+    /// Completes [`PlanAction::Script`] with the store command that runs the script.
     pub fn add_script(&mut self, command: Command, script: S) {
         self.commands.push(command);
         self.add(Part::Script(script));
     }
 
-    /// Completes a step with its reply.
+    /// Completes the current action with the command's reply.
     pub fn add_reply(&mut self, reply: Reply) {
-        self.add(Part::Known(reply));
+        self.add(Part::Replied(reply));
     }
 
     fn add(&mut self, part: Part<S>) {
         self.pending.parts.push((self.current, part));
     }
 
-    /// The transaction for the store. For `None` there is nothing to run, and the store's reply is an empty array.
-    pub fn finish(self) -> (Option<Transaction>, Pending<S>) {
+    /// Returns the store's transaction. If it is `None`, there is nothing to run, and the store's reply counts as an empty
+    /// array.
+    pub fn finish(self) -> (Option<Transaction>, PendingExec<S>) {
         if self.watches.is_empty() && self.commands.is_empty() {
             return (None, self.pending);
         }
@@ -163,7 +167,7 @@ impl<S> Plan<S> {
     }
 }
 
-impl<S> Default for Pending<S> {
+impl<S> Default for PendingExec<S> {
     fn default() -> Self {
         Self {
             parts: Vec::new(),
@@ -172,7 +176,7 @@ impl<S> Default for Pending<S> {
     }
 }
 
-impl<S> Pending<S> {
+impl<S> PendingExec<S> {
     /// Whether any command runs after the commit.
     pub fn has_deferred(&self) -> bool {
         let mut parts = self.parts.iter();
@@ -185,16 +189,17 @@ impl<S> Pending<S> {
         parts.any(|(_, part)| matches!(part, Part::Script(_)))
     }
 
-    /// Whether it has changed settings of the connection, which are undone unless it commits.
+    /// Whether the transaction has changed connection settings, which are undone unless it commits.
     pub fn changes_settings(&self) -> bool {
         self.undo.is_some()
     }
 
-    /// The outcome of each command in order, given the store's reply.
+    /// Returns the outcome of each command in order, given the store's reply.
     ///
     /// # Errors
-    /// The reply is no array, so nothing was committed: the client's settings are restored, and it is EXEC's reply.
-    pub fn conclude(
+    /// If `reply` is not an array, nothing was committed: restores the client's settings and returns `reply` as EXEC's
+    /// reply.
+    pub fn into_outcomes(
         self,
         reply: Reply,
         client: &mut Client,
@@ -212,8 +217,8 @@ impl<S> Pending<S> {
             let outcome = match part {
                 Part::Store => Outcome::Reply(replies.next().unwrap_or(NO_REPLY)),
                 Part::Script(script) => Outcome::Script(script, replies.next().unwrap_or(NO_REPLY)),
-                Part::Deferred(session, words) => Outcome::Deferred(session, words),
-                Part::Known(reply) => Outcome::Reply(reply),
+                Part::Deferred(session, args) => Outcome::Deferred(session, args),
+                Part::Replied(reply) => Outcome::Reply(reply),
             };
             (id, outcome)
         }))
@@ -221,16 +226,16 @@ impl<S> Pending<S> {
 }
 
 /// Whether a command reads or changes only the connection's database, consistency or tracking.
-fn is_about_settings(session: Session, words: &[Bytes]) -> bool {
+fn is_settings_command(session: Session, args: &[Bytes]) -> bool {
     let is_tracking = |name| matches!(name, "tracking" | "caching" | "trackinginfo" | "getredir");
     match session {
         Session::Select | Session::Consistency => true,
-        Session::Client => subcommand(words).is_ok_and(|row| is_tracking(row.name)),
+        Session::Client => subcommand(args).is_ok_and(|row| is_tracking(row.name)),
         _ => false,
     }
 }
 
-/// Whether a command has no effect, and does not depend on that of a deferred one.
+/// Whether a command has no side effects, and does not depend on the effects of a deferred command.
 fn is_independent(session: Session) -> bool {
     matches!(
         session,

@@ -1,7 +1,7 @@
 //! Transactions: WATCH, and the queue between MULTI and EXEC.
 //!
 //! EXEC passes through three types: an [`Exec`] holds the queue and the watches, a [`Plan`] builds the store's transaction, and a
-//! [`Pending`] turns the store's reply into the client's.
+//! [`PendingExec`] turns the store's reply into the client's.
 
 mod exec;
 
@@ -13,21 +13,22 @@ use trilith_redis::command::{
     Command, Flag, Parsed, Reply, Session, WatchResult, parse, subcommand,
 };
 
-use crate::access::Refusal;
+use crate::access::Rejection;
 use crate::clients::{DeclaresWrites, PauseClass, may_replicate};
 use crate::databases::swap_command;
 use crate::{Client, CommandId};
 
-pub use exec::{Exec, Outcome, Pending, Plan, Step};
+pub use exec::{Exec, Outcome, PendingExec, Plan, PlanAction};
 
-/// How much a transaction may hold: it becomes one record of the log.
+/// The size limit of a transaction, which becomes one log record.
 const MAX_QUEUED_BYTES: usize = 256 << 20;
-/// What a queued command takes in memory besides its words. Together they may take as much as the memory budget.
-const COMMAND_BYTES: u64 = 256;
-/// So many commands may be queued however small the budget is.
-const MIN_COMMANDS: u64 = 1 << 17;
+/// The memory overhead of a queued command. The total overhead is limited to the memory budget.
+const COMMAND_OVERHEAD_BYTES: u64 = 256;
+/// This many commands can be queued regardless of the memory budget.
+const MIN_COMMAND_LIMIT: u64 = 1 << 17;
 
-const BROKEN: Reply = Reply::error("EXECABORT Transaction discarded because of previous errors.");
+const EXEC_ABORTED: Reply =
+    Reply::error("EXECABORT Transaction discarded because of previous errors.");
 const TOO_MANY: Reply = Reply::error(
     "ERR transaction has too many commands for the memory budget; split it or raise maxmemory",
 );
@@ -39,8 +40,9 @@ const NO_LONGER_ALLOWED: Reply = Reply::error(
 );
 
 /// The reply to a command that cannot be part of a transaction.
-pub const NOT_WITHIN: Reply = Reply::error("ERR Command not allowed inside a transaction");
-/// Replaces a reply that the store failed to give.
+pub const NOT_ALLOWED_IN_MULTI: Reply =
+    Reply::error("ERR Command not allowed inside a transaction");
+/// The substitute for a reply that is missing from the store's result.
 pub const NO_REPLY: Reply = Reply::error("ERR internal error: no reply from the store");
 
 /// A client's watches, and its queue if it has sent MULTI.
@@ -52,29 +54,29 @@ pub(crate) struct Multi {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// The generation of the users at MULTI.
+    /// The generation of the user table at MULTI.
     generation: u64,
-    commands: Vec<(Option<CommandId>, Queued)>,
+    commands: Vec<(Option<CommandId>, QueuedCommand)>,
     bytes: usize,
     /// A command was rejected, so EXEC will fail.
     is_aborted: bool,
 }
 
 #[derive(Debug)]
-enum Queued {
+enum QueuedCommand {
     Store(Command),
     Session(Session, Vec<Bytes>),
-    /// The reply is already known.
-    Known(Reply),
+    /// The reply was determined before execution.
+    Reply(Reply),
 }
 
 /// The result of [`Client::enqueue`].
-pub enum Enqueued {
+pub enum EnqueueResult {
     /// The command was queued. Send this reply.
     Queued(Reply),
     /// The command was rejected, and EXEC will fail. Pass this reply to [`Client::reject`].
     Rejected(Reply),
-    /// The command is not queued, but answered now: EXEC, DISCARD and the like.
+    /// The command runs immediately instead of being queued, like EXEC and DISCARD.
     Immediate(Session),
 }
 
@@ -82,7 +84,7 @@ pub enum Enqueued {
 pub enum Action {
     /// Send this reply.
     Reply(Reply),
-    /// Finish the client's earlier commands, watch the [new](Client::unwatched) keys of this [`Command::Watch`], and
+    /// Finish the client's earlier commands, watch the [new](Client::unwatched_keys) keys of this [`Command::Watch`], and
     /// call [`Client::add_watches`].
     Watch(Command),
     /// Run the transaction.
@@ -105,29 +107,29 @@ impl Multi {
     pub(crate) fn has_writes(&self, declares_writes: DeclaresWrites<'_>) -> bool {
         let mut commands = self.queue.iter().flat_map(|queue| &queue.commands);
         commands.any(|(id, queued)| match queued {
-            Queued::Store(command) => {
+            QueuedCommand::Store(command) => {
                 command.is_write() || id.and_then(CommandId::spec).is_some_and(may_replicate)
             }
-            Queued::Session(_, words) => {
-                PauseClass::of(words, declares_writes) == Some(PauseClass::Write)
+            QueuedCommand::Session(_, args) => {
+                PauseClass::of(args, declares_writes) == Some(PauseClass::Write)
             }
-            Queued::Known(_) => false,
+            QueuedCommand::Reply(_) => false,
         })
     }
 }
 
 /// Whether a command exists and has the right arity. Other errors are reported by EXEC.
-fn is_known(words: &[Bytes]) -> bool {
-    let Some(spec) = words.first().and_then(|name| find(name)) else {
+fn is_known(args: &[Bytes]) -> bool {
+    let Some(spec) = args.first().and_then(|name| find(name)) else {
         return false;
     };
-    let is_whole = spec.subcommands().next().is_none() || subcommand(words).is_ok();
-    spec.accepts(words.len()) && is_whole
+    let is_subcommand_valid = spec.subcommands().next().is_none() || subcommand(args).is_ok();
+    spec.accepts(args.len()) && is_subcommand_valid
 }
 
 /// Whether a CLIENT command is REPLY OFF or REPLY SKIP.
-fn turns_replies_off(words: &[Bytes]) -> bool {
-    matches!(words, [_, name, mode] if name.eq_ignore_ascii_case(b"reply") && !mode.eq_ignore_ascii_case(b"on"))
+fn turns_replies_off(args: &[Bytes]) -> bool {
+    matches!(args, [_, name, mode] if name.eq_ignore_ascii_case(b"reply") && !mode.eq_ignore_ascii_case(b"on"))
 }
 
 impl Client {
@@ -145,8 +147,8 @@ impl Client {
         }
     }
 
-    /// Whether a queued command is one that a full server rejects.
-    pub fn has_queued_growth(&self) -> bool {
+    /// Whether any queued command has the `denyoom` flag, and so is rejected when the server is full.
+    pub fn has_queued_deny_oom(&self) -> bool {
         let queued = self.multi.queue.iter().flat_map(|queue| &queue.commands);
         queued
             .filter_map(|(id, _)| id.and_then(CommandId::spec))
@@ -158,8 +160,8 @@ impl Client {
         match (id.and_then(CommandId::spec), &reply) {
             (Some(spec), Reply::Error(text)) if spec.name == "exec" => {
                 self.multi = Multi::default();
-                let why = text.strip_prefix("ERR ").unwrap_or(text);
-                Reply::Error(format!("EXECABORT Transaction discarded because of: {why}").into())
+                let reason = text.strip_prefix("ERR ").unwrap_or(text);
+                Reply::Error(format!("EXECABORT Transaction discarded because of: {reason}").into())
             }
             _ => reply,
         }
@@ -170,15 +172,15 @@ impl Client {
     pub fn enqueue(
         &mut self,
         id: Option<CommandId>,
-        words: &mut [Bytes],
+        args: &mut [Bytes],
         memory_bytes: u64,
         redirect: impl FnOnce(&Command) -> Option<Reply>,
-    ) -> Enqueued {
-        let bytes: usize = words.iter().map(Bytes::len).sum();
-        let queued = match parse(words) {
+    ) -> EnqueueResult {
+        let bytes: usize = args.iter().map(Bytes::len).sum();
+        let queued = match parse(args) {
             Ok(Parsed::Store(command)) => match redirect(&command) {
                 Some(reply) => Err(reply),
-                None => Ok(Queued::Store(command)),
+                None => Ok(QueuedCommand::Store(command)),
             },
             Ok(Parsed::Session(session)) => match session {
                 Session::Discard
@@ -186,24 +188,26 @@ impl Client {
                 | Session::Multi
                 | Session::Quit
                 | Session::Reset
-                | Session::Watch => return Enqueued::Immediate(session),
-                Session::SwapDb if let Some(command) = swap_command(words, self.mode) => {
-                    Ok(Queued::Store(command))
+                | Session::Watch => return EnqueueResult::Immediate(session),
+                Session::SwapDb if let Some(command) = swap_command(args, self.mode) => {
+                    Ok(QueuedCommand::Store(command))
                 }
-                Session::Compact | Session::Save | Session::Shutdown => Err(NOT_WITHIN),
-                // It would leave a hole in EXEC's reply.
-                Session::Client if turns_replies_off(words) => Ok(Queued::Known(NOT_WITHIN)),
+                Session::Compact | Session::Save | Session::Shutdown => Err(NOT_ALLOWED_IN_MULTI),
+                // EXEC's reply would lack an element.
+                Session::Client if turns_replies_off(args) => {
+                    Ok(QueuedCommand::Reply(NOT_ALLOWED_IN_MULTI))
+                }
                 session => {
-                    let words = words.iter_mut().map(std::mem::take);
-                    Ok(Queued::Session(session, words.collect()))
+                    let args = args.iter_mut().map(std::mem::take);
+                    Ok(QueuedCommand::Session(session, args.collect()))
                 }
             },
-            Err(reply) if reply.is_error() && !is_known(words) => Err(reply),
-            Err(reply) => Ok(Queued::Known(reply)),
+            Err(reply) if reply.is_error() && !is_known(args) => Err(reply),
+            Err(reply) => Ok(QueuedCommand::Reply(reply)),
         };
         let queue = self.multi.queue.get_or_insert_default();
         queue.bytes += bytes;
-        let max_commands = (memory_bytes / COMMAND_BYTES).max(MIN_COMMANDS);
+        let max_commands = (memory_bytes / COMMAND_OVERHEAD_BYTES).max(MIN_COMMAND_LIMIT);
         let error = match queued {
             Ok(_) if queue.bytes > MAX_QUEUED_BYTES => TOO_LARGE,
             Ok(_) if queue.commands.len() as u64 >= max_commands => TOO_MANY,
@@ -211,20 +215,20 @@ impl Client {
                 if !queue.is_aborted {
                     queue.commands.push((id, queued));
                 }
-                return Enqueued::Queued(Reply::Simple("QUEUED".into()));
+                return EnqueueResult::Queued(Reply::Simple("QUEUED".into()));
             }
             Err(error) => error,
         };
         self.abort_multi();
-        Enqueued::Rejected(error)
+        EnqueueResult::Rejected(error)
     }
 
     /// Handles MULTI, EXEC, DISCARD, WATCH and UNWATCH.
-    pub fn transact(&mut self, session: Session, words: &mut [Bytes]) -> Action {
+    pub fn transact(&mut self, session: Session, args: &mut [Bytes]) -> Action {
         Action::Reply(match (session, self.is_in_multi()) {
             (Session::Exec, true) => return self.exec(),
             (Session::Watch, false) => {
-                let keys = words[1..].iter_mut().map(std::mem::take);
+                let keys = args[1..].iter_mut().map(std::mem::take);
                 return Action::Watch(Command::Watch(keys.collect()));
             }
             (Session::Multi, false) => {
@@ -249,12 +253,12 @@ impl Client {
         })
     }
 
-    /// Those keys of `command` that are not watched yet.
-    pub fn unwatched(&self, command: &Command) -> Vec<Bytes> {
+    /// Returns the keys of `command` that are not watched yet.
+    pub fn unwatched_keys(&self, command: &Command) -> Vec<Bytes> {
         let watched = self.multi.watches.iter().flat_map(|watch| &watch.keys);
-        let here = watched.filter(|watched| watched.database == self.database());
-        let mut known: BTreeSet<&Bytes> = here.map(|watched| &watched.key).collect();
-        let new = command.keys().filter(|&key| known.insert(key));
+        let in_database = watched.filter(|watched| watched.database == self.database());
+        let mut seen: BTreeSet<&Bytes> = in_database.map(|watched| &watched.key).collect();
+        let new = command.keys().filter(|&key| seen.insert(key));
         new.cloned().collect()
     }
 
@@ -264,7 +268,8 @@ impl Client {
         added.err().unwrap_or(Reply::OK)
     }
 
-    /// Whether it watches keys. A stale read would then go unnoticed by EXEC, so the host makes its reads strong.
+    /// Whether the client watches keys. EXEC would not detect a stale read, so the host then uses strongly consistent
+    /// reads.
     #[inline]
     pub fn has_watches(&self) -> bool {
         !self.multi.watches.is_empty()
@@ -274,12 +279,12 @@ impl Client {
         let mut queue = self.multi.queue.take().unwrap_or_default();
         let watches = std::mem::take(&mut self.multi.watches);
         if queue.is_aborted {
-            return Action::Reply(BROKEN);
+            return Action::Reply(EXEC_ABORTED);
         }
         if queue.generation != self.identity.generation() {
             for (id, queued) in &mut queue.commands {
                 if let Some(denial) = self.recheck(*id, queued) {
-                    *queued = Queued::Known(denial);
+                    *queued = QueuedCommand::Reply(denial);
                 }
             }
         }
@@ -287,16 +292,18 @@ impl Client {
         Action::Exec(Exec { watches, queue })
     }
 
-    /// The reply to a queued command that the user may no longer run.
-    fn recheck(&self, id: Option<CommandId>, queued: &Queued) -> Option<Reply> {
-        // The words may be those of an equivalent command, so the permission is that of `id`.
+    /// Rechecks permissions, and returns the error reply if the user may no longer run a queued command.
+    fn recheck(&self, id: Option<CommandId>, queued: &QueuedCommand) -> Option<Reply> {
+        // The arguments may belong to an equivalent command, so check the permission for `id`.
         let (access, spec) = (&self.hub.access, id?.spec()?);
-        let refusal = match queued {
-            Queued::Store(command) => access.deny(&self.identity, spec, &command.to_args()),
-            Queued::Session(_, words) => access.deny(&self.identity, spec, words),
-            Queued::Known(_) => None,
+        let rejection = match queued {
+            QueuedCommand::Store(command) => {
+                access.check_permissions(&self.identity, spec, &command.to_args())
+            }
+            QueuedCommand::Session(_, args) => access.check_permissions(&self.identity, spec, args),
+            QueuedCommand::Reply(_) => None,
         };
-        let Refusal::Denied { reason, object, .. } = refusal? else {
+        let Rejection::Denied { reason, object, .. } = rejection? else {
             return None;
         };
         self.hub.log_denial(

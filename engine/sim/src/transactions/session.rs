@@ -16,17 +16,19 @@ use crate::wire::Node;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{Command, Parsed, Reply, Session, parse};
-use trilith_session::access::{Users, UsersStatus, rules_of_default};
+use trilith_session::access::{Users, UsersStatus, default_user_rules};
 use trilith_session::clients::Origin;
-use trilith_session::pubsub::{Events, KeyEvents};
-use trilith_session::transaction::{Action, Enqueued, Exec, NO_REPLY, Outcome, Pending, Step};
-use trilith_session::{Answer, Client, CommandId, Host, Hub, Settings};
+use trilith_session::pubsub::{EventClasses, KeyEvents};
+use trilith_session::transaction::{
+    Action, EnqueueResult, Exec, NO_REPLY, Outcome, PendingExec, PlanAction,
+};
+use trilith_session::{Client, CommandId, Host, HostAction, Hub, Settings};
 use trilith_store::random::Random;
 
 const SETTINGS: Settings = Settings {
     max_push_bytes: 1 << 20,
     max_acl_log_len: 16,
-    keyspace_events: Events::NONE,
+    keyspace_events: EventClasses::NONE,
 };
 const UNSUPPORTED: Reply = Reply::error("ERR the simulator does not support this command");
 
@@ -56,7 +58,7 @@ impl Host for VirtualHost {
 pub(super) fn attach(node: &Node, now_us: Arc<AtomicU64>, random: Random) -> Arc<Hub> {
     let random = Mutex::new(random);
     let host = Box::new(VirtualHost { now_us, random });
-    let hub = Hub::new(host, rules_of_default(b""), SETTINGS);
+    let hub = Hub::new(host, default_user_rules(b""), SETTINGS);
     hub.set_users(UsersStatus::Current, 0, Users::new());
     // Only keyspace notifications depend on who leads, and they are off.
     let (_, notifier) = KeyEvents::new(&hub, node.mode(), |_| false);
@@ -68,7 +70,7 @@ pub(super) fn attach(node: &Node, now_us: Arc<AtomicU64>, random: Random) -> Arc
 enum Slot {
     Known(Reply),
     Store,
-    Transaction(Pending<()>),
+    Transaction(PendingExec<()>),
 }
 
 /// The server's side of a connection.
@@ -114,9 +116,9 @@ impl Connection {
         let id = find(&words[0]).map(|spec| CommandId::new(spec, words));
         if self.client.is_in_multi() {
             return match self.client.enqueue(id, words, 0, |_| None) {
-                Enqueued::Queued(reply) => Slot::Known(reply),
-                Enqueued::Rejected(reply) => Slot::Known(self.client.reject(id, reply)),
-                Enqueued::Immediate(session) => self.answer(session, words).await,
+                EnqueueResult::Queued(reply) => Slot::Known(reply),
+                EnqueueResult::Rejected(reply) => Slot::Known(self.client.reject(id, reply)),
+                EnqueueResult::Immediate(session) => self.answer(session, words).await,
             };
         }
         let command = match parse(words) {
@@ -137,7 +139,7 @@ impl Connection {
     }
 
     async fn answer(&mut self, session: Session, words: &mut [Bytes]) -> Slot {
-        let Answer::Transaction = self.client.answer(session, words) else {
+        let HostAction::Transaction = self.client.handle(session, words) else {
             return Slot::Known(UNSUPPORTED);
         };
         match self.client.transact(session, words) {
@@ -150,7 +152,7 @@ impl Connection {
     async fn watch(&mut self, command: Command) -> Reply {
         // The client's earlier writes must not count as changes.
         self.finish_batch().await;
-        let keys = self.client.unwatched(&command);
+        let keys = self.client.unwatched_keys(&command);
         let watches = self.node.watch_keys(self.client.database(), keys).await;
         self.has_watched = true;
         self.client.add_watches(watches)
@@ -158,14 +160,14 @@ impl Connection {
 
     fn exec(&mut self, exec: Exec) -> Slot {
         let mut plan = exec.plan();
-        while let Some(step) = plan.step(&self.client) {
+        while let Some(step) = plan.next_action(&self.client) {
             match step {
-                Step::Script(words) => match self.script(&words) {
+                PlanAction::Script(words) => match self.script(&words) {
                     Ok(command) => plan.add_script(command, ()),
                     Err(reply) => plan.add_reply(reply),
                 },
-                Step::Answer(..) => plan.add_reply(UNSUPPORTED),
-                Step::Stage(..) => {}
+                PlanAction::RunNow(..) => plan.add_reply(UNSUPPORTED),
+                PlanAction::Stage(..) => {}
             }
         }
         let (Some(transaction), pending) = plan.finish() else {
@@ -194,12 +196,12 @@ impl Connection {
         }
     }
 
-    fn conclude(&mut self, pending: Pending<()>, reply: Reply) -> Reply {
+    fn conclude(&mut self, pending: PendingExec<()>, reply: Reply) -> Reply {
         let reply_of = |(_, outcome)| match outcome {
             Outcome::Reply(reply) | Outcome::Script((), reply) => reply,
             Outcome::Deferred(..) => UNSUPPORTED,
         };
-        match pending.conclude(reply, &mut self.client) {
+        match pending.into_outcomes(reply, &mut self.client) {
             Ok(outcomes) => Reply::Array(outcomes.map(reply_of).collect()),
             Err(reply) => reply,
         }

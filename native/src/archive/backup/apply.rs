@@ -232,8 +232,8 @@ impl Importer {
     fn goes_on_as(&self, user: &User) -> bool {
         let shown = self.password.as_deref();
         let is_shown =
-            shown.is_some_and(|shown| user.is_shown_by(&PasswordDigest::of(shown.as_bytes())));
-        user.is_on && user.may_do_everything() && (user.needs_no_password || is_shown)
+            shown.is_some_and(|shown| user.accepts_login(&PasswordDigest::of(shown.as_bytes())));
+        user.is_enabled && user.is_unrestricted() && (user.needs_no_password || is_shown)
     }
 }
 
@@ -246,20 +246,20 @@ fn fate(
     importer: &Importer,
     replaces: bool,
 ) -> Fate {
-    let Ok(user) = User::read(name, rules) else {
+    let Ok(user) = User::parse(name, rules) else {
         return Fate::Left(format!("Skipped user {name}: its ACL rules are invalid."));
     };
     let default = there
         .get(DEFAULT)
-        .and_then(|rules| User::read(DEFAULT, rules).ok());
-    let is_open = default.is_none_or(|user| user.is_on && user.needs_no_password);
+        .and_then(|rules| User::parse(DEFAULT, rules).ok());
+    let is_open = default.is_none_or(|user| user.is_enabled && user.needs_no_password);
     let is_founded = name == DEFAULT && is_open;
     if there.contains_key(name) && !replaces && !is_founded {
         return Fate::Left(format!(
             "Skipped user {name}: it already exists; use --users yes to replace it."
         ));
     }
-    if user.is_on && user.needs_no_password && !is_open {
+    if user.is_enabled && user.needs_no_password && !is_open {
         return Fate::Left(format!(
             "Skipped user {name}: it has no password, but this cluster requires one. Its rules in the backup: {}",
             without_passwords(rules)

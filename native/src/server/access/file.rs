@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 
 use trilith::sorted::{SortedMap, sort_cold};
-use trilith_session::access::{DEFAULT, User, is_invisible};
+use trilith_session::access::{DEFAULT_USER, User, is_invisible};
 
 use crate::files::durable::rename_durably;
 use crate::server::config_file::{Text, with_known_line_ends};
@@ -39,11 +39,11 @@ pub fn parse(text: &str) -> Result<SortedMap<String, String>, (usize, String)> {
         }
     }
     // The real default user would be left without a password.
-    match miscased.filter(|_| !users.contains_key(DEFAULT)) {
+    match miscased.filter(|_| !users.contains_key(DEFAULT_USER)) {
         Some(line) => Err((
             line,
             format!(
-                "user names are case-sensitive and not quoted: write '{DEFAULT}', or add a line for that user"
+                "user names are case-sensitive and not quoted: write '{DEFAULT_USER}', or add a line for that user"
             ),
         )),
         None => Ok(users),
@@ -60,14 +60,14 @@ fn resembles_default(name: &str) -> bool {
         sort_cold(&mut letters, Ord::cmp);
         letters
     };
-    letters(name) == letters(DEFAULT)
+    letters(name) == letters(DEFAULT_USER)
 }
 
 fn parse_line(line: &str) -> Result<User, String> {
     let (keyword, rest) = first_word(line);
     let (name, rules) = first_word(rest);
     let user = match keyword.eq_ignore_ascii_case("user") && !name.is_empty() {
-        true => User::read(name, rules).map_err(|mistake| mistake.to_string()),
+        true => User::parse(name, rules).map_err(|mistake| mistake.to_string()),
         false => Err("a line must begin with 'user' and a name".to_owned()),
     };
     // An invisible character joins two words, so that a rule is lost in the name, password or pattern before it. In
@@ -93,8 +93,8 @@ pub fn write(path: &Path, users: &SortedMap<String, String>) -> std::io::Result<
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let new = path.with_extension("new");
     let mut file = crate::sys::create_private(&new)?;
-    let ordered = users.iter().filter(|(name, _)| *name != DEFAULT);
-    for (name, rules) in users.get_key_value(DEFAULT).into_iter().chain(ordered) {
+    let ordered = users.iter().filter(|(name, _)| *name != DEFAULT_USER);
+    for (name, rules) in users.get_key_value(DEFAULT_USER).into_iter().chain(ordered) {
         writeln!(file, "user {name} {rules}")?;
     }
     file.sync_all()?;
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_saved_pattern_may_contain_a_no_break_space() {
-        let rules = User::read("app", "on ~a\u{a0}b +get").unwrap().describe();
+        let rules = User::parse("app", "on ~a\u{a0}b +get").unwrap().describe();
         assert_eq!(parse(&format!("user app {rules}")).unwrap()["app"], rules);
     }
 }

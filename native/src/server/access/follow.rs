@@ -31,7 +31,7 @@ const OFFER_EVERY: Duration = Duration::from_secs(1);
 
 /// Ready once the users are known, or if that takes long: clients that come then are told to wait.
 pub async fn await_users(shared: &Shared) {
-    let _in_time = tokio::time::timeout(HEAR_WITHIN * 2, shared.hub.access.known()).await;
+    let _in_time = tokio::time::timeout(HEAR_WITHIN * 2, shared.hub.access.wait_loaded()).await;
 }
 
 /// See the module. For ever; also proposes the users that the node was started with.
@@ -47,7 +47,7 @@ pub async fn follow(member: Member, shared: Arc<Shared>, startup: StartupUsers) 
             if !is_reset {
                 offer(member, &startup).await;
             }
-            shared.hub.access.set_startup(None);
+            shared.hub.access.set_initial_users(None);
         });
         // Before any client is let in by a password that the node's own replaces.
         let offered = tokio::time::timeout(HEAR_WITHIN, &mut offering).await;
@@ -63,7 +63,7 @@ pub async fn follow(member: Member, shared: Arc<Shared>, startup: StartupUsers) 
         loop {
             let newest = member.view().map.as_ref().map(|map| map.version);
             if newest != version {
-                take_users(member, &shared, UsersStatus::Remembered);
+                take_users(member, &shared, UsersStatus::Cached);
                 version = newest;
             }
             tokio::time::sleep(LOOK_EVERY).await;
@@ -74,7 +74,7 @@ pub async fn follow(member: Member, shared: Arc<Shared>, startup: StartupUsers) 
 
 /// Ready once the users are known: by what this node remembers, if no other node tells in time.
 async fn remember(member: &Member, shared: &Shared) {
-    let heard = tokio::time::timeout(HEAR_WITHIN, shared.hub.access.known()).await;
+    let heard = tokio::time::timeout(HEAR_WITHIN, shared.hub.access.wait_loaded()).await;
     if heard.is_ok() {
         return;
     }
@@ -83,9 +83,9 @@ async fn remember(member: &Member, shared: &Shared) {
             "not serving clients yet: cannot load ACL users because cluster.json is missing or corrupt and no other \
              node has replied; start the other nodes or, if they are lost, see trilith cluster password --help"
         );
-        return shared.hub.access.known().await;
+        return shared.hub.access.wait_loaded().await;
     }
-    while member.view().map.is_none() && !shared.hub.access.are_known() {
+    while member.view().map.is_none() && !shared.hub.access.is_loaded() {
         tokio::time::sleep(LOOK_EVERY).await;
     }
     tracing::info!("using locally stored ACL users until other nodes reply");

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use trilith::ring::meta::{Proposal, UserChange};
 use trilith_frontend::access::take_users;
-use trilith_session::access::{DEFAULT, UsersStatus, random_password, rules_of_default};
+use trilith_session::access::{DEFAULT_USER, UsersStatus, default_user_rules, random_password};
 
 use super::file;
 #[cfg(feature = "operate")]
@@ -68,8 +68,8 @@ pub(crate) fn request_password(data: &Path, password: Option<String>) -> io::Res
     let mut file = sys::create_private(&new)?;
     writeln!(
         file,
-        "user {DEFAULT} {}",
-        rules_of_default(password.as_bytes())
+        "user {DEFAULT_USER} {}",
+        default_user_rules(password.as_bytes())
     )?;
     // The node has to read it, whichever user runs this.
     sys::give_to_owner_of(data, &file)?;
@@ -90,8 +90,8 @@ fn read(path: &Path) -> Option<Result<String, String>> {
     }
     let users = file::read(path);
     Some(users.and_then(|users| {
-        let rules = users.get(DEFAULT).cloned();
-        rules.ok_or_else(|| format!("{} does not define user '{DEFAULT}'", path.display()))
+        let rules = users.get(DEFAULT_USER).cloned();
+        rules.ok_or_else(|| format!("{} does not define user '{DEFAULT_USER}'", path.display()))
     }))
 }
 
@@ -131,19 +131,22 @@ async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -
         "resetting the default user's password: effective on this node now, and on the others once the cluster \
          accepts the change"
     );
-    shared.hub.access.set_reset(Some(rules.to_owned()));
-    match shared.hub.access.are_known() {
-        true => take_users(member, shared, UsersStatus::Remembered),
+    shared
+        .hub
+        .access
+        .set_default_override(Some(rules.to_owned()));
+    match shared.hub.access.is_loaded() {
+        true => take_users(member, shared, UsersStatus::Cached),
         // Of the others nothing is known yet.
         false => shared
             .hub
-            .set_users(UsersStatus::Remembered, 0, Default::default()),
+            .set_users(UsersStatus::Cached, 0, Default::default()),
     }
     while !is_taken(member, rules).await {
         tokio::time::sleep(EVERY).await;
     }
-    shared.hub.access.set_reset(None);
-    take_users(member, shared, UsersStatus::Remembered);
+    shared.hub.access.set_default_override(None);
+    take_users(member, shared, UsersStatus::Cached);
     tracing::warn!("the default user's password was reset on all nodes");
     match member.dir.run(|dir| dir.remove_file(NAME.as_ref())) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -157,8 +160,8 @@ async fn is_taken(member: &Member, rules: &str) -> bool {
         return false;
     };
     let change = UserChange {
-        name: DEFAULT.to_owned(),
-        before: map.users.get(DEFAULT).cloned(),
+        name: DEFAULT_USER.to_owned(),
+        before: map.users.get(DEFAULT_USER).cloned(),
         after: Some(rules.to_owned()),
     };
     let proposed = member.propose(Proposal::Users(vec![change])).await;

@@ -6,7 +6,9 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use trilith_session::access::{DEFAULT, InitialUsers, RULES_BYTES_MAX, User, Users, rules_bytes};
+use trilith_session::access::{
+    DEFAULT_USER, InitialUsers, MAX_RULES_BYTES, User, Users, rules_bytes,
+};
 
 use super::file;
 use crate::failure::Failure;
@@ -65,7 +67,7 @@ impl StartupUsers {
             && (stored.is_empty() || (is_open && !self::is_open(file)))
         {
             changes = file.clone();
-            changes.retain(|name, _| name == DEFAULT || !stored.contains_key(name));
+            changes.retain(|name, _| name == DEFAULT_USER || !stored.contains_key(name));
         }
         if let Some(password) = self.settings.password().filter(|_| is_open || is_alone) {
             // Only the password: what the user may do stays restricted.
@@ -76,7 +78,7 @@ impl StartupUsers {
                 }
                 None => self.settings.of_default(),
             };
-            changes.insert(DEFAULT.to_owned(), rules);
+            changes.insert(DEFAULT_USER.to_owned(), rules);
         }
         changes.retain(|name, rules| stored.get(name) != Some(rules));
         changes
@@ -84,7 +86,7 @@ impl StartupUsers {
 
     /// Logs which settings are not in effect, given the users that are.
     pub(super) fn warn(&self, users: &Users) {
-        if self.changes(users, true).contains_key(DEFAULT) {
+        if self.changes(users, true).contains_key(DEFAULT_USER) {
             tracing::warn!(
                 "ignoring --requirepass: the cluster already has a different password; use CONFIG SET requirepass \
                  to change it on all nodes"
@@ -94,13 +96,13 @@ impl StartupUsers {
             return;
         };
         let differs = |(name, rules): (&String, &String)| {
-            let is_overridden = name == DEFAULT && self.settings.password().is_some();
+            let is_overridden = name == DEFAULT_USER && self.settings.password().is_some();
             !is_overridden && users.get(name) != Some(rules)
         };
         let lacks_one = |file: &Users| {
             users
                 .keys()
-                .any(|name| name != DEFAULT && !file.contains_key(name))
+                .any(|name| name != DEFAULT_USER && !file.contains_key(name))
         };
         match &self.file {
             None => tracing::warn!(%path, "ACL file does not exist; run ACL SAVE to create it"),
@@ -130,9 +132,9 @@ fn read_file(path: &Path) -> Result<Users, Failure> {
             advice_if_unreadable(path).unwrap_or_else(|| remedy.to_owned()),
         )
     })?;
-    if rules_bytes(&users) > RULES_BYTES_MAX {
+    if rules_bytes(&users) > MAX_RULES_BYTES {
         let path = path.display();
-        let what = format!("{path}: ACL rules exceed the limit of {RULES_BYTES_MAX} bytes");
+        let what = format!("{path}: ACL rules exceed the limit of {MAX_RULES_BYTES} bytes");
         return Err(Failure::new(what, remedy));
     }
     Ok(users)
@@ -140,8 +142,8 @@ fn read_file(path: &Path) -> Result<Users, Failure> {
 
 /// Rules that cannot be read disable the user.
 fn default_user(users: &Users) -> Option<User> {
-    let user = User::read(DEFAULT, users.get(DEFAULT)?);
-    Some(user.unwrap_or_else(|_| User::new(DEFAULT)))
+    let user = User::parse(DEFAULT_USER, users.get(DEFAULT_USER)?);
+    Some(user.unwrap_or_else(|_| User::new(DEFAULT_USER)))
 }
 
 /// Whether these users admit clients that have no password.
@@ -162,7 +164,10 @@ mod tests {
     fn users(lines: &[&str]) -> Users {
         let user = |line: &&str| {
             let (name, rules) = line.split_once(' ').unwrap();
-            (name.to_owned(), User::read(name, rules).unwrap().describe())
+            (
+                name.to_owned(),
+                User::parse(name, rules).unwrap().describe(),
+            )
         };
         lines.iter().map(user).collect()
     }
@@ -221,10 +226,8 @@ mod tests {
         shared
             .hub
             .access
-            .set_startup(Some(Box::new(startup(&[], &[CLOSED]))));
-        shared
-            .hub
-            .set_users(UsersStatus::Remembered, 1, Users::new());
+            .set_initial_users(Some(Box::new(startup(&[], &[CLOSED]))));
+        shared.hub.set_users(UsersStatus::Cached, 1, Users::new());
         assert!(!shared.hub.access.is_open());
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
-use trilith_session::access::rules_of_default;
+use trilith_session::access::default_user_rules;
 use zeroize::Zeroizing;
 
 use super::archive::Switch;
@@ -82,6 +82,6 @@ impl AccessSettings {
 
     /// The rules of the user `default` as long as no command has changed them.
     pub(in crate::server) fn of_default(&self) -> String {
-        rules_of_default(self.password().unwrap_or_default())
+        default_user_rules(self.password().unwrap_or_default())
     }
 }

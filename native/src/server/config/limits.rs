@@ -9,7 +9,7 @@ use trilith_frontend::units::{
     parse_microseconds, parse_milliseconds, parse_seconds, parse_size, parse_size_or_share,
     parse_some_size,
 };
-use trilith_session::pubsub::Events;
+use trilith_session::pubsub::EventClasses;
 
 use super::archive::Switch;
 
@@ -150,7 +150,7 @@ pub struct WatchSettings {
         default_value = "",
         env = "TRILITH_NOTIFY_KEYSPACE_EVENTS"
     )]
-    pub notify_keyspace_events: Events,
+    pub notify_keyspace_events: EventClasses,
 }
 
 impl LimitSettings {

@@ -2,7 +2,7 @@
 
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live::{IGNORED, IgnoredSetting, OutputLimits, PERCENTILES, canonical};
-use trilith_session::access::rules_of_default;
+use trilith_session::access::default_user_rules;
 
 use super::redis_form::Directive;
 use super::{Entry, Wrong, security};
@@ -78,7 +78,7 @@ fn is_tls_off(all: &[Directive]) -> bool {
 fn user(directive: &Directive, all: &[Directive]) -> Result<(), String> {
     let password = all.iter().rfind(|one| one.name == "requirepass");
     let password = password.and_then(|password| password.words.first());
-    let known = rules_of_default(password.map_or(b"", |password| password.as_bytes()));
+    let known = default_user_rules(password.map_or(b"", |password| password.as_bytes()));
     let rules = directive.words.iter().map(String::as_str);
     let rules: Vec<_> = rules
         .filter(|rule| !matches!(*rule, "sanitize-payload" | "alldbs"))

@@ -26,7 +26,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use trilith::ring::NodeId;
 use trilith_frontend::Connection;
-use trilith_session::clients::{Entry, Origin};
+use trilith_session::clients::{ClientEntry, Origin};
 
 use super::text;
 use crate::server::Member;
@@ -71,7 +71,7 @@ pub fn open(
     };
     let arrival = Arrival::Page(hyper::upgrade::on(request));
     let (member, for_client) = (member.clone(), Arc::clone(shared));
-    let serve = |stream, entry: Arc<Entry>| async move {
+    let serve = |stream, entry: Arc<ClientEntry>| async move {
         match other {
             Some(address) => pass_on(stream, &entry, &address, &for_client).await,
             None => {
@@ -105,7 +105,7 @@ fn admit(
              `redis-cli --tls`",
         ));
     }
-    if !shared.hub.access.are_known() {
+    if !shared.hub.access.is_loaded() {
         return Err((
             StatusCode::SERVICE_UNAVAILABLE,
             "this node is starting and has not loaded the ACL users yet; try again shortly",
@@ -139,7 +139,7 @@ fn address_of(id: &str, member: &Member) -> Option<String> {
 /// Lets a page speak to another node, until one of the three ends it.
 async fn pass_on(
     mut page: Stream,
-    entry: &Entry,
+    entry: &ClientEntry,
     address: &str,
     shared: &Shared,
 ) -> io::Result<()> {
@@ -152,7 +152,7 @@ async fn pass_on(
     node.set_nodelay(true)?;
     tokio::select! {
         passed = copy_bidirectional(&mut page, &mut node) => passed.map(drop),
-        () = entry.outbox.ended() => Ok(()),
+        () = entry.outbox.closed() => Ok(()),
         () = shared.stopped() => Ok(()),
     }
 }

@@ -1,12 +1,12 @@
-//! JSON to Lua values.
+//! Decodes JSON into Lua values.
 
-use super::tokens::{Token, Tokens, unescape};
-use super::{ARRAY_MARK, DEPTH_MAX, ON, Settings};
-use crate::convert::wrap;
-use crate::libs::{SLOTS, VALUE_WORK};
+use super::tokens::{Lexer, Token, unescape};
+use super::{ARRAY_MARKER, MAX_DEPTH, ON, Settings};
+use crate::convert::wrap_in_table;
+use crate::libs::{SLOTS_PER_LEVEL, VALUE_WORK};
 use crate::stack::{Exit, Stack};
 
-/// Pushes the value of the first argument.
+/// Parses the first argument as JSON and pushes the result.
 pub(super) fn decode(stack: &Stack<'_>, settings: Settings) -> Result<(), Exit> {
     let text = stack.string_argument(1)?;
     if let [0, _, ..] | [_, 0, ..] = text {
@@ -14,91 +14,94 @@ pub(super) fn decode(stack: &Stack<'_>, settings: Settings) -> Result<(), Exit> 
     }
     let mut decoder = Decoder {
         stack,
-        tokens: Tokens::new(text, settings.decodes_invalid_numbers == ON),
-        depth_max: settings.decode_depth_max.min(DEPTH_MAX),
+        tokens: Lexer::new(text, settings.decodes_invalid_numbers == ON),
+        max_depth: settings.decode_max_depth.min(MAX_DEPTH),
         marks_arrays: settings.marks_arrays == ON,
     };
     let first = decoder.tokens.read();
-    decoder.value(&first, 1)?;
+    decoder.decode_value(&first, 1)?;
     match decoder.tokens.read() {
         Token::End => Ok(()),
-        other => Err(decoder.unexpected("the end", &other)),
+        other => Err(decoder.unexpected_token("the end", &other)),
     }
 }
 
 struct Decoder<'a> {
     stack: &'a Stack<'a>,
-    tokens: Tokens<'a>,
-    depth_max: u32,
+    tokens: Lexer<'a>,
+    max_depth: u32,
     marks_arrays: bool,
 }
 
 impl<'a> Decoder<'a> {
-    /// Pushes the value that begins with the token that was read last.
-    fn value(&mut self, token: &Token<'_>, depth: u32) -> Result<(), Exit> {
+    /// Decodes and pushes the value that starts with `token`, the token just read.
+    fn decode_value(&mut self, token: &Token<'_>, depth: u32) -> Result<(), Exit> {
         let stack = self.stack;
-        stack.shared.work(VALUE_WORK)?;
+        stack.shared.charge_work(VALUE_WORK)?;
         match *token {
             Token::String(bytes) => stack.push_string(bytes)?,
             Token::Escaped(quoted) => {
-                // The string exists twice for a moment.
-                stack.shared.budget.afford(quoted.len().saturating_mul(2))?;
+                // The string is briefly in memory twice.
+                stack
+                    .shared
+                    .budget
+                    .check_memory(quoted.len().saturating_mul(2))?;
                 stack.push_string(&unescape(quoted))?;
             }
             Token::Number(number) => stack.push_number(number),
-            Token::Boolean(is) => stack.push_bool(is),
+            Token::Boolean(value) => stack.push_bool(value),
             Token::Null => stack.push_null(),
-            Token::Mark(b'{' | b'[') if depth > self.depth_max => {
+            Token::Punctuation(b'{' | b'[') if depth > self.max_depth => {
                 return Err(Exit::Message(format!(
                     "Found too many nested data structures ({depth}) at character {}",
                     self.tokens.position()
                 )));
             }
-            Token::Mark(b'{') => self.object(depth)?,
-            Token::Mark(b'[') => self.array(depth)?,
-            _ => return Err(self.unexpected("value", token)),
+            Token::Punctuation(b'{') => self.decode_object(depth)?,
+            Token::Punctuation(b'[') => self.decode_array(depth)?,
+            _ => return Err(self.unexpected_token("value", token)),
         }
         Ok(())
     }
 
-    fn array(&mut self, depth: u32) -> Result<(), Exit> {
-        self.stack.reserve(SLOTS)?;
+    fn decode_array(&mut self, depth: u32) -> Result<(), Exit> {
+        self.stack.reserve(SLOTS_PER_LEVEL)?;
         self.stack.push_table(0, 0);
         if self.marks_arrays {
             self.stack.push_bool(true);
-            wrap(self.stack, ARRAY_MARK);
+            wrap_in_table(self.stack, ARRAY_MARKER);
             self.stack.set_metatable();
         }
         let mut len = 0;
         while let Some(token) = self.next_element(len == 0, b']', "comma or array end")? {
             len += 1;
-            self.value(&token, depth + 1)?;
+            self.decode_value(&token, depth + 1)?;
             self.stack.set_element(-2, len);
         }
         Ok(())
     }
 
-    fn object(&mut self, depth: u32) -> Result<(), Exit> {
-        self.stack.reserve(SLOTS)?;
+    fn decode_object(&mut self, depth: u32) -> Result<(), Exit> {
+        self.stack.reserve(SLOTS_PER_LEVEL)?;
         self.stack.push_table(0, 0);
         let mut is_first = true;
         while let Some(key) = self.next_element(is_first, b'}', "comma or object end")? {
             if !matches!(key, Token::String(_) | Token::Escaped(_)) {
-                return Err(self.unexpected("object key string", &key));
+                return Err(self.unexpected_token("object key string", &key));
             }
-            self.value(&key, depth)?;
+            self.decode_value(&key, depth)?;
             let token = match self.tokens.read() {
-                Token::Mark(b':') => self.tokens.read(),
-                other => return Err(self.unexpected("colon", &other)),
+                Token::Punctuation(b':') => self.tokens.read(),
+                other => return Err(self.unexpected_token("colon", &other)),
             };
-            self.value(&token, depth + 1)?;
+            self.decode_value(&token, depth + 1)?;
             self.stack.set(-3);
             is_first = false;
         }
         Ok(())
     }
 
-    /// The first token of the next element; `None` at the closing mark.
+    /// Returns the first token of the next element, or `None` at the closing bracket or brace.
     fn next_element(
         &mut self,
         is_first: bool,
@@ -106,15 +109,15 @@ impl<'a> Decoder<'a> {
         expected: &str,
     ) -> Result<Option<Token<'a>>, Exit> {
         match self.tokens.read() {
-            Token::Mark(mark) if mark == closing => Ok(None),
+            Token::Punctuation(byte) if byte == closing => Ok(None),
             token if is_first => Ok(Some(token)),
-            Token::Mark(b',') => Ok(Some(self.tokens.read())),
-            other => Err(self.unexpected(expected, &other)),
+            Token::Punctuation(b',') => Ok(Some(self.tokens.read())),
+            other => Err(self.unexpected_token(expected, &other)),
         }
     }
 
     #[cold]
-    fn unexpected(&self, expected: &str, found: &Token<'_>) -> Exit {
+    fn unexpected_token(&self, expected: &str, found: &Token<'_>) -> Exit {
         let (found, position) = (found.name(), self.tokens.position());
         Exit::Message(format!(
             "Expected {expected} but found {found} at character {position}"

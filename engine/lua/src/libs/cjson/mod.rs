@@ -1,38 +1,38 @@
-//! `cjson`: JSON, and the functions that configure it.
+//! `cjson`: JSON encoding and decoding, and their settings.
 //!
-//! In Redis a setting lasts until the server stops. Here it lasts for one run of a script, because the next run may be
-//! in another interpreter.
+//! In Redis a setting lasts until the server stops. Here it lasts for one run of a script, because the next run may use
+//! another interpreter.
 
 mod decode;
 mod encode;
 mod tokens;
 
-use super::{DEPTH_MAX, push_versioned};
-use crate::stack::{Exit, Kind, Native, Stack, excerpt};
+use super::{MAX_DEPTH, push_library_table};
+use crate::stack::{Exit, Kind, NativeFn, Stack, excerpt};
 
-/// The positions of a switch, by number. Only one switch has the third.
-const POSITIONS: [&str; 3] = ["off", "on", "null"];
+/// Names of a switch setting's values, indexed by value. Only `encode_invalid_numbers` accepts `null`.
+const SWITCH_NAMES: [&str; 3] = ["off", "on", "null"];
 const OFF: u32 = 0;
 const ON: u32 = 1;
 const NULL: u32 = 2;
 
-/// The field of a metatable that makes its table an array, even if that is empty.
-const ARRAY_MARK: &str = "__is_cjson_array";
+/// Metatable field that marks a table as an array, even if it is empty.
+const ARRAY_MARKER: &str = "__is_cjson_array";
 
 #[derive(Clone, Copy)]
 pub struct Settings {
-    /// Whether an array with too many holes becomes an object instead of an error.
+    /// Whether an excessively sparse array is encoded as an object instead of raising an error.
     converts_sparse: u32,
     sparse_ratio: u32,
     sparse_safe_len: u32,
-    encode_depth_max: u32,
-    decode_depth_max: u32,
-    digits: u32,
-    /// Has no effect.
+    encode_max_depth: u32,
+    decode_max_depth: u32,
+    number_precision: u32,
+    /// Accepted for compatibility; has no effect.
     keeps_buffer: u32,
     encodes_invalid_numbers: u32,
     decodes_invalid_numbers: u32,
-    /// Whether decoded arrays get the [`ARRAY_MARK`].
+    /// Whether decoded arrays get a metatable with [`ARRAY_MARKER`].
     marks_arrays: u32,
 }
 
@@ -40,9 +40,9 @@ const DEFAULTS: Settings = Settings {
     converts_sparse: OFF,
     sparse_ratio: 2,
     sparse_safe_len: 10,
-    encode_depth_max: DEPTH_MAX,
-    decode_depth_max: DEPTH_MAX,
-    digits: 14,
+    encode_max_depth: MAX_DEPTH,
+    decode_max_depth: MAX_DEPTH,
+    number_precision: 14,
     keeps_buffer: ON,
     encodes_invalid_numbers: OFF,
     decodes_invalid_numbers: ON,
@@ -55,15 +55,15 @@ impl Default for Settings {
     }
 }
 
-/// The values that a setting can have.
+/// The valid values of a setting.
 #[derive(Clone, Copy)]
 enum Domain {
-    Switch { last: u32 },
+    Switch { max_value: u32 },
     Integer { min: i32, max: i32 },
 }
 
-const SWITCH: Domain = Domain::Switch { last: ON };
-const NATURAL: Domain = Domain::Integer {
+const SWITCH: Domain = Domain::Switch { max_value: ON };
+const NON_NEGATIVE: Domain = Domain::Integer {
     min: 0,
     max: i32::MAX,
 };
@@ -74,23 +74,23 @@ const POSITIVE: Domain = Domain::Integer {
 
 type Parameter = (Domain, fn(&mut Settings) -> &mut u32);
 
-/// The arguments of all functions that set and return settings.
+/// The parameters of all configuration functions, each with its domain and its field in `Settings`.
 #[rustfmt::skip]
 const PARAMETERS: [Parameter; 10] = [
-    (SWITCH, |all| &mut all.converts_sparse),
-    (NATURAL, |all| &mut all.sparse_ratio),
-    (NATURAL, |all| &mut all.sparse_safe_len),
-    (POSITIVE, |all| &mut all.encode_depth_max),
-    (POSITIVE, |all| &mut all.decode_depth_max),
-    (Domain::Integer { min: 1, max: 14 }, |all| &mut all.digits),
-    (SWITCH, |all| &mut all.keeps_buffer),
-    (Domain::Switch { last: NULL }, |all| &mut all.encodes_invalid_numbers),
-    (SWITCH, |all| &mut all.decodes_invalid_numbers),
-    (SWITCH, |all| &mut all.marks_arrays),
+    (SWITCH, |settings| &mut settings.converts_sparse),
+    (NON_NEGATIVE, |settings| &mut settings.sparse_ratio),
+    (NON_NEGATIVE, |settings| &mut settings.sparse_safe_len),
+    (POSITIVE, |settings| &mut settings.encode_max_depth),
+    (POSITIVE, |settings| &mut settings.decode_max_depth),
+    (Domain::Integer { min: 1, max: 14 }, |settings| &mut settings.number_precision),
+    (SWITCH, |settings| &mut settings.keeps_buffer),
+    (Domain::Switch { max_value: NULL }, |settings| &mut settings.encodes_invalid_numbers),
+    (SWITCH, |settings| &mut settings.decodes_invalid_numbers),
+    (SWITCH, |settings| &mut settings.marks_arrays),
 ];
 
 #[rustfmt::skip]
-const FUNCTIONS: &[(&str, Native)] = &[
+const FUNCTIONS: &[(&str, NativeFn)] = &[
     ("new", new),
     ("encode", |stack| convert(stack, encode::encode)),
     ("decode", |stack| convert(stack, decode::decode)),
@@ -109,11 +109,11 @@ pub fn push_library(stack: &Stack<'_>) {
     push_instance(stack);
 }
 
-/// Replaces the context on top by a copy of the library. The context is nil for the global one, whose settings are in
-/// the session, and otherwise a list of the values of [`PARAMETERS`].
+/// Replaces the context on top of the stack with a new `cjson` instance. The context is nil for the global instance, whose
+/// settings are in the session, and otherwise an array of the values of [`PARAMETERS`].
 fn push_instance(stack: &Stack<'_>) {
     let context = stack.top();
-    push_versioned(stack, "cjson", "2.1.0");
+    push_library_table(stack, "cjson", "2.1.0");
     stack.push_null();
     stack.set_field(-2, "null");
     stack.define_with_context(context, FUNCTIONS);
@@ -122,13 +122,13 @@ fn push_instance(stack: &Stack<'_>) {
 
 fn new(stack: &Stack<'_>) -> Result<i32, Exit> {
     stack.push_table(PARAMETERS.len(), 0);
-    DEFAULTS.write_list(stack);
+    DEFAULTS.write_to_table(stack);
     push_instance(stack);
     Ok(1)
 }
 
 impl Settings {
-    /// Those of the running function's library.
+    /// Loads the settings of the `cjson` instance that the running function belongs to.
     fn load(stack: &Stack<'_>) -> Self {
         let mut settings = stack.shared.session.borrow().json;
         if stack.push_context() == Kind::Table {
@@ -144,14 +144,14 @@ impl Settings {
 
     fn store(self, stack: &Stack<'_>) {
         match stack.push_context() {
-            Kind::Table => self.write_list(stack),
+            Kind::Table => self.write_to_table(stack),
             _ => stack.shared.session.borrow_mut().json = self,
         }
         stack.pop(1);
     }
 
-    /// Writes them to the table on top.
-    fn write_list(mut self, stack: &Stack<'_>) {
+    /// Writes the settings to the table on top of the stack, in the order of [`PARAMETERS`].
+    fn write_to_table(mut self, stack: &Stack<'_>) {
         for (index, (_, field)) in (1..).zip(PARAMETERS) {
             stack.push_number((*field(&mut self)).into());
             stack.set_element(-2, index);
@@ -184,7 +184,7 @@ fn configure(stack: &Stack<'_>, parameters: &[Parameter]) -> Result<i32, Exit> {
         match (domain, *setting) {
             (Domain::Integer { .. }, number) => stack.push_number(number.into()),
             (Domain::Switch { .. }, NULL) => stack.push_bytes("null"),
-            (Domain::Switch { .. }, position) => stack.push_bool(position == ON),
+            (Domain::Switch { .. }, value) => stack.push_bool(value == ON),
         }
     }
     settings.store(stack);
@@ -195,11 +195,11 @@ impl Domain {
     fn read(self, stack: &Stack<'_>, at: i32) -> Result<u32, Exit> {
         match self {
             Self::Switch { .. } if stack.kind(at) == Kind::Boolean => Ok(stack.is_true(at).into()),
-            Self::Switch { last } => {
+            Self::Switch { max_value } => {
                 let name = stack.string_argument(at)?;
-                let position =
-                    (OFF..=last).find(|&position| name == POSITIONS[position as usize].as_bytes());
-                position.ok_or_else(|| {
+                let value = (OFF..=max_value)
+                    .find(|&value| name == SWITCH_NAMES[value as usize].as_bytes());
+                value.ok_or_else(|| {
                     stack.bad_argument(at, &format!("invalid option '{}'", excerpt(name)))
                 })
             }

@@ -1,8 +1,8 @@
-//! Splits JSON into tokens. As in Redis a zero byte ends the text, and numbers are what C's `strtod` reads.
+//! JSON tokeniser. As in Redis, a NUL byte ends the input, and numbers follow the syntax of C's `strtod`.
 
 use trilith_redis::double;
 
-/// Bytes, and the letters that stand for them after a backslash.
+/// Escape sequences, as pairs of a byte and the character that follows the backslash.
 pub const ESCAPES: [(u8, u8); 8] = [
     (b'"', b'"'),
     (b'\\', b'\\'),
@@ -16,7 +16,7 @@ pub const ESCAPES: [(u8, u8); 8] = [
 
 pub enum Token<'a> {
     /// A bracket, a brace, a colon or a comma.
-    Mark(u8),
+    Punctuation(u8),
     /// The content of a string without escapes.
     String(&'a [u8]),
     /// A valid string with escapes, including its quotes.
@@ -29,35 +29,35 @@ pub enum Token<'a> {
 }
 
 impl Token<'_> {
-    /// Its name in an error.
+    /// The token's name in error messages.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Mark(b'{') => "T_OBJ_BEGIN",
-            Self::Mark(b'}') => "T_OBJ_END",
-            Self::Mark(b'[') => "T_ARR_BEGIN",
-            Self::Mark(b']') => "T_ARR_END",
-            Self::Mark(b':') => "T_COLON",
-            Self::Mark(_) => "T_COMMA",
+            Self::Punctuation(b'{') => "T_OBJ_BEGIN",
+            Self::Punctuation(b'}') => "T_OBJ_END",
+            Self::Punctuation(b'[') => "T_ARR_BEGIN",
+            Self::Punctuation(b']') => "T_ARR_END",
+            Self::Punctuation(b':') => "T_COLON",
+            Self::Punctuation(_) => "T_COMMA",
             Self::String(_) | Self::Escaped(_) => "T_STRING",
             Self::Number(_) => "T_NUMBER",
             Self::Boolean(_) => "T_BOOLEAN",
             Self::Null => "T_NULL",
             Self::End => "T_END",
-            Self::Invalid(why) => why,
+            Self::Invalid(reason) => reason,
         }
     }
 }
 
-pub struct Tokens<'a> {
+pub struct Lexer<'a> {
     text: &'a [u8],
-    /// The offsets of the last token; of an invalid one, `start` is that of the fault.
+    /// Start offset of the last token, or the offset of the error if the token is invalid.
     start: usize,
     end: usize,
-    /// Whether a plus sign, leading zeros, hexadecimal, infinity and NaN are read.
+    /// Whether numbers may have a plus sign or leading zeros, or be hexadecimal, infinity or NaN.
     is_lenient: bool,
 }
 
-impl<'a> Tokens<'a> {
+impl<'a> Lexer<'a> {
     pub fn new(text: &'a [u8], is_lenient: bool) -> Self {
         Self {
             text,
@@ -67,28 +67,33 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// The position of the last token, from 1.
+    /// The 1-based position of the last token.
     pub fn position(&self) -> usize {
         self.start + 1
     }
 
     pub fn read(&mut self) -> Token<'a> {
-        self.start = self.end + span(&self.text[self.end..], |byte| b" \t\n\r".contains(byte));
+        self.start =
+            self.end + count_leading(&self.text[self.end..], |byte| b" \t\n\r".contains(byte));
         let rest = &self.text[self.start..];
         let (token, len) = match rest {
             [] | [0, ..] => (Token::End, 0),
-            [mark @ (b'{' | b'}' | b'[' | b']' | b':' | b','), ..] => (Token::Mark(*mark), 1),
-            [b'"', ..] => string(rest).unwrap_or_else(|(why, at)| {
+            [byte @ (b'{' | b'}' | b'[' | b']' | b':' | b','), ..] => {
+                (Token::Punctuation(*byte), 1)
+            }
+            [b'"', ..] => parse_string(rest).unwrap_or_else(|(reason, at)| {
                 self.start += at;
-                (Token::Invalid(why), 0)
+                (Token::Invalid(reason), 0)
             }),
             _ if rest.starts_with(b"true") => (Token::Boolean(true), 4),
             _ if rest.starts_with(b"false") => (Token::Boolean(false), 5),
             _ if rest.starts_with(b"null") => (Token::Null, 4),
             [first, ..]
-                if matches!(first, b'-' | b'0'..=b'9') || self.is_lenient && is_extended(rest) =>
+                if matches!(first, b'-' | b'0'..=b'9')
+                    || self.is_lenient && is_nonstandard_number(rest) =>
             {
-                match number(rest).filter(|_| self.is_lenient || !is_extended(rest)) {
+                match parse_number(rest).filter(|_| self.is_lenient || !is_nonstandard_number(rest))
+                {
                     Some((number, len)) => (Token::Number(number), len),
                     None => (Token::Invalid("invalid number"), 0),
                 }
@@ -100,34 +105,34 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// The number of leading bytes that pass a test.
-fn span(text: &[u8], test: impl Fn(&u8) -> bool) -> usize {
-    text.iter().take_while(|byte| test(byte)).count()
+/// Counts the leading bytes that satisfy `predicate`.
+fn count_leading(text: &[u8], predicate: impl Fn(&u8) -> bool) -> usize {
+    text.iter().take_while(|byte| predicate(byte)).count()
 }
 
-fn begins_with(text: &[u8], word: &str) -> bool {
-    text.get(..word.len())
-        .is_some_and(|start| start.eq_ignore_ascii_case(word.as_bytes()))
+fn starts_with_ignore_case(text: &[u8], prefix: &str) -> bool {
+    text.get(..prefix.len())
+        .is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
 }
 
-/// Whether a text begins with a number in a form that JSON does not have.
-fn is_extended(text: &[u8]) -> bool {
+/// Whether `text` starts with a number in a form that standard JSON does not allow.
+fn is_nonstandard_number(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     matches!(digits, [b'+', ..] | [b'0', b'x' | b'X' | b'0'..=b'9', ..])
-        || begins_with(digits, "inf")
-        || begins_with(digits, "nan")
+        || starts_with_ignore_case(digits, "inf")
+        || starts_with_ignore_case(digits, "nan")
 }
 
-/// The longest number that a text begins with, and its length.
-fn number(text: &[u8]) -> Option<(f64, usize)> {
+/// Parses the longest number at the start of `text`. Returns its value and length.
+fn parse_number(text: &[u8]) -> Option<(f64, usize)> {
     let sign = sign_len(text);
     let rest = &text[sign..];
     let len = match rest {
-        _ if begins_with(rest, "nan") => {
+        _ if starts_with_ignore_case(rest, "nan") => {
             return Some((if text[0] == b'-' { -f64::NAN } else { f64::NAN }, sign + 3));
         }
-        _ if begins_with(rest, "infinity") => 8,
-        _ if begins_with(rest, "inf") => 3,
+        _ if starts_with_ignore_case(rest, "infinity") => 8,
+        _ if starts_with_ignore_case(rest, "inf") => 3,
         [b'0', b'x' | b'X', digits @ ..] => {
             digits_len(digits, u8::is_ascii_hexdigit, "p").map_or(1, |len| len + 2)
         }
@@ -140,29 +145,29 @@ fn sign_len(text: &[u8]) -> usize {
     matches!(text, [b'+' | b'-', ..]).into()
 }
 
-/// The length of digits with an optional point and exponent.
-fn digits_len(text: &[u8], is_digit: fn(&u8) -> bool, exponent_mark: &str) -> Option<usize> {
-    let mut len = span(text, is_digit);
+/// Returns the length of a run of digits with an optional fraction and exponent.
+fn digits_len(text: &[u8], is_digit: fn(&u8) -> bool, exponent_letter: &str) -> Option<usize> {
+    let mut len = count_leading(text, is_digit);
     if let [b'.', fraction @ ..] = &text[len..] {
-        len += 1 + span(fraction, is_digit);
+        len += 1 + count_leading(fraction, is_digit);
     }
     if !text[..len].iter().any(is_digit) {
         return None;
     }
-    if begins_with(&text[len..], exponent_mark) {
+    if starts_with_ignore_case(&text[len..], exponent_letter) {
         let exponent = len + 1 + sign_len(&text[len + 1..]);
-        if let digits @ 1.. = span(&text[exponent..], u8::is_ascii_digit) {
+        if let digits @ 1.. = count_leading(&text[exponent..], u8::is_ascii_digit) {
             len = exponent + digits;
         }
     }
     Some(len)
 }
 
-/// What is wrong with a string, and its offset.
-type Fault = (&'static str, usize);
+/// The message and offset of a syntax error in a string literal.
+type StringError = (&'static str, usize);
 
-/// The string that a text begins with, and its length.
-fn string(text: &[u8]) -> Result<(Token<'_>, usize), Fault> {
+/// Parses the string literal at the start of `text`. Returns its token and length.
+fn parse_string(text: &[u8]) -> Result<(Token<'_>, usize), StringError> {
     let mut pieces = 0;
     let len = read_string(text, |_| pieces += 1)?;
     Ok(match pieces {
@@ -171,7 +176,7 @@ fn string(text: &[u8]) -> Result<(Token<'_>, usize), Fault> {
     })
 }
 
-/// The content of a [`Token::Escaped`], which is shorter than the token.
+/// Unescapes a [`Token::Escaped`]. The result is shorter than the token.
 pub fn unescape(quoted: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(quoted.len());
     let read = read_string(quoted, |piece| bytes.extend_from_slice(piece));
@@ -179,20 +184,22 @@ pub fn unescape(quoted: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Passes the content of the string that a text begins with to `put`, in pieces. Returns the string's length.
-fn read_string(text: &[u8], mut put: impl FnMut(&[u8])) -> Result<usize, Fault> {
+/// Passes the unescaped content of the string literal at the start of `text` to `put`, in pieces. Returns the literal's
+/// length.
+fn read_string(text: &[u8], mut put: impl FnMut(&[u8])) -> Result<usize, StringError> {
     let mut at = 1;
     loop {
-        let plain = &text[at..][..span(&text[at..], |byte| !matches!(byte, 0 | b'"' | b'\\'))];
+        let plain =
+            &text[at..][..count_leading(&text[at..], |byte| !matches!(byte, 0 | b'"' | b'\\'))];
         at += plain.len();
         put(plain);
         match &text[at..] {
             [b'"', ..] => return Ok(at + 1),
             [b'\\', b'u', ..] => {
                 let character =
-                    unicode_escape(&text[at..]).ok_or(("invalid unicode escape code", at))?;
+                    parse_unicode_escape(&text[at..]).ok_or(("invalid unicode escape code", at))?;
                 put(character.encode_utf8(&mut [0; 4]).as_bytes());
-                at += UNIT_BYTES * character.len_utf16();
+                at += UNICODE_ESCAPE_BYTES * character.len_utf16();
             }
             [b'\\', rest @ ..] => {
                 let escape = ESCAPES
@@ -206,11 +213,11 @@ fn read_string(text: &[u8], mut put: impl FnMut(&[u8])) -> Result<usize, Fault> 
     }
 }
 
-/// The length of an escaped unit of UTF-16.
-const UNIT_BYTES: usize = 6;
+/// Length of one `\uXXXX` escape, which encodes a UTF-16 code unit.
+const UNICODE_ESCAPE_BYTES: usize = 6;
 
-fn unicode_escape(text: &[u8]) -> Option<char> {
-    let units = text.chunks_exact(UNIT_BYTES).map_while(|unit| {
+fn parse_unicode_escape(text: &[u8]) -> Option<char> {
+    let units = text.chunks_exact(UNICODE_ESCAPE_BYTES).map_while(|unit| {
         let mut digits = unit.strip_prefix(b"\\u")?.iter();
         digits.try_fold(0, |unit, &digit| {
             Some(unit << 4 | char::from(digit).to_digit(16)? as u16)

@@ -1,12 +1,13 @@
-//! `cmsgpack`: MessagePack as in Redis, which has neither the binary nor the extension types.
+//! `cmsgpack`: MessagePack as in Redis, without the binary and extension types.
 
 mod pack;
 mod unpack;
 
-use super::push_versioned;
+use super::push_library_table;
 use crate::stack::Stack;
 
-/// The first byte of a value. Of a family with several widths it is that of the narrowest; the wider ones follow.
+/// MessagePack type tags. For a type with several widths, only the narrowest is usually listed; the wider tags follow
+/// consecutively.
 mod tag {
     pub const FIXMAP: u8 = 0x80;
     pub const FIXARRAY: u8 = 0x90;
@@ -26,7 +27,7 @@ mod tag {
 }
 
 pub fn push_library(stack: &Stack<'_>) {
-    push_versioned(stack, "cmsgpack", "lua-cmsgpack 0.4.0");
+    push_library_table(stack, "cmsgpack", "lua-cmsgpack 0.4.0");
     stack.define(&[
         ("pack", pack::pack),
         ("unpack", |stack| unpack::unpack(stack, 0, 0)),

@@ -1,12 +1,12 @@
-//! Lua values to MessagePack, each in its shortest form.
+//! Encodes Lua values as MessagePack, using the shortest form of each.
 
 use super::tag;
 use crate::buffer::Buffer;
-use crate::libs::{SLOTS, integer, survey};
+use crate::libs::{SLOTS_PER_LEVEL, count_keys, exact_integer};
 use crate::stack::{Exit, Kind, Stack};
 
-/// Tables that are nested deeper become nil, which ends cycles.
-const NESTING_MAX: u32 = 16;
+/// Tables nested more deeply are encoded as nil, which breaks cycles.
+const MAX_NESTING: u32 = 16;
 
 pub fn pack(stack: &Stack<'_>) -> Result<i32, Exit> {
     if stack.top() == 0 {
@@ -19,7 +19,7 @@ pub fn pack(stack: &Stack<'_>) -> Result<i32, Exit> {
     out.finish().map(|()| 1)
 }
 
-/// `at` is an absolute index.
+/// Encodes the value at the absolute stack index `at`.
 fn put_value(stack: &Stack<'_>, out: &mut Buffer<'_>, at: i32, depth: u32) -> Result<(), Exit> {
     match stack.kind(at) {
         Kind::Boolean if stack.is_true(at) => out.put([tag::TRUE]),
@@ -33,13 +33,13 @@ fn put_value(stack: &Stack<'_>, out: &mut Buffer<'_>, at: i32, depth: u32) -> Re
             }
             out.put(bytes)
         }
-        Kind::Table if depth < NESTING_MAX => put_table(stack, out, at, depth + 1),
+        Kind::Table if depth < MAX_NESTING => put_table(stack, out, at, depth + 1),
         _ => out.put([tag::NIL]),
     }
 }
 
 fn put_number(out: &mut Buffer<'_>, number: f64) -> Result<(), Exit> {
-    match integer(number) {
+    match exact_integer(number) {
         Some(whole @ -32..128) => out.put([whole as u8]),
         Some(whole @ 0..) => put_sized(out, (tag::UINT_8, 1), whole as u64, whole.ilog2() + 1),
         Some(whole) => put_sized(out, (tag::INT_8, 1), whole as u64, (!whole).ilog2() + 2),
@@ -55,7 +55,7 @@ fn put_number(out: &mut Buffer<'_>, number: f64) -> Result<(), Exit> {
     }
 }
 
-/// Writes a number of so many bits, with the first tag of its family that is wide enough.
+/// Writes a number that needs `bits` bits, using the narrowest tag of its type that fits.
 fn put_sized(
     out: &mut Buffer<'_>,
     (first_tag, first_bytes): (u8, u32),
@@ -68,16 +68,16 @@ fn put_sized(
 }
 
 fn put_table(stack: &Stack<'_>, out: &mut Buffer<'_>, table: i32, depth: u32) -> Result<(), Exit> {
-    stack.reserve(SLOTS)?;
-    let (count, highest) = survey(stack, table)?;
+    stack.reserve(SLOTS_PER_LEVEL)?;
+    let (count, highest) = count_keys(stack, table)?;
     let array_len = highest.filter(|&highest| highest as u64 == count);
-    let (short, long) = match array_len {
+    let (fix_tag, sized_tag) = match array_len {
         Some(_) => (tag::FIXARRAY, tag::ARRAY_16),
         None => (tag::FIXMAP, tag::MAP_16),
     };
     match count {
-        ..16 => out.put([short | count as u8])?,
-        _ => put_sized(out, (long, 2), count, count.ilog2() + 1)?,
+        ..16 => out.put([fix_tag | count as u8])?,
+        _ => put_sized(out, (sized_tag, 2), count, count.ilog2() + 1)?,
     }
     let Some(len) = array_len else {
         return stack.for_each(table, || {

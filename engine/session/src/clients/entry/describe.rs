@@ -4,27 +4,29 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use trilith_redis::command::Protocol;
 
-use super::{Attributes, Buffers, Entry, Origin};
+use super::{Attributes, Buffers, ClientEntry, Origin};
 
-impl Entry {
+impl ClientEntry {
     fn flags(&self, attributes: &Attributes) -> String {
-        let marks = [
+        let candidates = [
             ('O', attributes.is_monitor),
             ('S', attributes.is_replica),
             ('P', attributes.is_subscribed() && !attributes.is_monitor),
             ('x', self.queued.load(Relaxed) >= 0),
             ('b', self.is_blocked()),
-            ('t', attributes.tracks.is_some()),
+            ('t', attributes.tracking.is_some()),
             (
                 'B',
-                attributes.tracks.is_some_and(|tracks| tracks.broadcasts),
+                attributes
+                    .tracking
+                    .is_some_and(|tracking| tracking.is_broadcast),
             ),
             ('U', matches!(self.origin, Origin::Local(_))),
             ('e', attributes.no_evict),
             ('T', attributes.no_touch),
         ];
-        let mut flags: String = (marks.into_iter())
-            .filter_map(|(mark, has)| has.then_some(mark))
+        let mut flags: String = (candidates.into_iter())
+            .filter_map(|(flag, is_set)| is_set.then_some(flag))
             .collect();
         if flags.is_empty() {
             flags.push('N');
@@ -32,25 +34,26 @@ impl Entry {
         flags
     }
 
-    /// The line that CLIENT LIST has for it. New fields go at the end, as scripts may rely on positions.
+    /// Formats the client's CLIENT LIST line. New fields go at the end, as scripts may rely on positions.
     pub fn describe(&self, now_s: u64) -> String {
-        self.describe_running(&self.command(), now_s)
+        self.describe_running(&self.last_command_name(), now_s)
     }
 
-    /// That line during `command`. The entry itself records only the last command of a pipeline, afterwards.
+    /// Formats the CLIENT LIST line with `command` as the current command. The entry itself records only the last command
+    /// of a pipeline, after it has run.
     pub(crate) fn describe_running(&self, command: &str, now_s: u64) -> String {
         let attributes = self.attributes();
         let text = String::from_utf8_lossy;
         let flags = self.flags(&attributes);
         let [commands, bytes_in, bytes_out] =
             self.totals.each_ref().map(|total| total.load(Relaxed));
-        let redirect = attributes.tracks.map_or(-1, |tracks| {
-            i64::try_from(tracks.redirect).unwrap_or(i64::MAX)
+        let redirect = attributes.tracking.map_or(-1, |tracking| {
+            i64::try_from(tracking.redirect).unwrap_or(i64::MAX)
         });
-        let (pushes, pushes_bytes) = self.outbox.waiting();
+        let (pushes, pushes_bytes) = self.outbox.backlog();
         let queued_bytes = self.queued_bytes.load(Relaxed);
         let query_bytes = self.query_bytes.load(Relaxed);
-        let held = |bytes: &AtomicUsize| bytes.load(Relaxed);
+        let load = |bytes: &AtomicUsize| bytes.load(Relaxed);
         let Buffers {
             query,
             query_free,
@@ -66,7 +69,7 @@ impl Entry {
              watch={} tot-net-in={bytes_in} tot-net-out={bytes_out} tot-cmds={commands}",
             self.id,
             self.origin,
-            self.origin.to(),
+            self.origin.local_address(),
             self.descriptor,
             text(&attributes.name),
             self.age_s(now_s),
@@ -76,12 +79,12 @@ impl Entry {
             attributes.patterns,
             attributes.shard_channels,
             self.queued.load(Relaxed),
-            held(query).max(query_bytes),
-            held(query_free).saturating_sub(query_bytes),
-            held(&self.words_bytes),
-            held(replies),
-            held(replies_peak),
-            held(replies_waiting),
+            load(query).max(query_bytes),
+            load(query_free).saturating_sub(query_bytes),
+            load(&self.args_bytes),
+            load(replies),
+            load(replies_peak),
+            load(replies_waiting),
             self.pending_bytes(),
             self.buffers.bytes() + queued_bytes + pushes_bytes,
             attributes.user,
@@ -106,22 +109,22 @@ mod tests {
     use crate::clients::Activity;
 
     #[test]
-    fn the_last_command_is_told_with_its_subcommand() {
-        let entry = Entry::new(1, Origin::Local("s".into()), 9, "default", 0);
+    fn the_last_command_is_reported_with_its_subcommand() {
+        let entry = ClientEntry::new(1, Origin::Local("s".into()), 9, "default", 0);
         assert!(entry.describe(0).contains(" cmd=NULL "));
-        for (line, shown) in [("GET k", "get"), ("Client LIST", "client|list")] {
-            let words: Vec<Bytes> = line.split(' ').map(Bytes::from).collect();
-            let which = CommandId::new(find(&words[0]).unwrap(), &words);
+        for (line, expected) in [("GET k", "get"), ("Client LIST", "client|list")] {
+            let args: Vec<Bytes> = line.split(' ').map(Bytes::from).collect();
+            let id = CommandId::new(find(&args[0]).unwrap(), &args);
             let activity = Activity {
-                last: Some(which),
+                last: Some(id),
                 queued: Some((2, 10)),
                 watches: 0,
                 query_bytes: 26,
-                words_bytes: 10,
+                args_bytes: 10,
             };
-            entry.saw(activity, 0);
+            entry.record_activity(activity, 0);
             let line = entry.describe(0);
-            assert!(line.contains(&format!(" cmd={shown} ")), "{line}");
+            assert!(line.contains(&format!(" cmd={expected} ")), "{line}");
             assert!(
                 line.contains(" fd=9 ") && line.contains(" qbuf=26 ") && line.contains(" multi=2 "),
                 "{line}"

@@ -323,8 +323,8 @@ fn broadcasts() -> Outcome {
         node: 1,
         process: 2,
         announcement: Announcement {
-            number,
-            restates: number == 1,
+            sequence: number,
+            starts_snapshot: number == 1,
             counts: ["news", "n*", "shard"].map(|name| vec![(name.into(), 3)]),
         },
     };
